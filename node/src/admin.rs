@@ -16,6 +16,7 @@ mod console;
 mod credentials;
 mod dead_letters;
 mod demo;
+mod extract;
 mod gate;
 mod graph;
 mod groups;
@@ -59,8 +60,7 @@ mod viewer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
-use axum::extract::{DefaultBodyLimit, Path, Query, State};
+use axum::extract::{DefaultBodyLimit, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
@@ -74,6 +74,7 @@ use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{CheckError, PipelineError, VersionError, to_api};
 use serde_json::Value;
 
+use self::extract::{JsonBody, Path, Query};
 use self::gate::{Caller, Gate, Login};
 use self::guard::Guard;
 use self::hidden_names::HiddenNames;
@@ -177,12 +178,8 @@ async fn is_alive() -> &'static str {
 async fn is_ready(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<ReadyParameters>, QueryRejection>,
+    Query(ReadyParameters { in_sync }): Query<ReadyParameters>,
 ) -> Response {
-    let in_sync = match parameters {
-        Ok(Query(parameters)) => parameters.in_sync,
-        Err(error) => return failed(error.status(), error.body_text()),
-    };
     let Some(broker) = node.broker.own() else { return "ready\n".into_response() };
     if in_sync && let Some(why) = broker.catches_up() {
         return failed(StatusCode::SERVICE_UNAVAILABLE, format!("the broker has not caught up: it {why}"));
@@ -231,9 +228,8 @@ async fn topics(State(node): Node) -> Json<BTreeMap<String, i32>> {
 async fn growth(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
+    Path(name): Path<String>,
 ) -> Result<Json<Growth>, Refused> {
-    let Path(name) = name.map_err(|error| refused(error.status(), error.body_text()))?;
     let mut answer = Growth { warnings: node.pipelines.growth_warnings(&name) };
     if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
         caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(&name))])?;
@@ -251,9 +247,8 @@ async fn pipelines(State(node): Node, Extension(caller): Extension<Caller>) -> J
 async fn validate(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    request: Result<Json<ApplyRequest>, JsonRejection>,
+    JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<Vec<FileProblem>>, Refused> {
-    let request = read(request)?;
     permit_check(&node, &caller, &request)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let problems = node.pipelines.validate(request).await;
@@ -264,9 +259,8 @@ async fn validate(
 async fn check_connections(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    request: Result<Json<ApplyRequest>, JsonRejection>,
+    JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<ConnectionChecks>, Refused> {
-    let request = read(request)?;
     permit_check(&node, &caller, &request)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let checks = node.pipelines.check_connections(request).await;
@@ -278,11 +272,9 @@ async fn apply(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     owner: Option<Extension<FromOwner>>,
-    parameters: Result<Query<ApplyParameters>, QueryRejection>,
-    request: Result<Json<ApplyRequest>, JsonRejection>,
+    Query(parameters): Query<ApplyParameters>,
+    JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<ApplyOutcome>, Refused> {
-    let Query(parameters) = parameters.map_err(|error| refused(error.status(), error.body_text()))?;
-    let request = read(request)?;
     if owner.is_none()
         && let Some(refusal) = node.pipelines.spec_of(&request).and_then(|spec| spec.stdio_refusal())
     {
@@ -303,11 +295,7 @@ async fn apply(
     Ok(HiddenNames::hide_in_answer(hidden, applied.map(Json).map_err(pipeline_failed)).await)
 }
 
-async fn remove(
-    State(node): Node,
-    name: Result<Path<String>, PathRejection>,
-) -> Result<Json<RemoveOutcome>, Response> {
-    let Path(name) = name.map_err(|error| failed(error.status(), error.body_text()))?;
+async fn remove(State(node): Node, Path(name): Path<String>) -> Result<Json<RemoveOutcome>, Response> {
     node.pipelines.remove(name).await.map(Json).map_err(pipeline_failed)
 }
 
@@ -365,25 +353,8 @@ impl From<Refused> for Response {
     }
 }
 
-impl From<PathRejection> for Refused {
-    fn from(error: PathRejection) -> Self {
-        Self(error.status(), error.body_text())
-    }
-}
-
-impl From<QueryRejection> for Refused {
-    fn from(error: QueryRejection) -> Self {
-        Self(error.status(), error.body_text())
-    }
-}
-
 fn refused(status: StatusCode, why: impl ToString) -> Refused {
     Refused(status, why.to_string())
-}
-
-/// Returns the body of a request.
-fn read<T>(request: Result<Json<T>, JsonRejection>) -> Result<T, Refused> {
-    request.map(|Json(request)| request).map_err(|error| refused(error.status(), error.body_text()))
 }
 
 fn failed(status: StatusCode, error: impl ToString) -> Response {

@@ -5,7 +5,6 @@ use std::str::FromStr;
 
 use axum::Json;
 use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
 use millstream_api::acls::{
     AclEntry, AclOutcomes, AclRule, AclSelection, PatternType, ResourcePattern, ResourceType,
@@ -14,8 +13,9 @@ use millstream_api::acls::{
 use millstream_broker::security::acl::{self, Acl, AclFilter, PatternFilter, WILDCARD};
 use millstream_runtime::grants::{HostGrant, TcpGrant};
 
+use super::extract::JsonBody;
 use super::route::{self, Routes};
-use super::{Node, Refused, read, refused};
+use super::{Node, Refused, refused};
 
 /// The limit for entries and filters of one request. Each may be a change of the metadata.
 const ENTRIES_MAX: usize = 1_000;
@@ -33,7 +33,7 @@ async fn list(State(node): Node) -> Json<Vec<AclEntry>> {
 
 async fn add(
     State(node): Node,
-    request: Result<Json<Vec<AclEntry>>, JsonRejection>,
+    JsonBody(request): JsonBody<Vec<AclEntry>>,
 ) -> Result<Json<AclOutcomes>, Refused> {
     let mut outcomes = AclOutcomes { enforced: node.broker().has_authorizer(), ..AclOutcomes::default() };
     let mut entries = Vec::new();
@@ -87,7 +87,7 @@ fn is_host_prefix(name: &str) -> bool {
 
 async fn remove(
     State(node): Node,
-    request: Result<Json<Vec<AclSelection>>, JsonRejection>,
+    JsonBody(request): JsonBody<Vec<AclSelection>>,
 ) -> Result<Json<AclOutcomes>, Refused> {
     let selections = few(request)?;
     if selections.iter().any(AclSelection::is_everything) {
@@ -157,8 +157,7 @@ fn filter_of(selection: AclSelection) -> AclFilter {
 }
 
 /// Returns the elements of a body that is a list, if there are not too many.
-fn few<T>(request: Result<Json<Vec<T>>, JsonRejection>) -> Result<Vec<T>, Refused> {
-    let list = read(request)?;
+fn few<T>(list: Vec<T>) -> Result<Vec<T>, Refused> {
     if list.len() > ENTRIES_MAX {
         let why = format!("the list has {} elements: send {ENTRIES_MAX} at most", list.len());
         return Err(refused(StatusCode::PAYLOAD_TOO_LARGE, why));

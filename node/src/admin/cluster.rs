@@ -2,8 +2,7 @@
 //! of brokers.
 
 use axum::Json;
-use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use millstream_api::cluster::{
     BrokerShare, ChooseRequest, Controllers, ElectRequest, Goal, Invitation, Move, Outcomes, Partitions,
@@ -14,8 +13,9 @@ use millstream_broker::ids::{BrokerId, PartitionIndex};
 use millstream_broker::metadata::{Load, MoveGoal, PlannedMove};
 use millstream_broker::security::InviteError;
 
+use super::extract::{JsonBody, Path, Query};
 use super::route::{self, Routes};
-use super::{Node, Refused, read, refused};
+use super::{Node, Refused, refused};
 
 pub(super) fn routes() -> Routes {
     Routes::default()
@@ -40,13 +40,13 @@ fn record(outcomes: &mut Outcomes, (topic, partition): (String, i32), result: Re
 
 type Answer<T> = Result<Json<T>, Refused>;
 
-async fn plan(State(node): Node, goal: Result<Json<Goal>, JsonRejection>) -> Answer<Plan> {
+async fn plan(State(node): Node, JsonBody(goal): JsonBody<Goal>) -> Answer<Plan> {
     let ids = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect();
     let named = |partitions: Vec<Partitions>| {
         let named = |named: Partitions| (named.topic, named.partition.map(PartitionIndex));
         partitions.into_iter().map(named).collect()
     };
-    let goal = match read(goal)? {
+    let goal = match goal {
         Goal::Empty(broker) => MoveGoal::Empty(BrokerId(broker)),
         Goal::Balance => MoveGoal::Balance,
         Goal::Onto { partitions, brokers } => {
@@ -78,8 +78,10 @@ async fn plan(State(node): Node, goal: Result<Json<Goal>, JsonRejection>) -> Ans
     }))
 }
 
-async fn start(State(node): Node, request: Result<Json<StartRequest>, JsonRejection>) -> Answer<Outcomes> {
-    let StartRequest { moves, throttle } = read(request)?;
+async fn start(
+    State(node): Node,
+    JsonBody(StartRequest { moves, throttle }): JsonBody<StartRequest>,
+) -> Answer<Outcomes> {
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
     if let Some(rate) = throttle {
         if rate < 1 {
@@ -129,8 +131,10 @@ async fn lift_throttle(State(node): Node) -> Result<StatusCode, Refused> {
     lifted.map(|()| StatusCode::NO_CONTENT).map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))
 }
 
-async fn elect(State(node): Node, request: Result<Json<ElectRequest>, JsonRejection>) -> Answer<Outcomes> {
-    let ElectRequest { partitions, unclean } = read(request)?;
+async fn elect(
+    State(node): Node,
+    JsonBody(ElectRequest { partitions, unclean }): JsonBody<ElectRequest>,
+) -> Answer<Outcomes> {
     if unclean && partitions.as_ref().is_none_or(|named| named.iter().any(|named| named.partition.is_none()))
     {
         let why = "an unclean election loses records: name each partition";
@@ -156,11 +160,9 @@ async fn elect(State(node): Node, request: Result<Json<ElectRequest>, JsonReject
 
 async fn remove(
     State(node): Node,
-    id: Result<Path<i32>, PathRejection>,
-    query: Result<Query<RemoveBrokerParameters>, QueryRejection>,
+    Path(id): Path<i32>,
+    Query(query): Query<RemoveBrokerParameters>,
 ) -> Result<StatusCode, Refused> {
-    let Path(id) = id.map_err(|error| refused(error.status(), error.body_text()))?;
-    let Query(query) = query.map_err(|error| refused(error.status(), error.body_text()))?;
     let removed = node.broker().remove_broker(BrokerId(id), query.replaced).await;
     removed.map(|()| StatusCode::NO_CONTENT).map_err(|error| {
         let status = match error {
@@ -181,9 +183,8 @@ async fn controllers(State(node): Node) -> Json<Controllers> {
 
 async fn choose_controllers(
     State(node): Node,
-    request: Result<Json<ChooseRequest>, JsonRejection>,
+    JsonBody(ChooseRequest { controllers: chosen }): JsonBody<ChooseRequest>,
 ) -> Answer<Controllers> {
-    let ChooseRequest { controllers: chosen } = read(request)?;
     let chosen = chosen.into_iter().map(BrokerId).collect();
     let changed = node.broker().choose_controllers(&chosen).await;
     changed.map_err(|error| {

@@ -12,8 +12,7 @@ mod summary;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::{Extension, Json};
 use futures_util::future::join_all;
 use millstream_api::dead_letters::{
@@ -28,6 +27,7 @@ use self::letters::{Listed, ReplayGroup, Wanted};
 pub(crate) use self::requests::replay_for_kafka_client;
 pub use self::requests::replay_without_node;
 use self::summary::{Summaries, summary};
+use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::page::Page;
 use super::parts::AdminParts;
@@ -55,9 +55,8 @@ async fn list_topics(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Extension(summaries): Extension<Arc<Summaries>>,
-    parameters: Result<Query<LetterTopicsParameters>, QueryRejection>,
+    Query(LetterTopicsParameters { search, offset }): Query<LetterTopicsParameters>,
 ) -> Result<Json<LetterTopics>, Refused> {
-    let Query(LetterTopicsParameters { search, offset }) = parameters?;
     let wanted = Page::new(search.as_deref(), Some(offset), Some(PAGE_TOPICS))?;
     let matches = |name: &str| wanted.matches(name);
     let mut all = letter_topics(&node, &caller);
@@ -82,9 +81,8 @@ async fn describe_topic(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Extension(summaries): Extension<Arc<Summaries>>,
-    name: Result<Path<String>, PathRejection>,
+    Path(name): Path<String>,
 ) -> Result<Json<LetterTopic>, Refused> {
-    let Path(name) = name?;
     let counted = summary(&node, &caller, &summaries, &name).await?;
     let stages = letter_topics(&node, &caller).remove(&name).unwrap_or_default();
     Ok(Json(LetterTopic { topic: name, stages, ..counted }))
@@ -93,10 +91,9 @@ async fn describe_topic(
 async fn list_letters(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    parameters: Result<Query<LettersParameters>, QueryRejection>,
+    Path(name): Path<String>,
+    Query(LettersParameters { cause, done, cursor, limit }): Query<LettersParameters>,
 ) -> Result<Json<LetterPage>, Refused> {
-    let (Path(name), Query(LettersParameters { cause, done, cursor, limit })) = (name?, parameters?);
     let limit = page_limit(limit)?;
     let reader = reader(&node, open(&node, &caller, &name).await?);
     let (direction, mut lanes) =

@@ -4,8 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
@@ -17,6 +16,7 @@ use millstream_broker::security::acl::Operation;
 use millstream_pipelines::use_of_topic;
 use millstream_runtime::pipeline::PipelineSpec;
 
+use super::extract::Path;
 use super::gate::Caller;
 use super::hidden_names::HiddenNames;
 use super::pipeline_access::used_by;
@@ -88,9 +88,8 @@ async fn start(State(node): Node, Extension(caller): Extension<Caller>) -> Resul
 async fn remove(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
+    Path(name): Path<String>,
 ) -> Result<Json<Demo>, Response> {
-    let Path(name) = name.map_err(|error| failed(error.status(), error.body_text()))?;
     if !node.pipelines.spec(&name).is_some_and(|spec| is_demo(&spec)) {
         let why =
             format!("there is no demo named {name}: `millstream pipeline delete` deletes other pipelines");

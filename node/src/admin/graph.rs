@@ -1,7 +1,6 @@
 //! The route of a pipeline's graph.
 
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use millstream_api::graph::{Graph, NodeKind};
@@ -10,6 +9,7 @@ use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{PipelineError, graph_of};
 
 use super::demo::is_demo;
+use super::extract::Path;
 use super::gate::Caller;
 use super::history::traffic_of;
 use super::route::{self, Routes};
@@ -22,9 +22,8 @@ pub(super) fn routes() -> Routes {
 async fn graph(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
+    Path(name): Path<String>,
 ) -> Result<Json<Graph>, Refused> {
-    let Path(name) = name.map_err(|error| refused(error.status(), error.body_text()))?;
     let Some(spec) = node.pipelines.spec(&name) else {
         return Err(refused(StatusCode::NOT_FOUND, PipelineError::Unknown(name)));
     };

@@ -4,8 +4,7 @@ pub(super) mod changes;
 
 use std::collections::BTreeMap;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use millstream_api::groups::{Group, GroupList, GroupListParameters, GroupParameters, ListedGroup};
@@ -13,6 +12,7 @@ use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_client::GroupListing;
 
+use super::extract::Query;
 use super::gate::Caller;
 use super::page::Page;
 use super::parts::Host;
@@ -35,9 +35,8 @@ pub(super) fn routes() -> Routes {
 async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<GroupListParameters>, QueryRejection>,
+    Query(parameters): Query<GroupListParameters>,
 ) -> Result<Json<GroupList>, Refused> {
-    let Query(parameters) = parameters?;
     let page = Page::new(parameters.search.as_deref(), parameters.offset, parameters.limit)?;
     if let Some(topic) = &parameters.topic {
         caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(topic))])?;
@@ -106,9 +105,8 @@ fn dead_coordinators(host: &Host) -> Vec<i32> {
 async fn describe(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<GroupParameters>, QueryRejection>,
+    Query(GroupParameters { name }): Query<GroupParameters>,
 ) -> Result<Json<Group>, Refused> {
-    let Query(GroupParameters { name }) = parameters?;
     let survey = Survey::new(&node.broker, &caller).await?;
     let mut group = find(&node.broker, &survey, &name).await?.ok_or_else(|| unknown_group(&name))?;
     survey.add_lag(std::slice::from_mut(&mut group)).await?;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use millstream_api::history::{History, HistoryParameters, Traffic, TrafficParameters};
@@ -15,6 +14,7 @@ use millstream_pipelines::history::{
     ClusterHistory, HistoryQuery, INTERVAL_MS, Metric, SLOTS, Selection, Split, slot_at,
 };
 
+use super::extract::Query;
 use super::gate::Caller;
 use super::route::{self, Routes};
 use super::{AdminParts, Node, Refused, refused};
@@ -38,9 +38,8 @@ pub(super) fn routes() -> Routes {
 async fn history(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<HistoryParameters>, QueryRejection>,
+    Query(parameters): Query<HistoryParameters>,
 ) -> Result<Json<History>, Refused> {
-    let Query(parameters) = parameters.map_err(|error| refused(error.status(), error.body_text()))?;
     let HistoryParameters { topic, group, pipeline, stage, partial } = parameters;
     let named = [
         topic.as_deref().map(Resource::Topic),
@@ -70,9 +69,8 @@ async fn history(
 async fn traffic(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<TrafficParameters>, QueryRejection>,
+    Query(parameters): Query<TrafficParameters>,
 ) -> Result<Json<BTreeMap<String, Traffic>>, Refused> {
-    let Query(parameters) = parameters.map_err(|error| refused(error.status(), error.body_text()))?;
     let topics: Vec<&str> = parameters.topics.split(',').take(TOPICS_MAX + 1).collect();
     if topics.len() > TOPICS_MAX {
         return Err(refused(

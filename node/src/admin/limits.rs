@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::rejection::{JsonRejection, PathRejection};
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use millstream_api::limits::PrefixLimits;
@@ -11,11 +10,10 @@ use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::PrefixLimitsError;
 
+use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::route::{self, Routes};
-use super::{Node, Refused, read, refused};
-
-type Prefix = Result<Path<String>, PathRejection>;
+use super::{Node, Refused, refused};
 
 pub(super) fn routes() -> Routes {
     Routes::default()
@@ -42,17 +40,14 @@ async fn list(
 
 async fn set(
     State(node): Node,
-    prefix: Prefix,
-    request: Result<Json<PrefixLimits>, JsonRejection>,
+    Path(prefix): Path<String>,
+    JsonBody(request): JsonBody<PrefixLimits>,
 ) -> Result<Json<PrefixLimits>, Refused> {
-    let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
-    let request = read(request)?;
     node.limits.set(&prefix, request).await.map_err(limits_failed)?;
     Ok(Json(request))
 }
 
-async fn delete(State(node): Node, prefix: Prefix) -> Result<StatusCode, Refused> {
-    let Path(prefix) = prefix.map_err(|error| refused(error.status(), error.body_text()))?;
+async fn delete(State(node): Node, Path(prefix): Path<String>) -> Result<StatusCode, Refused> {
     node.limits.delete(&prefix).await.map_err(limits_failed)?;
     Ok(StatusCode::NO_CONTENT)
 }

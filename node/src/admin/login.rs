@@ -1,8 +1,7 @@
 //! Routes for tokens: a client gets one for its user and password, lists its own, and revokes them.
 
 use axum::body::Bytes;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::{HeaderName, StatusCode, header};
 use axum::{Extension, Json};
 use millstream_api::users::{ListedToken, LoginRequest, NewLogin};
@@ -12,6 +11,7 @@ use millstream_broker::metadata::ProposeError;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 
+use super::extract::Path;
 use super::gate::{Caller, Login};
 use super::parts::AdminParts;
 use super::route::{self, Routes};
@@ -104,9 +104,8 @@ fn visible(node: &AdminParts, caller: &Caller) -> Vec<ListedToken> {
 async fn revoke(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    id: Result<Path<String>, PathRejection>,
+    Path(id): Path<String>,
 ) -> Result<StatusCode, Refused> {
-    let Path(id) = id.map_err(|error| refused(error.status(), error.body_text()))?;
     // The error is the same for the tokens of other users, so it does not reveal that they exist.
     if !visible(&node, &caller).iter().any(|token| token.id == id) {
         return Err(refused(StatusCode::NOT_FOUND, format!("there is no token {id:?}")));

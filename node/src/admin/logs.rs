@@ -4,8 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
@@ -14,6 +13,7 @@ use millstream_pipelines::LogsQuery;
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
 use tokio::sync::Semaphore;
 
+use super::extract::Query;
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::route::{self, Routes};
@@ -36,9 +36,8 @@ async fn logs(
     State(node): Node,
     Extension(waiters): Extension<Arc<Semaphore>>,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<LogsParameters>, QueryRejection>,
+    Query(parameters): Query<LogsParameters>,
 ) -> Result<Json<Logs>, Response> {
-    let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
     let LogsParameters { pipeline, stage, plugin, after, newest, wait_ms } = parameters;
     let after = after.map_or(Ok(Vec::new()), |after| serde_json::from_str::<Vec<LogsPosition>>(&after));
     let after = after.map_err(|error| {

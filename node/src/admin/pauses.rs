@@ -1,7 +1,6 @@
 //! Routes that pause, resume and reset a stage, a source or a sink, or all of a pipeline, and the one that flushes a pipeline.
 
-use axum::extract::rejection::{JsonRejection, PathRejection};
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
@@ -9,12 +8,13 @@ use millstream_api::pipelines::{FlushOutcome, PauseOutcome, ResetOutcome, ResetR
 use millstream_pipelines::{FlushError, PauseError, PipelineError, ResetError};
 use serde::Deserialize;
 
+use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::owner::FromOwner;
 use super::route::{self, Routes};
 use super::team_access::permit_topics;
 use super::viewer::{NEEDS_INPUTS, NOW, Viewer};
-use super::{Node, failed, pipeline_failed};
+use super::{Node, pipeline_failed};
 
 /// The pipeline or the stage that a path names.
 #[derive(Debug, Deserialize)]
@@ -23,8 +23,6 @@ struct Part {
     /// None stands for the whole pipeline.
     stage: Option<String>,
 }
-
-type Named = Result<Path<Part>, PathRejection>;
 
 pub(super) fn routes() -> Routes {
     Routes::default()
@@ -41,7 +39,7 @@ pub(super) fn routes() -> Routes {
 async fn pause(
     State(node): Node,
     owner: Option<Extension<FromOwner>>,
-    named: Named,
+    named: Path<Part>,
 ) -> Result<Json<PauseOutcome>, Response> {
     set_paused(State(node), owner.is_some(), named, true).await
 }
@@ -49,7 +47,7 @@ async fn pause(
 async fn resume(
     State(node): Node,
     owner: Option<Extension<FromOwner>>,
-    named: Named,
+    named: Path<Part>,
 ) -> Result<Json<PauseOutcome>, Response> {
     set_paused(State(node), owner.is_some(), named, false).await
 }
@@ -57,10 +55,9 @@ async fn resume(
 async fn set_paused(
     State(node): Node,
     is_owner: bool,
-    named: Named,
+    Path(Part { pipeline, stage }): Path<Part>,
     is_paused: bool,
 ) -> Result<Json<PauseOutcome>, Response> {
-    let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
     let outcome = match is_owner {
         // `millstream run` starts new parts in an order of its own.
         true => node.pipelines.pause_ahead(&pipeline, stage.as_deref(), is_paused).await,
@@ -72,9 +69,8 @@ async fn set_paused(
 async fn flush(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    named: Named,
+    Path(Part { pipeline, stage }): Path<Part>,
 ) -> Result<Json<FlushOutcome>, Response> {
-    let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
     // The pipeline may have changed while the body of the request arrived.
     permit_topics(&node, &caller, &pipeline)?;
     let mut flushed = match &stage {
@@ -94,11 +90,9 @@ async fn flush(
 async fn reset(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    named: Named,
-    request: Result<Json<ResetRequest>, JsonRejection>,
+    Path(Part { pipeline, stage }): Path<Part>,
+    JsonBody(request): JsonBody<ResetRequest>,
 ) -> Result<Json<ResetOutcome>, Response> {
-    let Path(Part { pipeline, stage }) = named.map_err(|error| failed(error.status(), error.body_text()))?;
-    let Json(request) = request.map_err(|error| failed(error.status(), error.body_text()))?;
     let permit = || permit_topics(&node, &caller, &pipeline).map_err(|refused| refused.1);
     node.pipelines
         .reset(&pipeline, stage.as_deref(), &request, Box::new(permit))

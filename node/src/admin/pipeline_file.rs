@@ -1,7 +1,6 @@
 //! Routes for editors of pipeline files: the applied file, the schema of all files, and the trial of a stage.
 
-use axum::extract::rejection::{JsonRejection, PathRejection};
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
@@ -10,12 +9,13 @@ use millstream_api::trial::{TrialOutcome, TrialRequest};
 use millstream_pipelines::PluginSchemas;
 use serde_json::Value;
 
+use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::hidden_names::HiddenNames;
 use super::route::{self, Routes};
 use super::team_access::permit_check;
 use super::typed::Encoded;
-use super::{Node, Refused, failed, pipeline_failed, read, refused};
+use super::{Node, Refused, pipeline_failed, refused};
 
 pub(super) fn routes() -> Routes {
     Routes::default()
@@ -24,11 +24,7 @@ pub(super) fn routes() -> Routes {
         .serve(route::TRY_STAGE, try_stage)
 }
 
-async fn file(
-    State(node): Node,
-    name: Result<Path<String>, PathRejection>,
-) -> Result<Json<AppliedFile>, Response> {
-    let Path(name) = name.map_err(|error| failed(error.status(), error.body_text()))?;
+async fn file(State(node): Node, Path(name): Path<String>) -> Result<Json<AppliedFile>, Response> {
     node.pipelines.applied_file(&name).map(Json).map_err(pipeline_failed)
 }
 
@@ -41,9 +37,8 @@ async fn schema() -> Result<Json<Value>, Refused> {
 async fn try_stage(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    request: Result<Json<TrialRequest>, JsonRejection>,
+    JsonBody(request): JsonBody<TrialRequest>,
 ) -> Result<Encoded<TrialOutcome>, Refused> {
-    let request = read(request)?;
     let TrialRequest { file, text, plugins, .. } = &request;
     permit_check(
         &node,

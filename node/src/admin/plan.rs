@@ -1,7 +1,6 @@
 //! The route that plans the change of a pipeline, and the permissions for changes of existing topics.
 
-use axum::extract::rejection::{JsonRejection, QueryRejection};
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::{Extension, Json};
 use millstream_api::error::{FileProblem, Severity};
 use millstream_api::pipelines::ApplyRequest;
@@ -11,13 +10,14 @@ use millstream_broker::security::acl::Operation;
 use millstream_pipelines::to_api;
 use millstream_runtime::pipeline::{PipelineSpec, parse};
 
+use super::extract::{JsonBody, Query};
 use super::gate::Caller;
 use super::hidden_names::HiddenNames;
 use super::pipeline_access::subjects_declared_by;
 use super::route::{self, Routes};
 use super::team_access::permit_file;
 use super::typed::Encoded;
-use super::{AdminParts, Node, Refused, pipeline_failed, read, refused};
+use super::{AdminParts, Node, Refused, pipeline_failed, refused};
 
 /// Most bytes of the files that come before the planned one.
 const EARLIER_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -29,11 +29,9 @@ pub(super) fn routes() -> Routes {
 async fn plan(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<ApplyParameters>, QueryRejection>,
-    request: Result<Json<PlanRequest>, JsonRejection>,
+    Query(parameters): Query<ApplyParameters>,
+    JsonBody(request): JsonBody<PlanRequest>,
 ) -> Result<Encoded<PipelinePlan>, Refused> {
-    let Query(parameters) = parameters.map_err(|error| refused(error.status(), error.body_text()))?;
-    let request = read(request)?;
     if request.after.iter().map(String::len).sum::<usize>() > EARLIER_BYTES_MAX {
         let why =
             format!("the files have more than {EARLIER_BYTES_MAX} bytes together: plan fewer at a time");

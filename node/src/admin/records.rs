@@ -21,8 +21,7 @@ pub(super) mod shown;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
@@ -43,6 +42,7 @@ use self::page::page;
 use self::schemas::RecordSchemas;
 use self::select::Reader;
 use self::shown::Shown;
+use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::route::{self, Routes};
@@ -104,10 +104,9 @@ pub(super) fn reader(node: &AdminParts, topic: TopicClient) -> Reader {
 async fn read_page(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    parameters: Result<Query<ReadParameters>, QueryRejection>,
+    Path(name): Path<String>,
+    Query(parameters): Query<ReadParameters>,
 ) -> Result<Json<RecordPage>, Refused> {
-    let (Path(name), Query(parameters)) = (name?, parameters?);
     refuse_conditions(&parameters)?;
     let limit = page_limit(parameters.limit)?;
     let reader = reader(&node, open(&node, &caller, &name).await?);
@@ -121,9 +120,8 @@ async fn read_page(
 async fn read_one(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    place: Result<Path<(String, i32, i64)>, PathRejection>,
+    Path((name, partition, offset)): Path<(String, i32, i64)>,
 ) -> Result<Json<TopicRecord>, Refused> {
-    let Path((name, partition, offset)) = place?;
     let reader = reader(&node, open(&node, &caller, &name).await?);
     let lane = Lane::of_record(&reader.topic, partition, offset).await?;
     let shown = Shown::whole(&name).decoded_with(RecordSchemas::new(&node, &caller));
@@ -134,11 +132,10 @@ async fn read_one(
 async fn send_records(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    parameters: Result<Query<SendParameters>, QueryRejection>,
+    Path(name): Path<String>,
+    Query(parameters): Query<SendParameters>,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<SendOutcome>), Refused> {
-    let (Path(name), Query(parameters)) = (name?, parameters?);
     let topic = open(&node, &caller, &name).await?;
     let schemas = RecordSchemas::new(&node, &caller);
     let parsed = tokio::task::spawn_blocking(move || {

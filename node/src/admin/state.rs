@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
@@ -20,11 +19,12 @@ use millstream_runtime::state::StateEntry;
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
+use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::route::{self, Routes};
 use super::viewer::NOW;
-use super::{Node, Refused, failed, refused};
+use super::{Node, Refused, refused};
 
 /// The number of reads that are answered at a time. Others wait, because each needs memory for its entries.
 const READS_MAX: usize = 8;
@@ -55,9 +55,8 @@ pub(super) fn routes() -> Routes {
 async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    selection: Result<Query<StateParameters>, QueryRejection>,
+    Query(selection): Query<StateParameters>,
 ) -> Result<Json<StatePlaces>, Response> {
-    let Query(selection) = selection.map_err(|error| failed(error.status(), error.body_text()))?;
     let stages = stages_of(&node, &caller, &selection)?;
     Ok(Json(node.queries.state_places(stages).await))
 }
@@ -89,12 +88,9 @@ async fn entries(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Extension(reads): Extension<Arc<Semaphore>>,
-    store: Result<Path<StorePath>, PathRejection>,
-    parameters: Result<Query<StoreParameters>, QueryRejection>,
+    Path(StorePath { pipeline, stage, store }): Path<StorePath>,
+    Query(parameters): Query<StoreParameters>,
 ) -> Result<Json<StorePage>, Response> {
-    let Path(StorePath { pipeline, stage, store }) =
-        store.map_err(|error| failed(error.status(), error.body_text()))?;
-    let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
     let store = StoreId { of: StageId { pipeline, stage }, store };
     permit(&node, &caller, &store)?;
     let wanted = Wanted::new(parameters)?;

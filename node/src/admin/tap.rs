@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::{Body, Bytes};
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
@@ -17,6 +16,7 @@ use millstream_pipelines::{ClusterQueries, ClusterTap, TapUpdate};
 use millstream_runtime::stage::{TapError, TapFilter, TapSide};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::extract::Query;
 use super::gate::{Caller, Login};
 use super::parts::AdminParts;
 use super::pipeline_access::shown_by;
@@ -39,9 +39,8 @@ async fn tap(
     State(node): Node,
     Extension(permits): Extension<Arc<Semaphore>>,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<TapParameters>, QueryRejection>,
+    Query(parameters): Query<TapParameters>,
 ) -> Result<Response, Response> {
-    let Query(parameters) = parameters.map_err(|error| failed(error.status(), error.body_text()))?;
     let schemas = RecordSchemas::new(&node, &caller);
     let reader = Reader::new(node.clone(), caller, &parameters)?;
     let TapParameters { pipeline, stage, side, partition, key, value_contains, fate } = parameters;

@@ -3,8 +3,7 @@
 pub(super) mod changes;
 pub(super) mod settings;
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use millstream_api::topics::{ListedTopic, Partition, Topic, TopicKind, TopicList, TopicListParameters};
@@ -13,6 +12,7 @@ use millstream_broker::security::acl::Operation;
 use millstream_pipelines::backend::Snapshot;
 use millstream_pipelines::is_node_topic;
 
+use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::page::Page;
 use super::parts::Host;
@@ -35,9 +35,8 @@ pub(super) fn routes() -> Routes {
 async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<TopicListParameters>, QueryRejection>,
+    Query(parameters): Query<TopicListParameters>,
 ) -> Result<Json<TopicList>, Refused> {
-    let Query(parameters) = parameters?;
     let page = Page::new(parameters.search.as_deref(), parameters.offset, parameters.limit)?;
     let snapshot = node.broker.snapshot();
     let topics = snapshot.topics().into_iter().map(|topic| topic.name);
@@ -71,9 +70,8 @@ async fn list(
 async fn describe(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
+    Path(name): Path<String>,
 ) -> Result<Json<Topic>, Refused> {
-    let Path(name) = name?;
     let (mut topics, silent_brokers) = measure(&node.broker, &caller, std::slice::from_ref(&name)).await?;
     let partitions = topics.remove(&name).ok_or_else(|| unknown_topic(&name))?;
     let snapshot = node.broker.snapshot();

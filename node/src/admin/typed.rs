@@ -4,8 +4,7 @@
 use std::marker::PhantomData;
 
 use axum::body::Bytes;
-use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -13,6 +12,8 @@ use millstream_api::records::RecordsBody;
 use millstream_api::request::{Component, Empty, Lines, Text};
 use millstream_api::route::Endpoint;
 use millstream_api::users::LoginRequest;
+
+use super::extract::{JsonBody, Path, Query};
 
 /// A handler, with the arguments `Args`, that has the types of the route `E`.
 #[diagnostic::on_unimplemented(message = "this handler does not have the types of the route `{E}`")]
@@ -43,10 +44,10 @@ pub(super) trait Reads<Q, B> {}
 impl<Q, B, T> Reads<Q, B> for State<T> {}
 impl<Q, B, T> Reads<Q, B> for Extension<T> {}
 impl<Q, B, T> Reads<Q, B> for Option<Extension<T>> {}
-impl<Q, B, T> Reads<Q, B> for Result<Path<T>, PathRejection> {}
+impl<Q, B, T> Reads<Q, B> for Path<T> {}
 impl<Q, B> Reads<Q, B> for HeaderMap {}
-impl<Q, B> Reads<Q, B> for Result<Query<Q>, QueryRejection> {}
-impl<Q, B> Reads<Q, B> for Result<Json<B>, JsonRejection> {}
+impl<Q, B> Reads<Q, B> for Query<Q> {}
+impl<Q, B> Reads<Q, B> for JsonBody<B> {}
 impl<Q> Reads<Q, Component> for Bytes {}
 impl<Q> Reads<Q, RecordsBody> for Bytes {}
 /// The body of a login may be empty.

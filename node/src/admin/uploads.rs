@@ -2,18 +2,16 @@
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_api::plugins::{InspectedPlugin, SIGNATURE_HEADER, StoredPlugin, plugin_hash};
 use millstream_pipelines::PluginStoreError;
 
+use super::extract::Path;
 use super::route::{self, Routes};
 use super::{AdminParts, Node, Refused, check_failed, refused};
-
-type Hash = Result<Path<String>, PathRejection>;
 
 pub(super) fn routes() -> Routes {
     Routes::default()
@@ -29,11 +27,10 @@ async fn list(State(node): Node) -> Result<Json<Vec<StoredPlugin>>, Refused> {
 
 async fn upload(
     State(node): Node,
-    sha256: Hash,
+    Path(sha256): Path<String>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<StatusCode, Refused> {
-    let Path(sha256) = sha256.map_err(|error| refused(error.status(), error.body_text()))?;
     store(node, Some(sha256), &headers, body).await.map(|_| StatusCode::NO_CONTENT)
 }
 
@@ -61,8 +58,7 @@ async fn store(
     stored.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?.map_err(store_failed)
 }
 
-async fn inspect(State(node): Node, sha256: Hash) -> Result<Json<InspectedPlugin>, Refused> {
-    let Path(sha256) = sha256.map_err(|error| refused(error.status(), error.body_text()))?;
+async fn inspect(State(node): Node, Path(sha256): Path<String>) -> Result<Json<InspectedPlugin>, Refused> {
     let inspected = node.pipelines.inspect(sha256).await;
     inspected.map_err(|error| refused(check_failed(&error), error))?.map(Json).map_err(store_failed)
 }

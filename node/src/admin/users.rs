@@ -1,8 +1,7 @@
 //! Routes for users, who log in with passwords: at this listener, and at Kafka listeners with SASL.
 
 use axum::Json;
-use axum::extract::rejection::{JsonRejection, PathRejection};
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use millstream_api::users::{CreateUserRequest, ListedUser, PasswordRequest};
 use millstream_broker::admin::AccessError;
@@ -10,9 +9,10 @@ use millstream_broker::metadata::ProposeError;
 use millstream_broker::security::ScramMechanism;
 use zeroize::Zeroizing;
 
+use super::extract::{JsonBody, Path};
 use super::parts::AdminParts;
 use super::route::{self, Routes};
-use super::{Node, Refused, read, refused};
+use super::{Node, Refused, refused};
 
 pub(super) fn routes() -> Routes {
     Routes::default()
@@ -43,9 +43,8 @@ fn find(node: &AdminParts, user: &str) -> Result<ListedUser, Refused> {
 
 async fn create(
     State(node): Node,
-    request: Result<Json<CreateUserRequest>, JsonRejection>,
+    JsonBody(CreateUserRequest { user, password }): JsonBody<CreateUserRequest>,
 ) -> Result<(StatusCode, Json<ListedUser>), Refused> {
-    let CreateUserRequest { user, password } = read(request)?;
     let password = Zeroizing::new(password);
     if let Some(wrong) = wrong_name(&user) {
         return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, wrong));
@@ -60,19 +59,16 @@ async fn create(
 
 async fn set_password(
     State(node): Node,
-    user: Result<Path<String>, PathRejection>,
-    request: Result<Json<PasswordRequest>, JsonRejection>,
+    Path(user): Path<String>,
+    JsonBody(PasswordRequest { password }): JsonBody<PasswordRequest>,
 ) -> Result<Json<ListedUser>, Refused> {
-    let Path(user) = user.map_err(|error| refused(error.status(), error.body_text()))?;
-    let PasswordRequest { password } = read(request)?;
     let password = Zeroizing::new(password);
     find(&node, &user)?;
     node.broker().set_password(&user, &password).await.map_err(access_failed)?;
     find(&node, &user).map(Json)
 }
 
-async fn delete(State(node): Node, user: Result<Path<String>, PathRejection>) -> Result<StatusCode, Refused> {
-    let Path(user) = user.map_err(|error| refused(error.status(), error.body_text()))?;
+async fn delete(State(node): Node, Path(user): Path<String>) -> Result<StatusCode, Refused> {
     find(&node, &user)?;
     node.broker().delete_user(&user).await.map_err(access_failed)?;
     Ok(StatusCode::NO_CONTENT)

@@ -1,7 +1,6 @@
 //! Routes that list, deploy, promote, roll back, approve and reject versions of plugins.
 
-use axum::extract::rejection::{JsonRejection, PathRejection};
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
@@ -14,15 +13,13 @@ use millstream_pipelines::{Version, Versions, WaitingVersion, to_api};
 use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
 
+use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::route::{self, Routes};
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
-use super::{Node, Refused, pipeline_failed, read, refused};
-
-/// The names of the pipeline and the plugin in a path.
-type Named = Result<Path<(String, String)>, PathRejection>;
+use super::{Node, Refused, pipeline_failed, refused};
 
 type Answer = (StatusCode, Json<DeployOutcome>);
 
@@ -56,11 +53,9 @@ async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<L
 async fn deploy(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    named: Named,
-    request: Result<Json<DeployRequest>, JsonRejection>,
+    Path((pipeline, plugin)): Path<(String, String)>,
+    JsonBody(request): JsonBody<DeployRequest>,
 ) -> Result<Answer, Response> {
-    let (pipeline, plugin) = names(named)?;
-    let request = read(request)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
     node.deployments
         .deploy(&pipeline, &plugin, request.into(), Box::new(permit))
@@ -72,11 +67,9 @@ async fn deploy(
 async fn roll_back(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    named: Named,
-    request: Result<Json<RollbackRequest>, JsonRejection>,
+    Path((pipeline, plugin)): Path<(String, String)>,
+    JsonBody(request): JsonBody<RollbackRequest>,
 ) -> Result<Answer, Response> {
-    let (pipeline, plugin) = names(named)?;
-    let request = read(request)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
     node.deployments
         .roll_back(&pipeline, &plugin, request, Box::new(permit))
@@ -88,11 +81,9 @@ async fn roll_back(
 async fn approve(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    named: Named,
-    request: Result<Json<ApproveRequest>, JsonRejection>,
+    Path((pipeline, plugin)): Path<(String, String)>,
+    JsonBody(ApproveRequest { version, grants }): JsonBody<ApproveRequest>,
 ) -> Result<Answer, Response> {
-    let (pipeline, plugin) = names(named)?;
-    let ApproveRequest { version, grants } = read(request)?;
     let grants = parse_grants(grants)?;
     permit_grants(&node, &caller, &grants)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
@@ -105,20 +96,17 @@ async fn approve(
 
 async fn reject(
     State(node): Node,
-    named: Named,
-    request: Result<Json<RejectRequest>, JsonRejection>,
+    Path((pipeline, plugin)): Path<(String, String)>,
+    JsonBody(request): JsonBody<RejectRequest>,
 ) -> Result<Answer, Response> {
-    let (pipeline, plugin) = names(named)?;
-    let request = read(request)?;
     node.deployments.reject(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
 }
 
 async fn promote(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    named: Named,
+    Path((pipeline, plugin)): Path<(String, String)>,
 ) -> Result<Answer, Response> {
-    let (pipeline, plugin) = names(named)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
     node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await.map(answer).map_err(pipeline_failed)
 }
@@ -183,10 +171,6 @@ fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
     let tcp =
         tcp.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.tcp: {error}")))?;
     Ok(Grants { secrets, files, read, write, http, tcp, subjects })
-}
-
-fn names(named: Named) -> Result<(String, String), Refused> {
-    named.map(|Path(names)| names).map_err(|error| refused(error.status(), error.body_text()))
 }
 
 /// Returns the refusal if the client may not run code with the topics and grants of a plugin. The gate has checked the

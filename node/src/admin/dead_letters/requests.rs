@@ -8,8 +8,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::extract::rejection::{JsonRejection, PathRejection};
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use futures_util::future::BoxFuture;
@@ -23,12 +22,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
 use super::replay::Replay;
+use crate::admin::extract::{JsonBody, Path};
 use crate::admin::gate::{Caller, Login};
 use crate::admin::parts::AdminParts;
 use crate::admin::records::record_bytes;
 use crate::admin::records::schemas::RecordSchemas;
 use crate::admin::records::send::RecordBytes;
-use crate::admin::{Node, Refused, read, refused};
+use crate::admin::{Node, Refused, refused};
 
 /// The status and the outcome of a replay that has begun.
 type Replied = Result<(StatusCode, ReplayOutcome), Refused>;
@@ -36,11 +36,10 @@ type Replied = Result<(StatusCode, ReplayOutcome), Refused>;
 pub(super) async fn replay(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    request: Result<Json<ReplayRequest>, JsonRejection>,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<ReplayRequest>,
 ) -> Result<(StatusCode, Json<ReplayOutcome>), Refused> {
-    let Path(name) = name?;
-    let (status, outcome) = replay_on_node(&node, &caller, &name, read(request)?).await?;
+    let (status, outcome) = replay_on_node(&node, &caller, &name, request).await?;
     Ok((status, Json(outcome)))
 }
 

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::rejection::{JsonRejection, QueryRejection};
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use millstream_api::groups::{Group, GroupParameters, GroupReset, GroupStage, ResetGroupParameters};
@@ -18,6 +17,7 @@ use millstream_runtime::stage::{CommittedOffset, TopicPartition};
 use millstream_wire::delete_groups_request::DeleteGroupsRequest;
 
 use super::{find, unknown_group};
+use crate::admin::extract::{JsonBody, Query};
 use crate::admin::gate::Caller;
 use crate::admin::kafka::{CLIENT_ID, check, incomplete};
 use crate::admin::parts::AdminParts;
@@ -25,7 +25,7 @@ use crate::admin::route::{self, Routes};
 use crate::admin::stage_names::StageNames;
 use crate::admin::survey::Survey;
 use crate::admin::topics::unknown_topic;
-use crate::admin::{Node, Refused, read, refused};
+use crate::admin::{Node, Refused, refused};
 
 const DELETE_GROUPS_VERSION: i16 = 2;
 /// How long a commit is retried while its coordinator moves or loads.
@@ -38,11 +38,9 @@ pub(in crate::admin) fn routes() -> Routes {
 async fn reset(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<ResetGroupParameters>, QueryRejection>,
-    request: Result<Json<ResetRequest>, JsonRejection>,
+    Query(ResetGroupParameters { name, dry_run }): Query<ResetGroupParameters>,
+    JsonBody(request): JsonBody<ResetRequest>,
 ) -> Result<Json<GroupReset>, Refused> {
-    let Query(ResetGroupParameters { name, dry_run }) = parameters?;
-    let request = read(request)?;
     let survey = Survey::new(&node.broker, &caller).await?;
     let group = find_unused(&node, &caller, &survey, &name).await?;
     let committed = group.map(|group| group.partitions).unwrap_or_default();
@@ -114,9 +112,8 @@ async fn commit(survey: &Survey, group: &str, offsets: &[ResetOffset]) -> Result
 async fn delete(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    parameters: Result<Query<GroupParameters>, QueryRejection>,
+    Query(GroupParameters { name }): Query<GroupParameters>,
 ) -> Result<StatusCode, Refused> {
-    let Query(GroupParameters { name }) = parameters?;
     let survey = Survey::new(&node.broker, &caller).await?;
     let group = find_unused(&node, &caller, &survey, &name).await?.ok_or_else(|| unknown_group(&name))?;
     let request = DeleteGroupsRequest { groups_names: vec![name.into()] };

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::stream;
@@ -20,6 +19,7 @@ use super::schemas::RecordSchemas;
 use super::select::Reader;
 use super::shown::Shown;
 use super::{FOLLOWS_MAX, next_step, open, push_line, reader, refuse_conditions, streamed};
+use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::{Node, Refused, refused};
@@ -36,10 +36,9 @@ const SAMPLE_OFFSETS: i64 = 25;
 pub(super) async fn follow(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    parameters: Result<Query<ReadParameters>, QueryRejection>,
+    Path(name): Path<String>,
+    Query(mut parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {
-    let (Path(name), Query(mut parameters)) = (name?, parameters?);
     refuse_conditions(&parameters)?;
     let Ok(permit) = Arc::clone(&node.records.follows).try_acquire_owned() else {
         let why = format!("{FOLLOWS_MAX} clients follow topics already: close one");

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::{Stream, StreamExt as _, stream};
@@ -28,6 +27,7 @@ use super::schemas::RecordSchemas;
 use super::select::{Reader, Room};
 use super::shown::Shown;
 use super::{SCANS_MAX, next_step, open, page_limit, push_line, streamed};
+use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::{Node, Refused, refused};
@@ -48,10 +48,9 @@ const PIECE_BYTES: usize = 64 << 10;
 pub(super) async fn search(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    parameters: Result<Query<ReadParameters>, QueryRejection>,
+    Path(name): Path<String>,
+    Query(parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {
-    let (Path(name), Query(parameters)) = (name?, parameters?);
     let limit = page_limit(parameters.limit)?;
     let shown = Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller));
     let scan = Scan::open(node, caller, &name, &parameters, shown, limit).await?;
@@ -70,10 +69,9 @@ pub(super) async fn search(
 pub(super) async fn export(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    parameters: Result<Query<ReadParameters>, QueryRejection>,
+    Path(name): Path<String>,
+    Query(mut parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {
-    let (Path(name), Query(mut parameters)) = (name?, parameters?);
     if parameters.direction != Some(Direction::Older) {
         parameters.from.get_or_insert(Position::Beginning);
     }

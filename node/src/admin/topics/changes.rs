@@ -1,7 +1,6 @@
 //! The routes that create, change and delete topics. They send Kafka's requests, so they have the same refusals.
 
-use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use millstream_api::pipelines::Growth;
@@ -19,11 +18,12 @@ use millstream_wire::incremental_alter_configs_request::{
 };
 
 use super::settings::RESOURCE_TOPIC;
+use crate::admin::extract::{JsonBody, Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::hidden_names::HiddenNames;
 use crate::admin::kafka::{check, incomplete};
 use crate::admin::route::{self, Routes};
-use crate::admin::{Node, Refused, read, refused};
+use crate::admin::{Node, Refused, refused};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 const CREATE_PARTITIONS_VERSION: i16 = 3;
@@ -49,9 +49,10 @@ pub(in crate::admin) fn routes() -> Routes {
 async fn create(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    request: Result<Json<CreateTopicRequest>, JsonRejection>,
+    JsonBody(CreateTopicRequest { name, partitions, replication_factor, settings }): JsonBody<
+        CreateTopicRequest,
+    >,
 ) -> Result<(StatusCode, Json<CreatedTopic>), Refused> {
-    let CreateTopicRequest { name, partitions, replication_factor, settings } = read(request)?;
     caller.require_named(&node.broker, &[(Operation::Create, Resource::Topic(&name))])?;
     let mut configs = Vec::new();
     for (key, value) in settings {
@@ -78,12 +79,11 @@ async fn create(
 async fn change_settings(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    request: Result<Json<ChangeSettingsRequest>, JsonRejection>,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<ChangeSettingsRequest>,
 ) -> Result<StatusCode, Refused> {
-    let Path(name) = name?;
     let mut configs = Vec::new();
-    for (key, value) in read(request)?.settings {
+    for (key, value) in request.settings {
         let value = value.map(|value| without_unit(&key, value)).transpose()?;
         let config_operation = if value.is_some() { SET } else { RESET };
         configs.push(AlterableConfig { name: key.into(), config_operation, value: value.map(Into::into) });
@@ -103,13 +103,12 @@ async fn change_settings(
 async fn add_partitions(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
-    parameters: Result<Query<DryRunParameters>, QueryRejection>,
-    request: Result<Json<AddPartitionsRequest>, JsonRejection>,
+    Path(name): Path<String>,
+    Query(parameters): Query<DryRunParameters>,
+    JsonBody(request): JsonBody<AddPartitionsRequest>,
 ) -> Result<Json<Growth>, Refused> {
-    let Path(name) = name?;
-    let validate_only = parameters?.dry_run == Some(true);
-    let count = read(request)?.partitions;
+    let validate_only = parameters.dry_run == Some(true);
+    let count = request.partitions;
     let mut warnings = node.pipelines.growth_warnings(&name);
     if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
         warnings.iter_mut().for_each(|warning| *warning = hidden.hide(warning));
@@ -128,9 +127,8 @@ async fn add_partitions(
 async fn delete(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
+    Path(name): Path<String>,
 ) -> Result<StatusCode, Refused> {
-    let Path(name) = name?;
     let request =
         DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: TIMEOUT_MS, ..Default::default() };
     let cluster = caller.kafka(&node.broker);

@@ -1,7 +1,6 @@
 //! The route that describes the settings of a topic.
 
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::{Extension, Json};
 use millstream_api::topics::TopicSetting;
 use millstream_broker::config::{ConfigSource, ConfigType, Effect, Valid, topic_config};
@@ -9,6 +8,7 @@ use millstream_client::Target;
 use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use millstream_wire::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 
+use crate::admin::extract::Path;
 use crate::admin::gate::Caller;
 use crate::admin::kafka::{check, incomplete};
 use crate::admin::{Node, Refused};
@@ -21,9 +21,8 @@ const SET_BY_TOPIC: i8 = ConfigSource::DynamicTopic as i8;
 pub(super) async fn describe(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    name: Result<Path<String>, PathRejection>,
+    Path(name): Path<String>,
 ) -> Result<Json<Vec<TopicSetting>>, Refused> {
-    let Path(name) = name?;
     let resource = DescribeConfigsResource {
         resource_type: RESOURCE_TOPIC,
         resource_name: name.into(),
