@@ -16,7 +16,7 @@ use millstream_port::{
 pub(crate) struct AnyFactory(Arc<dyn Factory>);
 
 /// A port of any kind.
-pub(crate) struct AnyPort(Box<dyn Port>);
+pub(crate) type AnyPort = Box<dyn Port>;
 
 impl AnyFactory {
     pub(crate) fn new(factory: impl PortFactory) -> Self {
@@ -28,53 +28,6 @@ impl AnyFactory {
     }
 }
 
-impl AnyPort {
-    pub(crate) fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>> {
-        self.0.poll(max_wait)
-    }
-
-    pub(crate) fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
-        self.0.commit(commit)
-    }
-
-    pub(crate) async fn describe_topics(
-        &self,
-        topics: &[Arc<str>],
-    ) -> Result<Vec<Option<TopicInfo>>, PortError> {
-        self.0.describe_topics(topics).await
-    }
-
-    pub(crate) async fn close(self) {
-        self.0.close().await;
-    }
-
-    pub(crate) fn seek(&self, partition: &TopicPartition, to: SeekTo) {
-        self.0.seek(partition, to);
-    }
-
-    pub(crate) async fn committed(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<Option<i64>>, PortError> {
-        self.0.committed(partitions).await
-    }
-
-    pub(crate) async fn last_commits(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
-        self.0.last_commits(partitions).await
-    }
-
-    pub(crate) async fn last_value(
-        &self,
-        partition: &TopicPartition,
-        key: &[u8],
-    ) -> Result<Option<Bytes>, PortError> {
-        self.0.last_value(partition, key).await
-    }
-}
-
 /// [`PortFactory`] as a trait that can be a trait object.
 trait Factory: Send + Sync {
     fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>>;
@@ -82,12 +35,12 @@ trait Factory: Send + Sync {
 
 impl<F: PortFactory> Factory for F {
     fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
-        Box::pin(async { Ok(AnyPort(Box::new(PortFactory::open(self, request).await?))) })
+        Box::pin(async { Ok(Box::new(PortFactory::open(self, request).await?) as AnyPort) })
     }
 }
 
 /// [`RunnerPort`] as a trait that can be a trait object.
-trait Port: Send + Sync {
+pub(crate) trait Port: Send + Sync {
     fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>>;
 
     fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>>;
