@@ -60,7 +60,7 @@ struct Shown<'a> {
     offset: i64,
     timestamp: Option<i64>,
     /// Null if no stage has written the record.
-    error: Option<ShownError<'a>>,
+    error: Option<&'a Error>,
     #[serde(flatten, serialize_with = "key")]
     key: Option<&'a [u8]>,
     #[serde(flatten, serialize_with = "value")]
@@ -70,21 +70,6 @@ struct Shown<'a> {
     headers: Vec<RecordHeader<'a>>,
     /// Number of further headers, whose names are not UTF-8.
     unreadable_headers: usize,
-}
-
-#[derive(Serialize)]
-struct ShownError<'a> {
-    reason: &'a str,
-    stage: &'a str,
-    plugin: Option<&'a str>,
-    version: Option<&'a str>,
-    sha256: Option<&'a str>,
-    topic: &'a str,
-    partition: i32,
-    offset: i64,
-    timestamp: Option<i64>,
-    truncated: Option<u64>,
-    batch_records: Option<u64>,
 }
 
 pub(super) fn run(args: &ShowArgs, output: &mut Output) -> Result<(), Failure> {
@@ -181,26 +166,13 @@ fn show(topic: &str, letter: &Letter, decoder: &mut Decoder, output: &mut Output
 }
 
 fn shown<'a>(topic: &'a str, letter: &'a Letter, json: &'a RecordJson) -> Shown<'a> {
-    let error = letter.error.as_ref().map(|error| ShownError {
-        reason: &error.reason,
-        stage: &error.stage,
-        plugin: error.plugin.as_deref(),
-        version: error.version.as_deref(),
-        sha256: error.sha256.as_deref(),
-        topic: &error.topic,
-        partition: error.partition,
-        offset: error.offset,
-        timestamp: error.timestamp,
-        truncated: error.truncated,
-        batch_records: error.batch_records,
-    });
     let header = |(key, value): &'a (String, Option<Vec<u8>>)| RecordHeader { key, value: value.as_deref() };
     Shown {
         topic,
         partition: letter.partition,
         offset: letter.offset,
         timestamp: letter.timestamp,
-        error,
+        error: letter.error.as_ref(),
         key: readable(json.key.as_ref(), letter.key.as_deref()),
         value: readable(json.value.as_ref(), letter.value.as_deref()),
         schemas: json.schema_fields(),

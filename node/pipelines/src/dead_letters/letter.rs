@@ -3,6 +3,7 @@
 use millstream_base::ids::TopicName;
 use millstream_runtime::printable::printable;
 use millstream_runtime::stage::dead_letter_headers as names;
+use serde::Serialize;
 
 pub(super) type Header = (String, Option<Vec<u8>>);
 
@@ -26,14 +27,14 @@ pub struct Letter {
     pub unreadable: usize,
 }
 
-/// The error of a letter, and the position of the original record.
-#[derive(Debug, Clone, Default, PartialEq)]
+/// The error of a letter, and the position of the original record. `dlq show --json` prints its fields.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Error {
     pub reason: String,
+    pub stage: String,
     pub plugin: Option<String>,
     pub version: Option<String>,
     pub sha256: Option<String>,
-    pub stage: String,
     pub topic: String,
     pub partition: i32,
     pub offset: i64,
@@ -44,6 +45,7 @@ pub struct Error {
     /// Number of records, if the value is a whole batch.
     pub batch_records: Option<u64>,
     /// The partition and the offset in the repartition topic of a stage with several inputs.
+    #[serde(skip)]
     pub repartitioned: Option<(i32, i64)>,
 }
 
