@@ -67,7 +67,7 @@ pub(crate) use ticks::Ticks;
 pub(crate) use turn::Turn;
 pub(crate) use typed::{message_bytes, put_body};
 pub(crate) use usage::{CallUsage, InstanceUsage, PluginUsage, VersionUsage};
-pub(crate) use usage_metrics::UsageFamilies;
+pub(crate) use usage_metrics::{UsageFamilies, family};
 pub(crate) use wasi::link as link_wasi;
 
 /// A compiled and linked component or module that follows its contract.

@@ -3,6 +3,7 @@
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+#[derive(Default)]
 pub(crate) struct ClusterMetrics {
     without_leader: Gauge,
     under_replicated: Gauge,
@@ -11,11 +12,7 @@ pub(crate) struct ClusterMetrics {
 
 impl ClusterMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            without_leader: Gauge::default(),
-            under_replicated: Gauge::default(),
-            under_min_isr: Gauge::default(),
-        };
+        let metrics = Self::default();
         let cluster = registry.sub_registry_with_prefix("cluster_partitions");
         cluster.register(
             "without_leader",

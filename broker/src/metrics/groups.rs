@@ -37,6 +37,7 @@ pub(crate) struct LagTotals {
     pub(crate) unknown_partitions: usize,
 }
 
+#[derive(Default)]
 pub(crate) struct GroupMetrics {
     states: Family<StateLabels, Gauge>,
     lag: Family<GroupLabels, Gauge>,
@@ -47,13 +48,7 @@ pub(crate) struct GroupMetrics {
 
 impl GroupMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            states: Family::default(),
-            lag: Family::default(),
-            left_out: Gauge::default(),
-            unknown_partitions: Gauge::default(),
-            shown: Mutex::default(),
-        };
+        let metrics = Self::default();
         registry.register(
             "groups",
             "Groups that this broker coordinates, by protocol and state",

@@ -12,6 +12,7 @@ use crate::ids::TopicName;
 
 type Counters = Family<TopicLabel, Counter>;
 
+#[derive(Default)]
 pub(crate) struct TopicMetrics {
     records_in: Counters,
     bytes_in: Counters,
@@ -30,13 +31,7 @@ struct Traffic {
 
 impl TopicMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            records_in: Family::default(),
-            bytes_in: Family::default(),
-            records_out: Family::default(),
-            bytes_out: Family::default(),
-            topics: RwLock::default(),
-        };
+        let metrics = Self::default();
         let topics = registry.sub_registry_with_prefix("topic");
         let (records, bytes) = (|| Unit::Other("records".to_owned()), || Unit::Bytes);
         let help = "Records appended to a topic by clients";

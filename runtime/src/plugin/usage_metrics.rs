@@ -6,7 +6,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::{Metric, Registry, Unit};
 
 use super::metrics::Labels;
 use super::usage::CallUsage;
@@ -26,52 +26,51 @@ pub(crate) struct UsageFamilies {
     instances: Family<Labels, Gauge>,
 }
 
-impl Default for UsageFamilies {
-    fn default() -> Self {
-        let call_seconds = || Histogram::new(exponential_buckets(0.000_01, 4.0, 10));
-        Self {
-            calls: Family::new_with_constructor(call_seconds),
-            failed_calls: Family::default(),
-            records_in: Family::default(),
-            records_out: Family::default(),
-            cpu: Family::default(),
-            throttled: Family::default(),
-            memory: Family::default(),
-            instances: Family::default(),
-        }
-    }
+/// Creates a family of metrics, and registers it.
+pub(crate) fn family<F: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> F {
+    let family = F::default();
+    registry.register(name, help, family.clone());
+    family
+}
+
+fn family_with_unit<F>(registry: &mut Registry, name: &str, help: &str, unit: Unit) -> F
+where
+    F: Metric + Clone + Default,
+{
+    let family = F::default();
+    registry.register_with_unit(name, help, unit, family.clone());
+    family
 }
 
 impl UsageFamilies {
-    pub(crate) fn register(&self, registry: &mut Registry) {
-        registry.register_with_unit(
-            "plugin_call",
-            "Time of a plugin's calls",
-            Unit::Seconds,
-            self.calls.clone(),
-        );
-        registry.register(
-            "plugin_failed_calls",
-            "Calls of a plugin that ended with an error",
-            self.failed_calls.clone(),
-        );
-        registry.register(
-            "plugin_records_in",
-            "Records that a plugin's calls received",
-            self.records_in.clone(),
-        );
-        registry.register(
-            "plugin_records_out",
-            "Records that a plugin's calls returned",
-            self.records_out.clone(),
-        );
-        let help = "CPU time of a plugin's calls";
-        registry.register_with_unit("plugin_cpu", help, Unit::Seconds, self.cpu.clone());
-        let help = "How long a plugin has waited because of cpu_percent_max";
-        registry.register_with_unit("plugin_throttled", help, Unit::Seconds, self.throttled.clone());
-        let help = "Memory of a plugin's instances";
-        registry.register_with_unit("plugin_memory", help, Unit::Bytes, self.memory.clone());
-        registry.register("plugin_instances", "Running instances of a plugin", self.instances.clone());
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        let call_seconds: fn() -> Histogram = || Histogram::new(exponential_buckets(0.000_01, 4.0, 10));
+        let calls = Family::new_with_constructor(call_seconds);
+        registry.register_with_unit("plugin_call", "Time of a plugin's calls", Unit::Seconds, calls.clone());
+        Self {
+            calls,
+            failed_calls: family(
+                registry,
+                "plugin_failed_calls",
+                "Calls of a plugin that ended with an error",
+            ),
+            records_in: family(registry, "plugin_records_in", "Records that a plugin's calls received"),
+            records_out: family(registry, "plugin_records_out", "Records that a plugin's calls returned"),
+            cpu: family_with_unit(registry, "plugin_cpu", "CPU time of a plugin's calls", Unit::Seconds),
+            throttled: family_with_unit(
+                registry,
+                "plugin_throttled",
+                "How long a plugin has waited because of cpu_percent_max",
+                Unit::Seconds,
+            ),
+            memory: family_with_unit(
+                registry,
+                "plugin_memory",
+                "Memory of a plugin's instances",
+                Unit::Bytes,
+            ),
+            instances: family(registry, "plugin_instances", "Running instances of a plugin"),
+        }
     }
 
     /// Returns the metrics of one plugin in a stage. The stage's labels come first.
@@ -145,6 +144,6 @@ impl UsageMetrics {
 #[cfg(test)]
 impl UsageMetrics {
     pub(super) fn unexported() -> Self {
-        UsageFamilies::default().of(&Labels::new(), "")
+        UsageFamilies::register(&mut Registry::default()).of(&Labels::new(), "")
     }
 }

@@ -13,7 +13,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 use super::lags::Lags;
-use crate::plugin::{Labels, PluginMetricFamilies, PluginUsage, UsageFamilies};
+use crate::plugin::{Labels, PluginMetricFamilies, PluginUsage, UsageFamilies, family};
 use crate::stage::spec::StageSpec;
 use crate::stage::worker::unit::UnitCounts;
 
@@ -47,78 +47,45 @@ struct Series {
     kinds: BTreeSet<&'static str>,
 }
 
-/// Returns a histogram with small buckets, because a swap should pause a stage only for a moment.
-fn swap_seconds() -> Histogram {
-    Histogram::new(exponential_buckets(0.000_01, 2.0, 18))
+/// Registers histograms with small buckets, because a swap should pause a stage only for a moment.
+fn register_swaps(registry: &mut Registry) -> Family<Labels, Histogram> {
+    let seconds: fn() -> Histogram = || Histogram::new(exponential_buckets(0.000_01, 2.0, 18));
+    let swaps = Family::new_with_constructor(seconds);
+    let help = "Time between two batches while other versions of plugins take over";
+    registry.register_with_unit("plugin_swap", help, Unit::Seconds, swaps.clone());
+    swaps
 }
 
 impl RuntimeMetrics {
     /// Registers the metrics in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            records_in: Family::default(),
-            records_out: Family::default(),
-            records_rejected: Family::default(),
-            records_late: Family::default(),
-            bytes_in: Family::default(),
-            bytes_out: Family::default(),
-            batches_in: Family::default(),
-            commits: Family::default(),
-            errors: Family::default(),
-            lag: Family::default(),
-            swaps: Family::new_with_constructor(swap_seconds),
-            rollbacks: Family::default(),
-            of_plugins: PluginMetricFamilies::register(registry),
-            usages: UsageFamilies::default(),
-            series: Arc::default(),
-        };
+        let of_plugins = PluginMetricFamilies::register(registry);
         let registry = registry.sub_registry_with_prefix("stage");
-        registry.register(
-            "records_in",
-            "Records that a stage has read and committed",
-            metrics.records_in.clone(),
-        );
-        registry.register("records_out", "Records that a stage has written", metrics.records_out.clone());
-        registry.register(
-            "records_rejected",
-            "Records that a plugin rejected",
-            metrics.records_rejected.clone(),
-        );
-        let help = "Records that came after the event time had closed their windows or ended their wait";
-        registry.register("records_late", help, metrics.records_late.clone());
-        registry.register(
-            "bytes_in",
-            "Bytes of batches that a stage has read and committed",
-            metrics.bytes_in.clone(),
-        );
-        registry.register(
-            "bytes_out",
-            "Bytes of batches that a stage has written",
-            metrics.bytes_out.clone(),
-        );
-        registry.register(
-            "batches_in",
-            "Record batches that a stage has read and committed",
-            metrics.batches_in.clone(),
-        );
-        registry.register("commits", "Commits of outputs and offsets", metrics.commits.clone());
-        registry.register(
-            "errors",
-            "Errors that stopped or delayed a stage, by kind",
-            metrics.errors.clone(),
-        );
-        registry.register(
-            "lag",
-            "Records between a stage and the end of its partitions",
-            metrics.lag.clone(),
-        );
-        metrics.usages.register(registry);
-        let swaps = metrics.swaps.clone();
-        let help = "Time between two batches while other versions of plugins take over";
-        registry.register_with_unit("plugin_swap", help, Unit::Seconds, swaps);
-        let help = "Automatic rollbacks to an earlier version of a plugin";
-        registry.register("plugin_rollbacks", help, metrics.rollbacks.clone());
-        metrics
+        Self {
+            records_in: family(registry, "records_in", "Records that a stage has read and committed"),
+            records_out: family(registry, "records_out", "Records that a stage has written"),
+            records_rejected: family(registry, "records_rejected", "Records that a plugin rejected"),
+            records_late: family(
+                registry,
+                "records_late",
+                "Records that came after the event time had closed their windows or ended their wait",
+            ),
+            bytes_in: family(registry, "bytes_in", "Bytes of batches that a stage has read and committed"),
+            bytes_out: family(registry, "bytes_out", "Bytes of batches that a stage has written"),
+            batches_in: family(registry, "batches_in", "Record batches that a stage has read and committed"),
+            commits: family(registry, "commits", "Commits of outputs and offsets"),
+            errors: family(registry, "errors", "Errors that stopped or delayed a stage, by kind"),
+            lag: family(registry, "lag", "Records between a stage and the end of its partitions"),
+            usages: UsageFamilies::register(registry),
+            swaps: register_swaps(registry),
+            rollbacks: family(
+                registry,
+                "plugin_rollbacks",
+                "Automatic rollbacks to an earlier version of a plugin",
+            ),
+            of_plugins,
+            series: Arc::default(),
+        }
     }
 
     /// Returns the usage counters of each plugin of a stage.
