@@ -117,7 +117,7 @@ impl TransactionPeers {
     pub(crate) async fn answer(&self, api_key: i16, body: &[u8]) -> Result<Vec<u8>, String> {
         match api_key {
             EndTransaction::API_KEY => {
-                let (partitions, end) = read::<EndTransaction>(body)?.into_parts();
+                let EndTransaction { partitions, end } = read::<EndTransaction>(body)?;
                 written(&TransactionEnded(self.markers.end_here(&partitions, &end, Confirm::Committed).await))
             }
             JoinTransaction::API_KEY => {

@@ -4,6 +4,7 @@ pub use millstream_api::cluster::UnwritableLogDir;
 
 use crate::broker::Broker;
 use crate::log::dir::LogDir;
+use crate::log::error::with_causes;
 
 fn unwritable(dir: &LogDir) -> Option<UnwritableLogDir> {
     let error = dir.failure().map(|error| with_causes(&*error));
@@ -12,11 +13,6 @@ fn unwritable(dir: &LogDir) -> Option<UnwritableLogDir> {
         free_bytes: dir.space().map_or(0, |space| space.free_bytes),
         error,
     })
-}
-
-fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
 impl Broker {

@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use millstream_record::{EndTransactionMarker, RecordBatch};
+use serde::{Deserialize, Serialize};
 
 use super::Partition;
 use super::append::{AppendError, Appended};
@@ -16,8 +17,8 @@ use super::verifications::Verification;
 use crate::ids::{LeaderEpoch, Offset, Producer};
 use crate::log::batch::{BatchMeta, ProducerBatch};
 
-/// A coordinator's decision on a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A coordinator's decision on a transaction. Brokers send it to each other, so its fields must not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TransactionEnd {
     /// With the epoch that the marker gets.
     pub(crate) producer: Producer,

@@ -10,12 +10,8 @@ use crate::transaction::{AddPartitions, TransactionError, TransactionVersion};
 /// Ends a transaction in partitions that the receiver leads.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct EndTransaction {
-    partitions: Vec<TopicPartition>,
-    producer: Producer,
-    is_commit: bool,
-    coordinator_epoch: i32,
-    raises_epoch: bool,
-    attempt: Option<u64>,
+    pub(super) partitions: Vec<TopicPartition>,
+    pub(super) end: TransactionEnd,
 }
 
 /// True for each partition in which the transaction has ended, in the order of the request.
@@ -65,26 +61,20 @@ calls! {
 
 impl EndTransaction {
     pub(super) fn new(partitions: Vec<TopicPartition>, end: &TransactionEnd) -> Self {
-        let TransactionEnd { producer, is_commit, coordinator_epoch, raises_epoch, attempt } = *end;
-        Self { partitions, producer, is_commit, coordinator_epoch, raises_epoch, attempt }
+        Self { partitions, end: *end }
     }
 
     /// Returns a request that ends nothing. Only releases with transactions answer it.
     pub(super) fn nowhere() -> Self {
         let producer = Producer { id: ProducerId(0), epoch: ProducerEpoch(0) };
-        Self {
-            partitions: Vec::new(),
+        let end = TransactionEnd {
             producer,
             is_commit: false,
             coordinator_epoch: 0,
             raises_epoch: false,
             attempt: None,
-        }
-    }
-
-    pub(super) fn into_parts(self) -> (Vec<TopicPartition>, TransactionEnd) {
-        let Self { partitions, producer, is_commit, coordinator_epoch, raises_epoch, attempt } = self;
-        (partitions, TransactionEnd { producer, is_commit, coordinator_epoch, raises_epoch, attempt })
+        };
+        Self { partitions: Vec::new(), end }
     }
 }
 
