@@ -7,7 +7,7 @@ use std::path::Path;
 
 use wit_bindgen_core::wit_parser::Resolve;
 use wit_bindgen_core::{Files, WorldGenerator as _};
-use wit_bindgen_rust::Opts;
+use wit_bindgen_rust::{Opts, WithOption};
 
 /// The worlds of the contract, each with the version that has it, the macro that exports it, and the module in which
 /// plugins find its bindings. Not all of them have exports.
@@ -39,12 +39,27 @@ fn the_bindings_are_those_of_the_contract() {
     }
 }
 
+/// Returns the interfaces whose bindings a world takes from `batch-transformer`.
+fn shared_interfaces(world: &str) -> Vec<(String, WithOption)> {
+    let names: &[&str] = match world {
+        "transformer" => &["log", "config", "metrics", "types"],
+        "runner" => &["log", "config", "metrics"],
+        _ => &[],
+    };
+    let shared = |name| {
+        let module = format!("crate::guest::batch_bindings::millstream::plugin::{name}");
+        (format!("millstream:plugin/{name}@0.2.0"), WithOption::Path(module))
+    };
+    names.iter().map(shared).collect()
+}
+
 fn generate(contract: &Path, world: &str, export_macro: &str, module: &str) -> String {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(contract).expect("the contract is well-formed");
     let id = resolve.select_world(&[package], Some(world)).expect("the contract has this world");
     let options = Opts {
         format: true,
+        with: shared_interfaces(world),
         pub_export_macro: true,
         export_macro_name: Some(export_macro.to_owned()),
         default_bindings_module: Some(module.to_owned()),

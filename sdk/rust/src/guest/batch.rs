@@ -7,6 +7,7 @@ use super::batch_bindings::exports::millstream::plugin::transform_batch::{
 };
 use super::batch_bindings::millstream::plugin::types::{Position as WitPosition, RejectedRecord};
 use super::{init, with_instance};
+use crate::instance::{Instance, Rejected};
 use crate::record::Batch;
 use crate::{Error, Position, Transform};
 
@@ -19,26 +20,35 @@ impl<T: Transform> Guest for BatchGuest<T> {
     }
 
     fn transform(info: BatchInfo, records: Vec<u8>) -> Result<BatchOutput, BatchError> {
-        let batch = Batch {
-            position: position(info.position),
-            topic: info.topic,
-            partition: info.partition,
-            base_offset: info.base_offset,
-            base_timestamp: info.base_timestamp,
-            append_time: info.append_time,
-            ..Batch::default()
-        };
-        match with_instance(|instance| instance.batch(&batch, records)) {
-            Ok((outputs, rejected)) => {
-                let rejected = rejected
-                    .into_iter()
-                    .map(|rejected| RejectedRecord { index: rejected.index, reason: rejected.reason })
-                    .collect();
-                Ok(BatchOutput { outputs, rejected })
-            }
-            Err(Error::Retry(reason)) => Err(BatchError::Retry(reason)),
-            Err(error) => Err(BatchError::Stop(error.reason().to_owned())),
+        let (outputs, rejected) = transform_with(info, |instance, batch| instance.batch(batch, records))?;
+        Ok(BatchOutput { outputs, rejected })
+    }
+}
+
+/// Calls the instance for a batch of either form. Returns its outputs and the rejected records.
+pub(super) fn transform_with<O>(
+    info: BatchInfo,
+    call: impl FnOnce(&mut dyn Instance, &Batch) -> Result<(O, Vec<Rejected>), Error>,
+) -> Result<(O, Vec<RejectedRecord>), BatchError> {
+    let batch = Batch {
+        position: position(info.position),
+        topic: info.topic,
+        partition: info.partition,
+        base_offset: info.base_offset,
+        base_timestamp: info.base_timestamp,
+        append_time: info.append_time,
+        ..Batch::default()
+    };
+    match with_instance(|instance| call(instance, &batch)) {
+        Ok((outputs, rejected)) => {
+            let rejected = rejected
+                .into_iter()
+                .map(|rejected| RejectedRecord { index: rejected.index, reason: rejected.reason })
+                .collect();
+            Ok((outputs, rejected))
         }
+        Err(Error::Retry(reason)) => Err(BatchError::Retry(reason)),
+        Err(error) => Err(BatchError::Stop(error.reason().to_owned())),
     }
 }
 

@@ -8,8 +8,9 @@ pub(crate) use super::{connector, directories, tcp};
 pub use bindings::export_run_world;
 pub use bindings::exports::millstream::plugin::run::{Guest, RunError};
 pub(crate) use bindings::millstream::plugin::files::File;
-use bindings::millstream::plugin::{consumer, files, metrics, positions, producer, secrets, timers};
+use bindings::millstream::plugin::{consumer, files, positions, producer, secrets, timers};
 
+use super::batch_bindings::millstream::plugin::metrics;
 use crate::run::{Message, Outgoing, Partition, SeekTo};
 use crate::{Error, Result};
 

@@ -2,12 +2,12 @@
 
 use std::marker::PhantomData;
 
+use super::batch::transform_with;
+use super::init;
 use super::typed_bindings::exports::millstream::plugin::transform as wit;
-use super::typed_bindings::millstream::plugin::types::{Position as WitPosition, RejectedRecord};
-use super::{init, with_instance};
+use crate::Transform;
 use crate::output::{TypedBody, TypedOutput};
-use crate::record::{Batch, Message};
-use crate::{Error, Position, Transform};
+use crate::record::Message;
 
 /// Exports a transform from a component.
 pub struct TypedGuest<T>(PhantomData<T>);
@@ -21,30 +21,9 @@ impl<T: Transform> wit::Guest for TypedGuest<T> {
         info: wit::BatchInfo,
         messages: Vec<wit::Message>,
     ) -> Result<wit::BatchOutput, wit::BatchError> {
-        let batch = Batch {
-            position: position(info.position),
-            topic: info.topic,
-            partition: info.partition,
-            base_offset: info.base_offset,
-            base_timestamp: info.base_timestamp,
-            append_time: info.append_time,
-            ..Batch::default()
-        };
         let messages: Vec<_> = messages.into_iter().map(Message::from).collect();
-        match with_instance(|instance| instance.messages(&batch, messages)) {
-            Ok((outputs, rejected)) => {
-                let rejected = rejected
-                    .into_iter()
-                    .map(|rejected| RejectedRecord { index: rejected.index, reason: rejected.reason })
-                    .collect();
-                Ok(wit::BatchOutput {
-                    outputs: outputs.into_iter().map(wit::Output::from).collect(),
-                    rejected,
-                })
-            }
-            Err(Error::Retry(reason)) => Err(wit::BatchError::Retry(reason)),
-            Err(error) => Err(wit::BatchError::Stop(error.reason().to_owned())),
-        }
+        let (outputs, rejected) = transform_with(info, |instance, batch| instance.messages(batch, messages))?;
+        Ok(wit::BatchOutput { outputs: outputs.into_iter().map(wit::Output::from).collect(), rejected })
     }
 }
 
@@ -76,14 +55,6 @@ impl From<TypedBody> for wit::MessageBody {
     fn from(body: TypedBody) -> Self {
         let headers = body.headers.into_iter().map(|(key, value)| wit::Header { key, value }).collect();
         Self { key: body.key, value: body.value, headers }
-    }
-}
-
-fn position(position: WitPosition) -> Position {
-    match position {
-        WitPosition::Stream => Position::Stream,
-        WitPosition::Ingest => Position::Ingest,
-        WitPosition::View => Position::View,
     }
 }
 
