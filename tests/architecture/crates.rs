@@ -48,7 +48,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         "node/api broker/auth runtime/port sdk/description sdk/record sdk/units sdk/value",
         "openssl tokio wasmtime",
     ),
-    ("broker/auth", "broker/base", "openssl tokio"),
+    ("broker/auth", "node/api broker/base", "openssl tokio"),
     ("broker/log", "broker/base sdk/record", "redb tokio"),
     ("broker/base", "", "tokio"),
     ("broker/wire", "", ""),

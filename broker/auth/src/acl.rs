@@ -1,10 +1,8 @@
 //! Access control entries: each allows or denies a principal an operation on the resources that a pattern matches.
-//! Numbers and names are those of Kafka's protocol and tools, except for the resource types that Kafka does not have.
 
-use std::fmt;
-use std::str::FromStr;
-
-use serde::{Deserialize, Serialize};
+pub use millstream_api::acls::{
+    AclEntry as Acl, AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType,
+};
 
 use crate::hosts::Hosts;
 pub use crate::hosts::WILDCARD;
@@ -13,196 +11,6 @@ pub use crate::hosts::WILDCARD;
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// Stands for every principal.
 pub const EVERYONE: &str = "User:*";
-
-/// The error for a name that no value of an enum has.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{name:?} is not a known {kind}; valid are {valid}")]
-pub struct UnknownName {
-    kind: &'static str,
-    name: String,
-    valid: String,
-}
-
-/// An enum of Kafka's protocol: each value has its number in messages and its name in tools.
-macro_rules! protocol_enum {
-    ($(#[$doc:meta])* $name:ident, $kind:literal, { $($value:ident = $code:literal $text:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[repr(i8)]
-        pub enum $name {
-            $(#[serde(rename = $text)] $value = $code,)*
-        }
-
-        impl $name {
-            pub const ALL: &'static [Self] = &[$(Self::$value),*];
-
-            pub const fn code(self) -> i8 {
-                self as i8
-            }
-
-            pub fn from_code(code: i8) -> Option<Self> {
-                Self::ALL.iter().copied().find(|value| value.code() == code)
-            }
-
-            pub const fn as_str(self) -> &'static str {
-                match self {
-                    $(Self::$value => $text,)*
-                }
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(self.as_str())
-            }
-        }
-
-        impl FromStr for $name {
-            type Err = UnknownName;
-
-            /// Reads a name as Kafka's tools do: in any case, with or without `_`.
-            fn from_str(text: &str) -> Result<Self, UnknownName> {
-                let plain = |text: &str| text.trim().replace(['_', '-'], "").to_ascii_lowercase();
-                let found = Self::ALL.iter().copied().find(|value| plain(value.as_str()) == plain(text));
-                found.ok_or_else(|| UnknownName {
-                    kind: $kind,
-                    name: text.to_owned(),
-                    valid: Self::ALL.iter().map(|value| value.as_str()).collect::<Vec<_>>().join(", "),
-                })
-            }
-        }
-    };
-}
-
-protocol_enum! {
-    ResourceType, "resource type", {
-        Topic = 2 "TOPIC",
-        Group = 3 "GROUP",
-        Cluster = 4 "CLUSTER",
-        TransactionalId = 5 "TRANSACTIONAL_ID",
-        DelegationToken = 6 "DELEGATION_TOKEN",
-        User = 7 "USER",
-        Pipeline = 64 "PIPELINE",
-        Secret = 65 "SECRET",
-        File = 66 "FILE",
-        Host = 67 "HOST",
-        Subject = 68 "SUBJECT",
-    }
-}
-
-impl ResourceType {
-    /// Returns false for the types that only the admin listener knows. Kafka's clients fail on entries of such a type.
-    pub fn is_in_kafka(self) -> bool {
-        !matches!(self, Self::Pipeline | Self::Secret | Self::File | Self::Host | Self::Subject)
-    }
-}
-
-protocol_enum! {
-    PatternType, "pattern type", {
-        Literal = 3 "LITERAL",
-        Prefixed = 4 "PREFIXED",
-    }
-}
-
-protocol_enum! {
-    Operation, "operation", {
-        All = 2 "ALL",
-        Read = 3 "READ",
-        Write = 4 "WRITE",
-        Create = 5 "CREATE",
-        Delete = 6 "DELETE",
-        Alter = 7 "ALTER",
-        Describe = 8 "DESCRIBE",
-        ClusterAction = 9 "CLUSTER_ACTION",
-        DescribeConfigs = 10 "DESCRIBE_CONFIGS",
-        AlterConfigs = 11 "ALTER_CONFIGS",
-        IdempotentWrite = 12 "IDEMPOTENT_WRITE",
-        CreateTokens = 13 "CREATE_TOKENS",
-        DescribeTokens = 14 "DESCRIBE_TOKENS",
-        TwoPhaseCommit = 15 "TWO_PHASE_COMMIT",
-    }
-}
-
-protocol_enum! {
-    Permission, "permission", {
-        Deny = 2 "DENY",
-        Allow = 3 "ALLOW",
-    }
-}
-
-impl Operation {
-    /// Returns true if the permission for `self` includes the permission for `other`.
-    pub fn implies(self, other: Self) -> bool {
-        match other {
-            _ if self == other || self == Self::All => true,
-            Self::Describe => matches!(self, Self::Read | Self::Write | Self::Delete | Self::Alter),
-            Self::DescribeConfigs => self == Self::AlterConfigs,
-            _ => false,
-        }
-    }
-
-    /// Returns the operations on resources of this type, except ALL. DescribeCluster, Metadata and others report them
-    /// as bits.
-    pub fn of(resource_type: ResourceType) -> &'static [Self] {
-        match resource_type {
-            ResourceType::Topic => &[
-                Self::Read,
-                Self::Write,
-                Self::Create,
-                Self::Delete,
-                Self::Alter,
-                Self::Describe,
-                Self::DescribeConfigs,
-                Self::AlterConfigs,
-            ],
-            ResourceType::Group => {
-                &[Self::Read, Self::Delete, Self::Describe, Self::DescribeConfigs, Self::AlterConfigs]
-            }
-            ResourceType::Cluster => &[
-                Self::Create,
-                Self::Alter,
-                Self::Describe,
-                Self::ClusterAction,
-                Self::DescribeConfigs,
-                Self::AlterConfigs,
-                Self::IdempotentWrite,
-            ],
-            ResourceType::TransactionalId => &[Self::Write, Self::Describe, Self::TwoPhaseCommit],
-            ResourceType::DelegationToken => &[Self::Describe],
-            ResourceType::User => &[Self::CreateTokens, Self::DescribeTokens],
-            ResourceType::Pipeline => &[Self::Read, Self::Delete, Self::Alter, Self::Describe],
-            ResourceType::Subject => {
-                &[Self::Read, Self::Write, Self::Delete, Self::Describe, Self::AlterConfigs]
-            }
-            ResourceType::File => &[Self::Read, Self::Write],
-            ResourceType::Secret | ResourceType::Host => &[Self::Read],
-        }
-    }
-}
-
-/// The resources that a rule is for.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ResourcePattern {
-    pub resource_type: ResourceType,
-    pub pattern_type: PatternType,
-    pub name: String,
-}
-
-/// Allows or denies a principal an operation, if it connects from this host.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct AclRule {
-    pub principal: String,
-    pub host: String,
-    pub operation: Operation,
-    pub permission: Permission,
-}
-
-/// A rule and the resources that it is for.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Acl {
-    pub pattern: ResourcePattern,
-    pub rule: AclRule,
-}
 
 /// The reason why an access control entry is refused. Such an entry can only be a mistake.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -219,26 +27,23 @@ pub enum InvalidAcl {
     Network(String),
 }
 
-impl Acl {
-    pub fn validate(&self) -> Result<(), InvalidAcl> {
-        let Self { pattern, rule } = self;
-        if pattern.name.is_empty() {
-            return Err(InvalidAcl::EmptyName);
-        }
-        if pattern.resource_type == ResourceType::Cluster && pattern.name != CLUSTER_NAME {
-            return Err(InvalidAcl::ClusterName(pattern.name.clone()));
-        }
-        if !is_principal(&rule.principal) {
-            return Err(InvalidAcl::Principal(rule.principal.clone()));
-        }
-        if rule.host.is_empty() {
-            return Err(InvalidAcl::EmptyHost);
-        }
-        if rule.host.contains('/') && Hosts::parse(&rule.host) == Hosts::None {
-            return Err(InvalidAcl::Network(rule.host.clone()));
-        }
-        Ok(())
+pub fn validate(Acl { pattern, rule }: &Acl) -> Result<(), InvalidAcl> {
+    if pattern.name.is_empty() {
+        return Err(InvalidAcl::EmptyName);
     }
+    if pattern.resource_type == ResourceType::Cluster && pattern.name != CLUSTER_NAME {
+        return Err(InvalidAcl::ClusterName(pattern.name.clone()));
+    }
+    if !is_principal(&rule.principal) {
+        return Err(InvalidAcl::Principal(rule.principal.clone()));
+    }
+    if rule.host.is_empty() {
+        return Err(InvalidAcl::EmptyHost);
+    }
+    if rule.host.contains('/') && Hosts::parse(&rule.host) == Hosts::None {
+        return Err(InvalidAcl::Network(rule.host.clone()));
+    }
+    Ok(())
 }
 
 /// Returns true for an address, a network, and the wildcard. Kafka accepts other texts too, but they match no client.
@@ -355,7 +160,7 @@ mod tests {
 
     #[test]
     fn an_entry_that_nobody_can_mean_is_refused() {
-        let check = |acl: Acl, expected| assert_eq!(acl.validate(), expected, "{acl:?}");
+        let check = |acl: Acl, expected| assert_eq!(validate(&acl), expected, "{acl:?}");
         check(acl(ResourceType::Topic, "a", "User:alice", "*"), Ok(()));
         check(acl(ResourceType::Cluster, CLUSTER_NAME, "User:*", "10.0.0.1"), Ok(()));
         check(acl(ResourceType::Cluster, "a", "User:a", "*"), Err(InvalidAcl::ClusterName("a".to_owned())));

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::broker::Broker;
 use crate::metadata::{DOCUMENT_NAME_BYTES_MAX, MetadataImage, ProposeError, Rejection};
-use crate::security::acl::{Acl, AclFilter, AclRule, InvalidAcl, ResourcePattern};
+use crate::security::acl::{self, Acl, AclFilter, AclRule, InvalidAcl, ResourcePattern};
 use crate::security::{
     ACL, AclDocument, InvalidCredential, ScramCredential, ScramMechanism, USER, User, by_pattern,
 };
@@ -72,7 +72,7 @@ impl Broker {
     }
 
     fn check_acl(&self, acl: &Acl) -> Result<(), AccessError> {
-        acl.validate()?;
+        acl::validate(acl)?;
         let image = self.metadata.image();
         if acl.pattern.resource_type.is_in_kafka() || image.level() >= OWN_TYPES_LEVEL {
             return Ok(());

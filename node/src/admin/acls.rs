@@ -1,16 +1,12 @@
 //! Routes for access control entries.
 
-use std::fmt::{Debug, Display};
-use std::str::FromStr;
-
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use millstream_api::acls::{
-    AclEntry, AclOutcomes, AclRule, AclSelection, PatternType, ResourcePattern, ResourceType,
-    SelectedPatterns,
+    AclEntry, AclOutcomes, AclSelection, PatternType, ResourcePattern, ResourceType, SelectedPatterns,
 };
-use millstream_broker::security::acl::{self, Acl, AclFilter, PatternFilter, WILDCARD};
+use millstream_broker::security::acl::{AclFilter, PatternFilter, WILDCARD};
 use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::extract::JsonBody;
@@ -25,8 +21,7 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn list(State(node): Node) -> Json<Vec<AclEntry>> {
-    let mut entries: Vec<AclEntry> =
-        node.broker().acls(&AclFilter::EVERYTHING).into_iter().map(entry_of).collect();
+    let mut entries: Vec<AclEntry> = node.broker().acls(&AclFilter::EVERYTHING);
     entries.sort();
     Json(entries)
 }
@@ -43,8 +38,7 @@ async fn add(
             Err(error) => outcomes.add(entry, Err(error)),
         }
     }
-    let acls = entries.iter().cloned().map(acl_of).collect();
-    let results = node.broker().create_acls(acls).await;
+    let results = node.broker().create_acls(entries.clone()).await;
     for (entry, result) in entries.into_iter().zip(results) {
         outcomes.add(entry, result.map_err(|error| error.to_string()));
     }
@@ -97,42 +91,11 @@ async fn remove(
     let mut outcomes = AclOutcomes { enforced: node.broker().has_authorizer(), ..AclOutcomes::default() };
     for selection in &selections {
         for (acl, result) in node.broker().delete_acls(&filter_of(selection.clone())).await {
-            outcomes.add(entry_of(acl), result.map_err(|error| error.to_string()));
+            outcomes.add(acl, result.map_err(|error| error.to_string()));
         }
     }
     outcomes.done.sort();
     Ok(Json(outcomes))
-}
-
-/// Converts between the enums of the broker and those of the API, whose values have the same names.
-fn same<T: FromStr<Err: Debug>>(value: impl Display) -> T {
-    value.to_string().parse().expect("both enums have the same names")
-}
-
-fn entry_of(Acl { pattern, rule }: Acl) -> AclEntry {
-    let acl::ResourcePattern { resource_type, pattern_type, name } = pattern;
-    let acl::AclRule { principal, host, operation, permission } = rule;
-    AclEntry {
-        pattern: ResourcePattern {
-            resource_type: same(resource_type),
-            pattern_type: same(pattern_type),
-            name,
-        },
-        rule: AclRule { principal, host, operation: same(operation), permission: same(permission) },
-    }
-}
-
-fn acl_of(AclEntry { pattern, rule }: AclEntry) -> Acl {
-    let ResourcePattern { resource_type, pattern_type, name } = pattern;
-    let AclRule { principal, host, operation, permission } = rule;
-    Acl {
-        pattern: acl::ResourcePattern {
-            resource_type: same(resource_type),
-            pattern_type: same(pattern_type),
-            name,
-        },
-        rule: acl::AclRule { principal, host, operation: same(operation), permission: same(permission) },
-    }
 }
 
 fn filter_of(selection: AclSelection) -> AclFilter {
@@ -141,19 +104,10 @@ fn filter_of(selection: AclSelection) -> AclFilter {
     let pattern = match pattern_type {
         SelectedPatterns::Any => PatternFilter::Any,
         SelectedPatterns::Match => PatternFilter::Match,
-        SelectedPatterns::Literal => PatternFilter::Type(acl::PatternType::Literal),
-        SelectedPatterns::Prefixed => PatternFilter::Type(acl::PatternType::Prefixed),
+        SelectedPatterns::Literal => PatternFilter::Type(PatternType::Literal),
+        SelectedPatterns::Prefixed => PatternFilter::Type(PatternType::Prefixed),
     };
-    AclFilter {
-        resource_type: resource_type.map(same),
-        pattern,
-        name,
-        principal,
-        host,
-        operation: operation.map(same),
-        permission: permission.map(same),
-        is_of_kafka: false,
-    }
+    AclFilter { resource_type, pattern, name, principal, host, operation, permission, is_of_kafka: false }
 }
 
 /// Returns the elements of a body that is a list, if there are not too many.
@@ -174,13 +128,13 @@ mod tests {
 
     #[test]
     fn the_api_has_the_names_of_the_broker() {
-        fn names(values: &[impl Display]) -> Vec<String> {
-            values.iter().map(ToString::to_string).collect()
+        fn check(values: &[impl ToString + serde::Serialize]) {
+            values.iter().for_each(|value| assert_eq!(json!(value), value.to_string()));
         }
-        assert_eq!(names(ResourceType::ALL), names(acl::ResourceType::ALL));
-        assert_eq!(names(PatternType::ALL), names(acl::PatternType::ALL));
-        assert_eq!(names(Operation::ALL), names(acl::Operation::ALL));
-        assert_eq!(names(Permission::ALL), names(acl::Permission::ALL));
+        check(ResourceType::ALL);
+        check(PatternType::ALL);
+        check(Operation::ALL);
+        check(Permission::ALL);
     }
 
     #[test]
@@ -216,7 +170,7 @@ mod tests {
         assert_eq!(entry.to_string(), "ALLOW User:alice from * READ on PREFIXED TOPIC \"ord\"");
         let selects = |selection: serde_json::Value| {
             let selection: AclSelection = serde_json::from_value(selection).unwrap();
-            let Acl { pattern, rule } = acl_of(entry.clone());
+            let AclEntry { pattern, rule } = entry.clone();
             let filter = filter_of(selection.clone());
             assert_eq!(
                 selection.selects(&entry),

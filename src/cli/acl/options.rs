@@ -6,7 +6,7 @@ use millstream_api::acls::{
     AclEntry, AclRule, AclSelection, Operation, PatternType, Permission, ResourcePattern, ResourceType,
     SelectedPatterns,
 };
-use millstream_auth::acl::{self, CLUSTER_NAME, WILDCARD, is_host};
+use millstream_auth::acl::{CLUSTER_NAME, WILDCARD, is_host};
 
 use crate::terminal::failure::Failure;
 
@@ -89,7 +89,7 @@ pub(super) struct EntryArgs {
     deny_host: Vec<String>,
 
     /// An operation, like read, write, create or describe; may be repeated [default: all]
-    #[arg(long, value_name = "OPERATION", value_parser = operation)]
+    #[arg(long, value_name = "OPERATION")]
     operation: Vec<Operation>,
 
     /// All that a producer needs: WRITE, DESCRIBE and CREATE on the topics, WRITE and DESCRIBE on the transactional ids
@@ -205,12 +205,9 @@ pub(super) fn added(resources: &ResourceArgs, entries: &EntryArgs) -> Result<Vec
     }
     let mut added = Vec::new();
     for ((resource_type, name), operations) in operations {
-        let known = resource_type.to_string().parse().map_or(&[][..], acl::Operation::of);
-        let known: Vec<String> = known.iter().map(ToString::to_string).collect();
-        if let Some(unknown) =
-            operations.iter().find(|one| **one != Operation::All && !known.contains(&one.to_string()))
-        {
-            let known = known.join(", ");
+        let known = Operation::of(resource_type);
+        if let Some(unknown) = operations.iter().find(|one| **one != Operation::All && !known.contains(one)) {
+            let known = known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             return Err(usage(&format!(
                 "{resource_type} has no operation {unknown}; valid are ALL, {known}"
             )));
@@ -327,11 +324,6 @@ fn exactly(AclEntry { pattern, rule }: AclEntry) -> AclSelection {
         operation: Some(rule.operation),
         permission: Some(rule.permission),
     }
-}
-
-/// Parses an operation as Kafka's tools do: in any case, with or without `_`.
-fn operation(text: &str) -> Result<Operation, Box<dyn std::error::Error + Send + Sync>> {
-    Ok(text.parse::<acl::Operation>()?.as_str().parse()?)
 }
 
 fn usage(why: &str) -> Failure {
