@@ -33,7 +33,6 @@ const TABLE: &[(&str, &str, &str)] = &[
         "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record sdk/units sdk/value",
         "openssl redb tokio wasmtime",
     ),
-    ("node/api", "", ""),
     // The broker knows no plugins. openraft brings clap along.
     (
         "broker",
@@ -50,6 +49,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ),
     ("broker/auth", "node/api broker/base", "openssl tokio"),
     ("broker/log", "broker/base sdk/record", "redb tokio"),
+    ("node/api", "", ""),
     ("broker/base", "", "tokio"),
     ("broker/wire", "", ""),
     ("runtime/port", "sdk/record", ""),
