@@ -99,7 +99,9 @@ fn needs_new_shuffle(old: &PipelineSpec, planned: &PipelineSpec) -> bool {
 /// Returns the shuffle of each stage that continues an applied one, or a removed one whose state is left.
 fn earlier_shuffles(spec: &PipelineSpec, snapshot: &Snapshot) -> BTreeMap<String, Shuffle> {
     let mut removed = History::of_all(snapshot).parts;
-    removed.retain(|part| snapshot.topic(&part.stored_as.changelog()).is_some());
+    removed.retain(|part| {
+        part.shuffle == Shuffle::Hashed || snapshot.topic(&part.stored_as.changelog()).is_some()
+    });
     let known = [Part::applied(snapshot), removed].concat();
     let parts = Part::all_of(&spec.clone().with_stored_names(&stored_names(spec, snapshot)));
     let shuffle =

@@ -15,7 +15,7 @@ use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
 use super::optional_state::remove_impossible_state;
 use super::planner::{decide, kinds, writes};
-use super::shuffle::{Shuffle, keep_shuffles};
+use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::{Facts, Plan, VERSION};
 use crate::clock::SharedClock;
 use crate::environment::Environment;
@@ -61,6 +61,7 @@ pub fn make_plan(
         remove_impossible_state(part, &mut descriptions, &mut problems);
         facts.descriptions.insert(part.name.clone(), descriptions);
     }
+    hash_new_keys(spec, world.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);
     // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
     let mut on_events = std::mem::take(&mut facts.on_events);

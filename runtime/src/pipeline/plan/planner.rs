@@ -62,7 +62,7 @@ pub(in super::super) fn writes(part: &StageDefinition, topic: &str) -> bool {
     }
 }
 
-fn reads(part: &StageDefinition, topic: &str) -> bool {
+pub(super) fn reads(part: &StageDefinition, topic: &str) -> bool {
     part.position != Position::Ingest && part.from.iter().any(|(from, _)| from == topic)
 }
 
