@@ -25,7 +25,7 @@ pub use note::TimeNote;
 pub(crate) use field::NO_TIME;
 pub(crate) use note::Basis;
 pub(crate) use origin_clock::OriginClock;
-pub(crate) use tracker::{Now, Tracker};
+pub(crate) use tracker::{Now, Tracker, missing_clock};
 
 /// The default of `idle`. To restart a producer takes less.
 pub const IDLE: Duration = Duration::from_secs(30);

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_description::Description;
+use millstream_port::Delivery;
 
 use super::plan::writes;
-use super::problem::Problems;
 use super::spec::{PipelineSpec, StageDefinition};
 use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
@@ -100,7 +100,8 @@ fn add(
     let mut inputs = Vec::new();
     for (topic, _) in &stage.from {
         let writers = writers(parts, topic).filter_map(|writer| add(parts, writer, added, flow)).collect();
-        inputs.push(FlowInput { topic: topic.as_str().into(), writers });
+        let has_source = parts.iter().any(|(_, part)| part.runner.is_some() && writes(part, topic));
+        inputs.push(FlowInput { topic: topic.as_str().into(), writers, has_source });
     }
     let timing = match stage.time.field {
         Some(_) => Timing::Sets,
@@ -118,37 +119,10 @@ fn add(
         delay_ms: sum(|plugin| plugin.delay_ms),
         wait_ms: sum(|plugin| plugin.wait_ms.unwrap_or(plugin.delay_ms)),
         is_paused: false,
+        is_transactional: stage.delivery == Delivery::ExactlyOnce,
     });
     added.insert(at, Some(flow.stages.len() - 1));
     added[&at]
-}
-
-/// Warns about `time` on a stage whose input another stage has mixed.
-pub(super) fn check_times(spec: &PipelineSpec, others: &[PipelineSpec], problems: &mut Problems) {
-    let parts: Vec<Part<'_>> = parts(others.iter().chain([spec])).collect();
-    for stage in spec.stages.iter().filter(|stage| stage.time.field.is_some()) {
-        if let Some((pipeline, writer)) = mixer(&parts, stage, &mut BTreeSet::new()) {
-            let (name, writer) =
-                (stage.name_in_file(), format!("{}/{}", pipeline.name, writer.name_in_file()));
-            let message = format!(
-                "stage {name:?} reads its time after {writer} has mixed the partitions, so the records of a producer that is \
-                 behind the others can be late"
-            );
-            problems.warning(stage.place, message, Some(format!("move \"time\" to {writer}")));
-        }
-    }
-}
-
-/// Returns a stage upstream that moves records to other partitions, as far as its file shows.
-fn mixer<'a>(parts: &[Part<'a>], stage: &StageDefinition, seen: &mut BTreeSet<usize>) -> Option<Part<'a>> {
-    stage.from.iter().flat_map(|(topic, _)| writers(parts, topic)).find_map(|at| {
-        let (part, writer) = (parts[at], parts[at].1);
-        if !seen.insert(at) || writer.time.field.is_some() {
-            return None;
-        }
-        let mixes = writer.from.len() > 1 || writer.descriptions().any(Description::changes_keys);
-        mixer(parts, writer, seen).or(mixes.then_some(part))
-    })
 }
 
 #[cfg(test)]
@@ -181,14 +155,5 @@ mod tests {
         let writers: Vec<&[usize]> = flow.stages[3].inputs.iter().map(|input| &input.writers[..]).collect();
         assert_eq!(writers, [&[2][..], &[0], &[]]);
         assert_eq!(flow_to(&pipelines(), "a", "shown"), None);
-    }
-
-    #[test]
-    fn a_time_behind_mixed_partitions_is_a_warning() {
-        let ([first, second], mut problems) = (pipelines(), Problems::new("p.yaml"));
-        check_times(&second, &[first], &mut problems);
-        let remedies: Vec<_> =
-            problems.into_sorted().into_iter().filter_map(|problem| problem.remedy).collect();
-        assert_eq!(remedies, ["move \"time\" to a/parse"]);
     }
 }

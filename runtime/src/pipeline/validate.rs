@@ -8,7 +8,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::Pipeline;
 use super::config_place::locate;
-use super::flow::check_times;
 use super::keys::{SLOW_RECORDS_MAX, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::look_ups::check_look_up;
@@ -84,7 +83,6 @@ pub fn validate(
     check_groups(spec, others, &mut problems);
     check_repartition_topics(spec, others, &mut problems);
     check_cycles(spec, others, &mut problems);
-    check_times(spec, others, &mut problems);
     check_inlines(spec, others, &mut problems);
     check_dead_letters(spec, others, &mut problems);
     let loader = Loader { engine, source: plugins, stop };

@@ -208,6 +208,19 @@ impl Chain {
         self.changes.as_ref()
     }
 
+    /// Returns the plugin that has counted late records in the last batch, unless it has rejected them or its configuration has
+    /// `late`. A plugin without a description need not have that setting.
+    pub(super) fn loses_late_records(&self) -> Option<usize> {
+        let (index, _) = self.states.as_ref()?;
+        let Link { plugin, config, .. } = &self.links[*index];
+        let rejected = self.rejected.iter().filter(|of| of.reason.starts_with("late: ")).count();
+        let is_stated = || {
+            serde_json::from_str::<serde_json::Value>(&config.config).is_ok_and(|of| !of["late"].is_null())
+        };
+        (self.changes.as_ref()?.late > rejected as u64 && plugin.has_description() && !is_stated())
+            .then_some(*index)
+    }
+
     pub(crate) fn last_name(&self) -> Option<String> {
         self.links.last().map(|link| link.name.clone())
     }

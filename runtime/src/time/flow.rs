@@ -26,6 +26,8 @@ pub struct FlowStage {
     /// How long its plugins let records wait.
     pub wait_ms: i64,
     pub is_paused: bool,
+    /// True if each batch that it writes is part of a transaction.
+    pub is_transactional: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +35,8 @@ pub struct FlowInput {
     pub topic: Arc<str>,
     /// The indexes of the stages that write it. Without any, its partitions are origins.
     pub writers: Vec<usize>,
+    /// True if a source or a sink writes it.
+    pub has_source: bool,
 }
 
 /// The source of the timestamps of a stage's records, according to the pipeline's file.

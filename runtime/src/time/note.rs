@@ -38,6 +38,12 @@ pub struct TimeNote {
     /// The number of the last flush that is complete in this partition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flushed: Option<u64>,
+    /// True if an output has gone to a partition with another number.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) moves: bool,
+    /// True if the partition has had a batch outside of transactions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) plain: bool,
 }
 
 impl TimeNote {

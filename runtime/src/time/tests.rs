@@ -22,11 +22,13 @@ impl Row {
             inputs: vec![FlowInput {
                 topic: format!("t{at}").into(),
                 writers: at.checked_sub(1).into_iter().collect(),
+                has_source: false,
             }],
             timing: *timing,
             delay_ms: 0,
             wait_ms: 0,
             is_paused: false,
+            is_transactional: true,
         };
         let flow = Flow { stages: timings.iter().enumerate().map(stage).collect() };
         let readings = vec![vec![vec![Reading::default(); 2]]; timings.len()];

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::flow::{Flow, Reading, Readings, Timing};
+use super::flow::{Flow, FlowInput, Reading, Readings, Timing};
 use super::note::{Basis, TimeNote};
 use super::{StageTime, retry_time};
 
@@ -359,4 +359,34 @@ fn roles(flow: &Flow, readings: &Readings) -> Vec<Role> {
         }
     }
     roles
+}
+
+/// Returns the cause and the remedy if the event time lacks the clock of some producers. Their records can then be late
+/// although they are in order.
+pub(crate) fn missing_clock(flow: &Flow, readings: &Readings) -> Option<String> {
+    // For each stage, true if a partition of its outputs can have records of several origins.
+    let mut mixes: Vec<bool> = Vec::new();
+    for ((stage, inputs), role) in flow.stages.iter().zip(readings).zip(roles(flow, readings)) {
+        let is_mixed =
+            |input: &FlowInput| input.writers.len() > 1 || input.writers.iter().any(|at| mixes[*at]);
+        for (input, partitions) in stage.inputs.iter().zip(inputs).filter(|_| role.counts) {
+            let FlowInput { topic, writers, has_source } = input;
+            if role.timing == Timing::Sets && is_mixed(input) {
+                return Some(format!(
+                    "its time is read from {topic}, in which stages have mixed the producers' partitions: move \"time\" to the \
+                     first stage"
+                ));
+            }
+            let has_producers = writers.iter().all(|at| flow.stages[*at].is_transactional)
+                && notes(std::slice::from_ref(partitions)).any(|note| note.plain);
+            if !writers.is_empty() && (*has_source || has_producers) {
+                return Some(format!(
+                    "both a stage and producers write {topic}: give the producers a topic of their own, add it to \"from\""
+                ));
+            }
+        }
+        let merges = notes(inputs).count() > 1 && (inputs.len() > 1 || notes(inputs).any(|note| note.moves));
+        mixes.push(merges || stage.inputs.iter().any(is_mixed));
+    }
+    None
 }

@@ -29,7 +29,9 @@ impl MemoryFlows {
     pub(super) fn new(spec: &PipelineSpec, cluster: MemoryCluster) -> Self {
         let flow =
             |name: &String| Some((name.clone(), flow_to(std::slice::from_ref(spec), &spec.name, name)?));
-        let flows = spec.stages.iter().filter_map(|stage| flow(&stage.name)).collect();
+        let mut flows: BTreeMap<_, _> = spec.stages.iter().filter_map(|stage| flow(&stage.name)).collect();
+        // Topics in memory have no transactions.
+        flows.values_mut().flat_map(|flow| &mut flow.stages).for_each(|stage| stage.is_transactional = false);
         Self { cluster, flows, requests: Mutex::default() }
     }
 

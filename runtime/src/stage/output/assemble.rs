@@ -161,8 +161,13 @@ impl Assembler {
         batches.find(|batch| batch.len() <= max)
     }
 
-    /// Appends one record of a checked batch. `input` is the stage's input.
-    pub(in crate::stage) fn push(&mut self, input: &InputBatch, placing: Placing, record: &ChainRecord<'_>) {
+    /// Appends one record of a checked batch. `input` is the stage's input. Returns its partition.
+    pub(in crate::stage) fn push(
+        &mut self,
+        input: &InputBatch,
+        placing: Placing,
+        record: &ChainRecord<'_>,
+    ) -> i32 {
         let (_, partition) = self.place(input, placing, record);
         let topic = usize::from(record.topic);
         let open = &mut self.topics[topic];
@@ -178,7 +183,8 @@ impl Assembler {
             && let Some(body) =
                 moved_truncate(record.body, input.partition).filter(|body| self.shares(topic, parsed(body)))
         {
-            return self.append(topic, partition, record.timestamp, &body);
+            self.append(topic, partition, record.timestamp, &body);
+            return partition;
         }
         let is_for_all = placing.broadcasts && parsed(record.body).fields().0.is_none();
         for partition in
@@ -186,6 +192,7 @@ impl Assembler {
         {
             self.append(topic, partition, record.timestamp, record.body);
         }
+        partition
     }
 
     /// Returns the topic and the partition of one record of a checked batch.

@@ -42,7 +42,7 @@ pub(in crate::stage) struct Flush {
 
 /// The event time of a stage, shared by its workers.
 pub(crate) struct EventTime {
-    flows: Arc<dyn Flows>,
+    pub(in crate::stage) flows: Arc<dyn Flows>,
     pub(in crate::stage) moment: watch::Sender<Moment>,
     held_by: watch::Sender<Option<String>>,
     is_used: AtomicBool,

@@ -50,17 +50,21 @@ impl BatchProcessor {
                 (Arc::clone(topic), partition)
             });
         }
+        let mut moves = false;
         let assembler = &mut self.unit.assembler;
         let Ok(()) = output.for_each(|record| {
             // The outputs of a rejected row are those of its tombstone.
             if (deleting_plugins > 0 || !rejections.contains(record.origin))
                 && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
             {
-                assembler.push(input, placing, &record);
+                moves |= assembler.push(input, placing, &record) != input.partition;
             }
             Ok::<(), std::convert::Infallible>(())
         });
         self.put_letters(letters);
+        if moves && self.shared.spec.keys.is_planned {
+            self.clocks.notes(input.partition).for_each(|note| note.moves = true);
+        }
         self.observe_times(input);
         self.take_changes(input, rejections.as_slice());
         if let Some(last) = rejections.as_slice().last() {

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use millstream_port::TopicPartition;
 
-use super::processor::BatchProcessor;
+use super::processor::{BatchProcessor, Halt};
 use crate::batch::InputBatch;
+use crate::plugin::PluginError;
+use crate::stage::output::repartition::REPARTITION_PREFIX;
 use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
-use crate::time::{Basis, OriginClock, TimeNote};
+use crate::time::{Basis, OriginClock, TimeNote, Timing, missing_clock};
 
 /// The clock of each partition of a worker.
 #[derive(Default)]
@@ -87,6 +89,51 @@ impl BatchProcessor {
         };
         of.committed = note;
         of.committed.after(versions).into()
+    }
+
+    /// Notes that the batch that is being read is not part of a transaction.
+    pub(super) fn note_plain_batch(&mut self) {
+        if let Some(of) = self.clocks.0.get_mut(&self.reading)
+            && self.shared.spec.keys.is_planned
+        {
+            self.has_all_clocks &= std::mem::replace(&mut of.note.plain, true);
+        }
+    }
+
+    /// Stops at a late record of the batch that was just mapped, if the pipeline may be the cause and nobody has chosen its fate.
+    pub(super) async fn check_late(&mut self, input: &InputBatch) -> Result<(), Halt> {
+        let spec = &self.shared.spec;
+        let Some(plugin) = self.chains.of(input.partition).loses_late_records() else { return Ok(()) };
+        let Some(event_time) =
+            self.shared.event_time.as_ref().filter(|_| spec.keys.is_planned && !self.has_all_clocks)
+        else {
+            return Ok(());
+        };
+        let Some(flow) = event_time.flows.flow(&spec.pipeline, &spec.name) else { return Ok(()) };
+        let mut inputs = flow.stages.iter().flat_map(|stage| &stage.inputs);
+        let keeps_time = flow.stages.last().is_some_and(|own| own.timing == Timing::Keeps);
+        if inputs
+            .any(|of| !(of.writers.is_empty() || (keeps_time && of.topic.starts_with(REPARTITION_PREFIX))))
+        {
+            let mut readings = event_time.flows.read(&flow).await.map_err(Halt::NoRoom)?;
+            // The notes of this worker are ahead of its commits.
+            for (topic, partitions) in spec.from.iter().zip(readings.last_mut().into_iter().flatten()) {
+                for (partition, reading) in (0..).zip(partitions) {
+                    reading.note = self
+                        .note(&TopicPartition { topic: Arc::clone(topic), partition })
+                        .or(reading.note.take());
+                }
+            }
+            if let Some(cause) = missing_clock(&flow, &readings) {
+                let reason = format!(
+                    "a record is late, perhaps only because {cause}, and reset the pipeline; or accept late records with \"late\" \
+                 in the plugin's \"config\""
+                );
+                return Err(self.stopped(input.partition, plugin, PluginError::Stop(reason)));
+            }
+        }
+        self.has_all_clocks = true;
+        Ok(())
     }
 
     fn note(&self, partition: &TopicPartition) -> Option<TimeNote> {

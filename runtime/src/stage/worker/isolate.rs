@@ -31,6 +31,7 @@ impl BatchProcessor {
             let chain = self.chains.of_mut(input.partition);
             let (plugin, error) = match chain.transform(&part).await {
                 Ok(()) => {
+                    self.check_late(&part).await.map_err(|halt| at(halt, &part))?;
                     self.wait_for_state_room(input.partition).await?;
                     let rejected =
                         self.append(topology, &part).map_err(|failure| at(failure.into(), &part))?;

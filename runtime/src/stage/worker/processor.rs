@@ -48,6 +48,8 @@ pub(in crate::stage) struct BatchProcessor {
     pub(super) reading: TopicPartition,
     /// The moment that the timers of all partitions were checked at.
     pub(super) checked: Moment,
+    /// True if the event time was found to follow all producers, after the last job was fetched.
+    pub(super) has_all_clocks: bool,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,
 }
@@ -99,7 +101,20 @@ impl BatchProcessor {
         let unit = UnitBuilder::new(Arc::clone(&topology), shared.spec.compression);
         let (clocks, checked) = Default::default();
         let reading = TopicPartition { topic: Arc::default(), partition: 0 };
-        Ok(Self { shared, task, chains, unit, topology, owned, clocks, reading, checked, units, finish })
+        Ok(Self {
+            shared,
+            task,
+            chains,
+            unit,
+            topology,
+            owned,
+            clocks,
+            reading,
+            checked,
+            has_all_clocks: false,
+            units,
+            finish,
+        })
     }
 
     /// Processes jobs until there are none, one fails, or the worker is told to finish. Returns true if the worker only
@@ -184,6 +199,7 @@ impl BatchProcessor {
     pub(in crate::stage) async fn work(&mut self, job: &Job) -> Result<(), Halt> {
         self.topology = Arc::clone(&job.topology);
         self.unit.use_topology(&job.topology);
+        self.has_all_clocks = false;
         self.clocks.restore(
             job.notes.clone(),
             self.shared.spec.time.field.is_some(),
@@ -268,6 +284,9 @@ impl BatchProcessor {
             Ok(None) => return Ok(()),
             Err(error) => return Ok(self.reject_batch(job, fetched, batch, position, &error)?),
         };
+        if !batch.is_transactional() {
+            self.note_plain_batch();
+        }
         let first = position.max(input.base_offset);
         let Some(records_max) = self.shared.spec.keys.call_records_max.filter(|max| input.len() > *max)
         else {
@@ -363,6 +382,7 @@ impl BatchProcessor {
         if has_waited || retries + crashes + memory_waits > 0 {
             self.shared.set_state(StageState::Running);
         }
+        self.check_late(input).await.map_err(Unmapped::Halt)?;
         self.wait_for_state_room(input.partition).await.map_err(Unmapped::Halt)
     }
 
