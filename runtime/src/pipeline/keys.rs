@@ -1,7 +1,10 @@
 //! Finds out what the plugins of a stage do with keys.
 
+use std::collections::BTreeSet;
+
 use millstream_description::{Groups, Keys, Takes};
 
+use super::plan::writes;
 use super::spec::{PipelineSpec, Repartition, StageDefinition};
 use crate::stage::{Deletes, KeyUse};
 
@@ -22,14 +25,11 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         keys.is_always_hashed |= (plugin.keys == Keys::Hashed && spec.level > 1)
             || matches!(plugin.groups, Some(Groups::Equal(_)));
     }
-    let sinks = spec.stages.iter().filter(|part| part.runner.is_some());
-    let has_copy = sinks.flat_map(StageDefinition::descriptions).any(|sink| sink.takes != Takes::Any);
+    keys.feeds_copy = stage.reading.stated.is_none() && feeds_copy(spec, stage, &mut BTreeSet::new());
     keys.deleting_plugins = match stage.reading.is_regrouped {
         true if keys.broadcasts => stage.plugins.len(),
         // The others get the results of the first one.
         true => 1,
-        // A sink deletes a row for this reason only if the file asks for it.
-        false if stage.reading.stated.is_none() && has_copy => 0,
         false => keys
             .deletes
             .iter()
@@ -37,4 +37,16 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
             .count(),
     };
     keys
+}
+
+/// True if the rows that a part reads reach a sink that keeps them.
+fn feeds_copy<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition, seen: &mut BTreeSet<&'a str>) -> bool {
+    if part.runner.is_some() {
+        return part.descriptions().any(|sink| sink.takes != Takes::Any);
+    }
+    let mut readers =
+        spec.stages.iter().filter(|reader| reader.from.iter().any(|(topic, _)| writes(part, topic)));
+    !part.reading.is_regrouped
+        && seen.insert(&part.name)
+        && readers.any(|reader| feeds_copy(spec, reader, seen))
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use millstream_description::Description;
+use millstream_description::{CHANGE_HEADER, Description};
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
 use self::crash_lines::CrashLines;
@@ -40,6 +40,7 @@ pub(crate) struct Chain {
     rejected: Vec<Rejection>,
     /// A row that one of so many first plugins rejects is deleted.
     deleting_plugins: usize,
+    feeds_copy: bool,
     /// The input of the last plugin that was called; none if that is the stage's own input.
     derived: Option<InputBatch>,
     /// The index of the last plugin that was called; none if `derived` or the input is the result.
@@ -165,6 +166,7 @@ impl Chain {
             } else {
                 shared.spec.keys.deleting_plugins
             },
+            feeds_copy: shared.spec.keys.feeds_copy,
             derived,
             last,
             field,
@@ -237,20 +239,56 @@ impl Chain {
             }
         }
         self.transform_once(input, None).await?;
-        // The earlier version of a rejected row is outdated. So the batch is mapped again, with a tombstone in the row's place.
+        self.delete_rejected(input, self.deleting_plugins).await
+    }
+
+    /// True if totals may have an earlier version of this record's row.
+    pub(super) fn replaces_row(&self, input: &InputBatch, index: u32) -> bool {
+        let headers = input.fields(&input.records[index as usize]).fields().2;
+        let is_new =
+            || headers.last_of(CHANGE_HEADER.as_bytes()).is_some_and(|mark| mark.value == Some(b"c"));
+        self.deleting_plugins > 0 && self.timers_ms.is_none() && !(self.feeds_copy && is_new())
+    }
+
+    /// Maps a tombstone in the place of a single row at which a plugin has failed.
+    pub(super) async fn transform_failed(
+        &mut self,
+        row: &InputBatch,
+        rejections: &[Rejection],
+    ) -> Result<(), (usize, PluginError)> {
+        self.rejected = rejections.to_vec();
+        self.timers_ms = None;
+        self.delete_rejected(row, self.links.len()).await
+    }
+
+    /// The earlier version of a row that one of so many first plugins has rejected is outdated. So the batch is mapped again,
+    /// with a tombstone in the row's place.
+    async fn delete_rejected(
+        &mut self,
+        input: &InputBatch,
+        plugins: usize,
+    ) -> Result<(), (usize, PluginError)> {
         let mut deleted = BTreeMap::new();
-        while self.timers_ms.is_none() {
+        loop {
             let mut blamed = None;
-            for rejection in
-                self.rejected.iter().filter(|of| of.plugin.is_some_and(|at| at < self.deleting_plugins))
-            {
+            for rejection in self.rejected.iter().filter(|of| of.plugin.is_some_and(|at| at < plugins)) {
                 let (key, value, _) = input.fields(&input.records[rejection.origin as usize]).fields();
-                if key.and(value).is_some() && !deleted.contains_key(&rejection.origin) {
+                if key.and(value).is_some()
+                    && self.replaces_row(input, rejection.origin)
+                    && !deleted.contains_key(&rejection.origin)
+                {
                     deleted.insert(rejection.origin, rejection.clone());
-                    blamed = rejection.plugin;
+                    blamed = rejection.plugin.zip(Some(&rejection.reason));
                 }
             }
-            let Some(plugin) = blamed else { break };
+            let Some((plugin, reason)) = blamed else { break };
+            if self.feeds_copy {
+                let why = format!(
+                    "it has rejected an update ({reason}), so totals would keep the old row: add `read: table` to the stage to \
+                     delete the row, also in the sink; or give the sink a stage of its own"
+                );
+                return Err((plugin, PluginError::Stop(why)));
+            }
             let replaced = with_tombstones(input, |index| deleted.contains_key(&index));
             self.transform_once(input, Some(replaced.map_err(|why| (plugin, PluginError::Stop(why)))?))
                 .await?;

@@ -176,6 +176,8 @@ pub struct KeyUse {
     pub is_planned: bool,
     /// A row that one of so many first plugins rejects is deleted.
     pub deleting_plugins: usize,
+    /// True if a sink would delete such a row, too, although the file does not ask for that.
+    pub feeds_copy: bool,
 }
 
 /// The handling of the rows of a table that a plugin drops.

@@ -21,6 +21,8 @@ impl BatchProcessor {
     /// contains its results and its offset.
     pub(super) async fn isolate(&mut self, topology: &Topology, input: &InputBatch) -> Result<(), Halt> {
         let (mut halving, mut memory_waits) = (Halving::new(iter::once(0..input.len())), 0);
+        // Set while a tombstone is mapped in the place of a row.
+        let mut failed_row: Option<Vec<Rejection>> = None;
         while let Some(range) = halving.next_part() {
             tokio::task::yield_now().await;
             if self.is_finishing() {
@@ -29,8 +31,13 @@ impl BatchProcessor {
             let part = input.slice(range.clone());
             self.pay(input.partition).await?;
             let chain = self.chains.of_mut(input.partition);
-            let (plugin, error) = match chain.transform(&part).await {
+            let mapped = match &failed_row {
+                Some(rejections) => chain.transform_failed(&part, rejections).await,
+                None => chain.transform(&part).await,
+            };
+            let (plugin, error) = match mapped {
                 Ok(()) => {
+                    failed_row = None;
                     self.check_late(&part).await.map_err(|halt| at(halt, &part))?;
                     self.wait_for_state_room(input.partition).await?;
                     let rejected =
@@ -60,6 +67,19 @@ impl BatchProcessor {
                 return Err(at(self.stopped(input.partition, plugin, error), &part));
             }
             if halving.halve(&range) {
+                continue;
+            }
+            if self.chains.of(input.partition).replaces_row(&part, 0) {
+                let (key, value, _) = part.fields(&part.records[0]).fields();
+                if key.and(value).is_none() || failed_row.is_some() {
+                    let why = format!(
+                        "it fails at a delete or at a change without a key, so results would keep the old row: correct the \
+                         plugin, or raise its limits: {error}"
+                    );
+                    return Err(at(self.stopped(input.partition, plugin, PluginError::Stop(why)), &part));
+                }
+                failed_row = Some(Rejection::of_all(&part, Some(plugin), &error.to_string().into()));
+                halving.again(range);
                 continue;
             }
             let rejected = self.reject(topology, &part, plugin, &error).map_err(|halt| at(halt, &part))?;
