@@ -179,8 +179,8 @@ def test_a_truncate_that_has_changed_its_partition_goes_by_time(node: Node, _: P
         "join": join | {"by": {"m.ask": "id", "m.in": "$key.id"}, "on_error": "skip"},
     }
     node.attempt("apply", node.write({"pipeline": "m", "topics": topics, "stages": stages}))
-    produce(node, "m.ask", [(0, {"id": 0})])
-    expect_stop(node, "has a TRUNCATE, which the look-ups")
+    produce(node, "m.ask", [(0, {"id": "old"}), (0, {"id": "new"})])
+    eventually(lambda: [bool(of["c"]) for of in values(node, "m.answer")[2:]] == [False, True], "the old row is gone")
     expect_stop(node, "can't follow a TRUNCATE")
     node.run("pipeline", "delete", "m")
 

@@ -68,9 +68,6 @@ struct PartPlan {
     deletes_behind_compaction: bool,
     is_regrouped: bool,
     writes: Edge,
-    /// The tables of which all partitions are read, although they are `partitioned`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    whole_tables: Vec<String>,
 }
 
 /// The plan for one plugin of a part.
@@ -139,10 +136,6 @@ impl Plan {
 
     pub(super) fn is_regrouped(&self, part: &str) -> bool {
         self.parts.get(part).is_some_and(|part| part.is_regrouped)
-    }
-
-    pub(super) fn reads_whole_table(&self, part: &str, table: &String) -> bool {
-        self.parts.get(part).is_some_and(|part| part.whole_tables.contains(table))
     }
 
     /// True if a stage computes a table from its state.

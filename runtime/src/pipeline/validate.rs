@@ -93,7 +93,11 @@ pub fn validate(
     let mut resolved = Vec::new();
     for definition in &spec.stages {
         check_canaries(spec, definition, &loaded, topics, &mut problems);
-        let Some(stage) = resolve(spec, definition, &loaded, &mut needs, &mut problems) else { continue };
+        let Some(mut stage) = resolve(spec, definition, &loaded, &mut needs, &mut problems) else { continue };
+        // A TRUNCATE in one partition deletes rows of all. It has no key, so only a compacted topic can't get one.
+        for table in &mut stage.tables {
+            table.is_partitioned &= is_compacted(spec, topics, &table.topic);
+        }
         resolved.push((definition, stage));
     }
     if problems.error_count() == 0 {
@@ -220,6 +224,12 @@ pub(super) fn resolve(
         compression: stage.compression,
         delivery: stage.delivery,
     })
+}
+
+fn is_compacted(spec: &PipelineSpec, topics: &dyn TopicCatalogue, topic: &str) -> bool {
+    const POLICY: &str = "cleanup.policy";
+    let declared = || spec.topics.iter().find(|of| of.name == topic)?.config.get(POLICY).cloned();
+    topics.config_of(topic, POLICY).or_else(declared).is_some_and(|policy| policy.contains("compact"))
 }
 
 fn table(definition: &TableDefinition) -> StageTable {

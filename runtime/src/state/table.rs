@@ -123,7 +123,7 @@ impl Tables {
             for &partition in of_stage.iter().take(if table.is_partitioned { usize::MAX } else { 1 }) {
                 partitions.extend(self.partitions_of(table, &Changelog { partition, ..stage.clone() })?);
             }
-            // A TRUNCATE in any partition deletes rows of these.
+            // The topic can have a TRUNCATE if its `cleanup.policy` was changed.
             let others = if table.is_partitioned { self.started_parts(&table.topic) } else { Vec::new() };
             partitions.extend(others.iter().map(|part| part.copy.of().partition));
             let partitions = Vec::from_iter(partitions);

@@ -38,7 +38,6 @@ pub(super) fn decide(
     for part in &spec.stages {
         planner.output_of(part);
     }
-    spec.stages.iter().for_each(|part| planner.plan_look_ups(part));
     planner.parts
 }
 
@@ -345,16 +344,6 @@ impl<'a> Planner<'a> {
             }
         };
         self.problems.error(used.place, message, Some(remedy));
-    }
-
-    /// Lets a look-up read all partitions of a captured table, because a TRUNCATE is in only one.
-    fn plan_look_ups(&mut self, part: &StageDefinition) {
-        for table in part.tables.iter().filter(|table| table.is_partitioned) {
-            let edge = self.topic(&table.topic);
-            if edge.is_marked && !edge.is_compacted {
-                self.parts.entry(part.name.clone()).or_default().whole_tables.push(table.name.clone());
-            }
-        }
     }
 
     /// Refuses a plugin that would take updates as new records.

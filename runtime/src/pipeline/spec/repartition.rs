@@ -108,12 +108,7 @@ impl Splitter<'_> {
             stage.reading.is_regrouped = match self.planning {
                 Planning::Unsplit => return vec![stage],
                 Planning::Release0_3 => false,
-                Planning::Planned(plan) => {
-                    for table in &mut stage.tables {
-                        table.is_partitioned &= !plan.reads_whole_table(&stage.name, &table.name);
-                    }
-                    plan.is_regrouped(&stage.name)
-                }
+                Planning::Planned(plan) => plan.is_regrouped(&stage.name),
             };
             self.writing(&stage, by, problems)
         };
