@@ -226,7 +226,10 @@ impl StageShared {
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
         let StageSpec { pipeline, name, .. } = &self.spec;
         if self.spec.has_state() {
-            self.key_check = Some(Arc::new(self.spec.key_check(backend, &self.clock)));
+            let mut check = self.spec.key_check(backend, &self.clock);
+            check.offsets =
+                self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
+            self.key_check = Some(Arc::new(check));
             let (backend, clock) = (backend.clone(), Arc::clone(&self.clock));
             let states = StageStates::new(
                 backend,

@@ -21,6 +21,7 @@ use super::timer::timers_of;
 use crate::batch::InputBatch;
 use crate::clock::SharedClock;
 use crate::partitioner::Partitioner;
+use crate::time::Flows;
 
 /// The most bytes of a key that a message shows.
 const SHOWN_BYTES_MAX: usize = 60;
@@ -45,6 +46,8 @@ pub(crate) struct KeyCheck {
     /// True if the state comes before the stage's own shuffle, so that a `by` would not help.
     pub(crate) is_before_shuffle: bool,
     pub(crate) refuses_merged_keys: bool,
+    /// Reads the offsets of the stage's group, which has this name.
+    pub(crate) offsets: Option<(Arc<dyn Flows>, String)>,
     /// By the hash of a key that a plugin has made, the hash of the key that it has replaced.
     replaced_keys: Mutex<HashMap<u64, u64, foldhash::fast::RandomState>>,
     /// True if the plugin is meant to have one state for each key. Others may have one for each key in each partition.
@@ -76,6 +79,7 @@ impl KeyCheck {
             keys_from,
             is_before_shuffle: false,
             refuses_merged_keys: false,
+            offsets: None,
             replaced_keys: Mutex::default(),
             uses_keys: AtomicBool::new(has_state_by_key),
             tables: tables.iter().filter(|table| table.is_partitioned).cloned().collect(),
@@ -155,6 +159,11 @@ impl KeyCheck {
         };
         if self.keys_from == KeysFrom::Producers {
             survey.update(&*self.backend.changelogs, &reader, self.clock.monotonic()).await;
+        }
+        if let Some((flows, group)) = &self.offsets {
+            survey
+                .add_state(&*self.backend.changelogs, &reader, (&**flows, group), self.clock.monotonic())
+                .await;
         }
         let sample = &mut survey.sample;
         let misplaced = keys().skip(known).find_map(|key| {

@@ -64,9 +64,7 @@ pub(super) struct SampledTopic {
 
 impl KeySample {
     pub(super) fn new(topics: &[Arc<str>], partitions: i32) -> Self {
-        let count = partitions.unsigned_abs() as usize;
-        let room = vec![KEYS_MAX.div_ceil((count * topics.len()).max(1)); count];
-        let topic = |name| SampledTopic { name, room: room.clone(), keys: 0, explained: Default::default() };
+        let topic = |name| SampledTopic::new(name, partitions, topics.len());
         Self {
             partitions,
             topics: topics.iter().cloned().map(topic).collect(),
@@ -157,6 +155,13 @@ impl KeySample {
 }
 
 impl SampledTopic {
+    /// Creates one of so many `topics` that share a sample.
+    pub(super) fn new(name: Arc<str>, partitions: i32, topics: usize) -> Self {
+        let count = partitions.unsigned_abs() as usize;
+        let room = vec![KEYS_MAX.div_ceil((count * topics).max(1)); count];
+        Self { name, room, keys: 0, explained: Default::default() }
+    }
+
     /// Returns the partitioner that the keys show.
     fn partitioner(&self) -> Option<Partitioner> {
         let explained = Partitioner::ALL.into_iter().zip(self.explained);

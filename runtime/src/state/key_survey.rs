@@ -5,17 +5,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use millstream_port::{Changelog, ChangelogPart, Changelogs, StateError};
 use millstream_record::{RecordBatch, RecordIter};
 
-use super::changelog::Form;
-use super::key_sample::{KeyPlace, KeySample};
+use super::changelog::{Form, decode};
+use super::changes::Changes;
+use super::key::is_of_host;
+use super::key_sample::{KeyPlace, KeySample, SampledTopic};
+use super::timer::{Timer, TimerClock};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
+use crate::partitioner::Partitioner;
+use crate::time::Flows;
 
 /// The most partitions of a topic that are read, and the bytes after which no more of one is read.
 const PARTITIONS_MAX: i32 = 64;
 const BYTES_MAX: usize = 1024 * 1024;
+/// The most entries of a partition's state that are examined.
+const STATE_KEYS_MAX: usize = 16_384;
 /// Partitions that are read at the same time.
 const READS_MAX: usize = 8;
 /// A stage does not wait longer for partitions that can't be read.
@@ -34,6 +41,10 @@ pub(super) struct KeySurvey {
     progress: BTreeMap<(usize, i32), Progress>,
     /// The time of the last update, on the monotonic clock.
     updated: Option<Duration>,
+    /// The sample has these first, and then perhaps the state.
+    topics: Vec<Arc<str>>,
+    /// The time from which on the state is to be read. None once it was.
+    state_due: Option<Duration>,
 }
 
 #[derive(Clone, Default)]
@@ -52,7 +63,14 @@ struct News {
 
 impl KeySurvey {
     pub(super) fn new(topics: &[Arc<str>], partitions: i32, form: Form) -> Self {
-        Self { sample: KeySample::new(topics, partitions), form, progress: BTreeMap::new(), updated: None }
+        Self {
+            sample: KeySample::new(topics, partitions),
+            form,
+            progress: BTreeMap::new(),
+            updated: None,
+            topics: topics.to_vec(),
+            state_due: Some(Duration::ZERO),
+        }
     }
 
     /// Reads the new records. `reader` names the stage that reads them.
@@ -70,11 +88,64 @@ impl KeySurvey {
         self.sample.is_partial |= is_complete != Some(true);
     }
 
+    /// Adds the keys that have state, once. Retention may have deleted their records. `reader` names the changelog.
+    pub(super) async fn add_state(
+        &mut self,
+        changelogs: &dyn Changelogs,
+        reader: &Changelog,
+        (flows, group): (&dyn Flows, &str),
+        now: Duration,
+    ) {
+        if self.state_due.is_none_or(|due| now < due) {
+            return;
+        }
+        let partitions = self.sample.partitions;
+        let reading = async {
+            let of_topics = |partition| self.topics.iter().map(move |topic| (Arc::clone(topic), partition));
+            let inputs: Vec<_> = (0..partitions.min(PARTITIONS_MAX)).flat_map(of_topics).collect();
+            let notes = flows.notes(group, &inputs).await.map_err(StateError::Unavailable)?;
+            // The state of a partition without offsets is about to be deleted.
+            let mut continued: Vec<i32> =
+                inputs.iter().zip(notes).filter_map(|(of, note)| note.and(Some(of.1))).collect();
+            continued.dedup();
+            let reads = stream::iter(continued).map(|partition| async move {
+                let of = Changelog { partition, ..reader.clone() };
+                read(changelogs, &of, Progress::default())
+                    .await
+                    .map(|news| (partition, news.is_complete, keys_of_state(&news)))
+            });
+            reads.buffer_unordered(READS_MAX).try_collect::<Vec<_>>().await
+        };
+        let Ok(Ok(states)) = tokio::time::timeout(READ_TIME_MAX, reading).await else {
+            self.state_due = Some(now + READ_TIME_MAX + UNREADABLE_INTERVAL);
+            return;
+        };
+        self.state_due = None;
+        let is_partial =
+            states.iter().any(|(_, is_complete, keys)| !is_complete || keys.len() == STATE_KEYS_MAX);
+        let mut stores: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (partition, _, keys) in states {
+            keys.into_iter().for_each(|(store, key)| stores.entry(store).or_default().push((key, partition)));
+        }
+        // A store has the keys of records if one partitioner explains all of them.
+        stores.retain(|_, keys| {
+            Partitioner::ALL
+                .iter()
+                .any(|each| keys.iter().all(|(key, at)| each.partition(key, partitions) == *at))
+        });
+        let Some(keys) = stores.into_values().max_by_key(Vec::len) else { return };
+        self.sample.topics.push(SampledTopic::new("the state".into(), partitions, 1));
+        self.sample.is_partial |= is_partial;
+        for (key, partition) in keys {
+            self.sample.add(&key, KeyPlace { topic: self.topics.len(), partition });
+        }
+    }
+
     /// Returns true if all partitions are read to their ends.
     async fn read_all(&mut self, changelogs: &dyn Changelogs, reader: &Changelog) -> bool {
         let (mut reads, partitions) = (Vec::new(), self.sample.partitions);
         let mut is_complete = partitions <= PARTITIONS_MAX;
-        for (topic, sampled) in self.sample.topics.iter().enumerate() {
+        for (topic, name) in self.topics.iter().enumerate() {
             for partition in 0..partitions.min(PARTITIONS_MAX) {
                 let at = KeyPlace { topic, partition };
                 let progress = self.progress.get(&(topic, partition)).cloned().unwrap_or_default();
@@ -82,7 +153,7 @@ impl KeySurvey {
                     is_complete = false;
                     continue;
                 }
-                let of = Changelog { topic: Arc::clone(&sampled.name), partition, ..reader.clone() };
+                let of = Changelog { topic: Arc::clone(name), partition, ..reader.clone() };
                 reads.push(async move { (at, read(changelogs, &of, progress).await) });
             }
         }
@@ -96,9 +167,7 @@ impl KeySurvey {
                     news.parts.iter().for_each(|part| self.add(part, at, from));
                 }
                 Err(StateError::Damaged(_)) => {
-                    let topics: Vec<_> =
-                        self.sample.topics.iter().map(|topic| Arc::clone(&topic.name)).collect();
-                    *self = Self::new(&topics, partitions, self.form);
+                    *self = Self::new(&self.topics, partitions, self.form);
                     return false;
                 }
                 Err(error) => {
@@ -127,6 +196,29 @@ impl KeySurvey {
             }
         }
     }
+}
+
+/// Returns the store and the key of each entry that is left after these changes. Windows and joins have their records' keys in
+/// their timers, which count as a store without a name.
+fn keys_of_state(news: &News) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut changes = Changes::default();
+    for batch in news.parts.iter().flat_map(|part| RecordBatch::batches(&part.batches).map_while(Result::ok))
+    {
+        if decode(&batch, 0, Form::Changelog, &mut changes).is_err() {
+            break;
+        }
+    }
+    let split = |whole: &[u8]| {
+        if is_of_host(whole) {
+            return Some((
+                Vec::new(),
+                Timer::of_key(TimerClock::Event, whole).filter(|timer| timer.at > 0)?.key,
+            ));
+        }
+        let mut parts = whole.splitn(2, |byte| *byte == b'/').map(<[u8]>::to_vec);
+        parts.next().zip(parts.next())
+    };
+    changes.iter().filter_map(|(whole, value)| split(value.and(Some(whole))?)).take(STATE_KEYS_MAX).collect()
 }
 
 async fn read(
