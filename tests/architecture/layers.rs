@@ -89,7 +89,7 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Runs on the engine, with its limits and grants. Its outputs are checked.
     ("plugin", "batch clock engine environment grants limits outputs passwords printable schemas state"),
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
-    ("state", "batch clock limits partitioner"),
+    ("state", "batch clock limits partitioner time"),
     // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
     ("outputs", "batch limits printable"),
     ("environment", "grants http schemas"),
