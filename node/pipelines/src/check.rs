@@ -219,7 +219,7 @@ impl Checker {
             Wanted::Document { .. } => Default::default(),
         };
         let mut is_stored = false;
-        let (document, basis, uploaded) = match wanted {
+        let (mut document, basis, uploaded) = match wanted {
             Wanted::File(mut request) => {
                 let names = stored_names(&spec, &snapshot);
                 spec = spec.with_stored_names(&names);
@@ -245,6 +245,7 @@ impl Checker {
         let known = KnownTopics::new(snapshot, &*self.topics, missing);
         let (mut validated, topics) =
             self.check_parts(&spec, &document, known, options, stop).map_err(|problem| vec![problem])?;
+        document.plan = validated.plan.take().or(document.plan);
         new_grants::check_level(&*self.peers, &spec, &document, &mut validated);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
@@ -439,7 +440,7 @@ impl Checked {
 
     fn refused(problems: Vec<Problem>) -> Self {
         Self {
-            validated: Validated { problems, pipeline: None, needs: BTreeMap::new() },
+            validated: Validated { problems, ..Validated::default() },
             document: None,
             basis: Basis { replaces: 0, newest: None },
             uploaded: BTreeSet::new(),

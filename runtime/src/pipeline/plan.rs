@@ -26,6 +26,8 @@ pub use self::facts::{Planned, make_plan};
 pub use self::outdated::outdated_stages;
 pub(super) use self::planner::writes;
 pub use self::shuffle::Shuffle;
+use super::problem::Problems;
+use super::spec::PipelineSpec;
 use crate::stage::Deletes;
 
 /// The version of the rules by which a plan splits the stages of its file.
@@ -41,14 +43,19 @@ pub struct Plan {
     /// The known kinds of the file's topics.
     #[serde(default)]
     kinds: BTreeMap<String, Kind>,
+    /// The descriptions since a deploy has changed one. They decide what the parts write, but not how they are split.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deployed: Option<Descriptions>,
 }
+
+/// Those of each part's plugins.
+type Descriptions = BTreeMap<String, Vec<Description>>;
 
 /// All that the planner knows beside the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Facts {
-    /// Those of each part's plugins.
-    descriptions: BTreeMap<String, Vec<Description>>,
+    descriptions: Descriptions,
     /// The outputs of other pipelines' parts, by topic.
     foreign: BTreeMap<String, Vec<Edge>>,
     /// The kinds that this file or that of a writer declares, by topic.
@@ -126,6 +133,40 @@ impl Plan {
         self.version == VERSION
     }
 
+    fn running(&self) -> &Descriptions {
+        self.deployed.as_ref().unwrap_or(&self.facts.descriptions)
+    }
+
+    /// Notes the description of the version that runs in a step. Returns true if it has changed.
+    pub(super) fn deploy(&mut self, part: &str, step: &Step, actual: Description) -> bool {
+        let mut all = self.running().clone();
+        let Some(known) = step.index.and_then(|index| all.get_mut(part)?.get_mut(index)) else {
+            return false;
+        };
+        *known = Description { keeps_order: known.keeps_order, ..actual };
+        let has_changed = all != *self.running();
+        self.deployed = Some(all).filter(|all| *all != self.facts.descriptions);
+        has_changed
+    }
+
+    /// Derives the kinds of the outputs again. Returns the decisions that a new plan would have.
+    fn derive_outputs(
+        &mut self,
+        written: &PipelineSpec,
+        problems: &mut Problems,
+    ) -> BTreeMap<String, PartPlan> {
+        let facts = Facts { descriptions: self.running().clone(), ..self.facts.clone() };
+        let parts = planner::decide(written, &facts, problems);
+        self.kinds = planner::kinds(written, &facts, &parts);
+        self.parts.values_mut().zip(parts.values()).for_each(|(old, new)| old.writes.clone_from(&new.writes));
+        parts
+    }
+
+    pub(super) fn with_deployed_outputs(mut self, spec: &PipelineSpec) -> Self {
+        self.derive_outputs(&spec.unsplit(), &mut Problems::new(""));
+        self
+    }
+
     pub(super) fn step(&self, part: &str, index: usize) -> Option<Step> {
         Some(Step {
             description: self.facts.descriptions.get(part)?.get(index)?.clone(),
@@ -140,7 +181,7 @@ impl Plan {
 
     /// True if a stage computes a table from its state.
     pub fn computes_table(&self, part: &str) -> bool {
-        let mut plugins = self.facts.descriptions.get(part).into_iter().flatten();
+        let mut plugins = self.running().get(part).into_iter().flatten();
         self.parts.get(part).is_some_and(|part| part.writes.is_table())
             && plugins.any(|plugin| plugin.has_state && plugin.writes == Some(Kind::Table))
     }

@@ -142,7 +142,7 @@ fn validated_beside(others: &[&str], text: &str) -> Validated {
             };
             validate(&spec, &engine, &files, &world, &clock, &stop)
         }
-        Err(problems) => Validated { problems, pipeline: None, needs: BTreeMap::new() },
+        Err(problems) => Validated { problems, ..Validated::default() },
     }
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use millstream_description::Kind;
 use tokio_util::sync::CancellationToken;
 
 use super::Pipeline;
@@ -11,7 +12,7 @@ use super::config_place::locate;
 use super::keys::{SLOW_RECORDS_MAX, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::look_ups::check_look_up;
-use super::plan::check_description;
+use super::plan::{Plan, check_description};
 use super::problem::{Place, Problem, Problems, did_you_mean};
 use super::relations::{
     check_cycles, check_dead_letters, check_groups, check_inlines, check_repartition_topics,
@@ -34,7 +35,7 @@ use crate::state::StageTable;
 use crate::state::UsedFormats;
 
 /// The result of a validation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Validated {
     /// In the order of the file.
     pub problems: Vec<Problem>,
@@ -42,6 +43,8 @@ pub struct Validated {
     pub pipeline: Option<Pipeline>,
     /// Missing capabilities that the user can grant, by plugin. Empty if there is any other error.
     pub needs: BTreeMap<String, BTreeSet<Capability>>,
+    /// The plan to store, if versions of plugins describe themselves in another way than before.
+    pub plan: Option<Box<Plan>>,
 }
 
 /// Capabilities that are not granted, and the number of errors reported for them.
@@ -100,8 +103,9 @@ pub fn validate(
         }
         resolved.push((definition, stage));
     }
+    let mut plan = None;
     if problems.error_count() == 0 {
-        check_configs(spec, &mut resolved, clock, environment, formats, stop, &mut problems);
+        plan = check_configs(spec, &mut resolved, clock, environment, formats, stop, &mut problems);
     }
     for (definition, stage) in resolved {
         match &definition.inline {
@@ -118,7 +122,7 @@ pub fn validate(
     let errors = problems.error_count();
     let pipeline = if errors == 0 { Some(pipeline) } else { None };
     let needs = if errors == needs.errors { needs.by_plugin } else { BTreeMap::new() };
-    Validated { problems: problems.into_sorted(), pipeline, needs }
+    Validated { problems: problems.into_sorted(), pipeline, needs, plan }
 }
 
 /// Checks that the granted resources of all plugins exist.
@@ -354,7 +358,7 @@ fn check_role(
     }
 }
 
-/// Starts every plugin with its configuration, in the same way as the stage will.
+/// Starts every plugin with its configuration, in the same way as the stage will. Returns [`Validated::plan`].
 fn check_configs(
     spec: &PipelineSpec,
     stages: &mut [(&StageDefinition, StageSpec)],
@@ -363,19 +367,16 @@ fn check_configs(
     formats: &dyn Fn(&str, &str) -> UsedFormats,
     stop: &CancellationToken,
     problems: &mut Problems,
-) {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_time().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            return problems.error(
-                Place::default(),
-                format!("cannot start a thread's timers: {error}"),
-                None,
-            );
-        }
-    };
+) -> Option<Box<Plan>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let report =
+        |error| problems.error(Place::default(), format!("cannot start a thread's timers: {error}"), None);
+    let runtime = runtime.map_err(report).ok()?;
+    let mut plan = spec.plan.as_deref().cloned();
+    let mut has_changed = false;
     for (definition, stage) in stages {
         let what = part_name(definition.runner, stage.position);
+        let mut kinds = BTreeMap::new();
         let mut is_slow = definition.reading.is_regrouped;
         let canary = stage.canary.iter().map(|canary| (&canary.plugin, &definition.plugins[canary.index]));
         for (plugin, used) in stage.plugins.iter().zip(&definition.plugins).chain(canary) {
@@ -399,7 +400,8 @@ fn check_configs(
             };
             let Some(started) = runtime.block_on(stop.run_until_cancelled(started)) else {
                 let message = format!("plugin {:?} in {what} {:?} was not started", plugin.name, stage.name);
-                return problems.error(used.place, message, Some(GIVEN_UP.to_owned()));
+                problems.error(used.place, message, Some(GIVEN_UP.to_owned()));
+                return None;
             };
             if let Err(StartError::ConfigRefused { reason }) = &started
                 && let Some((place, reason)) = locate(&spec.text, used, &plugin.config, reason)
@@ -413,7 +415,7 @@ fn check_configs(
                 let checked =
                     check_description(spec, (definition, used), (stage, plugin), environment, clock);
                 match runtime.block_on(checked) {
-                    Ok(actual) => {
+                    Ok(mut actual) => {
                         is_slow |= actual.is_slow;
                         if let Some(warning) = &actual.warning {
                             let message =
@@ -423,6 +425,13 @@ fn check_configs(
                         if actual.looks_up != used.step.description.looks_up {
                             check_look_up(definition, used, actual.looks_up.as_deref(), problems);
                         }
+                        // A canary mixes its outputs with those of the active version.
+                        if *kinds.entry(used.step.index).or_insert(actual.writes) != actual.writes {
+                            actual.writes = Some(Kind::Updates);
+                        }
+                        if let Some(plan) = &mut plan {
+                            has_changed |= plan.deploy(definition.name_in_file(), &used.step, actual);
+                        }
                     }
                     Err((message, remedy)) => problems.error(used.place, message, Some(remedy.to_owned())),
                 }
@@ -430,6 +439,7 @@ fn check_configs(
         }
         stage.keys.call_records_max = is_slow.then_some(SLOW_RECORDS_MAX);
     }
+    plan.filter(|_| has_changed).map(|plan| Box::new(plan.with_deployed_outputs(spec)))
 }
 
 /// Returns what helps if a plugin can't start.

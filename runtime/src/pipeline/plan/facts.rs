@@ -83,7 +83,7 @@ pub fn make_plan(
         problems.warning(part.place, message, Some(remedy));
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
-    let plan = Plan { version: VERSION, kinds: kinds(spec, &facts, &parts), facts, parts };
+    let plan = Plan { version: VERSION, kinds: kinds(spec, &facts, &parts), facts, parts, deployed: None };
     check_earlier_readers(spec, &plan, world, &mut problems);
     Planned { plan, problems: problems.into_sorted(), plugins }
 }
