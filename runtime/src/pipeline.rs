@@ -40,7 +40,9 @@ pub use millstream_description::{
 };
 pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
-pub use plan::{Plan, Planned, Reading, Shuffle, Step, make_plan, outdated_stages, release_0_3};
+pub use plan::{
+    Outdated, OutdatedStages, Plan, Planned, Reading, Shuffle, Step, make_plan, outdated_stages, release_0_3,
+};
 pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
 pub use schema_files::{SchemaFile, schema_files};

@@ -11,6 +11,7 @@ pub(crate) mod level;
 pub(crate) mod losses;
 mod new_grants;
 pub(crate) mod new_topics;
+mod old_states;
 mod planning;
 mod schemas;
 pub(crate) mod topic_updates;

@@ -4,7 +4,6 @@
 mod broker_query;
 mod history;
 mod logs;
-mod outdated;
 mod problems;
 mod progress;
 mod stages;
@@ -20,10 +19,10 @@ use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::StageStatus;
 use tokio_util::sync::CancellationToken;
 
-use self::outdated::Outdated;
 use self::taps::OpenTaps;
 use crate::backend::{Documents, Peers};
 use crate::dependencies::Dependencies;
+use crate::flows::NodeFlows;
 use crate::history::Store;
 use crate::run_state::RunState;
 
@@ -41,7 +40,7 @@ pub struct ClusterQueries {
     runtime: Arc<Runtime>,
     run_state: Arc<RunState>,
     taps: OpenTaps,
-    outdated: Outdated,
+    flows: Arc<NodeFlows>,
     history: Mutex<Store>,
     /// Fires when the node stops.
     stop: CancellationToken,
@@ -57,7 +56,7 @@ impl ClusterQueries {
             runtime: Arc::clone(&dependencies.runtime),
             run_state,
             taps: OpenTaps::default(),
-            outdated: Outdated::new(dependencies),
+            flows: Arc::clone(&dependencies.flows),
             history: Mutex::default(),
             stop: dependencies.stop.clone(),
         }

@@ -3,6 +3,7 @@
 
 mod faults;
 mod loading;
+mod outdated;
 mod watch;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -54,6 +55,7 @@ pub struct NodeFlows {
     cluster: Arc<Cluster>,
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
+    outdated: Mutex<outdated::Known>,
     /// Wakes the stages of this node when a flush is requested.
     flush_requested: Notify,
 }
@@ -79,6 +81,7 @@ impl NodeFlows {
             cluster,
             clock,
             parsed: Mutex::default(),
+            outdated: Mutex::default(),
             flush_requested: Notify::new(),
         }
     }
@@ -189,6 +192,10 @@ impl Flows for NodeFlows {
 
     fn fault(&self, flow: &Flow) -> Option<String> {
         self.fault_of(flow)
+    }
+
+    fn reason_to_stop(&self, pipeline: &str, stage: &str) -> Option<String> {
+        self.outdated(&self.documents.snapshot(), pipeline, stage).filter(|of| of.stops).map(|of| of.message)
     }
 
     fn notes<'a>(

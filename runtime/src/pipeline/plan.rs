@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use self::edge::Edge;
 pub(super) use self::facts::check_description;
 pub use self::facts::{Planned, make_plan};
-pub use self::outdated::outdated_stages;
+pub use self::outdated::{Outdated, OutdatedStages, outdated_stages};
 pub(super) use self::planner::writes;
 pub use self::shuffle::Shuffle;
 use super::problem::Problems;

@@ -87,6 +87,11 @@ pub trait Flows: Send + Sync + 'static {
         None
     }
 
+    /// Returns why the plan of a stage does not fit its input or its state.
+    fn reason_to_stop(&self, _pipeline: &str, _stage: &str) -> Option<String> {
+        None
+    }
+
     /// Returns the notes that a group has committed for these topics and partitions, in their order.
     fn notes<'a>(
         &'a self,

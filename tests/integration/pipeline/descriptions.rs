@@ -122,10 +122,13 @@ fn status_names_the_stages_that_take_updates_as_new_records() {
         let node = Node::start_with(Settings::default().with("cluster.level.max", level));
         for (text, expected) in [(&reader, 0), (&writer, 1), (&reader, at_last)] {
             succeed(&apply(&node, &pipeline_file(text).1));
-            let status = status(&node);
             let count = |of: &Value| of.to_string().matches("so results can be wrong").count();
+            let stops = level == "4" && expected == 1;
+            assert!(until(|| (stage_of(&status(&node), "total")["state"] == "failed") == stops));
+            let status = status(&node);
+            let total = stage_of(&status, "total");
             assert_eq!(
-                [count(&status), count(&stage_of(&status, "total")["warnings"])],
+                [count(&status), count(&total["warnings"]) + usize::from(stops)],
                 [expected; 2],
                 "{status:#}"
             );

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use millstream_api::stage::{Stage, merge};
+use millstream_api::stage::{Stage, StageState, merge};
 use millstream_base::ids::BrokerId;
 
 use super::ClusterQueries;
@@ -32,7 +32,14 @@ impl ClusterQueries {
             stage.state_partitions = self.runtime.state_partitions(&stage.pipeline, &stage.stage);
             stage.tables = self.runtime.table_copies(&stage.pipeline, &stage.stage);
         }
-        self.outdated.warn(self.documents.snapshot(), &mut stages);
+        let snapshot = self.documents.snapshot();
+        for stage in
+            stages.iter_mut().filter(|of| of.state != StageState::Failed && !of.stage.ends_with(".by"))
+        {
+            stage
+                .warnings
+                .extend(self.flows.outdated(&snapshot, &stage.pipeline, &stage.stage).map(|of| of.message));
+        }
         stages
     }
 }

@@ -321,10 +321,5 @@ pub(crate) async fn note_duplicates(
             replay.warn(message, remedy);
         }
     }
-    change_history(documents, &pipeline, |history| {
-        let exists: BTreeSet<String> = snapshot.topics().iter().map(|topic| topic.id.to_string()).collect();
-        history.rewritten.extend(ids);
-        history.rewritten.retain(|id| exists.contains(id));
-    })
-    .await
+    change_history(documents, &pipeline, |history| history.rewritten.extend(ids)).await
 }

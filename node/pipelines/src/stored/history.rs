@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,9 @@ pub(crate) struct History {
     /// The ids of the topics to which a reset has made a part write its outputs a second time.
     #[serde(default)]
     pub(crate) rewritten: BTreeSet<String>,
+    /// The ids of the changelogs that had events when their stages began to read tables.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) of_events: BTreeSet<String>,
 }
 
 impl History {
@@ -31,12 +34,19 @@ impl History {
     pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
         for (_, document) in snapshot.documents(HISTORY) {
-            let Self { parts, rewritten } = serde_json::from_slice(document.bytes).unwrap_or_default();
+            let Self { parts, rewritten, of_events } =
+                serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
+            all.of_events.extend(of_events);
         }
         all
     }
+}
+
+/// Returns the id of a stage's changelog. A reset that deletes the state gives it another one.
+pub(crate) fn state_id(snapshot: &Snapshot, pipeline: &str, stage: &StageDefinition) -> Option<String> {
+    Some(snapshot.topic(&stage.stored_name(pipeline).changelog())?.id.to_string())
 }
 
 /// Adds the parts of `before` that change to the history. `after` is none if the pipeline is deleted.
@@ -75,6 +85,10 @@ pub(crate) async fn change_history(
     change(&mut history);
     if history == before {
         return Ok(());
+    }
+    let exists: BTreeSet<String> = snapshot.topics().iter().map(|topic| topic.id.to_string()).collect();
+    for ids in [&mut history.rewritten, &mut history.of_events] {
+        ids.retain(|id| exists.contains(id));
     }
     let bytes = loop {
         let bytes = serde_json::to_vec(&history).expect("names are JSON");

@@ -8,12 +8,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::diagnostics::block_on;
 use super::super::load::{Loader, PluginSource, load_plugins};
-use super::super::problem::{Problem, Problems};
+use super::super::problem::{Place, Problem, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::topics::TopicCatalogue;
 use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
 use super::optional_state::remove_impossible_state;
+use super::outdated::outdated_stages;
 use super::planner::{decide, kinds, writes};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::{Facts, Plan, VERSION};
@@ -84,7 +85,8 @@ pub fn make_plan(
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
     let plan = Plan { version: VERSION, kinds: kinds(spec, &facts, &parts), facts, parts, deployed: None };
-    check_earlier_readers(spec, &plan, world, &mut problems);
+    check_moved_inputs(spec, &plan, world, &mut problems);
+    check_other_readers(spec, &plan, world, &mut problems);
     Planned { plan, problems: problems.into_sorted(), plugins }
 }
 
@@ -192,52 +194,36 @@ fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> Vec<&'a Sta
     std::iter::successors(Some(part), writer).take(spec.stages.len()).collect()
 }
 
-/// Checks the stages that are applied already: they have state, or were planned for another kind of input.
-fn check_earlier_readers(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, problems: &mut Problems) {
-    for (other, reader) in
-        world.others.iter().flat_map(|other| other.stages.iter().map(move |of| (other, of)))
-    {
-        if reader.name != reader.name_in_file() || !(reader.reading.is_regrouped || adds_events(reader)) {
-            continue;
-        }
-        let first = other.stages.iter().find(|writer| writer.repartitions_for(reader)).unwrap_or(reader);
-        let inputs = || first.from.iter().map(|(topic, _)| topic);
-        if other.name == spec.name {
-            let mut heirs =
-                spec.stages.iter().filter(|part| continues(part, reader) && plan.is_regrouped(&part.name));
-            let moved = heirs
-                .find(|part| reader.reading.is_regrouped && inputs().ne(part.from.iter().map(|of| &of.0)));
-            if let Some(part) = moved {
-                let message = format!(
-                    "stage {:?} would mix the rows of its old input with those of the new one",
-                    part.name
-                );
-                problems.error(
-                    part.place,
-                    message,
-                    Some("give it a new topic in \"to\" and a new name, without \"was\"".to_owned()),
-                );
-            }
-            continue;
-        }
-        let passes = |part: &&StageDefinition| {
-            part.reading.stated.is_none() && part.descriptions().all(|of| of.writes.is_none())
-        };
-        let before: Vec<_> = lineage(other, first).into_iter().skip(1).take_while(passes).collect();
-        let inputs = || inputs().chain(before.iter().flat_map(|part| &part.from).map(|(topic, _)| topic));
-        let is_stated =
-            reader.reading.stated.is_some() || inputs().any(|topic| other.kinds.contains_key(topic));
-        let is_misread = |edge: &Edge| match reader.reading.is_regrouped {
-            true => edge.dropped_by.is_some() || (!is_stated && edge.has_changes() && !edge.is_table()),
-            false => !is_stated && edge.has_changes() && !edge.is_marked,
-        };
-        let mut writers = spec.stages.iter().filter(|part| inputs().any(|topic| writes(part, topic)));
-        if let Some(writer) = writers.find(|part| is_misread(&plan.parts[&part.name].writes)) {
+/// Refuses another input for a stage that keeps the rows of a table.
+fn check_moved_inputs(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, problems: &mut Problems) {
+    let applied = world.others.iter().filter(|other| other.name == spec.name).flat_map(|other| &other.stages);
+    for reader in applied.clone().filter(|reader| reader.reading.is_regrouped) {
+        let Some(first) = applied.clone().find(|writer| writer.repartitions_for(reader)) else { continue };
+        let mut heirs =
+            spec.stages.iter().filter(|part| continues(part, reader) && plan.is_regrouped(&part.name));
+        if let Some(part) =
+            heirs.find(|part| first.from.iter().map(|of| &of.0).ne(part.from.iter().map(|of| &of.0)))
+        {
             let message = format!(
-                "{}/{} gives wrong totals for the updates of {:?}",
-                other.name, reader.name, writer.name
+                "stage {:?} would mix the rows of its old input with those of the new one",
+                part.name
             );
-            problems.warning(writer.place, message, Some(format!("apply pipeline {} again", other.name)));
+            let remedy = "give it a new topic in \"to\" and a new name, without \"was\"";
+            problems.error(part.place, message, Some(remedy.to_owned()));
+        }
+    }
+}
+
+/// Names the readers in other pipelines that were planned for another kind of input.
+fn check_other_readers(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, problems: &mut Problems) {
+    let fed: Vec<_> =
+        world.others.iter().filter(|other| spec.feeds(other)).map(|other| &other.name).collect();
+    let Some(Ok(planned)) = fed.first().map(|_| spec.with_plan(plan)) else { return };
+    let all = world.others.iter().filter(|other| other.name != spec.name).cloned().chain([planned]);
+    for (other, stages) in outdated_stages(all.collect(), world.topics) {
+        for stage in stages.keys().filter(|_| fed.contains(&&other)) {
+            let message = format!("{other}/{stage} was planned for another kind of input");
+            problems.warning(Place::default(), message, Some(format!("apply pipeline {other} again")));
         }
     }
 }

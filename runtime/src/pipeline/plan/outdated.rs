@@ -1,56 +1,99 @@
-//! Finds the applied stages that take a table's changes as events: release 0.3 has applied them, or their input has become a
-//! table since.
+//! Finds the applied stages whose plans don't fit their inputs: release 0.3 has applied them, or an input has changed its
+//! kind since.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use millstream_description::{Description, Takes};
+use millstream_description::Takes;
 
 use super::super::problem::{Problems, Severity};
-use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
+use super::super::spec::{PipelineSpec, PluginUse};
 use super::super::topics::TopicCatalogue;
 use super::facts::of_cluster;
 use super::planner::decide;
+use super::{PartPlan, Plan};
 use crate::stage::Deletes;
 
-/// Returns these stages of a pipeline, each with a warning. `all` are the applied pipelines.
-pub fn outdated_stages(
-    spec: &PipelineSpec,
-    topics: &dyn TopicCatalogue,
-    all: &[PipelineSpec],
-) -> BTreeMap<String, String> {
-    let mut facts = of_cluster(spec, topics, all);
-    for part in &spec.stages {
-        let as_it_runs = |plugin: &Description| match plugin.takes {
-            Takes::Rows if part.runner.is_none() => Description { takes: Takes::Events, ..plugin.clone() },
-            // Behind its shuffle, its inputs are one topic.
-            _ if plugin.versions_of.is_some() => Description { takes: Takes::Changes, ..plugin.clone() },
-            _ => plugin.clone(),
-        };
-        facts.descriptions.insert(part.name.clone(), part.descriptions().map(as_it_runs).collect());
+#[derive(Debug, Clone)]
+pub struct Outdated {
+    pub message: String,
+    /// False if the stage runs on with a warning.
+    pub stops: bool,
+}
+
+/// By pipeline, and by the stage's name in its file.
+pub type OutdatedStages = BTreeMap<String, BTreeMap<String, Outdated>>;
+
+/// `all` are the applied pipelines.
+pub fn outdated_stages(mut all: Vec<PipelineSpec>, topics: &dyn TopicCatalogue) -> OutdatedStages {
+    let mut found = OutdatedStages::new();
+    // In each round, a new kind passes at least one more pipeline.
+    for _ in 0..all.len() {
+        let mut is_settled = true;
+        for at in 0..all.len() {
+            let spec = &all[at];
+            let mut facts = of_cluster(spec, topics, &all);
+            let mut problems = Problems::new("");
+            let Some(applied) = spec.plan.as_deref() else {
+                let described =
+                    spec.stages.iter().map(|of| (of.name.clone(), of.descriptions().cloned().collect()));
+                facts.descriptions = described.collect();
+                let parts = decide(spec, &facts, &mut problems);
+                found.insert(spec.name.clone(), compare(spec, &parts, &problems));
+                continue;
+            };
+            // A topic keeps its records, and so its kind, when its writer is deleted.
+            let mut plan = Plan::clone(applied);
+            plan.facts.foreign.extend(facts.foreign);
+            plan.facts.kinds.extend(facts.kinds);
+            plan.facts.compacted.extend(facts.compacted);
+            if plan == *applied && plan.deployed.is_none() {
+                continue;
+            }
+            plan.facts.on_events = facts.on_events;
+            let parts = plan.derive_outputs(&spec.unsplit(), &mut problems);
+            found.insert(spec.name.clone(), compare(spec, &parts, &problems));
+            is_settled &= plan.parts == applied.parts;
+            all[at].plan = Some(Arc::new(plan));
+        }
+        if is_settled {
+            break;
+        }
     }
-    let mut problems = Problems::new("");
-    let parts = decide(spec, &facts, &mut problems);
-    let adds_updates = |used: &PluginUse| {
+    found
+}
+
+/// Compares the stages as they run with the decisions and the problems of a new plan.
+fn compare(
+    spec: &PipelineSpec,
+    parts: &BTreeMap<String, PartPlan>,
+    problems: &Problems,
+) -> BTreeMap<String, Outdated> {
+    let is_refused = |used: &PluginUse| {
         matches!(used.step.description.takes, Takes::Events | Takes::Rows)
             && problems.list.iter().any(|of| of.severity == Severity::Error && of.place == used.place)
     };
-    let warning = |part: &StageDefinition| {
-        let mut steps = parts[&part.name].deletes.iter().zip(part.descriptions());
-        let fault = if part.plugins.iter().any(adds_updates) {
-            "takes the updates of a table as new records"
-        } else if spec.plan.is_none()
-            && steps.any(|(deletes, of)| *deletes != Deletes::Ignored && !of.keeps_records)
-        {
-            "does not delete the rows of a table that it drops"
-        } else {
-            return None;
+    let mut found = BTreeMap::new();
+    for part in spec.stages.iter().filter(|part| part.runner.is_none()) {
+        let Some(new) = parts.get(&part.name).or(parts.get(part.name_in_file())) else { continue };
+        let dropping =
+            part.plugins.iter().map(|used| &used.step).filter(|step| !step.description.keeps_records);
+        let lacking = dropping.filter(|step| step.deletes == Deletes::Ignored);
+        let needed =
+            lacking.filter_map(|step| new.deletes.get(step.index?).copied()).max().unwrap_or_default();
+        let misreads = new.is_regrouped != part.reading.is_regrouped || part.plugins.iter().any(is_refused);
+        let fault = match (misreads, part.reading.is_regrouped) {
+            (true, true) => "takes records as the rows of a table, which they no longer are",
+            (true, false) => "takes the updates of a table as new records",
+            _ if needed != Deletes::Ignored => "does not delete the rows of a table that it drops",
+            _ => continue,
         };
-        let remedy = "`millstream plan FILE` shows how to correct them; then apply the file again";
-        Some((part.name.clone(), format!("it {fault}, so results can be wrong: {remedy}")))
-    };
-    spec.stages
-        .iter()
-        .filter(|part| part.runner.is_none() && !part.reading.is_regrouped)
-        .filter_map(warning)
-        .collect()
+        let message = format!(
+            "it {fault}, so results can be wrong: apply its file again, after those of the pipelines before it; \
+             `millstream plan FILE` shows what that changes"
+        );
+        let stops = spec.plan.is_some() && (misreads || needed == Deletes::Checked);
+        found.insert(part.name_in_file().to_owned(), Outdated { message, stops });
+    }
+    found
 }

@@ -23,6 +23,12 @@ pub(super) async fn checked_poll(
     max_wait: Duration,
 ) -> Result<Polled, PortError> {
     let polled = port.poll(max_wait).await?;
+    if let Some(time) =
+        shared.event_time.as_ref().filter(|_| shared.states.is_some() || !polled.fetched.is_empty())
+        && let Some(reason) = time.flows.reason_to_stop(&shared.spec.pipeline, &shared.spec.name)
+    {
+        return Err(PortError::Fatal(reason));
+    }
     let Some(states) = &shared.states else { return Ok(polled) };
     check_input(&shared.spec, states)?;
     if !polled.fetched.is_empty() && !shared.spec.tables.is_empty() {

@@ -1,0 +1,50 @@
+//! Knows the stages whose plans don't fit their inputs or their states.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use millstream_runtime::pipeline::{Outdated, OutdatedStages, outdated_stages};
+
+use super::NodeFlows;
+use crate::backend::Snapshot;
+use crate::check::known_topics::{KnownTopics, MissingTopics};
+use crate::stored::document::PIPELINE;
+use crate::stored::history::{History, state_id};
+
+/// The age at which they are searched again although no pipeline has changed: a topic may be compacted by now.
+const AGE_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Known {
+    version: u64,
+    since: Duration,
+    stages: OutdatedStages,
+    history: History,
+}
+
+impl NodeFlows {
+    pub(crate) fn outdated(&self, snapshot: &Snapshot, pipeline: &str, stage: &str) -> Option<Outdated> {
+        let all = self.pipelines(snapshot);
+        let spec = all.iter().find(|spec| spec.name == pipeline)?;
+        let part = |name: &str| spec.stages.iter().find(|part| part.name == name);
+        let stage = part(part(stage)?.name_in_file())?;
+        let mut known = self.outdated.lock().unwrap_or_else(PoisonError::into_inner);
+        let version = snapshot.newest_document(PIPELINE);
+        let now = self.clock.monotonic();
+        if known.version != version || now > known.since + AGE_MAX {
+            let topics = KnownTopics::new(snapshot.clone(), &*self.topics, MissingTopics::Awaited);
+            let stages = outdated_stages(all.to_vec(), &topics);
+            *known = Known { version, since: now, stages, history: History::of_all(snapshot) };
+        }
+        if stage.reading.is_regrouped
+            && state_id(snapshot, pipeline, stage).is_some_and(|id| known.history.of_events.contains(&id))
+        {
+            let message = format!(
+                "it reads a table, but its state was made of events: pause the pipeline and run `millstream pipeline reset \
+                 {pipeline} --to beginning`; or write \"read: events\" in the stage"
+            );
+            return Some(Outdated { message, stops: true });
+        }
+        known.stages.get(pipeline)?.get(&stage.name).cloned()
+    }
+}
