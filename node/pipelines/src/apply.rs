@@ -167,7 +167,7 @@ impl Applier {
             let _applying = applying;
             if let Ok(spec) = document.spec() {
                 state.stage_topics.key_moves.keep_keys_with_state(&spec).await?;
-                state.checker.note_old_states(&spec).await?;
+                state.checker.note_old_states(&spec, &document).await?;
             }
             state.stage_topics.repartition.check_removed_by(&pipeline).await?;
             let registered = schemas.register(&*state.checker.subjects).await;

@@ -260,7 +260,7 @@ fn a_reset_says_which_records_it_can_not_read_again() {
     pipeline(&node, &["pause", "p"]);
     let reset = |name: &str| warnings(&pipeline(&node, &["reset", name, "--to", "beginning"]));
     check_has(&reset("p/sum"), "stage \"sum\" reads only what sum.by has passed on");
-    check_has(&reset("p"), "topic mid is written at least once");
+    check_has(&forced_reset(&node, "p"), "topic mid is written at least once");
 }
 
 #[test]

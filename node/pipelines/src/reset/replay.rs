@@ -48,6 +48,8 @@ pub(crate) struct Replay {
     kept: BTreeSet<String>,
     /// The topics whose readers skip what is there.
     pub(crate) rewritten: BTreeSet<String>,
+    /// The topics that may have records of producers, each with the reason why that is not known.
+    unsearched: Vec<(String, &'static str)>,
     pub(crate) warnings: Vec<Problem>,
 }
 
@@ -180,6 +182,7 @@ pub(crate) async fn plan_replay(
         is_forced,
         kept: BTreeSet::new(),
         rewritten: BTreeSet::new(),
+        unsearched: Vec::new(),
         warnings: Vec::new(),
     };
     if !is_whole {
@@ -190,17 +193,14 @@ pub(crate) async fn plan_replay(
         match timeout_at(deadline, find_writers(documents, cluster, &replay.parts, &topic)).await {
             Ok(Ok(Writers::OnlyParts)) => {}
             Ok(Ok(Writers::AlsoProducers)) => replay.keep_writers(&topic),
-            Ok(Ok(Writers::Unknown)) => replay.warn(
-                format!("topic {topic} is written at least once, so records of other producers can't be found in it: they would be skipped"),
-                "if it has any, produce them again".to_owned(),
-            ),
+            Ok(Ok(Writers::Unknown)) => replay.unsearched.push((topic, "is written at least once")),
             Ok(Err(error)) => {
-                return Err(ResetError::Unavailable { stage: pipeline.to_owned(), error: error.to_port_error() });
+                return Err(ResetError::Unavailable {
+                    stage: pipeline.to_owned(),
+                    error: error.to_port_error(),
+                });
             }
-            Err(_) => replay.warn(
-                format!("topic {topic} is too large to search it for records of producers: they would be skipped"),
-                "if it has any, produce them again".to_owned(),
-            ),
+            Err(_) => replay.unsearched.push((topic, "is too large")),
         }
     }
     loop {
@@ -253,7 +253,7 @@ pub(super) async fn find_writers(
     Ok(writers)
 }
 
-/// Refuses a reset after which records count twice, and notes the topics that will have them twice.
+/// Refuses a reset after which records count twice or not at all, and notes the topics that will have them twice.
 pub(crate) async fn note_duplicates(
     documents: &dyn Documents,
     replay: &mut Replay,
@@ -279,6 +279,21 @@ pub(crate) async fn note_duplicates(
                 || (!has_own_state(part) && part.from.iter().all(is_table))
         })
     };
+    for (topic, reason) in std::mem::take(&mut replay.unsearched) {
+        let behind = Flow::of(&replay.parts).downstream([&topic]);
+        let mut offsets = planned.iter().flat_map(|reset| &reset.offsets);
+        // A part without state has passed on what it has read.
+        let is_lost = offsets.any(|of| of.topic == topic && of.from.unwrap_or(0) < of.to)
+            || replay
+                .own()
+                .any(|part| has_own_state(part) && part.from.iter().any(|input| behind.contains(input)));
+        if is_lost && replay.rewritten.contains(&topic) {
+            replay.refuse(
+                format!("topic {topic} {reason}, so records of other producers can't be found in it: they would be skipped"),
+                "if it has any, produce them again".to_owned(),
+            )?;
+        }
+    }
     for reset in planned {
         if replay.part_of(&reset.stage).is_some_and(takes_rows) {
             continue;

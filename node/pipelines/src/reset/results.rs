@@ -9,7 +9,7 @@ use millstream_api::position::Position;
 use millstream_client::{ClientError, Cluster, each_batch, high_watermarks, retry};
 use millstream_record::{BatchBuilder, Header, RecordBatch, RecordIter};
 use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
-use millstream_runtime::pipeline::{KEY_FIELDS_HEADER, PipelineSpec, StageDefinition};
+use millstream_runtime::pipeline::{KEY_FIELDS_HEADER, PipelineSpec, StageDefinition, Takes};
 use millstream_runtime::stage::{OutputBatch, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
@@ -19,7 +19,7 @@ use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::reset::Planned;
 use crate::reset::replay::{Replay, SEARCH_TIME_MAX, Writers, find_writers};
 use crate::stored::applied_specs;
-use crate::stored::history::History;
+use crate::stored::history::{History, state_id};
 use crate::stored::parts::{Flow, Part};
 
 /// The most memory for the keys of one reset, and about the memory of a key beside its bytes.
@@ -61,10 +61,22 @@ pub(super) async fn find_old_results(
         if !(reset.goes_back() || reset.begins_anew || ends.values().all(|end| *end == 0)) {
             continue;
         }
-        for (topic, _) in &stage.to {
-            // The totals of events that are not read again are still true.
-            if !(stage.reading.is_regrouped || is_complete && replaces_totals(&snapshot, topic, replay)) {
-                continue;
+        // The totals of events that are not read again are still true, and the same plugins give the same groups.
+        let may_be_stale = stage.reading.is_regrouped
+            || state_id(&snapshot, &spec.name, stage)
+                .is_some_and(|id| History::of_all(&snapshot).of_other_groups.contains(&id));
+        for (topic, _) in stage.to.iter().filter(|_| stage.reading.is_regrouped || is_complete) {
+            match if stage.reading.is_regrouped { Kept::ByTables } else { keeping(&snapshot, topic, replay) }
+            {
+                Kept::ByTables => {}
+                Kept::WithOtherReaders if may_be_stale => {
+                    replay.refuse(
+                        format!("the pipeline has changed, so old totals of stage {:?} may stay: a reader behind topic {topic} may not expect tombstones", stage.name),
+                        "write to an empty topic, and empty the tables of its sinks".to_owned(),
+                    )?;
+                    continue;
+                }
+                Kept::WithOtherReaders | Kept::Nowhere => continue,
             }
             let search = async {
                 if has_several_writers(&snapshot, &replay.parts, topic)
@@ -81,8 +93,7 @@ pub(super) async fn find_old_results(
             let searched = timeout_at(deadline, search).await;
             match searched.unwrap_or(Ok(None)).map_err(failed)? {
                 Some(tombstones) => found.push(OldResults { stage: stage.clone(), tombstones }),
-                // Unless the file has changed, the same events give the same groups.
-                None if !stage.reading.is_regrouped => {}
+None if !may_be_stale => {}
                 None => replay.refuse(
                     format!("the old results of stage {:?} can't be deleted, because topic {topic} may have records of others, such as an earlier stage, or is too large", stage.name),
                     "let the stage write to an empty topic".to_owned(),
@@ -109,17 +120,25 @@ fn has_several_writers(snapshot: &Snapshot, parts: &[Part], topic: &String) -> b
     jobs.any(|job| Some(job) != first)
 }
 
-/// True if the totals of events in a topic are kept as rows, and all parts behind it expect tombstones.
-fn replaces_totals(snapshot: &Snapshot, topic: &String, replay: &Replay) -> bool {
+/// The way in which the totals of events are kept as rows.
+enum Kept {
+    Nowhere,
+    /// All parts behind them expect tombstones.
+    ByTables,
+    WithOtherReaders,
+}
+
+fn keeping(snapshot: &Snapshot, topic: &String, replay: &Replay) -> Kept {
     let specs = applied_specs(snapshot);
     let behind = Flow::of(&replay.parts).downstream([topic]);
     let is_kept = |topic: &&String| {
-        let regroups = |stage: &StageDefinition| {
-            stage.reading.is_regrouped && stage.from.iter().any(|of| of.0 == **topic)
+        let keeps = |stage: &StageDefinition| {
+            let upserts = stage.runner.is_some() && stage.descriptions().any(|of| of.takes == Takes::Rows);
+            (stage.reading.is_regrouped || upserts) && stage.from.iter().any(|of| of.0 == **topic)
         };
         specs.iter().any(|spec| spec.plan.as_ref().is_some_and(|plan| plan.keeps_rows(topic)))
             || replay.parts.iter().any(|part| part.tables.contains(topic))
-            || specs.iter().flat_map(|spec| &spec.stages).any(regroups)
+            || specs.iter().flat_map(|spec| &spec.stages).any(keeps)
     };
     let takes_rows = |part: &Part| {
         let Some(spec) = specs.iter().find(|spec| spec.name == part.pipeline) else { return false };
@@ -132,7 +151,11 @@ fn replaces_totals(snapshot: &Snapshot, topic: &String, replay: &Replay) -> bool
             .any(|stage| stage.name == part.name && (stage.reading.is_regrouped || passes_rows(stage)))
     };
     let mut readers = replay.parts.iter().filter(|part| part.from.iter().any(|input| behind.contains(input)));
-    behind.iter().any(is_kept) && readers.all(takes_rows)
+    match (behind.iter().any(is_kept), readers.all(takes_rows)) {
+        (false, _) => Kept::Nowhere,
+        (true, true) => Kept::ByTables,
+        (true, false) => Kept::WithOtherReaders,
+    }
 }
 
 /// True if a part reads its whole input again.

@@ -27,6 +27,9 @@ pub(crate) struct History {
     /// The ids of the changelogs that had events when their stages began to read tables.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_events: BTreeSet<String>,
+    /// The ids of the changelogs that may have groups which the present plugins would not make.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) of_other_groups: BTreeSet<String>,
 }
 
 impl History {
@@ -34,11 +37,12 @@ impl History {
     pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
         for (_, document) in snapshot.documents(HISTORY) {
-            let Self { parts, rewritten, of_events } =
+            let Self { parts, rewritten, of_events, of_other_groups } =
                 serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
             all.of_events.extend(of_events);
+            all.of_other_groups.extend(of_other_groups);
         }
         all
     }
@@ -87,7 +91,7 @@ pub(crate) async fn change_history(
         return Ok(());
     }
     let exists: BTreeSet<String> = snapshot.topics().iter().map(|topic| topic.id.to_string()).collect();
-    for ids in [&mut history.rewritten, &mut history.of_events] {
+    for ids in [&mut history.rewritten, &mut history.of_events, &mut history.of_other_groups] {
         ids.retain(|id| exists.contains(id));
     }
     let bytes = loop {
