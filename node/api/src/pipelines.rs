@@ -138,6 +138,9 @@ pub struct ResetOutcome {
     /// The topics between stages, whose readers skip what is there because it is written again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rewritten: Vec<String>,
+    /// The numbers of the tombstones that were written for old results, by topic.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tombstones: BTreeMap<String, u32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<FileProblem>,
 }

@@ -9,6 +9,7 @@
 pub(crate) mod replay;
 mod results;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
@@ -149,7 +150,11 @@ impl Resets {
                 return Err(ResetError::PausesChanged(pipeline));
             }
             let mut stages = state.reset_planned(&pipeline, planned).await?;
+            let mut tombstones = BTreeMap::new();
             for old in results {
+                for batch in &old.tombstones {
+                    *tombstones.entry(batch.topic.to_string()).or_default() += batch.records;
+                }
                 state.delete_results(&pipeline, old).await?;
             }
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
@@ -158,6 +163,7 @@ impl Resets {
                 pipeline,
                 stages,
                 rewritten,
+                tombstones,
                 warnings: to_api::problems(replay.warnings),
             })
         });

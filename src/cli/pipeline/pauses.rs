@@ -162,6 +162,9 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
     for stage in outcome.stages.iter().filter(|stage| stage.state_deleted) {
         output::remark(format_args!("deleted the state of {}, which goes back", stage.stage));
     }
+    for (topic, count) in &outcome.tombstones {
+        output::remark(format_args!("deleted the old results in {topic} with {count} tombstone(s)"));
+    }
     let rewritten = outcome.rewritten.join(", ");
     if !rewritten.is_empty() {
         output::remark(format_args!("skipped the records of {rewritten}: the pipeline writes them again"));

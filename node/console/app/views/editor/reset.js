@@ -98,6 +98,7 @@ function ResetOutcome({ target, outcome, onClose }) {
   const footer = html`<${Button} kind="primary" icon="play" onClick=${resume}>Resume<//>`;
   return html`<${Outcome} wide title="${nameOf(target)} is reset, and paused" warnings=${outcome.warnings} ...${{ footer, onClose }}>
     ${deleted.length > 0 && html`<p>The state of <b>${deleted.join(', ')}</b> was deleted.</p>`}
+    ${outcome.tombstones && html`<p>Tombstones have deleted the old results in <b>${Object.keys(outcome.tombstones).join(', ')}</b>.</p>`}
     ${outcome.rewritten && html`<p>The records of <b>${outcome.rewritten.join(', ')}</b> are skipped, because the pipeline writes them again.</p>`}
     <div class="card"><${Table} label="Offsets" pageSize=${10} ...${{ columns, rows }} /></div>
   <//>`;
