@@ -190,9 +190,6 @@ impl Applier {
             if let (Some(before), Ok(after)) = (&before, document.spec()) {
                 remember_parts(&*state.documents, before, Some(&after), state.clock.wall_ms()).await?;
                 state.pauser.carry_to_new_names(before, &after).await?;
-                caught_up::forget_changed(&*state.documents, before, &after)
-                    .await
-                    .map_err(PipelineError::Write)?;
             }
             let version = if is_stored {
                 basis.replaces

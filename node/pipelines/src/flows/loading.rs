@@ -9,7 +9,7 @@ use millstream_runtime::pipeline::{PipelineSpec, StageDefinition, table_writers}
 use millstream_runtime::time::{Flow, Flows as _};
 
 use super::NodeFlows;
-use crate::stored::caught_up::{CAUGHT_UP, OF_TABLES, filled_topics};
+use crate::stored::caught_up::{CAUGHT_UP, OF_TABLES, filled_topics, options_of};
 
 const WAIT_MIN: Duration = Duration::from_millis(20);
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -25,13 +25,12 @@ enum Goal {
 
 impl NodeFlows {
     pub(super) async fn store_caught_up(&self, pipeline: &str, source: &str, topics: &[Arc<str>]) {
-        if planned_part(&self.pipelines(&self.documents.snapshot()), pipeline, source).is_some_and(catches_up)
+        let pipelines = self.pipelines(&self.documents.snapshot());
+        if let Some((spec, part)) =
+            planned_part(&pipelines, pipeline, source).filter(|(_, part)| catches_up(part))
         {
-            self.store_topics(
-                &format!("{pipeline}/{source}"),
-                topics.iter().map(ToString::to_string).collect(),
-            )
-            .await;
+            let filled = topics.iter().map(ToString::to_string).chain([options_of(spec, part)]).collect();
+            self.store_topics(&format!("{pipeline}/{source}"), filled).await;
         }
     }
 
@@ -69,17 +68,22 @@ impl NodeFlows {
     ) -> Result<(), String> {
         let snapshot = self.documents.snapshot();
         let pipelines = self.pipelines(&snapshot);
-        let Some(own) = planned_part(&pipelines, pipeline, stage) else { return Ok(()) };
+        let Some((_, own)) = planned_part(&pipelines, pipeline, stage) else { return Ok(()) };
         let name = format!("{pipeline}/{stage}{OF_TABLES}");
-        let tables: Vec<String> = own.tables.iter().map(|table| table.topic.clone()).collect();
+        let mut tables: Vec<String> = own.tables.iter().map(|table| table.topic.clone()).collect();
         let writers = table_writers(&pipelines, pipeline, stage);
+        let sources =
+            writers.iter().filter(|((spec, part), _)| spec.name == pipeline && part.from.is_empty());
+        tables.extend(sources.map(|((spec, part), _)| options_of(spec, part)));
         if writers.is_empty() || filled_topics(&snapshot, &name) == tables {
             return Ok(());
         }
         for ((spec, part), topic) in writers {
             let label = format!("{}/{}", spec.name, part.name);
             let is_done = match catches_up(part) {
-                true => filled_topics(&snapshot, &label).iter().any(|filled| filled == topic),
+                true => [topic.to_owned(), options_of(spec, part)]
+                    .iter()
+                    .all(|of| filled_topics(&snapshot, &label).contains(of)),
                 false => self.has_passed_on(&spec.name, part, goals).await?,
             };
             if !is_done {
@@ -133,9 +137,9 @@ fn planned_part<'a>(
     pipelines: &'a [PipelineSpec],
     pipeline: &str,
     name: &str,
-) -> Option<&'a StageDefinition> {
+) -> Option<(&'a PipelineSpec, &'a StageDefinition)> {
     let spec = pipelines.iter().find(|spec| spec.name == pipeline && spec.plan.is_some())?;
-    spec.stages.iter().find(|part| part.name == name)
+    Some((spec, spec.stages.iter().find(|part| part.name == name)?))
 }
 
 fn catches_up(part: &StageDefinition) -> bool {

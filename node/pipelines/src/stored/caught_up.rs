@@ -1,11 +1,13 @@
 //! The documents that say which topics a source has filled, and which a stage has found loaded. They outlast restarts, so
 //! a stage can start while the system of its source is down.
 
-use millstream_runtime::pipeline::{PipelineSpec, table_writers};
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition, builtin_of};
+use sha2::{Digest as _, Sha256};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 
-/// The kind of the documents. Each has the name `PIPELINE/SOURCE` or `PIPELINE/STAGE/tables`, and a list of topics.
+/// The kind of the documents. Each has the name `PIPELINE/SOURCE` or `PIPELINE/STAGE/tables`, and a list: the topics, and
+/// then the [options](options_of) of their sources.
 pub(crate) const CAUGHT_UP: &str = "pipeline-caught-up";
 pub(crate) const OF_TABLES: &str = "/tables";
 
@@ -38,27 +40,8 @@ pub(crate) async fn forget(
     Ok(())
 }
 
-/// Lets them wait again for the sources of tables whose options change.
-pub(crate) async fn forget_changed(
-    documents: &dyn Documents,
-    before: &PipelineSpec,
-    after: &PipelineSpec,
-) -> Result<(), DocumentError> {
-    let mut sources = Vec::new();
-    for stage in &after.stages {
-        let writers = table_writers(std::slice::from_ref(after), &after.name, &stage.name);
-        sources.extend(writers.into_iter().map(|((_, part), _)| part).filter(|part| part.from.is_empty()));
-    }
-    for source in sources {
-        let options = |spec: &PipelineSpec| {
-            let used = spec.stages.iter().find(|part| part.name == source.name)?.plugins.first()?;
-            used.config
-                .clone()
-                .or_else(|| Some(spec.plugins.iter().find(|of| of.name == used.name)?.config.clone()))
-        };
-        if options(before) != options(after) {
-            forget(documents, &after.name, Some(&source.name)).await?;
-        }
-    }
-    Ok(())
+/// Returns a hash of a source's options. With other options, it has not caught up.
+pub(crate) fn options_of(spec: &PipelineSpec, source: &StageDefinition) -> String {
+    let config = source.plugins.first().map(|used| builtin_of(used, &spec.plugins).1.to_string());
+    crate::hex::encode(Sha256::digest(config.unwrap_or_default()))
 }
