@@ -87,6 +87,11 @@ pub trait BatchHooks: Send + Sync + 'static {
     /// Returns the hook that maps the batches of the view's source, or `None` while it is not ready. Then the view
     /// can't be read, because its readers must not see the source's records.
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>>;
+
+    /// The same for one client, which may get errors where others get fewer records.
+    fn view_for(&self, view: &ViewImage, _client_id: &str) -> Option<Arc<dyn View>> {
+        self.view(view)
+    }
 }
 
 /// The hooks of a broker without ingests and views.

@@ -67,7 +67,12 @@ impl BatchHooks for NodeHooks {
     }
 
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>> {
-        self.bindings.view(view.name.as_str()).map(view_hook)
+        self.view_for(view, "")
+    }
+
+    fn view_for(&self, view: &ViewImage, client_id: &str) -> Option<Arc<dyn View>> {
+        let name = view.name.as_str();
+        Some(view_hook(self.bindings.view(name)?, self.bindings.is_strict(name, client_id)))
     }
 }
 

@@ -22,8 +22,8 @@ pub(super) fn ingest_hook(ingest: IngestState) -> IngestBinding {
     }
 }
 
-pub(super) fn view_hook(inline: Inline) -> Arc<dyn View> {
-    Arc::new(ViewHook { version: inline.generation(), inline })
+pub(super) fn view_hook(inline: Inline, is_strict: bool) -> Arc<dyn View> {
+    Arc::new(ViewHook { version: (inline.generation() << 1) | u64::from(is_strict), inline, is_strict })
 }
 
 struct IngestHook(Inline);
@@ -81,6 +81,8 @@ fn may_pass(error: &InlineError) -> bool {
 struct ViewHook {
     inline: Inline,
     version: u64,
+    /// True if its reader must not miss a rejected record.
+    is_strict: bool,
 }
 
 impl View for ViewHook {
@@ -90,11 +92,15 @@ impl View for ViewHook {
 
     fn map(&self, request: ViewRequest) -> BoxFuture<'static, Result<Viewed, ViewError>> {
         let inline = self.inline.clone();
+        let is_strict = self.is_strict;
         async move {
             let ViewRequest { source, partition, batch, rewrite, .. } = request;
             let batch = InlineBatch { topic: source.as_str().into(), partition: partition.0, batch };
             match inline.map(batch).await {
                 Ok(InlineAnswer::Unchanged) => Ok(Viewed::Unchanged),
+                Ok(InlineAnswer::Records(records)) if is_strict && records.rejected > 0 => {
+                    Err(ViewError::Failed("a pipeline would miss a rejected record".to_owned()))
+                }
                 Ok(InlineAnswer::Records(records)) => {
                     keep(rewrite, &records).map(Viewed::Rewritten).map_err(ViewError::Failed)
                 }

@@ -31,7 +31,8 @@ use super::offsets::{Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_waterma
 use super::topic_ids::TopicIds;
 use super::transport::Connector;
 
-const CLIENT_ID: &str = "millstream-state";
+/// The client id with which changelogs and the tables of look-ups are read.
+pub const STATE_CLIENT_ID: &str = "millstream-state";
 
 /// How long a read waits for records.
 const READ_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -135,7 +136,7 @@ struct Reader {
 
 impl Reader {
     fn new(connector: Arc<dyn Connector>, of: Changelog) -> Self {
-        let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, &of.reads_as));
+        let cluster = Arc::new(Cluster::new(connector, STATE_CLIENT_ID, &of.reads_as));
         let partition = TopicPartition { topic: Arc::clone(&of.topic), partition: of.partition };
         Self { cluster, of, partition, topics: None, fetching: None }
     }

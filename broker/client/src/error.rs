@@ -192,6 +192,11 @@ impl ClientError {
                 "raise offset.metadata.max.bytes of the brokers: a stage stores the versions of its plugins and its \
                  clock with each offset"
             }
+            ErrorCode::INVALID_RECORD
+                if matches!(self, Self::PartitionRefused { key: ApiKey::Fetch, .. }) =>
+            {
+                "the view can't show a record, and its status says why: correct its plugins, or give it \"on_error: skip\""
+            }
             ErrorCode::GROUP_MAX_SIZE_REACHED => "raise group.max.size of the brokers, or run fewer tasks",
             _ => return None,
         })

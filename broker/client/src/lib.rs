@@ -71,7 +71,7 @@ mod transport;
 mod versions;
 
 pub use self::backoff::retry;
-pub use self::changelog::ClusterChangelogs;
+pub use self::changelog::{ClusterChangelogs, STATE_CLIENT_ID};
 pub use self::cluster::{Cluster, ContactError, Coordinated};
 pub use self::config::{PortConfig, TRANSACTION_TIMEOUT};
 pub use self::connection::CallError;

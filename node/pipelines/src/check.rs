@@ -16,7 +16,6 @@ mod planning;
 mod schemas;
 pub(crate) mod topic_updates;
 mod undecoded;
-mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -184,7 +183,6 @@ impl Checker {
                 problems.extend(self.diagnostics.removal_warnings(&spec).await);
             }
             let snapshot = self.documents.snapshot();
-            problems.extend(views::check_skipping_views(&snapshot, &spec));
             for update in checked.topics.updates() {
                 let cluster = (&snapshot, &*self.topics, &self.stage_topics.growth);
                 of_topics.extend(update.check(cluster, &spec, pipeline).await);

@@ -267,9 +267,6 @@ fn pipeline(
     builtin::declare(&mut plugins, &mut stages, problems);
     runners::commit_dead_letters_once(&mut stages);
     check_unique(&stages, problems);
-    if matches!(planning, Planning::Planned(_)) {
-        inlines::stop_for_readers(&mut stages);
-    }
     let stdio = stdio::take(&mut plugins, &mut stages, problems);
     fields.finish(problems);
     Some(PipelineSpec {

@@ -96,6 +96,12 @@ impl Preparer {
         let granted: Vec<_> = spec.plugins.iter().flat_map(|plugin| &plugin.grants.secrets).collect();
         case.secrets.keys().try_for_each(|name| check_name("secret", name, granted.iter()))?;
         let sunk = sunk_topics(&spec);
+        // In a case, all readers of a view get the same records.
+        for view in &mut spec.stages {
+            if split.stages.iter().any(|part| part.loses_records_of(view)) {
+                view.on_error = OnErrorSpec::Stop;
+            }
+        }
         spec.stages.retain(|part| part.runner.is_none());
         let used: BTreeSet<_> =
             spec.stages.iter().flat_map(|part| &part.plugins).map(|used| used.name.clone()).collect();

@@ -150,18 +150,6 @@ fn only_a_change_that_duplicates_records_needs_force() {
 }
 
 #[test]
-fn a_reader_is_told_that_a_view_of_another_pipeline_drops_bad_records() {
-    let node = Node::start();
-    let view =
-        "pipeline: v\ntopics: {in: }\nviews: {shown: {from: in, plugin: builtin:mask, config: {hide: [a]}}}";
-    let reader = "pipeline: p\ntopics: {out: }\nstages: {s: {from: shown, to: out}}";
-    change(&node, view);
-    check_has(&validate(&node, reader), "would miss the records that view \"shown\" rejects");
-    change(&node, &view.replace("from:", "on_error: stop, from:"));
-    assert_eq!(change(&node, reader), "");
-}
-
-#[test]
 fn a_source_keeps_its_position_and_its_lines_count_once_after_a_reset() {
     let files = TempDir::new().expect("a temporary directory");
     let write = |amounts: &[i32]| {

@@ -1,11 +1,10 @@
-//! Warns of plugins that would read the records of a topic with a schema as JSON, and of sinks that would miss
-//! those that can't be decoded.
+//! Warns of plugins that would read the records of a topic with a schema as JSON.
 
 use std::time::Duration;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::own_plugins::DECODE;
-use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Problem, Reads, Severity, StageDefinition};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, Reads, Severity, StageDefinition};
 
 use crate::backend::{Snapshot, Subjects};
 
@@ -23,7 +22,7 @@ pub(super) async fn check_decoding(
     let is_known = !parts.is_empty()
         && snapshot.partition_count(SCHEMAS_TOPIC).is_some()
         && matches!(tokio::time::timeout(TIME_MAX, registry.catch_up()).await, Ok(Ok(())));
-    let mut warnings = check_skipping_views(spec);
+    let mut warnings = Vec::new();
     for part in parts {
         for (topic, place) in part.from.iter().filter(|(topic, _)| !is_stored_decoded(topic, spec)) {
             let subject = format!("{topic}-value");
@@ -52,33 +51,6 @@ pub(super) async fn check_decoding(
     warnings
 }
 
-/// Returns a warning for each view of a sink that leaves out the records that it can't decode.
-fn check_skipping_views(spec: &PipelineSpec) -> Vec<Problem> {
-    let warning = |view: &StageDefinition| {
-        let reads = |sink: &&StageDefinition| sink.from.iter().any(|(topic, _)| *topic == view.name);
-        let sink = spec.stages.iter().filter(|part| part.runner.is_some()).find(reads)?;
-        Some(Problem {
-            severity: Severity::Warning,
-            file: spec.file.clone(),
-            place: view.place,
-            message: format!(
-                "view {:?} leaves out each record that it can't decode, so sink {:?} neither writes nor rejects it",
-                view.name, sink.name
-            ),
-            remedy: Some(
-                "add \"on_error: stop\" to the view, or decode in a stage with a dead letter topic"
-                    .to_owned(),
-            ),
-        })
-    };
-    let skips = |part: &&StageDefinition| {
-        part.position == Position::View
-            && matches!(part.on_error, OnErrorSpec::Skip)
-            && part.descriptions().any(|plugin| plugin.decodes)
-    };
-    spec.stages.iter().filter(skips).filter_map(warning).collect()
-}
-
 /// Returns true if a plugin parses values as JSON before any other one can have converted them.
 fn needs_json(part: &StageDefinition) -> bool {
     let first = part.descriptions().find(|plugin| plugin.reads != Reads::Bytes);
@@ -94,23 +66,4 @@ fn is_stored_decoded(topic: &str, spec: &PipelineSpec) -> bool {
         .map(|used| &used.step.description)
         .rfind(|of| of.decodes || of.encodes)
         .is_some_and(|of| of.decodes)
-}
-
-#[cfg(test)]
-mod tests {
-    use millstream_runtime::pipeline::parse;
-
-    use super::*;
-
-    #[test]
-    fn only_a_view_that_skips_in_front_of_a_sink_gets_a_warning() {
-        let count = |on_error: &str, from: &str| {
-            let text = format!(
-                "pipeline: p\nviews: {{v: {{from: t, plugin: 'builtin:decode'{on_error}}}}}\n\
-                 sinks: {{s: {{from: {from}, plugin: 'builtin:postgres'}}}}"
-            );
-            check_skipping_views(&parse("p.yaml", &text).unwrap()).len()
-        };
-        assert_eq!([count("", "v"), count(", on_error: stop", "v"), count("", "t")], [1, 0, 0]);
-    }
 }

@@ -89,19 +89,6 @@ impl StageDefinition {
     }
 }
 
-/// Makes `stop` the default of the decoding views whose readers would lose records. Other views may be meant as filters.
-pub(super) fn stop_for_readers(parts: &mut [StageDefinition]) {
-    for at in 0..parts.len() {
-        if parts.iter().any(|reader| reader.loses_records_of(&parts[at]))
-            && parts[at].descriptions().any(|plugin| plugin.decodes)
-            && let Some(options) = &mut parts[at].inline
-        {
-            options.skips_by_default = false;
-            parts[at].on_error = OnErrorSpec::Stop;
-        }
-    }
-}
-
 /// Reads the keys that ingests and views share, and creates the definition.
 #[expect(clippy::too_many_arguments, reason = "the parts of one definition")]
 fn finish(

@@ -240,7 +240,9 @@ async fn read_one(
     let (first_offset, end) = outcome.offsets.unwrap_or((from, from));
     let (chunks, is_full) = match &wanted.topic.view {
         None => (outcome.data, outcome.is_full),
-        Some(view) => show(broker, view, partition, outcome.in_memory(), bytes_max, allowance).await?,
+        Some(view) => {
+            show(broker, context, view, partition, outcome.in_memory(), bytes_max, allowance).await?
+        }
     };
     // Batches in files are large, so there are records, and the first one isn't before the requested offset.
     let chunks = match chunks.iter().any(StoredBytes::is_in_file) {
@@ -303,6 +305,7 @@ async fn read_log(
 /// Returns the batches as the view shows them. True if there are more.
 async fn show(
     broker: &Broker,
+    context: &RequestContext,
     view: &Arc<ViewImage>,
     partition: &Partition,
     stored: ReadOutcome,
@@ -318,7 +321,8 @@ async fn show(
         min_one_batch: allowance.nothing_yet,
         deadline: allowance.views_until,
     };
-    let shown = broker.views.show(read).await.map_err(|error| error_code::of_view(&error))?;
+    let shown =
+        broker.views.show(read, &context.client_id).await.map_err(|error| error_code::of_view(&error))?;
     Ok((shown.batches.into_iter().map(StoredBytes::Memory).collect(), shown.is_full || stored.is_full))
 }
 
