@@ -7,7 +7,6 @@ use millstream_runtime::pipeline::{Outdated, OutdatedStages, outdated_stages};
 
 use super::NodeFlows;
 use crate::backend::Snapshot;
-use crate::check::known_topics::{KnownTopics, MissingTopics};
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{History, state_id};
 
@@ -32,8 +31,7 @@ impl NodeFlows {
         let version = snapshot.newest_document(PIPELINE);
         let now = self.clock.monotonic();
         if known.version != version || now > known.since + AGE_MAX {
-            let topics = KnownTopics::new(snapshot.clone(), &*self.topics, MissingTopics::Awaited);
-            let stages = outdated_stages(all.to_vec(), &topics);
+            let stages = outdated_stages(all.to_vec(), &|topic, key| self.topics.config(topic, key));
             *known = Known { version, since: now, stages, history: History::of_all(snapshot) };
         }
         if stage.reading.is_regrouped

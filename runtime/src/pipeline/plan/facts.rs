@@ -10,7 +10,6 @@ use super::super::diagnostics::block_on;
 use super::super::load::{Loader, PluginSource, load_plugins};
 use super::super::problem::{Place, Problem, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
-use super::super::topics::TopicCatalogue;
 use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
 use super::optional_state::remove_impossible_state;
@@ -24,6 +23,9 @@ use crate::loader::PluginEngine;
 use crate::plugin::{Capabilities, Plugin};
 use crate::runner;
 use crate::stage::{StagePlugin, StageSpec};
+
+/// Returns a setting of a topic.
+pub(super) type TopicConfig<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
 
 pub struct Planned {
     pub plan: Plan,
@@ -47,7 +49,7 @@ pub fn make_plan(
 ) -> Planned {
     let mut ignored = Problems::new(&spec.file);
     let loaded = load_plugins(spec, &Loader { engine, source, stop }, &mut ignored);
-    let mut facts = of_cluster(spec, world.topics, world.others);
+    let mut facts = of_cluster(spec, &|topic, key| world.topics.config_of(topic, key), world.others);
     let mut plugins = Vec::new();
     let mut problems = Problems::new(&spec.file);
     for part in &spec.stages {
@@ -120,14 +122,13 @@ async fn describe(
     Ok(Description { has_state, groups, ..description })
 }
 
-pub(super) fn of_cluster(spec: &PipelineSpec, topics: &dyn TopicCatalogue, all: &[PipelineSpec]) -> Facts {
+pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &[PipelineSpec]) -> Facts {
     const POLICY: &str = "cleanup.policy";
     let mut facts = Facts::default();
     for (topic, _) in spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to)) {
         let declared = spec.topics.iter().find(|declared| declared.name == *topic);
-        let policy = declared
-            .and_then(|of| of.config.get(POLICY).cloned())
-            .or_else(|| topics.config_of(topic, POLICY));
+        let policy =
+            declared.and_then(|of| of.config.get(POLICY).cloned()).or_else(|| config_of(topic, POLICY));
         // The topic of a table is created as a compacted one.
         let is_implied = || {
             spec.implied_topics().iter().any(|(name, _)| name == topic)
@@ -220,7 +221,7 @@ fn check_other_readers(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, prob
         world.others.iter().filter(|other| spec.feeds(other)).map(|other| &other.name).collect();
     let Some(Ok(planned)) = fed.first().map(|_| spec.with_plan(plan)) else { return };
     let all = world.others.iter().filter(|other| other.name != spec.name).cloned().chain([planned]);
-    for (other, stages) in outdated_stages(all.collect(), world.topics) {
+    for (other, stages) in outdated_stages(all.collect(), &|topic, key| world.topics.config_of(topic, key)) {
         for stage in stages.keys().filter(|_| fed.contains(&&other)) {
             let message = format!("{other}/{stage} was planned for another kind of input");
             problems.warning(Place::default(), message, Some(format!("apply pipeline {other} again")));

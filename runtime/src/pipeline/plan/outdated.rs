@@ -8,8 +8,7 @@ use millstream_description::Takes;
 
 use super::super::problem::{Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse};
-use super::super::topics::TopicCatalogue;
-use super::facts::of_cluster;
+use super::facts::{TopicConfig, of_cluster};
 use super::planner::decide;
 use super::{PartPlan, Plan};
 use crate::stage::Deletes;
@@ -25,14 +24,14 @@ pub struct Outdated {
 pub type OutdatedStages = BTreeMap<String, BTreeMap<String, Outdated>>;
 
 /// `all` are the applied pipelines.
-pub fn outdated_stages(mut all: Vec<PipelineSpec>, topics: &dyn TopicCatalogue) -> OutdatedStages {
+pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -> OutdatedStages {
     let mut found = OutdatedStages::new();
     // In each round, a new kind passes at least one more pipeline.
     for _ in 0..all.len() {
         let mut is_settled = true;
         for at in 0..all.len() {
             let spec = &all[at];
-            let mut facts = of_cluster(spec, topics, &all);
+            let mut facts = of_cluster(spec, config_of, &all);
             let mut problems = Problems::new("");
             let Some(applied) = spec.plan.as_deref() else {
                 let described =
