@@ -9,7 +9,6 @@
 pub(crate) mod replay;
 mod results;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
@@ -32,7 +31,7 @@ use crate::error::{PipelineError, ResetError};
 use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of, reset_targets};
 use crate::pauses::{Pauser, stages};
 use crate::reset::replay::{note_duplicates, plan_replay};
-use crate::reset::results::{OldResults, find_old_results};
+use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::stage_topics::StageTopics;
 use crate::stored::document::pauses_version;
 use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
@@ -150,22 +149,14 @@ impl Resets {
                 return Err(ResetError::PausesChanged(pipeline));
             }
             let mut stages = state.reset_planned(&pipeline, planned).await?;
-            let mut tombstones = BTreeMap::new();
+            let tombstones = count_tombstones(&results);
             for old in results {
-                for batch in &old.tombstones {
-                    *tombstones.entry(batch.topic.to_string()).or_default() += batch.records;
-                }
                 state.delete_results(&pipeline, old).await?;
             }
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
-            Ok::<_, ResetError>(ResetOutcome {
-                pipeline,
-                stages,
-                rewritten,
-                tombstones,
-                warnings: to_api::problems(replay.warnings),
-            })
+            let warnings = to_api::problems(replay.warnings);
+            Ok::<_, ResetError>(ResetOutcome { pipeline, stages, rewritten, tombstones, warnings })
         });
         Ok(made.await?)
     }

@@ -123,6 +123,30 @@ impl Replay {
         Ok(())
     }
 
+    /// Refuses to skip a topic if results would lack the records that producers may have written to it.
+    fn check_unsearched(
+        &mut self,
+        planned: &[Planned],
+        has_own_state: impl Fn(&Part) -> bool,
+    ) -> Result<(), ResetError> {
+        for (topic, reason) in std::mem::take(&mut self.unsearched) {
+            let behind = Flow::of(&self.parts).downstream([&topic]);
+            let mut offsets = planned.iter().flat_map(|reset| &reset.offsets);
+            // A part without state has passed on what it has read.
+            let is_lost = offsets.any(|of| of.topic == topic && of.from.unwrap_or(0) < of.to)
+                || self
+                    .own()
+                    .any(|part| has_own_state(part) && part.from.iter().any(|input| behind.contains(input)));
+            if is_lost && self.rewritten.contains(&topic) {
+                self.refuse(
+                format!("topic {topic} {reason}, so records of other producers can't be found in it: they would be skipped"),
+                "if it has any, produce them again".to_owned(),
+            )?;
+            }
+        }
+        Ok(())
+    }
+
     /// Moves the readers of rewritten topics to their ends, and puts them first: if the reset is interrupted, the
     /// stages in front of them still go back when it is repeated.
     pub(crate) async fn skip_rewritten(
@@ -279,21 +303,7 @@ pub(crate) async fn note_duplicates(
                 || (!has_own_state(part) && part.from.iter().all(is_table))
         })
     };
-    for (topic, reason) in std::mem::take(&mut replay.unsearched) {
-        let behind = Flow::of(&replay.parts).downstream([&topic]);
-        let mut offsets = planned.iter().flat_map(|reset| &reset.offsets);
-        // A part without state has passed on what it has read.
-        let is_lost = offsets.any(|of| of.topic == topic && of.from.unwrap_or(0) < of.to)
-            || replay
-                .own()
-                .any(|part| has_own_state(part) && part.from.iter().any(|input| behind.contains(input)));
-        if is_lost && replay.rewritten.contains(&topic) {
-            replay.refuse(
-                format!("topic {topic} {reason}, so records of other producers can't be found in it: they would be skipped"),
-                "if it has any, produce them again".to_owned(),
-            )?;
-        }
-    }
+    replay.check_unsearched(planned, has_own_state)?;
     for reset in planned {
         if replay.part_of(&reset.stage).is_some_and(takes_rows) {
             continue;

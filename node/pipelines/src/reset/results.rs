@@ -33,6 +33,15 @@ pub(super) struct OldResults {
     pub(super) tombstones: Vec<OutputBatch>,
 }
 
+/// Returns their number for each topic.
+pub(super) fn count_tombstones(results: &[OldResults]) -> BTreeMap<String, u32> {
+    let mut counts = BTreeMap::new();
+    for batch in results.iter().flat_map(|old| &old.tombstones) {
+        *counts.entry(batch.topic.to_string()).or_default() += batch.records;
+    }
+    counts
+}
+
 /// Returns the tombstones for the tables that are computed again. Changes nothing.
 pub(super) async fn find_old_results(
     documents: &dyn Documents,
