@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millstream_client::{GroupDescription, MemberDescription};
+use millstream_wire::ErrorCode;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{IsError, RDKafkaErrorCode};
 use rdkafka::groups::GroupInfo;
@@ -327,18 +328,9 @@ pub(super) fn retrying<T>(mut query: impl FnMut() -> Result<T, Failure>) -> Resu
     }
 }
 
-/// Returns true for an error that soon passes.
+/// Returns true for an error that soon passes: a lost connection, or one that Kafka calls retriable.
 fn is_transient(code: RDKafkaErrorCode) -> bool {
-    matches!(
-        code,
-        RDKafkaErrorCode::NotLeaderForPartition
-            | RDKafkaErrorCode::LeaderNotAvailable
-            | RDKafkaErrorCode::UnknownLeaderEpoch
-            | RDKafkaErrorCode::FencedLeaderEpoch
-            | RDKafkaErrorCode::CoordinatorLoadInProgress
-            | RDKafkaErrorCode::CoordinatorNotAvailable
-            | RDKafkaErrorCode::NotCoordinator
-    )
+    code == RDKafkaErrorCode::BrokerTransportFailure || ErrorCode(code as i16).is_retriable()
 }
 
 fn list_of(partitions: &[TopicPartition], offset: Offset) -> Result<TopicPartitionList, Failure> {
@@ -378,4 +370,29 @@ fn group_of(info: &GroupInfo) -> GroupDescription {
         group.add_classic_member(named, member.assignment().unwrap_or_default());
     }
     group
+}
+
+#[cfg(test)]
+mod tests {
+    use rdkafka::error::RDKafkaErrorCode::*;
+
+    use super::{Failure, retrying};
+
+    #[test]
+    fn a_query_outlasts_the_restart_of_a_broker() {
+        let passes = |code| {
+            let mut failure = Some(Failure::Kafka { action: String::new(), code });
+            retrying(|| failure.take().map_or(Ok(()), Err)).is_ok()
+        };
+        for code in [
+            OffsetNotAvailable,
+            ReplicaNotAvailable,
+            BrokerTransportFailure,
+            FencedLeaderEpoch,
+            NotCoordinator,
+        ] {
+            assert!(passes(code), "{code}");
+        }
+        assert!(!passes(TopicAuthorizationFailed));
+    }
 }
