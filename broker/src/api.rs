@@ -27,6 +27,7 @@ mod reference;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -144,6 +145,8 @@ pub(crate) struct Peer {
     pub(crate) visible_topics: VisibleTopics,
     /// True if a response may have parts of segment files.
     pub(crate) takes_files: bool,
+    /// Set once the client has named its software (KIP-511).
+    pub(crate) names_software: Arc<AtomicBool>,
     /// The moment at which records and offsets in a transaction are confirmed.
     pub(crate) in_transactions: Confirm,
 }
@@ -189,6 +192,7 @@ impl Peer {
             fetch_session: ConnectionSession::default(),
             visible_topics: VisibleTopics::default(),
             takes_files: false,
+            names_software: Arc::default(),
             in_transactions: Confirm::Committed,
         }
     }

@@ -57,7 +57,7 @@ pub(crate) use self::ready_slots::{ReadySlots, Slot, SlotNotifier};
 pub(crate) use self::replica::{FollowError, FollowerPosition, OnDisk, Truncation};
 pub(crate) use self::transaction::{ActiveProducer, EndTransactionError, TransactionEnd};
 pub use self::validate::{InvalidBatch, Origin, RecordRefusal};
-pub(crate) use self::validate::{REFUSALS_MAX, must_decompress};
+pub(crate) use self::validate::{REFUSALS_MAX, is_compressed, must_decompress, redated};
 pub(crate) use self::verifications::Verification;
 use crate::clock::SharedClock;
 use crate::config::TopicConfig;

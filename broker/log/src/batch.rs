@@ -157,7 +157,7 @@ pub(crate) fn has_leader_epoch<'a>(parts: impl Iterator<Item = &'a [u8]>, epoch:
 }
 
 /// Returns the latest record timestamp within `times`. `None` if there is none, or if the batch can't be opened.
-pub(crate) fn latest_timestamp_within(bytes: &[u8], times: &RangeInclusive<i64>) -> Option<i64> {
+pub fn latest_timestamp_within(bytes: &[u8], times: &RangeInclusive<i64>) -> Option<i64> {
     let batch = RecordBatch::new(bytes).ok()?;
     let section = batch.uncompressed_records(OPENED_BYTES_MAX).ok()?;
     let records = RecordIter::new(&section).map_while(Result::ok);

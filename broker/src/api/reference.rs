@@ -180,8 +180,8 @@ const NOTES: &str = "\n## Notes\n\n\
     - The **timestamps** of the records themselves count, as in Kafka: retention decompresses a batch before it \
       deletes it for its age. ListOffsets by time, and `message.timestamp.after.max.ms`, can't decompress every batch. \
       For a compressed batch, they use the largest timestamp in its header. kafkajs 2.2.4 writes a wrong one if the \
-      application sets the times of some records of a batch and not of others. A search by time may then skip the \
-      newer of these records.\n";
+      application sets the times of some records of a batch and not of others. So the broker recognises the batches of \
+      kafkajs, decompresses them, and corrects the header.\n";
 
 /// Returns the description of an API: the first paragraph of its file, without the API's name.
 fn purpose(api: ApiKey) -> String {

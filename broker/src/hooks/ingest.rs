@@ -35,7 +35,7 @@ use crate::memory::Decompression;
 use crate::metrics::{BrokerMetrics, HookOutcome};
 use crate::partition::{
     Acks, AppendError, Appended, LocalTopic, Origin, Partition, REFUSALS_MAX, RecordRefusal, Sent, Turn,
-    must_decompress,
+    is_compressed, must_decompress, redated,
 };
 
 /// Most batches in the lanes of all partitions. The request budget limits their memory, but not their number.
@@ -76,6 +76,19 @@ pub(crate) struct Sender<'a> {
     pub(crate) client_id: &'a Arc<str>,
     pub(crate) principal: &'a Principal,
     pub(crate) acks: Acks,
+    /// True if its requests don't rule that client out.
+    pub(crate) may_be_kafkajs: bool,
+}
+
+impl Sender<'_> {
+    /// True for a compressed batch of kafkajs, whose maxTimestamp leaves out the records that it has dated itself. It
+    /// writes the epoch 0 for the leader and for a missing producer, where most clients write -1.
+    fn may_misdate(&self, batch: &[u8]) -> bool {
+        self.may_be_kafkajs
+            && RecordBatch::new(batch).is_ok_and(|batch| {
+                batch.partition_leader_epoch() == 0 && batch.producer_epoch() >= 0 && is_compressed(&batch)
+            })
+    }
 }
 
 /// A batch in a lane.
@@ -83,6 +96,7 @@ struct InLane {
     partition: Arc<Partition>,
     batch: Bytes,
     acks: Acks,
+    may_be_misdated: bool,
     turn: Turn,
     _place: OwnedSemaphorePermit,
 }
@@ -131,7 +145,7 @@ impl Lanes {
     ) -> Appending {
         let acks = sender.acks;
         let hook = match binding {
-            IngestBinding::None => return self.begin_unhooked(topic, partition, batch, acks),
+            IngestBinding::None => return self.begin_unhooked(topic, partition, batch, sender),
             IngestBinding::Pending => None,
             IngestBinding::Active(hook) => Some(Arc::clone(hook)),
         };
@@ -153,7 +167,7 @@ impl Lanes {
             turn,
         };
         let input = HookInput { hook, request, turn_sender, meta, arrived: Instant::now() };
-        self.enter_lane(partition, batch, acks, |lanes, in_lane| lanes.append_hooked(in_lane, input))
+        self.enter_lane(partition, batch, sender, |lanes, in_lane| lanes.append_hooked(in_lane, input))
     }
 
     fn begin_unhooked(
@@ -161,12 +175,15 @@ impl Lanes {
         topic: &LocalTopic,
         partition: &Arc<Partition>,
         batch: Bytes,
-        acks: Acks,
+        sender: &Sender<'_>,
     ) -> Appending {
-        if partition.lane().is_idle() && !must_decompress(&batch, topic.config()) {
-            return Appending::Done(self.append(partition, batch, Origin::Client, acks));
+        if partition.lane().is_idle()
+            && !must_decompress(&batch, topic.config())
+            && !sender.may_misdate(&batch)
+        {
+            return Appending::Done(self.append(partition, batch, Origin::Client, sender.acks));
         }
-        self.enter_lane(partition, batch, acks, |lanes, in_lane| async move {
+        self.enter_lane(partition, batch, sender, |lanes, in_lane| async move {
             in_lane.turn.come().await;
             lanes.append_in_turn(&in_lane, in_lane.batch.clone(), Origin::Client).await
         })
@@ -177,7 +194,7 @@ impl Lanes {
         self: &Arc<Self>,
         partition: &Arc<Partition>,
         batch: Bytes,
-        acks: Acks,
+        sender: &Sender<'_>,
         work: impl FnOnce(Arc<Self>, InLane) -> F,
     ) -> Appending
     where
@@ -189,7 +206,14 @@ impl Lanes {
             return Appending::Done(Err(IngestError::Later(message)));
         };
         let turn = partition.lane().enter();
-        let in_lane = InLane { partition: Arc::clone(partition), batch, acks, turn, _place: place };
+        let in_lane = InLane {
+            partition: Arc::clone(partition),
+            may_be_misdated: sender.may_misdate(&batch),
+            batch,
+            acks: sender.acks,
+            turn,
+            _place: place,
+        };
         Appending::InLane(self.tasks.spawn(work(Arc::clone(self), in_lane)))
     }
 
@@ -319,11 +343,17 @@ impl Lanes {
         origin: Origin,
     ) -> Result<Appended, IngestError> {
         let partition = &in_lane.partition;
-        if !must_decompress(&bytes, &partition.config()) {
+        let is_opened = must_decompress(&bytes, &partition.config());
+        if !is_opened && !in_lane.may_be_misdated {
             return self.append(partition, bytes, origin, in_lane.acks);
         }
         let (lanes, partition, acks) = (Arc::clone(self), Arc::clone(partition), in_lane.acks);
-        self.decompression.run(move || lanes.append(&partition, bytes, origin, acks)).await
+        self.decompression
+            .run(move || {
+                let bytes = if is_opened { bytes } else { redated(&bytes).unwrap_or(bytes) };
+                lanes.append(&partition, bytes, origin, acks)
+            })
+            .await
     }
 
     fn append(

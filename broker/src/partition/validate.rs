@@ -5,8 +5,8 @@
 //! each batch would cost more than all the other work that the broker does for it. Consumers check it anyway.
 //!
 //! The records' own timestamps are authoritative. Some clients write a wrong maxTimestamp into the header. It is
-//! corrected if the batch is uncompressed or decompressed; otherwise retention decompresses the batch before deleting
-//! it (`broker/log/src/retention.rs`).
+//! corrected if the batch is uncompressed or decompressed, as those of kafkajs are; otherwise retention decompresses
+//! the batch before deleting it (`broker/log/src/retention.rs`).
 //!
 //! A transactional batch is checked like any other, and must have a producer. Whether it may begin its transaction is
 //! decided later (`partition/producers.rs`).
@@ -24,7 +24,7 @@ use millstream_record::{
 
 use crate::config::{TimestampType, TopicConfig};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::log::batch::{BatchMeta, OPENED_BYTES_MAX};
+use crate::log::batch::{BatchMeta, OPENED_BYTES_MAX, latest_timestamp_within};
 
 /// Limit of refused records reported for one batch.
 pub(crate) const REFUSALS_MAX: usize = 100;
@@ -112,6 +112,15 @@ pub(super) fn validate(
     Ok(ValidBatch { bytes, meta, records, append_time_ms: None })
 }
 
+/// Returns the batch with the latest timestamp of its records in its header, if that has another one. Decompresses it.
+pub(crate) fn redated(bytes: &[u8]) -> Option<Bytes> {
+    let batch = only_batch(bytes).ok()?;
+    let latest = latest_timestamp_within(bytes, &(0..=i64::MAX))?;
+    // The new checksum must not hide a wrong one.
+    (latest != batch.max_timestamp() && batch.verify_crc().is_ok())
+        .then(|| with_header(&batch, &batch.max_timestamp_header(latest)))
+}
+
 fn with_header(batch: &RecordBatch<'_>, header: &[u8; HEADER_BYTES]) -> Bytes {
     [&header[..], batch.records_section()].concat().into()
 }
@@ -157,7 +166,7 @@ fn needs_records(config: &TopicConfig) -> bool {
     config.cleanup_policy.compact || limits_age
 }
 
-fn is_compressed(batch: &RecordBatch<'_>) -> bool {
+pub(crate) fn is_compressed(batch: &RecordBatch<'_>) -> bool {
     batch.compression().is_ok_and(|compression| compression != Compression::None)
 }
 

@@ -2,7 +2,7 @@
 
 const assert = require('node:assert')
 const { test } = require('node:test')
-const { ConfigResourceTypes } = require('kafkajs')
+const { CompressionTypes, ConfigResourceTypes } = require('kafkajs')
 const { fresh, makeTopic, read, send, startConsumer, withAdmin } = require('./broker')
 
 const options = { timeout: 60_000 }
@@ -39,6 +39,17 @@ test('offsets, also by time', options, async () => {
     assert.strictEqual(at.offset, '1')
   })
 })
+
+for (const idempotent of [false, true]) {
+  test(`a search by time finds a compressed record that kafkajs has dated, idempotent: ${idempotent}`, options, async () => {
+    const topic = await makeTopic()
+    const now = Date.now()
+    const messages = [{ value: 'old', timestamp: `${now - 1}` }, { value: 'new' }]
+    await send(topic, messages, { compression: CompressionTypes.GZIP, producer: { idempotent } })
+    const [at] = await withAdmin(admin => admin.fetchTopicOffsetsByTimestamp(topic, now))
+    assert.strictEqual(at.offset, '1')
+  })
+}
 
 test('settings of a topic', options, async () => {
   const topic = await makeTopic(1, [{ name: 'retention.ms', value: '3600000' }])

@@ -1,5 +1,7 @@
 //! ApiVersions: lists the APIs that are served, their versions, and the features of the cluster.
 
+use std::sync::atomic::Ordering;
+
 use millstream_wire::api_versions_request::ApiVersionsRequest;
 use millstream_wire::api_versions_response::{
     ApiVersion, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -35,6 +37,7 @@ pub(in crate::api) async fn handle(
     if let Err(error_code) = check(broker, context, &request) {
         return ApiVersionsResponse { error_code, ..Default::default() };
     }
+    context.peer.names_software.store(context.version >= SOFTWARE_VERSION, Ordering::Relaxed);
     // Some clients choose the protocol of their group by these keys alone.
     let is_served = |api: &&ApiKey| match api {
         ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {

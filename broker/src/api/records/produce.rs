@@ -9,6 +9,7 @@
 mod transaction;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -48,6 +49,7 @@ const ACKS_NONE: i16 = 0;
 const ACKS_LEADER: i16 = 1;
 /// From this version on, batches may be compressed with zstd (KIP-110). Older consumers can't read them.
 const ZSTD_VERSION: i16 = 7;
+const KAFKAJS_VERSION_MAX: i16 = 7;
 /// From this version on, the response names the new leader of a partition.
 const HINTS_VERSION: i16 = 10;
 /// From this version on, topics have ids instead of names.
@@ -155,6 +157,8 @@ pub(in crate::api) fn start(
         client_id: &context.client_id,
         principal: &context.peer.principal,
         acks: if acks == ACKS_ALL { Acks::All } else { Acks::Leader },
+        may_be_kafkajs: context.version <= KAFKAJS_VERSION_MAX
+            && !context.peer.names_software.load(Ordering::Relaxed),
     };
     let names_transaction = request.transactional_id.is_some();
     let mut topics = Vec::with_capacity(request.topic_data.len());

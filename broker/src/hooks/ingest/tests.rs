@@ -25,7 +25,8 @@ async fn a_rewritten_batch_still_belongs_to_its_transaction() {
     let stopping = CancellationToken::new();
     let lanes = Arc::new(Lanes::new(TaskTracker::new(), &Decompression::default(), &metrics, &stopping));
     let (client_id, principal) = (Arc::from("client"), Principal::anonymous());
-    let sender = Sender { client_id: &client_id, principal: &principal, acks: Acks::All };
+    let sender =
+        Sender { client_id: &client_id, principal: &principal, acks: Acks::All, may_be_kafkajs: false };
     let (binding, batch) = (IngestBinding::Active(Arc::new(DropAll)), node.transactional(0, 0, 2));
     let begin = || match lanes.begin_append(&topic, &partition, &binding, batch.clone(), &sender) {
         Appending::InLane(task) => task,
