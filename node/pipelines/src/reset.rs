@@ -344,7 +344,9 @@ impl Resets {
         let Some(topic) = snapshot.topic(POSITIONS_TOPIC) else { return Ok(()) };
         let now_ms = self.clock.wall_ms();
         let stored = source.stored_name(pipeline);
-        let tombstone = position_tombstone(&stored.pipeline, &stored.stage, topic.partitions, now_ms);
+        let is_told = source.descriptions().any(|plugin| plugin.marks_changes && plugin.catches_up);
+        let tombstone =
+            position_tombstone(&stored.pipeline, &stored.stage, is_told, topic.partitions, now_ms);
         let port = ClientPort::open(Arc::clone(&self.connector), writer_config(), &self.tasks);
         let written = port.commit(Commit { position: Some(tombstone), ..Commit::default() }).await;
         port.close().await;

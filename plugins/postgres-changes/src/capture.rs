@@ -33,7 +33,9 @@ pub(crate) struct Capture<'a> {
 impl<'a> Capture<'a> {
     /// Connects, sets up publication and slot, and saves a position with the tables of the configuration.
     pub(crate) fn start(source: &'a mut Source, config: &'a Config) -> Result<Self> {
-        let saved = source.load_position()?.map(|bytes| Position::parse(&bytes)).transpose()?;
+        let mut stored = source.load_position()?;
+        let is_emptied = stored.take_if(|bytes| bytes.is_empty()).is_some();
+        let saved = stored.map(|bytes| Position::parse(&bytes)).transpose()?;
         let mut sql = Connection::open(&config.connection)?;
         // With `row_security` off, a policy causes an error and hides no row.
         // The server overestimates recursive queries of the catalog, and would compile them each time.
@@ -56,9 +58,10 @@ impl<'a> Capture<'a> {
             Slot::of(&mut sql, position)?;
         }
         let tables = describe_tables(&mut sql, config)?;
-        // The slot of an earlier run still has the deletes since then. A slot that the user has made may be unused.
+        // The slot of an earlier run still has the deletes since then. A slot that the user has made may be unused,
+        // unless a reset has emptied the position.
         let was_reset = saved.is_none()
-            && (publication.is_ours || config.slot() == source_name())
+            && (is_emptied || publication.is_ours || config.slot() == source_name())
             && Slot::find(&mut sql, &config.slot())?.is_some_and(|slot| !slot.is_lost)
             && publication.find(&mut sql)?.is_some();
         let mut position = match saved {

@@ -177,6 +177,13 @@ impl Changes {
             let reason = "plain rows can't show an UPDATE or a DELETE of a table without a key: use `format: debezium`";
             return Err(capture.tables[*at].refused(reason));
         }
+        if !is_insert && capture.tables[*at].key.is_empty() && capture.outbox.position.was_reset(oid) {
+            // A reset must get past any change, so this stops the source only once.
+            capture.outbox.position.progress(oid)?.was_reset = false;
+            capture.outbox.save()?;
+            return Err(capture.tables[*at]
+                .refused("it has no key by which its rows from before the reset could be removed"));
+        }
         let removed = before.filter(|(old, _)| new.as_ref().is_none_or(|new| !layout.has_same_key(old, new)));
         self.transaction.is_move = removed.is_some() && new.is_some();
         self.transaction.may_be_move = new.is_none() && capture.tables[*at].is_partitioned;

@@ -19,13 +19,20 @@ pub(super) fn ahead_key(position_key: &str) -> String {
 }
 
 /// Returns the tombstone that deletes a source's position, so that the source starts from its beginning. `partitions`
-/// is the number of partitions of the positions' topic.
-pub fn position_tombstone(pipeline: &str, source: &str, partitions: i32, now_ms: i64) -> OutputBatch {
+/// is the number of partitions of the positions' topic. With `is_told`, the position is empty instead, so that the
+/// source can tell a reset from its first start.
+pub fn position_tombstone(
+    pipeline: &str,
+    source: &str,
+    is_told: bool,
+    partitions: i32,
+    now_ms: i64,
+) -> OutputBatch {
     // A source has one task.
     let key = position_key(pipeline, source, 0);
     let mut batch = BatchBuilder::new(usize::MAX);
-    for key in [&key, &ahead_key(&key)] {
-        batch.append(now_ms, Some(key.as_bytes()), None, []).expect("the batch has no limit");
+    for (key, value) in [(&key, is_told.then_some(&b""[..])), (&ahead_key(&key), None)] {
+        batch.append(now_ms, Some(key.as_bytes()), value, []).expect("the batch has no limit");
     }
     let partition = partition_of_key(key.as_bytes(), partitions);
     let bytes = batch.finish().expect("it has a record").into();
@@ -40,7 +47,7 @@ mod tests {
 
     #[test]
     fn a_tombstone_has_the_key_of_the_position_and_no_value() {
-        let tombstone = position_tombstone("p", "s", 1, 7);
+        let tombstone = position_tombstone("p", "s", false, 1, 7);
         let batch = RecordBatch::new(&tombstone.bytes).unwrap();
         let records: Vec<_> = RecordIter::new(batch.records_section()).map(Result::unwrap).collect();
         assert_eq!((records.len(), records[0].key, records[0].value), (2, Some(&b"p/s/0"[..]), None));
