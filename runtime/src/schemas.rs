@@ -144,7 +144,10 @@ impl Schemas {
     }
 
     /// Passes a question to the source.
-    pub(crate) async fn ask(&self, question: &Question) -> Result<Answer, Unavailable> {
+    pub(crate) async fn ask(&self, question: &Question, has_caught_up: bool) -> Result<Answer, Unavailable> {
+        if !has_caught_up {
+            self.source.catch_up().await?;
+        }
         Ok(match question {
             Question::Schema(key) => {
                 self.source.schema(*key).await?.map_or(Answer::Nothing, |found| Answer::Schema(found.into()))

@@ -45,6 +45,12 @@ const ANSWERS_MAX: usize = 4096;
 const SUBJECT_BYTES_MAX: usize = 4096;
 /// A sink, which has no calls, keeps its answers until it polls again, and for this time at most.
 const POLL_TIME_MAX: Duration = Duration::from_secs(1);
+/// The schemas that a plugin has read are compared with the registry at this interval. If that is slow, the interval is a
+/// multiple of its time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_FACTOR: u32 = 50;
+/// The longest wait for a schema that is known already.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The part of an instance that reads schemas.
 pub(crate) struct InstanceSchemas {
@@ -59,6 +65,7 @@ pub(crate) struct InstanceSchemas {
     read: HashMap<u32, u64>,
     /// The last revision of the registry that has confirmed them.
     revision: u64,
+    next_check: Duration,
 }
 
 /// The work on a batch, or on the records of a poll.
@@ -86,6 +93,7 @@ impl InstanceSchemas {
             call: None,
             read: HashMap::new(),
             revision: 0,
+            next_check: Duration::ZERO,
         }
     }
 
@@ -114,22 +122,42 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> Result<()> {
 }
 
 impl HostState {
-    pub(super) async fn has_replaced_schema(&mut self) -> bool {
-        let source = &self.capabilities.environment.schemas.source;
-        let read = &self.schemas.read;
-        if read.is_empty() || source.revision() == self.schemas.revision {
+    /// True if the plugin has read a schema whose id an import has since given to another one.
+    pub(crate) async fn has_replaced_schema(&mut self) -> bool {
+        let registry = &self.capabilities.environment.schemas;
+        let own = &mut self.schemas;
+        if own.read.is_empty() {
             return false;
         }
-        let revision = source.revision();
-        for (id, hash) in read {
-            if let Ok(Some(now)) = source.schema(SchemaKey::Id(*id)).await
-                && read.hasher().hash_one((&now.text, &now.references)) != *hash
-            {
-                return true;
+        let now = Moment { time: own.clock.monotonic(), revision: registry.source.revision() };
+        if now.revision == own.revision && now.time < own.next_check {
+            return false;
+        }
+        let mut has_caught_up = now.revision != own.revision;
+        let mut is_replaced = false;
+        for (id, hash) in &own.read {
+            let question = Question::Schema(SchemaKey::Id(*id));
+            let answer = match registry.cache.get(&question, now, own.started) {
+                Some(answer) if registry.cache.is_recent(&question, now) => answer,
+                _ => {
+                    let asked = tokio::time::timeout(CHECK_TIME_MAX, registry.ask(&question, has_caught_up));
+                    // The plugin keeps working while the registry is away.
+                    let Ok(Ok(answer)) = asked.await else { break };
+                    has_caught_up = true;
+                    registry.cache.put(&question, &answer, now);
+                    answer
+                }
+            };
+            if let Answer::Schema(schema) = answer {
+                is_replaced |= own.read.hasher().hash_one((&schema.text, &schema.references)) != *hash;
             }
         }
-        self.schemas.revision = revision;
-        false
+        if !is_replaced {
+            let spent = own.clock.monotonic().saturating_sub(now.time);
+            own.next_check = now.time + CHECK_INTERVAL.max(spent * CHECK_INTERVAL_FACTOR);
+            own.revision = now.revision;
+        }
+        is_replaced
     }
 
     /// Returns an answer of the cache that is `enough`, or else the answer of the registry.
@@ -151,17 +179,18 @@ impl HostState {
         }
         let now = Moment { time, revision: registry.source.revision() };
         let cached = || registry.cache.get(&question, now, own.started).filter(enough);
-        if let Some(answer) = call.answers.get(&question).cloned().or_else(cached) {
-            return Ok(answer);
-        }
-        let has_caught_up = call.has_caught_up;
-        let asked = async {
-            if !has_caught_up {
-                registry.source.catch_up().await?;
+        let doubtful = match call.answers.get(&question).cloned().or_else(cached) {
+            // Only the schemas that plugins have read are kept up to date.
+            Some(Answer::Schema(old))
+                if !own.read.contains_key(&old.id) && !registry.cache.is_recent(&question, now) =>
+            {
+                Some(Answer::Schema(old))
             }
-            registry.ask(&question).await
+            Some(answer) => return Ok(answer),
+            None => None,
         };
-        let asked = tokio::time::timeout(ANSWER_TIME_MAX, asked);
+        let time_max = if doubtful.is_some() { CHECK_TIME_MAX } else { ANSWER_TIME_MAX };
+        let asked = tokio::time::timeout(time_max, registry.ask(&question, call.has_caught_up));
         let answered = match call.free_questions.checked_sub(1) {
             Some(left) => {
                 call.free_questions = left;
@@ -180,11 +209,11 @@ impl HostState {
                 }
                 Ok(answer)
             }
-            Err(Unavailable(reason)) => {
+            Err(Unavailable(reason)) => doubtful.ok_or_else(|| {
                 let reason = cut(&format!("can't read the schema registry: {reason}"));
                 call.failure = Some(reason.clone());
-                Err(Error::Unavailable(reason))
-            }
+                Error::Unavailable(reason)
+            }),
         }
     }
 

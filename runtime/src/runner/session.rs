@@ -384,6 +384,15 @@ impl Session {
         SessionError::Stopping
     }
 
+    /// Stops the instance. The next one repeats all that is not committed, unless it is a source without positions.
+    pub(crate) fn replace_instance(&mut self, reason: &str) -> SessionError {
+        if self.kind() == RunnerKind::Sink || self.keeps_positions {
+            return self.start_again(reason.to_owned());
+        }
+        self.stop.cancel();
+        SessionError::Stopping
+    }
+
     /// Stops the instance and the runner, because the failure needs an operator.
     fn fail(&mut self, failure: StageFailure) -> SessionError {
         self.fatal.get_or_insert(Box::new(failure));

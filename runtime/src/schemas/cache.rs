@@ -68,6 +68,14 @@ impl Cache {
         holds.then(|| answer.clone())
     }
 
+    /// True if the registry has just answered this question. Its revision does not show changes that others have made.
+    pub(crate) fn is_recent(&self, question: &Question, now: Moment) -> bool {
+        self.entries()
+            .answers
+            .get(question)
+            .is_some_and(|(_, asked)| now.time.saturating_sub(asked.time) < AGE_MAX)
+    }
+
     /// Keeps an answer, unless it is about an unknown id: the next record may need a newer answer.
     pub(crate) fn put(&self, question: &Question, answer: &Answer, asked: Moment) {
         let mut entries = self.entries();

@@ -93,22 +93,65 @@ fn an_avro_topic_is_aggregated_and_viewed_as_json() {
 #[test]
 fn a_plugin_follows_an_import_that_gives_an_id_another_schema() {
     let node = Node::start();
-    let http = Http { node: &node, user: "" };
-    let subject = "/registry/subjects/in-value";
     let (_dir, file) = pipeline_file(
         "pipeline: p\ntopics: {in: , out: {partitions: 1}}\nstages: {s: {from: in, plugin: builtin:decode, to: out}}",
     );
     succeed(&apply(&node, &file));
     for (at, field) in ["city", "shop"].into_iter().enumerate() {
-        http.call("PUT /registry/mode/in-value", &json!({"mode": "IMPORT"}));
-        let schema = json!({"id": 1, "version": 1, "schema": ORDER.replace("city", field)});
-        http.call(&format!("POST {subject}/versions"), &schema);
+        import(&node, field);
         send_bytes(&node, "in", [avro(1, 7, "Oslo")]);
         assert!(until(|| stored(&node, "out") > at), "{:#}", status(&node));
         assert_eq!(read(&node, "out")[at].parse::<Value>().unwrap(), json!({"id": 7, field: "Oslo"}));
-        http.call(&format!("DELETE {subject}"), &Value::Null);
-        http.call(&format!("DELETE {subject}?permanent=true"), &Value::Null);
     }
+}
+
+/// Gives the id 1 to an order with this field: first `city`, and then another one.
+pub(super) fn import(node: &Node, field: &str) {
+    let http = Http { node, user: "" };
+    if field != "city" {
+        http.call("DELETE /registry/subjects/in-value", &Value::Null);
+        http.call("DELETE /registry/subjects/in-value?permanent=true", &Value::Null);
+    }
+    http.call("PUT /registry/mode/in-value", &json!({"mode": "IMPORT"}));
+    let schema = json!({"id": 1, "version": 1, "schema": ORDER.replace("city", field)});
+    http.call("POST /registry/subjects/in-value/versions", &schema);
+}
+
+#[test]
+fn a_sink_follows_an_import_when_it_polls_or_sends() {
+    let node = Node::start();
+    import(&node, "city");
+    let sink = |name: &str, wait: Vec<Value>| {
+        let begin = vec![
+            json!({"call": "schemas.by-id", "id": 1}),
+            json!({"call": "producer.send", "messages": [{"value": "begun"}]}),
+            json!({"call": "producer.flush"}),
+        ];
+        let calls = [begin, wait].concat();
+        json!({"from": "in", "to": name, "plugin": "calls", "config": {"calls": calls}})
+    };
+    let poll = json!({"call": "consumer.poll", "max_records": 1, "timeout_ms": 60_000, "until": 1});
+    let sends = [
+        json!({"call": "timers.sleep", "milliseconds": 500}),
+        json!({"call": "producer.send", "messages": []}),
+    ];
+    let pipeline = json!({
+        "pipeline": "p",
+        "topics": {"in": {"partitions": 1}, "polls": {"partitions": 1}, "sends": {"partitions": 1}},
+        "plugins": {"calls": {"file": test_plugins::CONFORMANCE_SINK}},
+        "sinks": {
+            "polls": sink("polls", vec![poll, json!({"call": "consumer.commit"})]),
+            "sends": sink("sends", sends.into_iter().cycle().take(200).collect()),
+        },
+    });
+    let (_dir, file) = pipeline_file(&pipeline.to_string());
+    succeed(&apply(&node, &file));
+    assert!(until(|| read(&node, "polls") == ["begun"] && read(&node, "sends") == ["begun"]));
+    import(&node, "shop");
+    send_bytes(&node, "in", [b"Oslo".to_vec()]);
+    assert!(until(|| read(&node, "sends") == ["begun"; 2] && read(&node, "polls").len() == 3));
+    let report = &read(&node, "polls")[2];
+    assert!(report.contains("shop") && report.contains("Oslo"), "{report}");
 }
 
 const GUARDED: &str = "\

@@ -306,6 +306,21 @@ fn a_stage_waits_for_its_registry_and_rejects_only_unknown_ids() {
 }
 
 #[test]
+fn a_worker_follows_an_import_in_its_registry() {
+    let node = Node::start();
+    let url = format!("http://{}/registry", node.admin());
+    let worker = Worker::spawn(&node.bootstrap(), DECODING, &["--registry", &url]);
+    worker.await_stage("decode", runs_on(1));
+    for field in ["city", "shop"] {
+        super::schemas::import(&node, field);
+        assert!(until(|| {
+            send_bytes(&node, "orders", [avro(1, 7, "Oslo")]);
+            read(&node, "plain").contains(&format!(r#"{{"id":7,"{field}":"Oslo"}}"#))
+        }));
+    }
+}
+
+#[test]
 fn the_letters_of_a_worker_are_replayed_after_it_has_stopped() {
     let node = Node::start();
     let text = "pipeline: w\ntopics: {in: {partitions: 1}, out: {partitions: 1}, dead: {partitions: 1}}\n\

@@ -95,6 +95,7 @@ impl metrics::Host for RunnerState {
 
 impl producer::Host for RunnerState {
     async fn send(&mut self, messages: Vec<producer::Message>) -> Result<(), producer::Error> {
+        self.check_schemas().await?;
         self.begin_call().await;
         let mut bodies = Vec::with_capacity(messages.len());
         for (at, message) in messages.iter().enumerate() {
@@ -117,6 +118,7 @@ impl producer::Host for RunnerState {
     }
 
     async fn send_packed(&mut self, messages: Vec<u8>) -> Result<(), producer::Error> {
+        self.check_schemas().await?;
         self.begin_call().await;
         let outgoing = Outgoing::unpack(&messages).map_err(producer::Error::Invalid)?;
         self.session.send(&outgoing).await?;
@@ -147,6 +149,16 @@ impl positions::Host for RunnerState {
 }
 
 impl RunnerState {
+    /// Replaces the instance if it has read a schema whose id now stands for another one.
+    async fn check_schemas(&mut self) -> Result<(), SessionError> {
+        match self.host.has_replaced_schema().await {
+            true => {
+                Err(self.session.replace_instance("an import has given the id of a schema to another one"))
+            }
+            false => Ok(()),
+        }
+    }
+
     async fn polled(
         &mut self,
         max_records: u32,
@@ -160,6 +172,9 @@ impl RunnerState {
         let polled = self.session.poll(max_records, timeout, typed_bytes_max).await;
         self.host.schemas.polled();
         self.turn.begin(polled.iter().flatten().map(InputBatch::len).sum());
+        if polled.as_ref().is_ok_and(|batches| !batches.is_empty()) {
+            self.check_schemas().await?;
+        }
         polled
     }
 }

@@ -7,5 +7,6 @@ conformance_calls::plugin!(
     conformance_calls::host,
     conformance_calls::timers,
     conformance_calls::producer,
+    conformance_calls::schemas,
     conformance_calls::consumer
 );
