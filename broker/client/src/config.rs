@@ -71,6 +71,8 @@ pub struct PortConfig {
     /// A static member takes its own place again after a crash, and the group does not wait for the old session to
     /// end.
     pub group_instance_id: Option<String>,
+    /// True for a [`SoleMember`](crate::SoleMember).
+    pub is_sole: bool,
     pub topics: Vec<Arc<str>>,
     /// The changelog of a stage with state. Its replicas decide which broker gets a partition.
     pub changelog: Option<Arc<str>>,
@@ -89,6 +91,7 @@ impl PortConfig {
             writes_as: ANONYMOUS.to_owned(),
             group_id: group_id.to_owned(),
             group_instance_id: None,
+            is_sole: false,
             topics,
             changelog: None,
             skips: SkipReporter::default(),

@@ -15,6 +15,7 @@
 //!   topic_ids      the ids that the topics had when the member joined
 //!   changelog      the state of stages, read with a fetcher
 //! groups         lists and describes groups of both protocols
+//! sole_member    a lock: the only member of a group
 //! rights         finds the rights that a worker lacks in an external cluster
 //! topic_admin, single_partition   the topics of an external cluster, and the partitions that its workers share
 //! topic_client   reads and writes one topic at the request of a client of the admin listener
@@ -59,6 +60,7 @@ mod scan;
 mod seeks;
 mod single_partition;
 mod socket;
+mod sole_member;
 mod stage_port;
 mod stream_transport;
 mod topic_admin;
@@ -92,6 +94,7 @@ pub use self::socket::{
     DEFAULT_PORT, Login, RefusedConnection, Security, SecurityError, SocketConnector, TokenError,
     TokenSource, without_protocol,
 };
+pub use self::sole_member::SoleMember;
 pub use self::stage_port::ClientPort;
 pub use self::stream_transport::StreamTransport;
 pub use self::topic_admin::{

@@ -170,7 +170,8 @@ impl GroupClient {
     }
 
     fn join_request<'a>(&'a self, member_id: &'a str, metadata: &'a [u8]) -> JoinGroupRequest<'a> {
-        let protocol = JoinGroupRequestProtocol { name: RANGE.into(), metadata: Cow::Borrowed(metadata) };
+        let name = if self.config.is_sole { format!("only-{member_id}").into() } else { RANGE.into() };
+        let protocol = JoinGroupRequestProtocol { name, metadata: Cow::Borrowed(metadata) };
         JoinGroupRequest {
             group_id: Cow::Borrowed(&self.config.group_id),
             session_timeout_ms: millis(self.config.session_timeout),

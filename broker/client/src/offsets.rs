@@ -140,6 +140,16 @@ impl GroupClient {
         &'a self,
         offsets: &'a [CommittedOffset],
     ) -> BoxFuture<'a, Result<(), ClientError>> {
+        self.commit_as("", -1, offsets)
+    }
+
+    /// Commits offsets of partitions that were not assigned.
+    pub(crate) fn commit_as<'a>(
+        &'a self,
+        member_id: &'a str,
+        generation_id: i32,
+        offsets: &'a [CommittedOffset],
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
         Box::pin(async move {
             let partition = |of: &CommittedOffset| TopicPartition {
                 topic: Arc::clone(&of.topic),
@@ -147,15 +157,15 @@ impl GroupClient {
             };
             let partitions: Vec<TopicPartition> = offsets.iter().map(partition).collect();
             let topics = Arc::new(TopicIds::find(&self.cluster, &partitions).await?);
-            let outsider = Membership {
+            let membership = Membership {
                 is_alone: false,
-                member_id: String::new(),
-                generation_id: -1,
+                member_id: member_id.to_owned(),
+                generation_id,
                 partitions,
                 topics,
                 assigned_topics: None,
             };
-            self.commit(&outsider, offsets).await
+            self.commit(&membership, offsets).await
         })
     }
 

@@ -32,7 +32,7 @@ use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 
 use crate::apply::Applier;
 use crate::attempts::{ChangeLock, FilePermit, Permit};
-use crate::backend::{DocumentError, Documents};
+use crate::backend::Documents;
 use crate::check::topic_updates::TopicDifference;
 use crate::check::{Checker, FileOptions};
 use crate::check_queue::CheckError;
@@ -57,11 +57,6 @@ use crate::stored::{find_spec, grants_of, read_document};
 use crate::to_api;
 use crate::trial::try_stage;
 use crate::uploads::Uploads;
-
-/// The kind of the document that reserves a dead letter topic for one replay. It holds the time at which it expires.
-const REPLAY: &str = "dead-letter-replay";
-/// A request replays for 5 s. The reservation expires only if its broker has died.
-const REPLAY_MS_MAX: i64 = 60_000;
 
 /// Applies, pauses, resets, flushes and removes pipelines.
 pub struct Pipelines {
@@ -122,29 +117,6 @@ impl Pipelines {
         tasks.spawn(Arc::clone(&self.stalled).watch(stop.clone()));
         tasks.spawn(self.stage_topics.growth.clone().grow_changelogs(stop.clone()));
         tasks.spawn(InputLimits::new(dependencies).follow(stop.clone()));
-    }
-
-    /// Runs a replay of a dead letter topic. It is a conflict if another broker runs one, which would send the same letters.
-    pub async fn replay_alone<T>(
-        &self,
-        topic: &str,
-        replay: impl Future<Output = T>,
-    ) -> Result<T, DocumentError> {
-        let snapshot = self.documents.snapshot();
-        if snapshot.brokers().len() == 1 {
-            return Ok(replay.await);
-        }
-        let now_ms = self.clock.wall_ms();
-        let held = snapshot.document(REPLAY, topic);
-        let expired = held.filter(|of| serde_json::from_slice::<i64>(of.bytes).unwrap_or(0) < now_ms);
-        let until = (now_ms + REPLAY_MS_MAX).to_string().into_bytes();
-        let version =
-            self.documents.put(REPLAY, topic, until, Some(expired.map_or(0, |of| of.version))).await?;
-        let outcome = replay.await;
-        if let Err(error) = self.documents.delete(REPLAY, topic, Some(version)).await {
-            tracing::warn!(topic, %error, "the next replay of dead letters must wait for up to a minute");
-        }
-        Ok(outcome)
     }
 
     /// Checks a pipeline without any change to it. Returns its errors and warnings.

@@ -237,6 +237,28 @@ PROPERTIES
   finish
 }
 
+has_letters() { [ "$(read_topic replays.dead | wc -l)" -eq 3000 ]; }
+
+test_replays_at_once_send_each_letter_once() {
+  local replays=()
+  begin replays replays.in replays.out replays.dead replays.again
+  cat > "$work/replays.yaml" << YAML
+pipeline: replays
+stages:
+  s: {from: replays.in, to: replays.out, plugin: builtin:filter, config: {field: n, gte: 1}, on_error: {dead_letter: replays.dead}}
+YAML
+  seq -f 'broken %g' 3000 | "$millstream" produce -b "$plain" -t replays.in
+  start_run "$work/replays.yaml" --bootstrap "$plain"
+  eventually has_letters
+  for _ in 1 2 3 4; do
+    "$millstream" dlq replay -b "$plain" replays.dead --to replays.again &
+    replays+=($!)
+  done
+  wait "${replays[@]}" || :
+  "$millstream" dlq replay -b "$plain" replays.dead --to replays.again
+  [ "$(read_topic replays.again | wc -l)" -eq 3000 ]
+}
+
 if ! is_secured; then
   set -- test_results_are_exact_if_one_of_two_workers_is_killed
 elif [ "${1:-}" = --gate ]; then

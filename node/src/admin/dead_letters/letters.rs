@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use millstream_api::dead_letters::{DeadLetter, LetterError};
-use millstream_client::{Cluster, GroupClient, PortConfig, TopicClient, retry};
+use millstream_client::{Cluster, GroupClient, PortConfig, SoleMember, TopicClient, retry};
 use millstream_pipelines::dead_letters::{Error, Letter, Replayed, replay_group};
 use millstream_runtime::limits::REASON_BYTES_MAX;
 use millstream_runtime::stage::CommittedOffset;
@@ -52,8 +52,17 @@ impl ReplayGroup {
         }
     }
 
+    /// Keeps other replays from starting, because they would send the same letters.
+    pub(super) async fn lock(&self, topic: &str) -> Result<SoleMember, Refused> {
+        let member = SoleMember::join(&self.0).await.map_err(|error| self.explain(error.into()))?;
+        member.ok_or_else(|| {
+            Refused(StatusCode::CONFLICT, format!("a replay of {topic} is running: wait until it ends"))
+        })
+    }
+
     pub(super) async fn commit(
         &self,
+        member: &SoleMember,
         topic: &TopicClient,
         replayed: &ReplayedByPartition,
     ) -> Result<(), Refused> {
@@ -64,7 +73,7 @@ impl ReplayGroup {
             metadata: replayed.metadata().into(),
         };
         let offsets: Vec<CommittedOffset> = replayed.iter().map(offset).collect();
-        let committed = retry(RETRY_TIME_MAX, || self.0.commit_to_empty_group(&offsets)).await;
+        let committed = retry(RETRY_TIME_MAX, || member.commit(&offsets)).await;
         committed.map_err(|error| self.explain(error.into()))
     }
 

@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use millstream_api::dead_letters::{LetterFilter, LetterPlace, ReplayOutcome, ReplayRequest};
 use millstream_api::position::Position;
 use millstream_api::records::{Direction, ReadParameters};
-use millstream_client::TopicClient;
+use millstream_client::{SoleMember, TopicClient};
 use millstream_pipelines::dead_letters::{Letter, Replayed};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -32,49 +32,61 @@ const CHUNK: Room = Room { records: 100, bytes: 8 << 20 };
 /// After this time a request ends with a cursor.
 const REPLAY_TIME_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct Replay {
+pub(super) struct Replay<'a> {
     request: Arc<ReplayRequest>,
     reader: Reader,
     lanes: Vec<Lane>,
     /// None if the request marks no letters as done.
-    group: Option<ReplayGroup>,
+    group: Option<(&'a ReplayGroup, &'a SoleMember)>,
     replayed: ReplayedByPartition,
     /// A hash of all that decides which letters are withheld.
     inputs_hash: String,
     delivery: Delivery,
 }
 
-impl Replay {
-    pub(super) async fn begin(
+impl Replay<'_> {
+    pub(super) async fn run(
         access: Access,
         name: &str,
         request: ReplayRequest,
         correction: Option<RecordBytes>,
-    ) -> Result<Self, Refused> {
+        client_left: CancellationToken,
+    ) -> Result<(StatusCode, ReplayOutcome), Refused> {
         check(&request, name).map_err(|why| refused(StatusCode::BAD_REQUEST, why))?;
         let reader = access.open(name, Writer::Caller).await?;
         let inputs_hash =
             format!("{:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(&access.inputs));
         let lanes = selected_lanes(&reader.topic, &request, &inputs_hash).await?;
         let group = request.filter.is_none().then(|| ReplayGroup::new(Arc::clone(&access.as_caller), name));
-        let mut replayed = match &group {
-            Some(group) => group.read(&reader.topic).await?,
-            None => BTreeMap::new(),
+        let member = match &group {
+            Some(group) if !request.dry_run => Some(group.lock(name).await?),
+            _ => None,
         };
-        for lane in &lanes {
-            replayed.entry(lane.partition).or_default().advance(lane.held.start);
+        let replay = Box::pin(async {
+            let mut replayed = match &group {
+                Some(group) => group.read(&reader.topic).await?,
+                None => BTreeMap::new(),
+            };
+            for lane in &lanes {
+                replayed.entry(lane.partition).or_default().advance(lane.held.start);
+            }
+            let group = group.as_ref().zip(member.as_ref());
+            if let Some((group, member)) = group {
+                // No letter is sent unless the caller may commit. This also keeps the offsets from expiring.
+                group.commit(member, &reader.topic, &replayed).await?;
+            }
+            let request = Arc::new(request);
+            let delivery = Delivery::new(access, Arc::clone(&request), correction);
+            let replay = Replay { request, reader, lanes, group, replayed, inputs_hash, delivery };
+            Ok(replay.send(client_left).await)
+        });
+        match &member {
+            Some(member) => member.during(replay).await,
+            None => replay.await,
         }
-        let group = group.filter(|_| !request.dry_run);
-        if let Some(group) = &group {
-            // No letter is sent unless the caller may commit. This also keeps the offsets from expiring.
-            group.commit(&reader.topic, &replayed).await?;
-        }
-        let request = Arc::new(request);
-        let delivery = Delivery::new(access, Arc::clone(&request), correction);
-        Ok(Self { request, reader, lanes, group, replayed, inputs_hash, delivery })
     }
 
-    pub(super) async fn run(mut self, client_left: CancellationToken) -> (StatusCode, ReplayOutcome) {
+    async fn send(mut self, client_left: CancellationToken) -> (StatusCode, ReplayOutcome) {
         let mut lanes = std::mem::take(&mut self.lanes);
         let (status, error) = match self.replay_lanes(&mut lanes, &client_left).await {
             Ok(()) => (StatusCode::OK, None),
@@ -160,8 +172,8 @@ impl Replay {
             }
         }
         let replayed = BTreeMap::from([(lane.partition, self.of(lane).clone())]);
-        if let Some(group) = self.group.as_ref().filter(|_| replayed != wanted.replayed) {
-            let committed = group.commit(&self.reader.topic, &replayed).await;
+        if let Some((group, member)) = self.group.filter(|_| replayed != wanted.replayed) {
+            let committed = group.commit(member, &self.reader.topic, &replayed).await;
             committed.map_err(|Refused(status, why)| {
                 Refused(status, format!("{why}: the last letters may be sent again"))
             })?;

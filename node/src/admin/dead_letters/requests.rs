@@ -17,7 +17,6 @@ use millstream_broker::ids::Principal;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_client::Connector;
-use millstream_pipelines::backend::DocumentError;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
@@ -69,8 +68,7 @@ pub fn replay_without_node(
 ) -> BoxFuture<'_, ReplayOutcome> {
     let replied = async move {
         let access = Access::of_other_kafka(connector, topic).await?;
-        let replay = Replay::begin(access, topic, request, None).await?;
-        Ok(replay.run(CancellationToken::new()).await)
+        Replay::run(access, topic, request, None, CancellationToken::new()).await
     };
     Box::pin(async move { outcome_of(replied.await) })
 }
@@ -91,29 +89,16 @@ fn replay_on_node<'a>(
     Box::pin(async move {
         caller.require_named(&node.broker, &[(Operation::Read, Resource::Topic(topic))])?;
         let _place = node.replays.places.acquire().await.expect("the semaphore is never closed");
-        let busy =
-            || refused(StatusCode::CONFLICT, format!("a replay of {topic} is running: wait until it ends"));
-        let lock = (!request.dry_run).then(|| node.replays.lock(topic).ok_or_else(busy)).transpose()?;
         let correction = correction_of(&request, RecordSchemas::new(node, caller)).await?;
         let access = Access::of_caller(node, caller, topic).await?;
-        let pipelines = Arc::clone(&node.pipelines);
         let name = topic.to_owned();
         let client_left = CancellationToken::new();
         let _unless_dropped = client_left.clone().drop_guard();
-        let task = node.replays.tasks.spawn(async move {
-            let replay = Box::pin(async {
-                Ok(Replay::begin(access, &name, request, correction).await?.run(client_left).await)
-            });
-            match lock {
-                Some(_lock) => pipelines.replay_alone(&name, replay).await,
-                None => Ok(replay.await),
-            }
-        });
-        match task.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))? {
-            Ok(replied) => replied,
-            Err(DocumentError::Conflict(_)) => Err(busy()),
-            Err(error) => Err(refused(StatusCode::SERVICE_UNAVAILABLE, error)),
-        }
+        let task = node
+            .replays
+            .tasks
+            .spawn(async move { Replay::run(access, &name, request, correction, client_left).await });
+        task.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?
     })
 }
 
