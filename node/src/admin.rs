@@ -230,10 +230,13 @@ async fn growth(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<Json<Growth>, Refused> {
-    let mut answer = Growth { warnings: node.pipelines.growth_warnings(&name) };
+    let mut answer = Growth {
+        warnings: node.pipelines.growth_warnings(&name),
+        refusal: node.pipelines.growth_refusal(&name).await,
+    };
     if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
         caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(&name))])?;
-        answer.warnings.iter_mut().for_each(|warning| *warning = hidden.hide(warning));
+        answer.warnings.iter_mut().chain(&mut answer.refusal).for_each(|text| *text = hidden.hide(text));
     }
     Ok(Json(answer))
 }

@@ -179,4 +179,7 @@ impl ResetOffset {
 pub struct Growth {
     /// A text for each stage that would stop.
     pub warnings: Vec<String>,
+    /// The reason why partitions are not added now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }

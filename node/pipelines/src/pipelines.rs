@@ -310,4 +310,15 @@ impl Pipelines {
     pub fn growth_warnings(&self, topic: &str) -> Vec<String> {
         self.stage_topics.growth.warnings(topic)
     }
+
+    /// Returns the reason why the topic should not get more partitions now.
+    pub fn growth_refusal<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move {
+            let part = self.stalled.first_lagging(&self.stage_topics.growth.ordered_parts(topic)).await?;
+            Some(format!(
+                "{part} has not caught up, so older records of {topic} could overwrite newer rows: pause all that writes \
+                 the topic, and wait for a lag of 0; or use `millstream topic alter --force`"
+            ))
+        })
+    }
 }

@@ -35,6 +35,10 @@ pub(crate) struct AlterArgs {
     #[arg(long)]
     dry_run: bool,
 
+    /// Add the partitions although a sink that updates rows lags, and may overwrite them with older values
+    #[arg(long)]
+    force: bool,
+
     /// The topics to change
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
@@ -63,7 +67,7 @@ pub(super) fn run(args: &AlterArgs, output: &mut Output) -> Result<(), Failure> 
         }
         let mut warnings = Some(Vec::new());
         if partitions > before {
-            warnings = warn(&args.admin, topic);
+            warnings = check(args, topic)?;
             add_partitions(args, topic, partitions)?;
         }
         let altered = partitions > before && !args.dry_run;
@@ -83,18 +87,21 @@ pub(super) fn run(args: &AlterArgs, output: &mut Output) -> Result<(), Failure> 
 }
 
 /// Prints the warnings about the stages that use the topic, and returns them.
-fn warn(admin: &AdminConnection, topic: &str) -> Option<Vec<String>> {
-    match AdminClient::with_timeout(admin, ADMIN_TIMEOUT).call(&route::CheckGrowth::request(topic)) {
-        Ok(Growth { warnings }) => {
+fn check(args: &AlterArgs, topic: &str) -> Result<Option<Vec<String>>, Failure> {
+    match AdminClient::with_timeout(&args.admin, ADMIN_TIMEOUT).call(&route::CheckGrowth::request(topic)) {
+        Ok(Growth { refusal: Some(reason), .. }) if !args.force && !args.dry_run => {
+            Err(Failure::Client { action: action(topic), reason })
+        }
+        Ok(Growth { warnings, .. }) => {
             warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
-            Some(warnings)
+            Ok(Some(warnings))
         }
         Err(failure) => {
             remark(format!(
                 "warning: stages with state that read {topic} stop if it gets more partitions, and they can't be listed: \
                  {failure}"
             ));
-            None
+            Ok(None)
         }
     }
 }

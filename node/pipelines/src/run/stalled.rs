@@ -75,6 +75,31 @@ impl StalledLag {
         let snapshot = self.documents.snapshot();
         let mut partitions = partitions_of(&snapshot, status.from.iter().map(String::as_str));
         partitions.retain(|of| snapshot.owner(&of.topic, of.partition) == Some(self.peers.own_id()));
+        Self::lag_in(cluster, status, partitions).await
+    }
+
+    /// Returns the first of these stages that lags in any partition, or whose lag can't be read, as `PIPELINE/STAGE`.
+    pub(crate) async fn first_lagging(&self, names: &[String]) -> Option<String> {
+        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
+        for status in self.runtime.status() {
+            let name = format!("{}/{}", status.pipeline, status.stage);
+            let partitions =
+                partitions_of(&self.documents.snapshot(), status.from.iter().map(String::as_str));
+            if names.contains(&name)
+                && !status.group.is_empty()
+                && !matches!(Self::lag_in(&cluster, &status, partitions).await, Ok(0))
+            {
+                return Some(name);
+            }
+        }
+        None
+    }
+
+    async fn lag_in(
+        cluster: &Arc<Cluster>,
+        status: &StageStatus,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<i64, ClientError> {
         if partitions.is_empty() {
             return Ok(0);
         }

@@ -141,8 +141,13 @@ impl Growth {
                 ));
             }
         }
-        warnings.extend(overtaken_rows(&applied, topic, &grown));
+        warnings.extend(overtaken_rows(&applied, topic, &grown).warnings);
         warnings
+    }
+
+    /// Returns the parts that must have no lag when the topic gets more partitions.
+    pub(crate) fn ordered_parts(&self, topic: &str) -> Vec<String> {
+        overtaken_rows(&applied_specs(&self.documents.snapshot()), topic, &BTreeSet::from([topic])).parts
     }
 
     /// Adds partitions to the changelogs of stages that only read tables, when their inputs have more, until the node stops.
@@ -192,8 +197,15 @@ fn only_reads_tables(stage: &StageDefinition) -> bool {
         && !stage.tables.iter().any(|table| table.is_partitioned)
 }
 
-/// Returns a warning for each sink that updates rows with the records of `topic`. `grown` are that and its views.
-fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -> Vec<String> {
+struct OvertakenRows {
+    /// One for each sink.
+    warnings: Vec<String>,
+    /// The sinks, and the stages between the topic and them, as `PIPELINE/NAME`.
+    parts: Vec<String>,
+}
+
+/// Finds each sink that updates rows with the records of `topic`. `grown` are that and its views.
+fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -> OvertakenRows {
     let stages = || specs.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
     let parts: Vec<Part> = specs.iter().flat_map(Part::all_of).collect();
     let flow = Flow::of(&parts);
@@ -214,7 +226,16 @@ fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -
             spec.name, stage.name
         )
     };
-    stages().filter(updates_rows).map(warning).collect()
+    let sinks = || stages().filter(updates_rows);
+    let before = flow.upstream(sinks().flat_map(|(_, sink)| sink.from.iter().map(|(from, _)| from)));
+    let between = stages().filter(|(_, stage)| {
+        stage.from.iter().any(|(from, _)| behind.contains(from))
+            && stage.to.iter().any(|(to, _)| before.contains(to))
+    });
+    OvertakenRows {
+        warnings: sinks().map(warning).collect(),
+        parts: between.chain(sinks()).map(|(spec, stage)| format!("{}/{}", spec.name, stage.name)).collect(),
+    }
 }
 
 fn reads(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {
@@ -274,7 +295,7 @@ mod tests {
               latest: {from: events, plugin: 'builtin:postgres', config: {table: c, key: [id]}}\n";
         let specs = [parse("p.yaml", text).unwrap()];
         let sinks = |topic| {
-            let warnings = overtaken_rows(&specs, topic, &BTreeSet::from([topic]));
+            let warnings = overtaken_rows(&specs, topic, &BTreeSet::from([topic])).warnings;
             warnings.iter().map(|warning| warning.split(' ').nth(1).unwrap().to_owned()).collect::<Vec<_>>()
         };
         assert_eq!(

@@ -107,11 +107,14 @@ async fn add_partitions(
     Query(parameters): Query<DryRunParameters>,
     JsonBody(request): JsonBody<AddPartitionsRequest>,
 ) -> Result<Json<Growth>, Refused> {
-    let validate_only = parameters.dry_run == Some(true);
+    let is_dry = parameters.dry_run == Some(true);
     let count = request.partitions;
     let mut warnings = node.pipelines.growth_warnings(&name);
+    let mut refusal = node.pipelines.growth_refusal(&name).await;
+    // Only a caller who may change the topic learns the refusal.
+    let validate_only = is_dry || refusal.is_some();
     if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
-        warnings.iter_mut().for_each(|warning| *warning = hidden.hide(warning));
+        warnings.iter_mut().chain(&mut refusal).for_each(|text| *text = hidden.hide(text));
     }
     let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
     let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };
@@ -121,7 +124,10 @@ async fn add_partitions(
         check(result.error_code, result.error_message.as_deref())
     });
     answer.await??;
-    Ok(Json(Growth { warnings }))
+    match refusal {
+        Some(why) if !is_dry => Err(Refused(StatusCode::CONFLICT, why)),
+        refusal => Ok(Json(Growth { warnings, refusal })),
+    }
 }
 
 async fn delete(
