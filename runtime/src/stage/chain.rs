@@ -293,6 +293,8 @@ impl Chain {
             self.transform_once(input, Some(replaced.map_err(|why| (plugin, PluginError::Stop(why)))?))
                 .await?;
         }
+        // The tombstone is rejected, too, if its key is the fault.
+        self.rejected.retain(|of| !deleted.contains_key(&of.origin));
         self.rejected.splice(..0, deleted.into_values());
         Ok(())
     }
