@@ -143,7 +143,9 @@ impl Plan {
         let Some(known) = step.index.and_then(|index| all.get_mut(part)?.get_mut(index)) else {
             return false;
         };
-        *known = Description { keeps_order: known.keeps_order, ..actual };
+        // The plan decides these two itself.
+        let keys = if actual.changes_keys() && known.changes_keys() { known.keys } else { actual.keys };
+        *known = Description { keeps_order: known.keeps_order, keys, ..actual };
         let has_changed = all != *self.running();
         self.deployed = Some(all).filter(|all| *all != self.facts.descriptions);
         has_changed
