@@ -357,9 +357,8 @@ impl Chain {
             }
             let link = &mut self.links[index];
             // Memory never shrinks, so only a new instance can keep to a limit that was lowered.
-            if let Err(limit) = link.config.capabilities.prefixes.check_memory() {
-                return Err((index, PluginError::NodeMemory { limit }));
-            }
+            let memory = link.config.capabilities.prefixes.check_memory();
+            memory.map_err(|limit| (index, PluginError::NodeMemory { limit }))?;
             let current = self.derived.as_ref().unwrap_or(input);
             link.lines.begin(current);
             let states = self.states.as_ref().filter(|(with_state, _)| *with_state == index);
@@ -394,20 +393,19 @@ impl Chain {
                 self.changes = None;
                 return Err((index, error));
             }
+            let stop = |reason| (index, PluginError::Stop(reason));
             if states.is_some() {
                 if let (Some(check), Some(changes)) = (&self.key_check, &changes) {
-                    let stop = |reason| (index, PluginError::Stop(reason));
                     check.check(current, changes).await.map_err(stop)?;
                     check.check_merged(input, current).await.map_err(stop)?;
                 }
                 self.changes = changes;
             }
             if states.is_none() || self.timers_ms.is_none() {
-                promises::check(&link.description, current, &link.out)
-                    .map_err(|why| (index, PluginError::Stop(why)))?;
+                promises::check(&link.description, current, &link.out).map_err(stop)?;
             }
             link.record.add(link.out.outputs.len() as u64);
-            link.deleter.complete(current, &mut link.out).map_err(|why| (index, PluginError::Stop(why)))?;
+            link.deleter.complete(current, &mut link.out).map_err(stop)?;
             for rejected in &link.out.rejected {
                 let origin = lineage(current, rejected.index).origin;
                 let record = current.fields(&current.records[rejected.index as usize]);
