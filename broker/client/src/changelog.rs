@@ -31,8 +31,10 @@ use super::offsets::{Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_waterma
 use super::topic_ids::TopicIds;
 use super::transport::Connector;
 
-/// The client id with which changelogs and the tables of look-ups are read.
-pub const STATE_CLIENT_ID: &str = "millstream-state";
+/// Returns the client id with which a pipeline reads its changelogs and the tables of its look-ups.
+pub fn state_client_id(pipeline: &str) -> String {
+    format!("millstream-state/{pipeline}")
+}
 
 /// How long a read waits for records.
 const READ_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -136,7 +138,7 @@ struct Reader {
 
 impl Reader {
     fn new(connector: Arc<dyn Connector>, of: Changelog) -> Self {
-        let cluster = Arc::new(Cluster::new(connector, STATE_CLIENT_ID, &of.reads_as));
+        let cluster = Arc::new(Cluster::new(connector, &state_client_id(&of.pipeline), &of.reads_as));
         let partition = TopicPartition { topic: Arc::clone(&of.topic), partition: of.partition };
         Self { cluster, of, partition, topics: None, fetching: None }
     }

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use millstream_client::STATE_CLIENT_ID;
+use millstream_client::state_client_id;
 use millstream_runtime::batch::Position;
 use millstream_runtime::inline::Inline;
 use millstream_runtime::pipeline::PipelineSpec;
@@ -144,7 +144,7 @@ impl State {
                 for part in spec.stages.iter().filter(|part| part.loses_records_of(view)) {
                     clients.insert(client_id_of(&spec.name, &part.name));
                     if part.tables.iter().any(|table| table.topic == view.name) {
-                        clients.insert(STATE_CLIENT_ID.to_owned());
+                        clients.insert(state_client_id(&spec.name));
                     }
                 }
             }

@@ -102,7 +102,7 @@ pub(super) async fn find_old_results(
             let searched = timeout_at(deadline, search).await;
             match searched.unwrap_or(Ok(None)).map_err(failed)? {
                 Some(tombstones) => found.push(OldResults { stage: stage.clone(), tombstones }),
-None if !may_be_stale => {}
+                None if !may_be_stale => {}
                 None => replay.refuse(
                     format!("the old results of stage {:?} can't be deleted, because topic {topic} may have records of others, such as an earlier stage, or is too large", stage.name),
                     "let the stage write to an empty topic".to_owned(),
