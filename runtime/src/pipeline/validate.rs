@@ -99,7 +99,7 @@ pub fn validate(
         let Some(mut stage) = resolve(spec, definition, &loaded, &mut needs, &mut problems) else { continue };
         // A TRUNCATE in one partition deletes rows of all. It has no key, so only a compacted topic can't get one.
         for table in &mut stage.tables {
-            table.is_partitioned &= is_compacted(spec, topics, &table.topic);
+            table.is_partitioned &= spec.plan.is_none() || is_compacted(spec, topics, &table.topic);
         }
         resolved.push((definition, stage));
     }
