@@ -59,8 +59,13 @@ impl Replay<'_> {
         let lanes = selected_lanes(&reader.topic, &request, &inputs_hash).await?;
         let group = request.filter.is_none().then(|| ReplayGroup::new(Arc::clone(&access.as_caller), name));
         let member = match &group {
-            Some(group) if !request.dry_run => Some(group.lock(name).await?),
-            _ => None,
+            _ if request.dry_run => None,
+            Some(group) => Some(group.lock(name).await?),
+            // A replay with a filter needs no right to the group.
+            None => match ReplayGroup::new(Arc::clone(&access.as_caller), name).lock(name).await {
+                Err(Refused(StatusCode::FORBIDDEN, _)) => None,
+                locked => Some(locked?),
+            },
         };
         let replay = Box::pin(async {
             let mut replayed = match &group {
