@@ -1,7 +1,5 @@
 """Keys that change partitions, records that a pipeline makes late, and rows that crash a plugin."""
 
-import json
-
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
