@@ -11,7 +11,7 @@
 
 use std::borrow::Cow;
 
-use millstream_sdk::description::{Description, Groups, Growth, Kind, Takes};
+use millstream_sdk::description::{Description, Groups, Growth, Keys, Kind, Takes};
 use millstream_sdk::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -89,6 +89,7 @@ impl Default for Config {
 #[millstream_sdk::describe]
 fn description(_: Config) -> Result<Description> {
     Ok(Description {
+        keys: Keys::Changed,
         keeps_time: true,
         takes: Takes::Events,
         writes: Some(Kind::Events),
