@@ -228,15 +228,15 @@ async fn a_stage_without_memory_waits_and_skips_nothing() {
     fixture.apply(vec![named("first")]).await;
     is_committed("first").await;
     fixture.apply(vec![named("first"), named("second")]).await;
-    let second = || fixture.runtime.status().into_iter().find(|status| status.stage == "second").unwrap();
+    let second = || fixture.runtime.run_states().remove(1);
     let waits =
         |state| matches!(state, StageState::Waiting { reason } if reason.contains("plugin.memory.bytes.max"));
-    fixture.until(|| waits(second().state)).await;
+    fixture.until(|| waits(second())).await;
     assert_eq!(fixture.cluster.committed("second", "in", 0), None);
     fixture.apply(vec![named("second")]).await;
     is_committed("second").await;
     assert_eq!(
-        (second().records_rejected, values(&fixture.cluster, "out", 0)),
+        (fixture.runtime.status()[0].records_rejected, values(&fixture.cluster, "out", 0)),
         (0, vec!["a".into(), "a".into()])
     );
     fixture.runtime.shutdown().await;
