@@ -75,11 +75,10 @@ impl LogDirs {
             damaged: Vec::new(),
         };
         for opening in opening {
-            match opening.await {
-                Ok((_, Ok(dir))) => dirs.opened.push(dir),
-                Ok((path, Err(error))) if error.is_damage() => dirs.damaged.push((path, error)),
-                Ok((_, Err(error))) => return Err(error.into()),
-                Err(error) => std::panic::resume_unwind(error.into_panic()),
+            match millstream_base::blocking::joined(opening.await) {
+                (_, Ok(dir)) => dirs.opened.push(dir),
+                (path, Err(error)) if error.is_damage() => dirs.damaged.push((path, error)),
+                (_, Err(error)) => return Err(error.into()),
             }
         }
         Ok(dirs)

@@ -1,7 +1,6 @@
 //! Makes changes of pipelines one at a time and to their end. Retries those that another change has overtaken, or that
 //! the cluster can't make now.
 
-use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,10 +41,7 @@ pub(crate) async fn run_to_completion<T: Send + 'static>(
     tasks: &TaskTracker,
     change: impl Future<Output = T> + Send + 'static,
 ) -> T {
-    match tasks.spawn(change).await {
-        Ok(done) => done,
-        Err(error) => resume_unwind(error.into_panic()),
-    }
+    millstream_base::blocking::joined(tasks.spawn(change).await)
 }
 
 /// Retries a change when another one has overtaken it. Each attempt must begin by reading the current document.

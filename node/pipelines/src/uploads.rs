@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use millstream_api::plan::PlanComponent;
@@ -125,11 +124,7 @@ impl Uploads {
             false => plugins.store.has(sha256),
         };
         let missing = move || hashes.into_iter().filter(|sha256| !is_here(sha256)).collect::<Vec<_>>();
-        let missing = match tokio::task::spawn_blocking(missing).await {
-            Ok(missing) => missing,
-            Err(error) => resume_unwind(error.into_panic()),
-        };
-        for sha256 in missing {
+        for sha256 in millstream_base::blocking::blocking(missing).await {
             let kept = match self.peers.fetch_file(&sha256).await {
                 Ok(packed) if shipped.contains(&sha256) => self.plugins.unpack_shipped(&sha256, &packed),
                 Ok(packed) => self.plugins.unpack(&sha256, &packed),

@@ -322,10 +322,7 @@ fn log_start(broker: &Broker, name: &str, topic_id: Uuid, index: i32) -> Option<
 async fn appended(begun: Result<Appending, Refusal>) -> Result<Appended, Refusal> {
     let appended = match begun? {
         Appending::Done(appended) => appended,
-        Appending::InLane(task) => match task.await {
-            Ok(appended) => appended,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        },
+        Appending::InLane(task) => millstream_base::blocking::joined(task.await),
     };
     Ok(appended?)
 }
