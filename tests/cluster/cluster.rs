@@ -207,9 +207,10 @@ impl<'a> Cluster<'a> {
             broker.stop();
             // A plugin's output is part of a log line.
             let stderr = broker.stderr();
-            let mut lines = stderr.lines();
-            let has_panicked = lines.any(|line| line.starts_with("thread ") && line.contains("panicked"));
-            assert!(!has_panicked, "broker {} has panicked", broker.id);
+            let lines =
+                stderr.lines().skip_while(|line| !(line.starts_with("thread ") && line.contains("panicked")));
+            let panic: Vec<_> = lines.take(40).collect();
+            assert!(panic.is_empty(), "broker {} has panicked:\n{}", broker.id, panic.join("\n"));
         }
     }
 }
