@@ -230,8 +230,13 @@ def test_errors_of_an_access_log_have_the_right_count_or_none(node: Node, _: Pos
     produce(node, "e.in", enumerate([{"status": 404, "path": "/"}, {"status": 200}] * 20))
     node.run("pipeline", "flush", "e")
     equal(list(range(1, 21)), [error["count"] for error in values(node, "e.alone")])
-    equal([None] * 20, [error["count"] for error in values(node, "e.view")])
+    equal(["uncounted: give it its own stage"] * 20, [error["count"] for error in values(node, "e.view")])
     expect(node, "e.chain", {"404 /": {"n": 20}})
+    total = {"from": "e.in", "plugins": [errors, builtin("aggregate", values={"n": {"sum": "count"}})], "to": "e.sum"}
+    node.apply({"pipeline": "e-sum", "topics": {"e.sum": {}}, "stages": {"s": total}})
+    expect_stop(node, "uncounted: give it its own stage")
+    equal([], node.records("e.sum"))
+    node.run("pipeline", "delete", "e-sum")
 
 
 def test_a_number_and_its_text_have_two_keys_in_a_window(node: Node, _: Postgres) -> None:

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The key is `404 /favicon.ico`, so a compacted topic keeps the newest count of each pair. The counts are state, in one
-//! partition, because `paths_max` holds for all of them together. Without state, as in a view, `count` is null.
+//! partition, because `paths_max` holds for all of them together. Without state, as in a view, `count` is a text.
 
 use std::borrow::Cow;
 
@@ -23,6 +23,8 @@ const PATH_BYTES_MAX: usize = 512;
 const OTHER: &str = "(other)";
 /// The name of a store, and its only key.
 const PAIRS: &str = "pairs";
+/// A later step rejects a text where it computes. It would leave a null out.
+const NO_COUNT: &str = "uncounted: give it its own stage";
 
 /// The pipeline's `config:`.
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
@@ -51,9 +53,16 @@ struct Counted<'a> {
     status: u16,
     /// `None` if the request line was invalid.
     path: Option<&'a str>,
-    count: Option<u64>,
+    count: Count,
     time: Option<&'a str>,
     client: Option<&'a str>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Count {
+    Known(u64),
+    Unknown(&'static str),
 }
 
 struct AccessLogErrors {
@@ -65,9 +74,11 @@ struct AccessLogErrors {
 }
 
 impl AccessLogErrors {
-    /// Counts a request. Returns the path under which it was counted, and the new count if there is state.
-    fn count<'p>(&mut self, status: u16, mut path: &'p str) -> Result<(&'p str, Option<u64>)> {
-        let Ok(pairs) = self.pairs.get(PAIRS).map(Option::unwrap_or_default) else { return Ok((path, None)) };
+    /// Counts a request. Returns the path under which it was counted, and the new count.
+    fn count<'p>(&mut self, status: u16, mut path: &'p str) -> Result<(&'p str, Count)> {
+        let Ok(pairs) = self.pairs.get(PAIRS).map(Option::unwrap_or_default) else {
+            return Ok((path, Count::Unknown(NO_COUNT)));
+        };
         if self.counts.get(format!("{status} {path}"))?.is_none() {
             if pairs < self.config.paths_max {
                 self.pairs.put(PAIRS, pairs + 1)?;
@@ -76,7 +87,7 @@ impl AccessLogErrors {
             }
         }
         let count = self.counts.update(format!("{status} {path}"), |count| count.unwrap_or(0) + 1)?;
-        Ok((path, Some(count)))
+        Ok((path, Count::Known(count)))
     }
 }
 
