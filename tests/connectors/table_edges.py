@@ -119,6 +119,21 @@ def test_a_replay_brings_no_old_version_of_a_row_back(node: Node, _: Postgres) -
     equal(2, len(node.records("o.in")))
 
 
+def test_a_rejected_result_leaves_the_totals_behind_it(node: Node, _: Postgres) -> None:
+    chain = [COUNT, builtin("jq", program='if .n == 2 then error("two") else . end')]
+    total = builtin("aggregate", by=[], values={"groups": "count", "n": {"sum": "n"}})
+    for kind in ("events", "table"):
+        stages = {
+            "count": {"from": f"{kind}.in", "plugins": chain, "to": f"{kind}.counts", "on_error": "skip"},
+            "total": total | {"from": f"{kind}.counts", "to": f"{kind}.out"},
+        }
+        topics = {f"{kind}.in": TABLE | {"kind": kind}, f"{kind}.out": {}}
+        node.apply({"pipeline": kind, "topics": topics, "stages": stages})
+        produce(node, f"{kind}.in", enumerate({"g": g} for g in "abbccc"))
+        node.run("pipeline", "flush", kind)
+        expect(node, f"{kind}.out", {"[]": {"groups": 2, "n": 4}})
+
+
 def test_a_header_does_not_make_rows_of_events(node: Node, _: Postgres) -> None:
     stage = builtin("aggregate", values={"n": "count"}) | {"from": "h.in", "to": "h.out"}
     node.apply({"pipeline": "h", "topics": {"h.in": {}, "h.out": {}}, "stages": {"s": stage}})
@@ -274,6 +289,7 @@ def main() -> None:
         test_a_reset_deletes_the_results_that_do_not_come_again,
         test_a_number_and_its_text_are_two_rows,
         test_a_replay_brings_no_old_version_of_a_row_back,
+        test_a_rejected_result_leaves_the_totals_behind_it,
         test_a_header_does_not_make_rows_of_events,
         test_errors_of_an_access_log_have_the_right_count_or_none,
         test_a_number_and_its_text_have_two_keys_in_a_window,

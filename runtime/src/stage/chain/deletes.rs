@@ -16,6 +16,8 @@ use crate::state::{is_envelope, is_truncate};
 pub(super) struct Deleter {
     deletes: Deletes,
     is_compacted: bool,
+    /// True if its rows are the results of an earlier plugin, so that no tombstone in the stage's input could delete them.
+    gets_results: bool,
     has_changed_keys: bool,
     has_dropped: bool,
 }
@@ -23,7 +25,14 @@ pub(super) struct Deleter {
 impl Deleter {
     pub(super) fn new(keys: &KeyUse, index: usize) -> Self {
         let deletes = keys.deletes.get(index).copied().unwrap_or_default();
-        Self { deletes, is_compacted: keys.is_compacted, has_changed_keys: false, has_dropped: false }
+        let gets_results = deletes != Deletes::Written && index >= keys.deleting_plugins;
+        Self {
+            deletes,
+            gets_results,
+            is_compacted: keys.is_compacted,
+            has_changed_keys: false,
+            has_dropped: false,
+        }
     }
 
     /// Completes the outputs of a call. Returns the reason if they can't be those of a table.
@@ -44,6 +53,13 @@ impl Deleter {
                 return Err(failure("has made several records of one row"));
             }
             let (key, value, mut headers) = input.fields(record).fields();
+            let is_outdated = self.gets_results && *is_rejected && key.is_some();
+            if is_outdated && !is_checked {
+                let rejected = out.rejected.iter().find(|of| of.index == index).map_or("", |of| &of.reason);
+                return Err(format!(
+                    "it has rejected a result ({rejected}), so later totals would keep the earlier one: give the plugin a stage of its own"
+                ));
+            }
             if self.deletes == Deletes::Converted && (key.is_some() || !*is_rejected) {
                 out.outputs.extend(own);
                 continue;
@@ -69,7 +85,7 @@ impl Deleter {
                 *is_rejected = false;
                 self.has_dropped |= is_tombstone;
                 out.outputs.push(unchanged);
-            } else if !(own.is_empty() || has_lost_delete) || *is_rejected || is_new {
+            } else if !is_outdated && (!(own.is_empty() || has_lost_delete) || *is_rejected || is_new) {
                 out.outputs.extend(own);
             } else {
                 self.has_dropped = true;

@@ -13,7 +13,7 @@ use crate::stage::observe::tap::{TapFate, TappedBatch};
 use crate::stage::output::assemble::Placing;
 use crate::stage::rejection::Rejections;
 use crate::stage::rejection::encoding::Original;
-use crate::stage::spec::{KeyUse, OnError};
+use crate::stage::spec::{Deletes, KeyUse, OnError};
 use crate::stage::status::StageFailure;
 
 impl BatchProcessor {
@@ -29,7 +29,7 @@ impl BatchProcessor {
         let refused = self.unit.assembler.check(&output, now_ms);
         let rejections = Rejections::new([output.rejected, &refused].concat());
         let letters = self.apply_on_error(topology, input, rejections.as_slice(), now_ms)?;
-        let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, .. } =
+        let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {
             stays_with: (!is_always_hashed).then(|| topology.partitions_behind(input)),
@@ -50,11 +50,12 @@ impl BatchProcessor {
                 (Arc::clone(topic), partition)
             });
         }
+        let has_rows = deleting_plugins > 0 || deletes.contains(&Deletes::Checked);
         let mut moves = false;
         let assembler = &mut self.unit.assembler;
         let Ok(()) = output.for_each(|record| {
             // The outputs of a rejected row are those of its tombstone.
-            if (deleting_plugins > 0 || !rejections.contains(record.origin))
+            if (has_rows || !rejections.contains(record.origin))
                 && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
             {
                 moves |= assembler.push(input, placing, &record) != input.partition;
