@@ -134,6 +134,25 @@ def test_a_rejected_result_leaves_the_totals_behind_it(node: Node, _: Postgres) 
         expect(node, f"{kind}.out", {"[]": {"groups": 2, "n": 4}})
 
 
+def test_a_replay_counts_no_record_twice(node: Node, _: Postgres) -> None:
+    def apply(program: str) -> None:
+        check = builtin("jq", program=program)
+        plugins = [check, builtin("aggregate", values={"n": "count"}), check]
+        stage = {"from": "twice.in", "plugins": plugins, "to": "twice.out", "on_error": {"dead_letter": "twice.dead"}}
+        topics: Row = {f"twice.{name}": {} for name in ("in", "out", "dead")}
+        node.apply({"pipeline": "twice", "topics": topics, "stages": {"s": stage}})
+
+    apply('if .n == 2 then error("two") else . end')
+    produce(node, "twice.in", [("k", {"n": n}) for n in (0, 0, 2, 0)])
+    node.run("pipeline", "flush", "twice")
+    equal(2, len(node.records("twice.dead")))
+    apply(".")
+    replay = node.attempt("dlq", "replay", "twice.dead")
+    assert "would get the record twice" in replay.stdout + replay.stderr, replay
+    node.run("pipeline", "flush", "twice")
+    equal([1, 3, 4], [result["n"] for result in values(node, "twice.out")])
+
+
 def test_a_header_does_not_make_rows_of_events(node: Node, _: Postgres) -> None:
     stage = builtin("aggregate", values={"n": "count"}) | {"from": "h.in", "to": "h.out"}
     node.apply({"pipeline": "h", "topics": {"h.in": {}, "h.out": {}}, "stages": {"s": stage}})
@@ -290,6 +309,7 @@ def main() -> None:
         test_a_number_and_its_text_are_two_rows,
         test_a_replay_brings_no_old_version_of_a_row_back,
         test_a_rejected_result_leaves_the_totals_behind_it,
+        test_a_replay_counts_no_record_twice,
         test_a_header_does_not_make_rows_of_events,
         test_errors_of_an_access_log_have_the_right_count_or_none,
         test_a_number_and_its_text_have_two_keys_in_a_window,

@@ -27,7 +27,7 @@ use crate::plugin::{
     CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
 };
 use crate::state::{KeyCheck, StageStates, StateCall, StateChanges, timers_of};
-use crate::time::TimeField;
+use crate::time::{NO_TIME, TimeField};
 
 /// The output of a timer that is further ahead of the node's clock gets the present time.
 const TIMER_AHEAD_MS_MAX: i64 = 59 * 60_000;
@@ -221,6 +221,13 @@ impl Chain {
         };
         (self.changes.as_ref()?.late > rejected as u64 && plugin.has_description() && !is_stated())
             .then_some(*index)
+    }
+
+    /// True if a rejected record of the last batch has passed a plugin that keeps a state of groups.
+    pub(super) fn is_in_state(&self, rejection: &Rejection) -> bool {
+        let Some((index, _)) = self.states.as_ref().filter(|_| self.changes.is_some()) else { return false };
+        self.links[*index].description.groups.is_some()
+            && rejection.plugin.map_or(!rejection.reason.starts_with(NO_TIME), |at| at > *index)
     }
 
     pub(crate) fn last_name(&self) -> Option<String> {

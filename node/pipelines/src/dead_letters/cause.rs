@@ -34,11 +34,12 @@ impl Letter {
     pub fn origin_id(&self, cause: Option<&str>) -> String {
         let origin = self.error.as_ref().map(|error| {
             format!(
-                "{}\n{}\n{}\n{}",
+                "{}\n{}\n{}\n{}{}",
                 error.stage,
                 error.topic,
                 error.offset < 0,
-                error.repartitioned.is_some()
+                error.repartitioned.is_some(),
+                if error.is_in_state { "\nin state" } else { "" }
             )
         });
         let text = format!("\0{}\n{}", origin.unwrap_or_default(), cause.unwrap_or_default());

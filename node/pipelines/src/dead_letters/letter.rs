@@ -47,6 +47,8 @@ pub struct Error {
     /// The partition and the offset in the repartition topic of a stage with several inputs.
     #[serde(skip)]
     pub repartitioned: Option<(i32, i64)>,
+    #[serde(skip)]
+    pub is_in_state: bool,
 }
 
 impl Letter {
@@ -124,6 +126,7 @@ fn read(block: &[Header]) -> Option<Error> {
         timestamp: text(names::TIMESTAMP).and_then(|timestamp| timestamp.parse().ok()),
         truncated: text(names::TRUNCATED).and_then(|bytes| bytes.parse().ok()),
         batch_records: text(names::BATCH_RECORDS).and_then(|records| records.parse().ok()),
+        is_in_state: text(names::IN_STATE).is_some(),
         repartitioned: text(names::REPARTITIONED).and_then(|place| {
             let (partition, offset) = place.split_once(' ')?;
             Some((partition.parse().ok()?, offset.parse().ok()?))

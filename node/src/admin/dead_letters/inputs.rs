@@ -74,6 +74,11 @@ pub(super) enum Withheld {
         "its row may have changed since: write the present row to the table's topic, and dismiss the letter"
     )]
     Row,
+    #[error(
+        "only its output was rejected, so the stage's state would get the record twice: dismiss the letter, or name another \
+         topic with `millstream dlq replay --to`"
+    )]
+    InState,
 }
 
 /// Returns the inputs of the parts with this dead letter topic, for a caller who may do everything.
@@ -131,6 +136,9 @@ pub(super) fn origin_of<'a>(
     };
     if inputs.iter().any(|of| of.has_rows && of.topic == origin.input.topic) {
         return Err(Withheld::Row);
+    }
+    if error.is_in_state {
+        return Err(Withheld::InState);
     }
     if origin.input.writer.is_none() {
         return Err(Withheld::NotWritable(origin.input.topic.clone()));

@@ -5,8 +5,8 @@ use millstream_record::varint::{put_varint, varint_bytes};
 use millstream_record::{Header, Headers, RecordBatch};
 
 use super::headers::{
-    BATCH_RECORDS, OFFSET, PARTITION, PLUGIN, PLUGIN_SHA256, REASON, REPARTITIONED, STAGE, TIMESTAMP, TOPIC,
-    TRUNCATED,
+    BATCH_RECORDS, IN_STATE, OFFSET, PARTITION, PLUGIN, PLUGIN_SHA256, REASON, REPARTITIONED, STAGE,
+    TIMESTAMP, TOPIC, TRUNCATED,
 };
 use crate::batch::{InputBatch, InputRecord};
 use crate::stage::spec::{StagePlugin, StageSpec};
@@ -28,6 +28,7 @@ pub(crate) struct Original<'a> {
     batch_records: Option<i32>,
     /// The partition and the offset in a repartition topic, if `topic` is the source of the record there.
     repartitioned: Option<(i32, i64)>,
+    pub(in crate::stage) is_in_state: bool,
 }
 
 impl<'a> Original<'a> {
@@ -44,6 +45,7 @@ impl<'a> Original<'a> {
             headers: Some(headers),
             batch_records: None,
             repartitioned: input.source.as_ref().map(|_| (input.partition, input.offset(record))),
+            is_in_state: false,
         }
     }
 
@@ -72,6 +74,7 @@ impl<'a> Original<'a> {
             headers: None,
             batch_records: Some(batch.records_count()),
             repartitioned: None,
+            is_in_state: false,
         }
     }
 }
@@ -122,6 +125,7 @@ pub(in crate::stage) fn body(
     added.push(header(TIMESTAMP, &timestamp));
     added.extend(batch_records.as_ref().map(|records| header(BATCH_RECORDS, records)));
     added.extend(repartitioned.as_ref().map(|place| header(REPARTITIONED, place)));
+    added.extend(original.is_in_state.then(|| header(IN_STATE, "true")));
     let whole = encoded(original.key, original.value, original.headers.clone(), &added);
     if fits(&whole) {
         return Some(whole);

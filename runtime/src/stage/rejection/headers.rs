@@ -23,3 +23,5 @@ pub const BATCH_RECORDS: &str = "millstream.error.batch.records";
 pub const TRUNCATED: &str = "millstream.error.truncated";
 /// `PARTITION OFFSET` of the record in the repartition topic of a stage with `by` and several inputs.
 pub const REPARTITIONED: &str = "millstream.error.by";
+/// Set if a plugin with groups has taken the record into its state, and only its output was rejected.
+pub const IN_STATE: &str = "millstream.error.in.state";

@@ -46,8 +46,9 @@ impl BatchProcessor {
             OnError::DeadLetter(_) => {
                 let letter = |rejection: &Rejection| {
                     let original = Original::record(input, &input.records[rejection.origin as usize]);
-                    let original =
+                    let mut original =
                         original.or_output(rejection.output.as_ref().map(|(at, body)| (*at, &**body)));
+                    original.is_in_state = self.chains.of(input.partition).is_in_state(rejection);
                     let plugin = rejection.plugin.map(|index| self.chains.plugin(input.partition, index));
                     self.letter(topology, &original, &rejection.reason, plugin, now_ms)
                 };
