@@ -19,7 +19,9 @@ use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
+use tokio_util::context::TokioContext;
 use tokio_util::sync::CancellationToken;
 
 use self::faults::Faults;
@@ -53,6 +55,8 @@ pub struct NodeFlows {
     topics: Arc<dyn Topics>,
     faults: Mutex<Faults>,
     cluster: Arc<Cluster>,
+    /// That of the node. The thread of a stage has no I/O, and ends before the connections that it opens.
+    runtime: Handle,
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
     outdated: Mutex<outdated::Known>,
@@ -79,6 +83,7 @@ impl NodeFlows {
             topics: backend,
             faults: Mutex::new(faults),
             cluster,
+            runtime: Handle::current(),
             clock,
             parsed: Mutex::default(),
             outdated: Mutex::default(),
@@ -106,6 +111,10 @@ impl NodeFlows {
             *parsed = (version, applied_specs(snapshot).into());
         }
         Arc::clone(&parsed.1)
+    }
+
+    fn with_node_runtime<'a, T>(&self, work: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
+        Box::pin(TokioContext::new(work, self.runtime.clone()))
     }
 
     async fn offsets(&self, group: &str, partitions: &[TopicPartition]) -> Result<NotedOffsets, ClientError> {
@@ -183,7 +192,7 @@ impl Flows for NodeFlows {
     }
 
     fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>> {
-        Box::pin(async move {
+        self.with_node_runtime(async move {
             let read = tokio::time::timeout(READ_TIME_MAX, self.readings(flow)).await;
             let read = read.map_err(|_| "a broker does not answer".to_owned())?;
             read.map_err(|error| error.to_port_error().to_string())
@@ -203,7 +212,7 @@ impl Flows for NodeFlows {
         group: &'a str,
         partitions: &'a [(Arc<str>, i32)],
     ) -> BoxFuture<'a, Result<Vec<Option<TimeNote>>, String>> {
-        Box::pin(async move {
+        self.with_node_runtime(async move {
             let of = |(topic, partition): &(Arc<str>, i32)| TopicPartition {
                 topic: Arc::clone(topic),
                 partition: *partition,
