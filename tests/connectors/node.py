@@ -52,7 +52,11 @@ class Node:
 
     def __exit__(self, *_: object) -> None:
         self.kill()
+        logs = "".join(log.read_text(errors="replace") for log in self.directory.glob("log*") if log.is_file())
         shutil.rmtree(self.directory)
+        # The panic of a plugin is part of a log line.
+        _before, mark, panic = logs.partition("\nthread '")
+        assert not mark, f"the node has panicked:{mark}{panic[:3000]}"
 
     def start(self) -> None:
         """Starts the node, on the same ports each time, and waits until it is ready."""
