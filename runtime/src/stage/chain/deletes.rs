@@ -25,7 +25,8 @@ pub(super) struct Deleter {
 impl Deleter {
     pub(super) fn new(keys: &KeyUse, index: usize) -> Self {
         let deletes = keys.deletes.get(index).copied().unwrap_or_default();
-        let gets_results = deletes != Deletes::Written && index >= keys.deleting_plugins;
+        let gets_results =
+            matches!(deletes, Deletes::Checked | Deletes::Converted) && index >= keys.deleting_plugins;
         Self {
             deletes,
             gets_results,
