@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// The number of connections of each address.
 #[derive(Default)]
@@ -17,7 +19,7 @@ pub(crate) struct Counted {
 impl AddressCounts {
     /// Counts a connection. Returns `None` if its address has `limit` connections already.
     pub(crate) fn enter(self: &Arc<Self>, ip: IpAddr, limit: i32) -> Option<Counted> {
-        let mut counts = self.lock();
+        let mut counts = self.0.lock();
         let count = counts.get(&ip).copied().unwrap_or_default();
         if count >= limit {
             return None;
@@ -25,15 +27,11 @@ impl AddressCounts {
         counts.insert(ip, count + 1);
         Some(Counted { counts: Arc::clone(self), ip })
     }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<IpAddr, i32>> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut counts = self.counts.lock();
+        let mut counts = self.counts.0.lock();
         if let Some(count) = counts.get_mut(&self.ip) {
             *count -= 1;
             if *count == 0 {
@@ -51,7 +49,7 @@ mod tests {
     fn an_address_has_a_connection_limit_and_closing_frees_a_place() {
         let counts = Arc::new(AddressCounts::default());
         let (one, other) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 2]));
-        assert!(counts.enter(one, 0).is_none() && counts.lock().is_empty());
+        assert!(counts.enter(one, 0).is_none() && counts.0.lock().is_empty());
         let first = counts.enter(one, 2);
         let second = counts.enter(one, 2);
         assert!(first.is_some() && second.is_some() && counts.enter(one, 2).is_none());
@@ -59,6 +57,6 @@ mod tests {
         drop(first);
         assert!(counts.enter(one, 2).is_some());
         drop(second);
-        assert!(counts.lock().is_empty());
+        assert!(counts.0.lock().is_empty());
     }
 }

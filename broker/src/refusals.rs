@@ -9,9 +9,9 @@ use std::collections::hash_map::{DefaultHasher, Entry};
 use std::fmt;
 use std::hash::{Hash as _, Hasher as _};
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Time between two calls of [`Refusals::report`].
@@ -145,7 +145,7 @@ impl Refusals {
 
     fn count(&self, address: IpAddr, refusal: Refusal, detail: String) -> Option<Line> {
         let (now, detail) = (Instant::now(), printable(&detail));
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let mut key = (Some(address), refusal);
         if known.len() >= KEYS_MAX && !known.contains_key(&key) {
             key.0 = None;
@@ -173,7 +173,7 @@ impl Refusals {
     fn due(&self) -> Vec<Line> {
         let now = Instant::now();
         let mut lines = Vec::new();
-        self.known().retain(|key, known| {
+        self.known.lock().retain(|key, known| {
             let is_due = now - known.logged >= LINE_INTERVAL;
             if is_due && known.count > 0 {
                 lines.push(self.next_line(*key, known, now));
@@ -197,10 +197,6 @@ impl Refusals {
             text.push_str(detail);
         }
         Line { address, count, text }
-    }
-
-    fn known(&self) -> MutexGuard<'_, HashMap<Key, Known>> {
-        self.known.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -245,7 +241,7 @@ mod tests {
         assert_eq!(refused(&refusals, Refusal::TlsClient), Some(2));
         tokio::time::advance(LINE_INTERVAL).await;
         assert!(refusals.due().is_empty());
-        assert!(refusals.known().is_empty(), "addresses without new refusals are removed");
+        assert!(refusals.known.lock().is_empty(), "addresses without new refusals are removed");
     }
 
     /// Symptom: the log did not say that a client's certificate had expired. Cause: another client of the same address
@@ -276,7 +272,7 @@ mod tests {
             refusals.count(IpAddr::V4(address.into()), Refusal::TooManyConnections, String::new())
         });
         assert_eq!(lines.count(), KEYS_MAX + 1);
-        assert_eq!(refusals.known().len(), KEYS_MAX + 1);
+        assert_eq!(refusals.known.lock().len(), KEYS_MAX + 1);
     }
 
     /// Regression: the reports kept the names of unknown users, each up to the size of a request, for up to 1,000

@@ -58,20 +58,20 @@ impl Clock for SystemClock {
 #[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Default)]
 pub struct ManualClock {
-    now: std::sync::Mutex<Duration>,
-    without_cpu: std::sync::Mutex<Duration>,
+    now: parking_lot::Mutex<Duration>,
+    without_cpu: parking_lot::Mutex<Duration>,
 }
 
 #[cfg(any(test, feature = "testing"))]
 impl ManualClock {
     pub fn advance(&self, by: Duration) {
-        *self.now.lock().expect("no code panics while it holds this lock") += by;
+        *self.now.lock() += by;
     }
 
     /// Advances the clock as if other threads had the processor.
     pub fn advance_without_cpu(&self, by: Duration) {
         self.advance(by);
-        *self.without_cpu.lock().expect("no code panics while it holds this lock") += by;
+        *self.without_cpu.lock() += by;
     }
 }
 
@@ -82,10 +82,10 @@ impl Clock for ManualClock {
     }
 
     fn thread_cpu(&self) -> Duration {
-        self.monotonic() - *self.without_cpu.lock().expect("no code panics while it holds this lock")
+        self.monotonic() - *self.without_cpu.lock()
     }
 
     fn monotonic(&self) -> Duration {
-        *self.now.lock().expect("no code panics while it holds this lock")
+        *self.now.lock()
     }
 }

@@ -22,9 +22,10 @@ mod ticker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Module;
@@ -168,24 +169,24 @@ impl<L: Link> Engine<L> {
 
     /// True once a plugin has been loaded.
     pub fn is_started(&self) -> bool {
-        self.started().is_some()
+        self.started.lock().is_some()
     }
 
     /// Returns the number of live instances of all components, or 0 if instances are not pooled.
     pub fn instances(&self) -> u64 {
-        let started = self.started();
+        let started = self.started.lock();
         let metrics = started.as_ref().and_then(|(state, _)| state.engine.pooling_allocator_metrics());
         metrics.map_or(0, |metrics| metrics.component_instances())
     }
 
     /// Returns the linear memory of all plugins together.
     pub fn memory_bytes(&self) -> u64 {
-        self.started().as_ref().map_or(0, |(state, _)| state.memory.bytes())
+        self.started.lock().as_ref().map_or(0, |(state, _)| state.memory.bytes())
     }
 
     /// Returns the total time that plugins have waited for a core.
     pub fn waited_for_cores(&self) -> Duration {
-        self.started().as_ref().map_or(Duration::ZERO, |(state, _)| state.cores.waited())
+        self.started.lock().as_ref().map_or(Duration::ZERO, |(state, _)| state.cores.waited())
     }
 
     /// Checks whether `wasm` can be a plugin, as far as possible without compiling it.
@@ -228,7 +229,7 @@ impl<L: Link> Engine<L> {
     /// Like [`Self::load_until`], but returns the same plugin for the same file as long as the plugin is in use. So its
     /// machine code and its initial memory exist once, however many pipelines run it.
     pub fn load_shared(&self, stop: &CancellationToken, wasm: &[u8]) -> Result<Arc<L::Plugin>, LoadError> {
-        let shared = || self.shared.lock().expect("no code panics while it holds this lock");
+        let shared = || self.shared.lock();
         let sha256: [u8; 32] = Sha256::digest(wasm).into();
         if let Some(plugin) = shared().get(&sha256).and_then(Weak::upgrade) {
             return Ok(plugin);
@@ -279,13 +280,9 @@ impl<L: Link> Engine<L> {
         Ok(loaded)
     }
 
-    fn started(&self) -> MutexGuard<'_, Option<Started<L>>> {
-        self.started.lock().expect("no code panics while it holds this lock")
-    }
-
     /// Starts the engine if it has not been started.
     fn start(&self) -> Result<Started<L>, LoadError> {
-        let mut started = self.started();
+        let mut started = self.started.lock();
         if let Some(started) = &*started {
             return Ok(started.clone());
         }

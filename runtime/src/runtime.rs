@@ -16,10 +16,11 @@ mod swap;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 pub use millstream_api::pipelines::StageChanges as Applied;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -139,13 +140,13 @@ impl Runtime {
 
     /// Returns the events of the stages. There is one receiver: the second call returns none.
     pub fn events(&self) -> Option<mpsc::Receiver<StageEvent>> {
-        self.event_receiver.lock().expect("no code panics while it holds this lock").take()
+        self.event_receiver.lock().take()
     }
 
     /// Returns an error if the node can't run the pipeline's stages beside those of the other pipelines. `plugins` says
     /// which plugins have a canary, which needs more instances. The error has the stage's place in the file.
     pub fn check_capacity(&self, spec: &PipelineSpec, plugins: &dyn PluginSource) -> Result<(), Problem> {
-        let running = self.lock();
+        let running = self.running.lock();
         let others = running.iter().filter(|(key, _)| key.pipeline != spec.name);
         let others = others.map(|(_, running)| Arc::clone(&running.shared));
         let others: Vec<_> = others.chain(self.inlines.others(&spec.name)).collect();
@@ -197,7 +198,7 @@ impl Runtime {
                 },
                 None => {
                     stopping.push(running);
-                    self.lock().remove(&key(&pipeline.name, &name));
+                    self.running.lock().remove(&key(&pipeline.name, &name));
                     applied.removed.push(name);
                 }
             }
@@ -218,14 +219,14 @@ impl Runtime {
                 if !applied.restarted.contains(&spec.name) {
                     applied.started.push(spec.name.clone());
                 }
-                let before = self.lock().get(&key(&spec.pipeline, &spec.name)).cloned();
+                let before = self.running.lock().get(&key(&spec.pipeline, &spec.name)).cloned();
                 if let Some(paused) = before.filter(|before| before.shared.is_paused()) {
                     // From here on its tasks report the lag.
                     paused.shared.metrics.set_stalled_lag(0);
                 }
                 self.start(spec.clone())
             };
-            self.lock().insert(key(&spec.pipeline, &spec.name), running);
+            self.running.lock().insert(key(&spec.pipeline, &spec.name), running);
         }
         let start = |spec: &InlineSpec| self.start_inline(spec);
         self.inlines.apply(&pipeline.name, &pipeline.inlines, start, &mut applied).await;
@@ -243,7 +244,7 @@ impl Runtime {
         let _changes = self.changes.lock().await;
         let (removed, stopping): (Vec<String>, Vec<Running>) = self.stages_of(pipeline).into_iter().unzip();
         stop_all(stopping).await;
-        self.lock().retain(|key, _| key.pipeline != pipeline);
+        self.running.lock().retain(|key, _| key.pipeline != pipeline);
         self.pauses().remove(pipeline);
         let mut applied = Applied { removed, ..Applied::default() };
         self.inlines.apply(pipeline, &[], |spec| self.start_inline(spec), &mut applied).await;
@@ -263,7 +264,7 @@ impl Runtime {
                 self.stages_of(pipeline).into_iter().partition(|(_, stage)| is_meant(&stage.shared.spec));
             let (names, stopping): (Vec<String>, Vec<Running>) = removed.into_iter().unzip();
             stop_all(stopping).await;
-            self.lock().retain(|key, _| key.pipeline != pipeline || !names.contains(&key.stage));
+            self.running.lock().retain(|key, _| key.pipeline != pipeline || !names.contains(&key.stage));
             let kept = kept.iter().map(|(_, stage)| &stage.shared.spec);
             let inlines = self.inlines.of(pipeline);
             let inlines = inlines.iter().map(|inline| &inline.spec().stage);
@@ -276,7 +277,7 @@ impl Runtime {
         Box::pin(async {
             self.stop.cancel();
             let _changes = self.changes.lock().await;
-            let all = self.lock().values().cloned().collect();
+            let all = self.running.lock().values().cloned().collect();
             stop_all(all).await;
             self.inlines.shutdown().await;
         })
@@ -289,7 +290,8 @@ impl Runtime {
 
     /// Opens a tap that copies the records of a stage, an ingest or a view.
     pub fn tap(&self, pipeline: &str, stage: &str, filter: TapFilter) -> Result<Tap, TapError> {
-        let running = self.lock().get(&key(pipeline, stage)).map(|running| Arc::clone(&running.shared));
+        let running =
+            self.running.lock().get(&key(pipeline, stage)).map(|running| Arc::clone(&running.shared));
         let shared = running.or_else(|| self.inlines.shared(pipeline, stage));
         let unknown = || TapError::NoStage { pipeline: pipeline.to_owned(), stage: stage.to_owned() };
         shared.ok_or_else(unknown)?.taps.open(filter)
@@ -302,19 +304,19 @@ impl Runtime {
 
     /// Returns the status of all stages, by pipeline and name, and then of all ingests and views.
     pub fn status(&self) -> Vec<StageStatus> {
-        let stages: Vec<_> = self.lock().values().map(|running| running.shared.status()).collect();
+        let stages: Vec<_> = self.running.lock().values().map(|running| running.shared.status()).collect();
         stages.into_iter().chain(self.inlines.status()).collect()
     }
 
     /// Returns the state of each stage, source and sink, in the order of `status`.
     #[cfg(feature = "testing")]
     pub fn run_states(&self) -> Vec<crate::stage::StageState> {
-        self.lock().values().map(|running| running.shared.state()).collect()
+        self.running.lock().values().map(|running| running.shared.state()).collect()
     }
 
     /// Sets the lag of a stage or sink that has failed, because it has no task that reports it.
     pub fn set_stalled_lag(&self, pipeline: &str, stage: &str, lag: i64) {
-        if let Some(running) = self.lock().get(&key(pipeline, stage))
+        if let Some(running) = self.running.lock().get(&key(pipeline, stage))
             && running.is_over()
         {
             running.shared.metrics.set_stalled_lag(lag);
@@ -328,7 +330,7 @@ impl Runtime {
         stage: &str,
         ends: BTreeMap<millstream_port::TopicPartition, i64>,
     ) {
-        if let Some(running) = self.lock().get(&key(pipeline, stage))
+        if let Some(running) = self.running.lock().get(&key(pipeline, stage))
             && !running.is_over()
         {
             running.shared.metrics.set_later_ends(ends);
@@ -383,13 +385,9 @@ impl Runtime {
     }
 
     fn stages_of(&self, pipeline: &str) -> Vec<(String, Running)> {
-        let running = self.lock();
+        let running = self.running.lock();
         let own = running.iter().filter(|(key, _)| key.pipeline == pipeline);
         own.map(|(key, running)| (key.stage.clone(), running.clone())).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<StageKey, Running>> {
-        self.running.lock().expect("no code panics while it holds this lock")
     }
 }
 

@@ -51,7 +51,7 @@ impl Clock for SystemClock {
 /// A clock that a test moves by hand.
 #[derive(Debug, Default)]
 pub struct ManualClock {
-    state: std::sync::Mutex<ManualState>,
+    state: parking_lot::Mutex<ManualState>,
 }
 
 #[derive(Debug, Default)]
@@ -62,26 +62,22 @@ struct ManualState {
 
 impl ManualClock {
     pub fn advance(&self, by: Duration) {
-        self.lock().now += by;
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, ManualState> {
-        self.state.lock().expect("no code panics while it holds this lock")
+        self.state.lock().now += by;
     }
 }
 
 impl Clock for ManualClock {
     fn wall_ms(&self) -> i64 {
         // 2026-01-01, so that timestamps look like timestamps.
-        1_767_225_600_000 + self.lock().now.as_millis() as i64
+        1_767_225_600_000 + self.state.lock().now.as_millis() as i64
     }
 
     fn monotonic(&self) -> Duration {
-        self.lock().now
+        self.state.lock().now
     }
 
     fn random_uuid(&self) -> Uuid {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.uuids += 1;
         Uuid::from_u128(state.uuids)
     }

@@ -2,8 +2,9 @@
 //! and `cluster status` ask every broker for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// A problem that an operator has to solve.
@@ -22,18 +23,14 @@ impl OwnProblems {
     /// not shown, and the text need not name the broker.
     pub fn set(&self, subject: &str, problem: Option<Problem>) {
         match problem {
-            Some(problem) => self.lock().insert(subject.to_owned(), problem),
-            None => self.lock().remove(subject),
+            Some(problem) => self.0.lock().insert(subject.to_owned(), problem),
+            None => self.0.lock().remove(subject),
         };
     }
 
     /// Returns the problems, sorted by their subjects.
     pub fn list(&self) -> Vec<Problem> {
-        self.lock().values().cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Problem>> {
-        self.0.lock().expect("no code panics while it holds this lock")
+        self.0.lock().values().cloned().collect()
     }
 }
 

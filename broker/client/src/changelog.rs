@@ -5,7 +5,7 @@
 //! connection: a request that waits for records delays all later ones.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -15,6 +15,7 @@ use millstream_port::{
     TABLE_SEPARATOR, TopicEnds, TopicPartition,
 };
 use millstream_record::RecordBatch;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::error::SendError;
 use tokio::sync::{mpsc, oneshot};
@@ -93,7 +94,7 @@ impl ClusterChangelogs {
     }
 
     fn reader(&self, of: &Changelog) -> mpsc::Sender<Question> {
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.lock();
         if let Some(reader) = readers.get(of).filter(|reader| !reader.is_closed()) {
             return reader.clone();
         }

@@ -10,7 +10,7 @@ mod upgrade;
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use millstream_port::TopicPartition;
 use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::metadata_response::MetadataResponseBroker;
 use millstream_wire::{Api, ApiKey, Request};
+use parking_lot::Mutex;
 
 pub use self::coordinators::Coordinated;
 pub use self::first_contact::ContactError;
@@ -178,15 +179,7 @@ impl Cluster {
             let transport = self.connector.connect(route.0, &self.client_id, &self.principal);
             Arc::new(Connection::new(transport, &self.client_id))
         };
-        Arc::clone(self.connections().entry(route).or_insert_with(connect))
-    }
-
-    fn connections(&self) -> MutexGuard<'_, HashMap<Route, Arc<Connection>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        Arc::clone(self.connections.lock().entry(route).or_insert_with(connect))
     }
 }
 
@@ -208,7 +201,7 @@ impl Call<'_> {
             Err(CallError::Transport(TransportError::Unreachable(_)) | CallError::Timeout { .. })
         );
         if let (Target::Broker(id), true) = (self.route.0, is_broken) {
-            let mut known = self.cluster.known();
+            let mut known = self.cluster.known.lock();
             known.leaders.retain(|_, leader| *leader != id);
             known.coordinators.retain(|_, coordinator| *coordinator != id);
         }
@@ -221,7 +214,7 @@ impl Drop for Call<'_> {
         if self.is_answered {
             return;
         }
-        let mut connections = self.cluster.connections();
+        let mut connections = self.cluster.connections.lock();
         if connections.get(&self.route).is_some_and(|current| Arc::ptr_eq(current, &self.connection)) {
             connections.remove(&self.route);
         }

@@ -1,9 +1,9 @@
 //! The seeks that a port requests from the task that reads its partitions.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millstream_port::{SeekTo, TopicPartition};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The requested seeks, numbered from 1 on. Only the last seek of each partition takes effect.
@@ -22,7 +22,7 @@ struct Wanted {
 
 impl Seeks {
     pub(crate) fn request(&self, serial: u64, partition: &TopicPartition, to: SeekTo) {
-        let mut wanted = self.lock();
+        let mut wanted = self.wanted.lock();
         if wanted.serial != serial {
             *wanted = Wanted { serial, last: HashMap::new() };
         }
@@ -35,7 +35,7 @@ impl Seeks {
     /// Returns the seeks after the one with this number, under this membership, in any order. There is at most one
     /// for each partition.
     pub(crate) fn after(&self, serial: u64, number: u64) -> Vec<(u64, TopicPartition, SeekTo)> {
-        let wanted = self.lock();
+        let wanted = self.wanted.lock();
         if wanted.serial != serial {
             return Vec::new();
         }
@@ -45,7 +45,7 @@ impl Seeks {
 
     /// Returns the number of the last seek of a partition under this membership; 0 if there is none.
     pub(crate) fn number_of(&self, serial: u64, partition: &TopicPartition) -> u64 {
-        let wanted = self.lock();
+        let wanted = self.wanted.lock();
         if wanted.serial != serial {
             return 0;
         }
@@ -61,9 +61,5 @@ impl Seeks {
     pub(crate) async fn wait_after(&self, number: u64) {
         // This can't fail, because `self` has the sender.
         let _ = self.last.subscribe().wait_for(|last| *last > number).await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Wanted> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

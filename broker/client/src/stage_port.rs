@@ -3,7 +3,7 @@
 mod exactly_once;
 mod port_producer;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use millstream_port::{
     Commit, CommittedOffset, Polled, PortError, RunnerPort, SeekTo, StagePort, TopicInfo, TopicPartition,
 };
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -155,11 +156,11 @@ impl ClientPort {
     }
 
     fn reported(&self) -> Option<Arc<Owned>> {
-        self.reported.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.reported.lock().clone()
     }
 
     fn set_reported(&self, owned: Option<Arc<Owned>>) {
-        *self.reported.lock().unwrap_or_else(PoisonError::into_inner) = owned;
+        *self.reported.lock() = owned;
     }
 
     /// Returns a change of the assignment, which the stage must get before any record. None if there is no change.

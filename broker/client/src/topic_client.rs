@@ -6,7 +6,7 @@
 mod append;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use millstream_port::TopicPartition;
 use millstream_wire::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use millstream_wire::metadata_response::MetadataResponseTopic;
 use millstream_wire::{ApiKey, ErrorCode};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -203,11 +204,11 @@ impl TopicClient {
 
     fn note_throttle(&self, broker: i32, throttle_time_ms: i32) {
         let until = Instant::now() + Duration::from_millis(u64::try_from(throttle_time_ms).unwrap_or(0));
-        self.throttles().entry(broker).and_modify(|known| *known = until.max(*known)).or_insert(until);
+        self.throttles.lock().entry(broker).and_modify(|known| *known = until.max(*known)).or_insert(until);
     }
 
     async fn wait_for_quota(&self, key: ApiKey, of: &TopicPartition, broker: i32) -> Result<(), ClientError> {
-        let until = self.throttles().get(&broker).copied();
+        let until = self.throttles.lock().get(&broker).copied();
         let wait = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
         if wait > self.quota_wait_max {
             let detail = format!(": your quota is used up: try again in {} s", wait.as_secs() + 1);
@@ -218,9 +219,5 @@ impl TopicClient {
             tokio::time::sleep(wait).await;
         }
         Ok(())
-    }
-
-    fn throttles(&self) -> MutexGuard<'_, HashMap<i32, Instant>> {
-        self.throttles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,7 +2,8 @@
 //! for its own partitions.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::segment::{BlockPiece, SegmentId};
 
@@ -34,7 +35,7 @@ impl BlockCache {
 
     /// Returns the piece that holds the byte at `position`.
     pub(crate) fn get(&self, segment: SegmentId, position: u64) -> Option<BlockPiece> {
-        let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pieces = self.pieces.lock();
         let Pieces { by_position, by_use, uses, .. } = &mut *pieces;
         let (key, cached) = by_position.range_mut(..=(segment, position)).next_back()?;
         if key.0 != segment || position - key.1 >= cached.piece.data.len() as u64 {
@@ -48,7 +49,7 @@ impl BlockCache {
     }
 
     pub(crate) fn insert(&self, segment: SegmentId, piece: &BlockPiece) {
-        let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pieces = self.pieces.lock();
         let pieces = &mut *pieces;
         pieces.uses += 1;
         let key = (segment, piece.position);
@@ -69,7 +70,7 @@ impl BlockCache {
 
     /// Removes a segment's pieces. They keep its file open, so a removed file would still take space on the disk.
     pub(crate) fn forget(&self, segment: SegmentId) {
-        let mut pieces = self.pieces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pieces = self.pieces.lock();
         let pieces = &mut *pieces;
         let of_segment = pieces.by_position.range((segment, 0)..=(segment, u64::MAX));
         let keys: Vec<_> = of_segment.map(|(key, _)| *key).collect();
@@ -117,6 +118,6 @@ mod tests {
         cache.forget(segment);
         assert!((0..30).all(|position| cache.get(segment, position).is_none()));
         assert_eq!(cache.get(other, 25).unwrap().data, vec![b'b'; 10]);
-        assert_eq!(cache.pieces.lock().unwrap().bytes, 30);
+        assert_eq!(cache.pieces.lock().bytes, 30);
     }
 }

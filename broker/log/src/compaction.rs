@@ -21,10 +21,11 @@ mod needed_batches;
 mod output;
 mod transactions;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millstream_base::ids::Offset;
 use millstream_record::RecordBatch;
+use parking_lot::Mutex;
 
 use self::due::Due;
 use self::filter::{Filter, Filtered, filter};
@@ -88,7 +89,7 @@ impl LogDir {
         stop: &dyn Fn() -> bool,
     ) -> Result<Compacted, Arc<StorageError>> {
         let shared = self.shared();
-        let _one = shared.reclaiming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = shared.reclaiming.lock();
         let mut segments: Vec<Arc<Segment>> = shared.segments().values().cloned().collect();
         let Some(newest) = segments.pop() else { return Ok(Compacted::default()) };
         // The compacted segments replace all older ones, so these must be complete. Sealing takes a moment.
@@ -305,7 +306,7 @@ impl CompactedSegments {
     /// Makes the segments visible to readers.
     pub(crate) fn publish(&self, shared: &DirShared) {
         shared.segments_mut().extend(self.segments.iter().map(|segment| (segment.number, segment.clone())));
-        let logs = std::mem::take(&mut *self.logs.lock().unwrap_or_else(PoisonError::into_inner));
+        let logs = std::mem::take(&mut *self.logs.lock());
         for (log, spans) in logs {
             // A log that was deleted meanwhile has no live bytes in them.
             if shared.logs().contains_key(&log.topic_id_partition()) {

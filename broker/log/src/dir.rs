@@ -5,11 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use millstream_base::clock::SharedClock;
 use millstream_base::ids::TopicIdPartition;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::LogNumber;
 use super::block_cache::BlockCache;
@@ -154,7 +155,7 @@ impl LogDir {
         let Recovered { active, logs } = recovery::recover(&shared)?;
         shared.space.check(&*shared.disk, &shared.path);
         let by_partition = logs.values().map(|log| (log.topic_id_partition(), log.clone()));
-        shared.logs_mut().extend(by_partition);
+        shared.logs.write().extend(by_partition);
         let writer =
             Writer { shared: shared.clone(), active, logs, sealing, last_commit: LastCommit::Confirmed };
         Ok((shared, lock, writer))
@@ -189,7 +190,7 @@ impl LogDir {
 
     /// Creates an empty log. It accepts appends immediately, and is on disk after the next commit.
     pub fn create_log(&self, tp: TopicIdPartition) -> Result<Arc<Log>, CreateLogError> {
-        let mut logs = self.shared.logs_mut();
+        let mut logs = self.shared.logs.write();
         if logs.contains_key(&tp) {
             return Err(CreateLogError::Exists(tp));
         }
@@ -204,7 +205,7 @@ impl LogDir {
 
     /// Deletes a log, if it exists. Reclaiming frees its bytes later.
     pub fn delete_log(&self, tp: &TopicIdPartition) -> Result<(), AppendError> {
-        let mut logs = self.shared.logs_mut();
+        let mut logs = self.shared.logs.write();
         if let Some(log) = logs.get(tp) {
             log.mark_deleted()?;
             logs.remove(tp);
@@ -251,13 +252,13 @@ impl LogDir {
 
     /// Writes the queued commands, and closes the segment so that the next open needs no repair. Blocks.
     pub fn close(&self) -> Result<(), Arc<StorageError>> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if let Some(open) = open.take() {
             self.shared.queue.close(StorageError::Closed { path: self.shared.path.clone() });
             // A writer that panicked has fenced the log dir.
             let _ = open.writer.map(JoinHandle::join);
             // The logs and the log dir refer to each other.
-            self.shared.logs_mut().clear();
+            self.shared.logs.write().clear();
         }
         self.failure().map_or(Ok(()), Err)
     }
@@ -289,19 +290,15 @@ impl Drop for FenceOnPanic {
 
 impl DirShared {
     pub(crate) fn logs(&self) -> RwLockReadGuard<'_, HashMap<TopicIdPartition, Arc<Log>>> {
-        self.logs.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn logs_mut(&self) -> RwLockWriteGuard<'_, HashMap<TopicIdPartition, Arc<Log>>> {
-        self.logs.write().unwrap_or_else(PoisonError::into_inner)
+        self.logs.read()
     }
 
     pub(crate) fn segments(&self) -> RwLockReadGuard<'_, BTreeMap<u32, Arc<Segment>>> {
-        self.segments.read().unwrap_or_else(PoisonError::into_inner)
+        self.segments.read()
     }
 
     pub(crate) fn segments_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<u32, Arc<Segment>>> {
-        self.segments.write().unwrap_or_else(PoisonError::into_inner)
+        self.segments.write()
     }
 
     /// Registers a segment that was opened. If other segments are closed for it, removes their cached pieces, which
@@ -350,7 +347,7 @@ impl DirShared {
 
     /// Runs `notify`, which notifies listeners of a flush, unless the log dir is fenced.
     pub(crate) fn notify_unless_fenced(&self, notify: impl FnOnce()) {
-        let _notifying = self.notifying.lock().unwrap_or_else(PoisonError::into_inner);
+        let _notifying = self.notifying.lock();
         if !self.is_fenced() {
             notify();
         }
@@ -359,7 +356,7 @@ impl DirShared {
     /// Fences the log dir: queued commands fail, and so do all later ones. After a disk error, the contents of the
     /// disk are unknown. A later sync that succeeds proves nothing about the failed one. Returns the first error.
     pub(crate) fn fence(&self, error: StorageError) -> Arc<StorageError> {
-        let notifying = self.notifying.lock().unwrap_or_else(PoisonError::into_inner);
+        let notifying = self.notifying.lock();
         let error = Arc::new(error);
         if self.fenced.set(error.clone()).is_err() {
             return self.fenced.get().cloned().unwrap_or(error);

@@ -1,7 +1,9 @@
 //! Limits the number of sealed segments that are open, or whose places are known.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::segment::{Segment, SegmentId};
 
@@ -20,7 +22,7 @@ impl OpenSegments {
     /// Registers a segment that was opened. If too many are open, closes those that were opened first. Returns the
     /// closed ones.
     pub(crate) fn opened(&self, segment: &Arc<Segment>) -> Vec<SegmentId> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let opened = Arc::downgrade(segment);
         open.retain(|other| !other.ptr_eq(&opened));
         open.push_back(opened);
@@ -37,7 +39,7 @@ impl OpenSegments {
             })
         });
         if !oldest.is_empty() {
-            self.open.lock().unwrap_or_else(PoisonError::into_inner).extend(oldest);
+            self.open.lock().extend(oldest);
         }
         closed
     }

@@ -1,8 +1,9 @@
 //! Buffers for pieces, which are used again: fresh memory costs zeroing and page faults.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::pieces::{LEAF_OVERHEAD_BYTES, PIECE_BYTES_MAX};
 
@@ -32,7 +33,7 @@ impl PieceBuffers {
             fill(&mut bytes)?;
             return Ok(bytes.into());
         }
-        let unused = self.free.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let unused = self.free.lock().pop();
         let bytes = unused.unwrap_or_else(|| vec![0; BUFFER_BYTES].into());
         let mut buffer = Buffer { bytes, length, free: Arc::clone(&self.free) };
         fill(&mut buffer.bytes[..length])?;
@@ -55,7 +56,7 @@ impl AsRef<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = self.free.lock();
         if free.len() < FREE_MAX {
             free.push(std::mem::take(&mut self.bytes));
         }
@@ -89,13 +90,13 @@ mod tests {
         assert!(second.iter().all(|byte| *byte == 2));
         drop(third);
         filled(&buffers, 100, 4);
-        assert_eq!(buffers.free.lock().unwrap().len(), 1);
+        assert_eq!(buffers.free.lock().len(), 1);
     }
 
     #[test]
     fn a_buffer_that_could_not_be_filled_is_used_again() {
         let buffers = PieceBuffers::default();
         assert_eq!(buffers.filled(BUFFER_BYTES, |_| Err("unreadable")), Err("unreadable"));
-        assert_eq!(buffers.free.lock().unwrap().len(), 1);
+        assert_eq!(buffers.free.lock().len(), 1);
     }
 }

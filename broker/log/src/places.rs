@@ -11,7 +11,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::pieces::LEAF_OVERHEAD_BYTES;
 
@@ -95,7 +96,7 @@ impl Places {
     }
 
     pub(crate) fn insert(&self, place: Place) {
-        let mut by_position = self.lock();
+        let mut by_position = self.by_position.lock();
         if by_position.get(&place.position).is_none_or(|known| known.place != place) {
             by_position.insert(place.position, Known { place, intact: Vec::new() });
         }
@@ -103,7 +104,9 @@ impl Places {
 
     /// Notes that a range of the piece that was read at `place` has intact batches.
     pub(crate) fn add_intact(&self, place: &Place, range: Range<usize>) {
-        if let Some(known) = self.lock().get_mut(&place.position).filter(|known| known.place == *place) {
+        if let Some(known) =
+            self.by_position.lock().get_mut(&place.position).filter(|known| known.place == *place)
+        {
             known.add_intact(range);
             self.has_intact.store(true, Ordering::Relaxed);
         }
@@ -112,7 +115,7 @@ impl Places {
     /// Makes readers verify all batches again. The disk may have changed them since.
     pub(crate) fn forget_intact(&self) {
         if self.has_intact.swap(false, Ordering::Relaxed) {
-            self.lock().values_mut().for_each(|known| known.intact.clear());
+            self.by_position.lock().values_mut().for_each(|known| known.intact.clear());
         }
     }
 
@@ -136,7 +139,7 @@ impl Places {
         length: usize,
         map: impl Fn(&Known, Range<usize>) -> Option<T>,
     ) -> Option<Vec<T>> {
-        let by_position = self.lock();
+        let by_position = self.by_position.lock();
         let end = position + length as u64;
         let mut parts = Vec::with_capacity(1);
         while position < end {
@@ -153,21 +156,17 @@ impl Places {
 
     /// Returns the place of the piece that holds the byte at `position`.
     pub(crate) fn find(&self, position: u64) -> Option<Place> {
-        let by_position = self.lock();
+        let by_position = self.by_position.lock();
         let (start, known) = by_position.range(..=position).next_back()?;
         (position - start < known.place.length as u64).then_some(known.place)
     }
 
     pub(crate) fn forget(&self, position: u64) {
-        self.lock().remove(&position);
+        self.by_position.lock().remove(&position);
     }
 
     pub(crate) fn clear(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Known>> {
-        self.by_position.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_position.lock().clear();
     }
 }
 

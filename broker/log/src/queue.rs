@@ -1,10 +1,11 @@
 //! The queue of commands for the writer of a log dir.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
 
 use super::batch::BatchMeta;
 use super::compaction::CompactedSegments;
@@ -83,7 +84,7 @@ impl Queue {
     }
 
     pub(crate) fn push(&self, command: Command) -> Result<(), AppendError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(error) = &state.fenced {
             return Err(AppendError::Fenced(error.clone()));
         }
@@ -99,17 +100,17 @@ impl Queue {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().commands.is_empty()
+        self.state.lock().commands.is_empty()
     }
 
     /// Waits for commands, and takes as many as fit into one commit. `None` once the queue is closed and empty.
     pub(crate) fn take(&self, commit_bytes_max: usize, commit_entries_max: usize) -> Option<Vec<Command>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while state.commands.is_empty() {
             if state.is_closed {
                 return None;
             }
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut state);
         }
         let (mut bytes, mut entries, mut count) = (0, 0, 0);
         for command in &state.commands {
@@ -128,7 +129,7 @@ impl Queue {
 
     /// Refuses new commands. The queued ones can still be taken.
     pub(crate) fn close(&self, error: StorageError) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_closed = true;
         state.fenced.get_or_insert_with(|| Arc::new(error));
         drop(state);
@@ -137,14 +138,10 @@ impl Queue {
 
     /// Refuses new commands, and returns the queued ones.
     pub(crate) fn fence(&self, error: &Arc<StorageError>) -> VecDeque<Command> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_closed = true;
         state.fenced.get_or_insert_with(|| error.clone());
         state.bytes = 0;
         std::mem::take(&mut state.commands)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

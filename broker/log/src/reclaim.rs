@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 
 use super::LogNumber;
 use super::batch::IndexEntry;
@@ -42,7 +42,7 @@ impl LogDir {
     /// one call runs at a time; readers and the writer continue meanwhile.
     pub fn reclaim(&self) -> Result<Reclaimed, Arc<StorageError>> {
         let shared = self.shared();
-        let _one = shared.reclaiming.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = shared.reclaiming.lock();
         let mut reclaimed = Reclaimed::default();
         let segments: Vec<Arc<Segment>> = shared.segments().values().cloned().collect();
         let (sealed, unsealed): (Vec<_>, Vec<_>) =

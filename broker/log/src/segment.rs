@@ -8,9 +8,10 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 
 use millstream_base::caught_panic;
+use parking_lot::{RwLock, RwLockReadGuard};
 use redb::{
     Builder, Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, TableHandle, TransactionError,
 };
@@ -176,7 +177,7 @@ impl Segment {
     /// Returns false, and changes nothing, if the segment is being read.
     pub(crate) fn try_close(&self) -> bool {
         match self.file.try_write() {
-            Ok(mut file) => {
+            Some(mut file) => {
                 if matches!(*file, SegmentFile::Sealed(_)) {
                     *file = SegmentFile::Closed;
                 }
@@ -184,13 +185,13 @@ impl Segment {
                 self.places.clear();
                 true
             }
-            Err(_) => false,
+            None => false,
         }
     }
 
     /// Closes the database of the segment that was written, so that the next open needs no repair.
     pub(crate) fn close_writable(&self) -> Result<(), StorageError> {
-        let mut file = self.exclusive();
+        let mut file = self.file.write();
         match std::mem::replace(&mut *file, SegmentFile::Closed) {
             SegmentFile::Writable(opened) => {
                 no_panic(&self.path, || opened.database.close().map_err(StorageError::segment(&self.path)))
@@ -208,7 +209,7 @@ impl Segment {
         &self,
         replace: impl FnOnce() -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
-        let mut file = self.exclusive();
+        let mut file = self.file.write();
         let replaced = replace()?;
         *file = SegmentFile::Retired;
         Ok(replaced)
@@ -266,7 +267,7 @@ impl Segment {
     }
 
     fn open_closed(&self, disk: &dyn Disk) -> Result<(), StorageError> {
-        let mut file = self.exclusive();
+        let mut file = self.file.write();
         if matches!(*file, SegmentFile::Closed) {
             *file = SegmentFile::Sealed(open_read_only(disk, &self.path, Arc::clone(&self.places))?);
         }
@@ -276,18 +277,14 @@ impl Segment {
     fn shared(&self) -> RwLockReadGuard<'_, SegmentFile> {
         // If redb panics during a read, the panic is caught and reported. It can't break an invariant that this lock
         // protects.
-        self.file.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn exclusive(&self) -> RwLockWriteGuard<'_, SegmentFile> {
-        self.file.write().unwrap_or_else(PoisonError::into_inner)
+        self.file.read()
     }
 }
 
 impl Drop for Segment {
     fn drop(&mut self) {
         // redb may panic when it closes a damaged file, as when it opens one.
-        let file = self.file.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let file = self.file.get_mut();
         let file = std::mem::replace(file, SegmentFile::Closed);
         let closed = no_panic(&self.path, || {
             drop(file);

@@ -5,9 +5,9 @@
 //! returns slices and copies nothing.
 
 use std::collections::VecDeque;
-use std::sync::{PoisonError, RwLock};
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 
 use super::segment::SegmentId;
 use super::slices::Slices;
@@ -48,7 +48,7 @@ impl TailCache {
         mut position: u64,
         chunks: impl IntoIterator<Item = Bytes>,
     ) {
-        let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ring = self.ring.write();
         for data in chunks {
             let length = data.len();
             let after = ring.chunks.back().map(|last| (last.segment, last.position));
@@ -66,7 +66,7 @@ impl TailCache {
     /// Appends the bytes from `position` on to `out`. If some of them aren't cached, returns false and appends
     /// nothing.
     pub(crate) fn read(&self, segment: SegmentId, position: u64, length: usize, out: &mut Slices) -> bool {
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         let after =
             ring.chunks.partition_point(|chunk| (chunk.segment, chunk.position) <= (segment, position));
         let Some(first) = after.checked_sub(1) else { return false };

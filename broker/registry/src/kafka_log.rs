@@ -1,12 +1,13 @@
 //! The topic `_schemas` as the registry's log.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_client::{ClientError, Cluster, Connector, TIMESTAMP_LATEST, TopicClient, with_causes};
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
 use millstream_wire::ErrorCode;
+use parking_lot::Mutex;
 
 use crate::log::{Fetched, Log, LogEnd, LogError};
 use crate::record::Record;
@@ -51,13 +52,9 @@ impl KafkaLog {
         Self { connector, principal: principal.to_owned(), owner, cluster: Mutex::default() }
     }
 
-    fn cluster(&self) -> MutexGuard<'_, Option<Arc<Cluster>>> {
-        self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn open(&self) -> Result<Option<TopicClient>, LogError> {
         let connect = || Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, &self.principal));
-        let cluster = Arc::clone(self.cluster().get_or_insert_with(connect));
+        let cluster = Arc::clone(self.cluster.lock().get_or_insert_with(connect));
         let topic = match TopicClient::open(cluster, TOPIC).await {
             // Brokers say this even if there is no such topic, and a worker without schemas needs no permission on it.
             Err(ClientError::Topic { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, .. })
@@ -88,7 +85,7 @@ impl KafkaLog {
             let late = |_| Err(LogError::Unavailable("its leader does not answer".to_owned()));
             let result = tokio::time::timeout(CALL_TIME_MAX, call).await.unwrap_or_else(late);
             if matches!(result, Err(LogError::Unavailable(_))) {
-                *self.cluster() = None;
+                *self.cluster.lock() = None;
             }
             result
         })

@@ -1,10 +1,11 @@
 //! The registry of one node. It owns the state, and brings it up to date when a request needs that.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -64,7 +65,7 @@ impl Registry {
     /// Returns the state as this node has last read it. It is empty before the first request. An id never gets another
     /// schema, so one that is found here is right.
     pub fn state(&self) -> Arc<State> {
-        Arc::clone(&self.snapshot().state)
+        Arc::clone(&self.snapshot.lock().state)
     }
 
     /// Returns a state with every change that any broker has acknowledged.
@@ -220,14 +221,14 @@ impl Registry {
                     Err(error) => return Err(RegistryError::Store(error.to_string())),
                 }
             }
-            Ok(self.snapshot().clone())
+            Ok(self.snapshot.lock().clone())
         };
         let caught_up = timeout_at(deadline, caught_up).await;
         caught_up.unwrap_or_else(|_| Err(RegistryError::Store(why)))
     }
 
     async fn read_to_end(&self) -> Result<(), LogError> {
-        let (end, Snapshot { mut state, end: known }) = (self.log.end().await?, self.snapshot().clone());
+        let (end, Snapshot { mut state, end: known }) = (self.log.end().await?, self.snapshot.lock().clone());
         if end == known {
             return Ok(());
         }
@@ -248,12 +249,8 @@ impl Registry {
             (state, offset) = (applied.map_err(|error| LogError::Refused(error.to_string()))?, next);
         }
         Arc::make_mut(&mut state).changes = changes + 1;
-        *self.snapshot() = Snapshot { state, end: LogEnd { offset, ..end } };
+        *self.snapshot.lock() = Snapshot { state, end: LogEnd { offset, ..end } };
         Ok(())
-    }
-
-    fn snapshot(&self) -> MutexGuard<'_, Snapshot> {
-        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,9 +8,10 @@
 mod tests;
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::TopicNames;
@@ -113,7 +114,7 @@ impl<T: TopicList> PatternMatcher<T> {
 
     fn search(&self, pattern: &Arc<str>) -> Arc<tokio::sync::Mutex<Search<T>>> {
         let now = self.clock.monotonic();
-        let mut patterns = self.patterns.lock().expect("no code panics while it holds this lock");
+        let mut patterns = self.patterns.lock();
         if !patterns.contains_key(pattern) {
             patterns.retain(|_, known| now.saturating_sub(known.used_at) <= REMEMBER_TIME);
             let oldest =

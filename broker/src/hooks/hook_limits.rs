@@ -2,8 +2,9 @@
 //! slow hook leaves room for the others.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::ids::TopicId;
@@ -76,7 +77,7 @@ impl HookLimits {
     }
 
     fn user(&self, topic: TopicId) -> (TopicUser, Arc<Semaphore>) {
-        let mut topics = self.topics();
+        let mut topics = self.topics.lock();
         let limit = topics
             .entry(topic)
             .or_insert_with(|| TopicLimit { batches: Arc::new(Semaphore::new(TOPIC_BATCHES_MAX)), users: 0 });
@@ -84,15 +85,11 @@ impl HookLimits {
         let batches = Arc::clone(&limit.batches);
         (TopicUser { limits: self.clone(), topic }, batches)
     }
-
-    fn topics(&self) -> MutexGuard<'_, HashMap<TopicId, TopicLimit>> {
-        self.topics.lock().expect("no code panics while it holds this lock")
-    }
 }
 
 impl Drop for TopicUser {
     fn drop(&mut self) {
-        let mut topics = self.limits.topics();
+        let mut topics = self.limits.topics.lock();
         if let Some(limit) = topics.get_mut(&self.topic) {
             limit.users -= 1;
             if limit.users == 0 {
@@ -129,7 +126,7 @@ mod tests {
         slow.pop();
         assert!(limits.admit(topic(1), 100).now_or_never().is_some());
         drop((slow, other));
-        assert!(limits.topics().is_empty());
+        assert!(limits.topics.lock().is_empty());
     }
 
     #[tokio::test]
@@ -158,6 +155,6 @@ mod tests {
         assert!(limits.admit(topic(2), 1).now_or_never().is_none(), "a batch larger than all is alone");
         drop(large);
         assert!(limits.admit(topic(2), BYTES_MAX - UNIT_BYTES).now_or_never().is_some());
-        assert!(limits.topics().is_empty());
+        assert!(limits.topics.lock().is_empty());
     }
 }

@@ -7,8 +7,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// The most partitions of all sessions together. Each takes about 200 bytes, or 500 if it is the only one of its topic.
 const PARTITIONS_MAX: usize = 200_000;
@@ -40,7 +42,7 @@ impl SessionPlace {
 
 impl Drop for SessionPlace {
     fn drop(&mut self) {
-        self.sessions.places().remove(self.id);
+        self.sessions.0.lock().remove(self.id);
     }
 }
 
@@ -56,25 +58,21 @@ impl FetchSessions {
         holder: Weak<dyn SessionHolder>,
         now: Duration,
     ) -> Option<SessionPlace> {
-        let (id, evicted) = self.places().enter(partitions, holder, now)?;
+        let (id, evicted) = self.0.lock().enter(partitions, holder, now)?;
         evict(evicted);
         Some(SessionPlace { id, sessions: self.clone() })
     }
 
     /// Records that a session is used, and its present number of partitions. Returns false if it has lost its place.
     pub(crate) fn touch(&self, id: i32, partitions: usize, now: Duration) -> bool {
-        let evicted = self.places().touch(id, partitions, now);
+        let evicted = self.0.lock().touch(id, partitions, now);
         evicted.map(evict).is_some()
     }
 
     /// Returns the number of sessions, and that of their partitions.
     pub(crate) fn totals(&self) -> (usize, usize) {
-        let places = self.places();
+        let places = self.0.lock();
         (places.sessions.len(), places.partitions)
-    }
-
-    fn places(&self) -> MutexGuard<'_, Places<Weak<dyn SessionHolder>>> {
-        self.0.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -313,7 +311,7 @@ mod tests {
 
     impl SessionHolder for Holder {
         fn evict(&self, id: i32) {
-            let mut held = self.0.lock().unwrap();
+            let mut held = self.0.lock();
             drop(held.take_if(|place| place.id() == id));
         }
     }
@@ -326,13 +324,13 @@ mod tests {
             let weak = Arc::downgrade(holder);
             let place = sessions.enter(3, weak, now);
             let has_place = place.is_some();
-            *holder.0.lock().unwrap() = place;
+            *holder.0.lock() = place;
             has_place
         };
         assert!(enter(&holders[0], Duration::ZERO));
         assert!(!enter(&holders[1], EVICTION_IDLE_MIN));
         assert!(enter(&holders[1], 2 * EVICTION_IDLE_MIN));
-        assert!(holders[0].0.lock().unwrap().is_none(), "evicted");
+        assert!(holders[0].0.lock().is_none(), "evicted");
         assert_eq!(sessions.totals(), (1, 3));
         drop(holders);
         assert_eq!(sessions.totals(), (0, 0));

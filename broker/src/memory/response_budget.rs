@@ -6,11 +6,12 @@
 //! moment. So clients that read make progress. A fetch waits longer only if its connection has its slice already, or if
 //! its first batch is larger than the free memory.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -67,7 +68,7 @@ impl ResponseBudget {
 
     /// True if fetches wait for memory, or if a fetch got only a slice in the last [`SHORT_TIME`].
     pub(crate) fn is_short(&self) -> bool {
-        let short_until = *self.short_until.lock().expect("no code panics while it holds this lock");
+        let short_until = *self.short_until.lock();
         self.waiting.load(Ordering::Relaxed) > 0 || short_until.is_some_and(|until| Instant::now() < until)
     }
 
@@ -100,7 +101,7 @@ impl ResponseBudget {
         tokio::time::sleep(SLICE_DELAY).await;
         let turn = acquire(&slice.0, 1).await;
         let held = acquire(&self.slices, wanted.min(units_of(SLICE_BYTES))).await;
-        let mut short_until = self.short_until.lock().expect("no code panics while it holds this lock");
+        let mut short_until = self.short_until.lock();
         *short_until = Some(Instant::now() + SHORT_TIME);
         Slice { held, _turn: turn }
     }

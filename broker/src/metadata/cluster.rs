@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::BasicNode;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -89,27 +90,19 @@ impl MemberAddresses {
     /// Records the address that a member has sent.
     fn set_address(&self, id: BrokerId, address: &str) {
         let Some(known) = self.committed_address(id) else { return };
-        self.moved().insert(id, (known, address.to_owned()));
+        self.moved.lock().insert(id, (known, address.to_owned()));
     }
 
     /// Returns the member's address in the image.
     fn committed_address(&self, id: BrokerId) -> Option<String> {
         Some(self.published.borrow().image.member(id)?.address.clone())
     }
-
-    fn seeds(&self) -> MutexGuard<'_, Vec<String>> {
-        self.seeds.lock().expect("no code panics while it holds this lock")
-    }
-
-    fn moved(&self) -> MutexGuard<'_, BTreeMap<BrokerId, (String, String)>> {
-        self.moved.lock().expect("no code panics while it holds this lock")
-    }
 }
 
 impl AddressBook for MemberAddresses {
     fn address_of(&self, broker: BrokerId) -> Option<String> {
         let known = self.committed_address(broker)?;
-        match self.moved().get(&broker) {
+        match self.moved.lock().get(&broker) {
             Some((before, now)) if *before == known => Some(now.clone()),
             _ => Some(known),
         }
@@ -313,7 +306,7 @@ impl Metadata {
     /// Returns all addresses at which brokers of the cluster may be.
     fn join_candidates(&self) -> Vec<String> {
         let Peers { join, join_beside, addresses, .. } = self.peers();
-        let seeds = addresses.seeds().clone();
+        let seeds = addresses.seeds.lock().clone();
         let all: BTreeSet<String> =
             self.other_members().chain(join.iter().chain(join_beside).cloned()).chain(seeds).collect();
         all.into_iter().collect()
@@ -321,7 +314,7 @@ impl Metadata {
 
     /// Sets further addresses at which this broker looks for its cluster.
     pub(crate) fn set_seeds(&self, addresses: Vec<String>) {
-        *self.peers().addresses.seeds() = addresses;
+        *self.peers().addresses.seeds.lock() = addresses;
     }
 
     /// Returns true if a broker of the cluster may be at an address that has not answered.

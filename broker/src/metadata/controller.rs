@@ -16,11 +16,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::{BasicNode, RaftMetrics, ServerState};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::ByController;
@@ -106,16 +107,12 @@ struct Session {
 }
 
 impl Sessions {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Session>> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
-
     /// Records a heartbeat of a broker that has the metadata up to `matched`. The heartbeat does not renew the
     /// session if the broker has lacked an entry for too long: it reaches the controller, but the controller can't
     /// reach it, so it would stay alive without knowing which partitions it leads.
     fn record(&self, id: BrokerId, epoch: BrokerEpoch, now: Duration, matched: u64, committed: u64) {
         let new = Session { epoch, renewed_at: now, awaited_index: committed, caught_up_at: now };
-        let mut sessions = self.lock();
+        let mut sessions = self.0.lock();
         let session = sessions.entry(id).or_insert(new);
         if session.epoch != epoch {
             *session = new;
@@ -138,7 +135,7 @@ impl Sessions {
         timeout: Duration,
         interval: Duration,
     ) -> Vec<(BrokerId, BrokerEpoch)> {
-        let mut sessions = self.lock();
+        let mut sessions = self.0.lock();
         sessions.retain(|id, session| brokers.contains(&(*id, session.epoch)));
         let mut silence = |(id, epoch): &(BrokerId, BrokerEpoch)| {
             let new = Session { epoch: *epoch, renewed_at: now, awaited_index: 0, caught_up_at: now };
@@ -404,7 +401,7 @@ impl Metadata {
             let has_stalled = now.saturating_sub(looked_at) > STALL;
             looked_at = now;
             if !self.is_active_controller() || has_stalled {
-                self.sessions().lock().clear();
+                self.sessions().0.lock().clear();
                 predecessor = None;
             }
             if !has_taken_over(&self.raft().metrics().borrow()) {
@@ -548,7 +545,7 @@ mod tests {
         let again = (one.0, BrokerEpoch(8));
         let expired_since = sessions.expired(&[again, two], at(222), at(100), at(10));
         assert_eq!(expired_since, [two], "the first broker has just registered");
-        sessions.lock().clear();
+        sessions.0.lock().clear();
         assert_eq!(expired(300), [], "a new controller has received no heartbeats yet");
     }
 

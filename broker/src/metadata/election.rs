@@ -14,12 +14,12 @@
 //! relies on the lease. If the steps fail, or too many voters have a release without them, Raft's timer elects.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::raft::VoteRequest;
 use openraft::{LogId, Vote};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{sleep, timeout};
@@ -68,10 +68,6 @@ pub(super) struct Elections {
 }
 
 impl Elections {
-    fn refusal(&self) -> MutexGuard<'_, Option<(Vote<u64>, Duration)>> {
-        self.refusal.lock().expect("no code panics while it holds this lock")
-    }
-
     /// Returns the guard to hold while Raft handles a request of another broker.
     pub(super) async fn begin_request(&self) -> RwLockReadGuard<'_, ()> {
         self.requests.read().await
@@ -137,7 +133,7 @@ impl Metadata {
         let id = broker_of(controller)?;
         let is_refused = self.probe(id).await == Probe::Refused;
         let refusal = is_refused.then(|| (controller, self.clock().monotonic()));
-        let before = std::mem::replace(&mut *self.elections().refusal(), refusal);
+        let before = std::mem::replace(&mut *self.elections().refusal.lock(), refusal);
         if is_refused && before.is_none_or(|(known, _)| known != controller) {
             // This voter may be the one that has to stand, and may have had no connection that broke.
             self.start_probes(id);
@@ -163,7 +159,7 @@ impl Metadata {
 
     /// Ends the lease of a controller that has just refused this voter, so that Raft considers the candidate.
     pub(super) async fn end_lease_for(&self, candidate: &VoteRequest<u64>) {
-        let Some((controller, refused_at)) = *self.elections().refusal() else { return };
+        let Some((controller, refused_at)) = *self.elections().refusal.lock() else { return };
         let is_recent = self.clock().monotonic().saturating_sub(refused_at) <= REFUSAL_AGE_MAX;
         let has_skipped_a_term = candidate.vote.leader_id.term > controller.leader_id.term.saturating_add(1);
         if is_recent && has_skipped_a_term {

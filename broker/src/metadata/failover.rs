@@ -5,9 +5,9 @@
 //! elected.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::handle::Metadata;
@@ -37,12 +37,8 @@ struct State {
 }
 
 impl Failovers {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
-    }
-
     pub(super) fn add(&self, id: BrokerId, epoch: BrokerEpoch, now: Duration) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let since = state.since.entry(id).or_insert((epoch, now));
         if since.0 != epoch {
             *since = (epoch, now);
@@ -51,13 +47,13 @@ impl Failovers {
 
     /// Removes a broker that has turned out to be running.
     pub(super) fn remove(&self, id: BrokerId) {
-        self.state().since.remove(&id);
+        self.state.lock().since.remove(&id);
     }
 
     /// Requests a probe of the broker. Returns true if no task is probing it: then the caller must probe it as long
     /// as [`take_probe_request`](Self::take_probe_request) returns true.
     pub(super) fn request_probe(&self, id: BrokerId) -> bool {
-        let is_first = self.state().probes.insert(id, true).is_none();
+        let is_first = self.state.lock().probes.insert(id, true).is_none();
         self.probe_requested.notify_waiters();
         is_first
     }
@@ -66,7 +62,7 @@ impl Failovers {
     pub(super) async fn until_probe_request(&self, id: BrokerId) {
         loop {
             let requested = self.probe_requested.notified();
-            if self.state().probes.get(&id) == Some(&true) {
+            if self.state.lock().probes.get(&id) == Some(&true) {
                 return;
             }
             requested.await;
@@ -75,7 +71,7 @@ impl Failovers {
 
     /// Returns true if a probe was requested since the last call. Otherwise ends the probing.
     pub(super) fn take_probe_request(&self, id: BrokerId) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_requested = state.probes.insert(id, false) == Some(true);
         if !is_requested {
             state.probes.remove(&id);
@@ -104,7 +100,7 @@ impl Metadata {
     /// Returns brokers that seem to have stopped. `select` gets their state in the image, and the time since their
     /// connections ended.
     fn lost_brokers(&self, select: impl Fn(bool, Duration) -> bool) -> Vec<BrokerId> {
-        let mut state = self.failovers().state();
+        let mut state = self.failovers().state.lock();
         let since = &mut state.since;
         if since.is_empty() {
             return Vec::new();

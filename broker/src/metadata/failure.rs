@@ -1,7 +1,6 @@
 //! Fatal failures of a broker: its storage fails, or it learns that it is not the member that it took itself for.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::handle::Metadata;
@@ -22,7 +21,7 @@ impl Failure {
 
     /// Releases the store, so that its file can be closed.
     pub(super) fn release_store(&self) -> Option<Store> {
-        self.new_cluster.lock().expect("no code panics while it holds this lock").take()
+        self.new_cluster.lock().take()
     }
 }
 

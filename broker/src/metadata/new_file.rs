@@ -7,8 +7,9 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
 use super::raft::{Identity, Origin};
@@ -51,18 +52,12 @@ pub(super) fn content(identity: Identity, origin: Origin) -> Result<Vec<u8>, Sto
     let db = redb::Builder::new().create_with_backend(memory.clone())?;
     format(&db, identity, origin)?;
     db.close()?;
-    Ok(std::mem::take(&mut *memory.bytes()))
+    Ok(std::mem::take(&mut *memory.0.lock()))
 }
 
 /// A storage backend in memory.
 #[derive(Debug, Clone, Default)]
 struct Memory(Arc<Mutex<Vec<u8>>>);
-
-impl Memory {
-    fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 fn past_the_end() -> io::Error {
     io::ErrorKind::UnexpectedEof.into()
@@ -70,18 +65,18 @@ fn past_the_end() -> io::Error {
 
 impl StorageBackend for Memory {
     fn len(&self) -> Result<u64, BackendError> {
-        Ok(self.bytes().len() as u64)
+        Ok(self.0.lock().len() as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        let bytes = self.bytes();
+        let bytes = self.0.lock();
         let found = bytes.get(offset as usize..).and_then(|rest| rest.get(..out.len()));
         out.copy_from_slice(found.ok_or_else(past_the_end)?);
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.bytes().resize(len as usize, 0);
+        self.0.lock().resize(len as usize, 0);
         Ok(())
     }
 
@@ -90,7 +85,7 @@ impl StorageBackend for Memory {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        let mut bytes = self.bytes();
+        let mut bytes = self.0.lock();
         let place = bytes.get_mut(offset as usize..).and_then(|rest| rest.get_mut(..data.len()));
         place.ok_or_else(past_the_end)?.copy_from_slice(data);
         Ok(())

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::BasicNode;
@@ -18,6 +18,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -140,7 +141,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
     type Network = RaftPeer;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> RaftPeer {
-        let mut pools = self.pools.lock().expect("no code panics while it holds this lock");
+        let mut pools = self.pools.lock();
         let kept = pools.get(&target).and_then(Weak::upgrade);
         let pool = kept.unwrap_or_else(|| Arc::new(ConnectionPool::new(Arc::clone(&self.connector))));
         pools.insert(target, Arc::downgrade(&pool));

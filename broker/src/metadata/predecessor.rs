@@ -3,8 +3,9 @@
 //! A new controller has no heartbeats yet, so it starts a session for each broker. But the former controller has been
 //! silent since its last request, throughout the election. Its session counts from that request.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::handle::Metadata;
 use crate::ids::BrokerId;
@@ -15,12 +16,8 @@ use crate::ids::BrokerId;
 pub(super) struct LastAppend(Mutex<Option<(BrokerId, Duration)>>);
 
 impl LastAppend {
-    fn lock(&self) -> MutexGuard<'_, Option<(BrokerId, Duration)>> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
-
     pub(super) fn set(&self, leader: BrokerId, now: Duration) {
-        *self.lock() = Some((leader, now));
+        *self.0.lock() = Some((leader, now));
     }
 }
 
@@ -35,7 +32,7 @@ pub(super) struct Predecessor {
 impl Metadata {
     /// Returns the controller that this broker has followed since the last call, if any.
     pub(super) fn take_predecessor(&self, now: Duration) -> Option<Predecessor> {
-        let (id, heard_at) = self.last_append().lock().take()?;
+        let (id, heard_at) = self.last_append().0.lock().take()?;
         let limits = self.limits();
         // A controller that was deposed while it was healthy needs a moment to answer the new one.
         let expires_at =

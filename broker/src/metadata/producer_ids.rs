@@ -2,7 +2,7 @@
 //!
 //! The rest of a block is lost in a crash. It is not reused.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::command::{Command, Response};
 use super::handle::{Metadata, ProposeError};
@@ -31,7 +31,7 @@ struct Block {
 impl ProducerIds {
     /// Sets the broker epoch for further allocations.
     pub(super) fn registered(&self, epoch: BrokerEpoch) {
-        *self.epoch.lock().expect("no code panics while it holds this lock") = Some(epoch);
+        *self.epoch.lock() = Some(epoch);
     }
 
     pub(super) async fn next(&self, metadata: &Metadata) -> Result<ProducerId, ProposeError> {
@@ -52,7 +52,7 @@ impl ProducerIds {
     }
 
     async fn allocate(&self, metadata: &Metadata) -> Result<Block, ProposeError> {
-        let epoch = *self.epoch.lock().expect("no code panics while it holds this lock");
+        let epoch = *self.epoch.lock();
         let broker_epoch = epoch.ok_or(ProposeError::NotRegistered)?;
         let broker_id = metadata.node_id();
         let command = Command::AllocateProducerIds { broker_id, broker_epoch, count: BLOCK_IDS };

@@ -1,8 +1,9 @@
 //! This broker's registration. The broker registers when it starts, sends heartbeats, registers again when the
 //! controller has fenced it, and fences itself when it stops.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::cluster::ByController;
 use super::command::{Command, Rejection, Response};
@@ -37,16 +38,12 @@ struct State {
 }
 
 impl Registration {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
-
     fn get(&self) -> Option<(Endpoint, BrokerEpoch)> {
-        self.state().registered.clone()
+        self.0.lock().registered.clone()
     }
 
     fn set(&self, registered: Option<(Endpoint, BrokerEpoch)>) {
-        self.state().registered = registered;
+        self.0.lock().registered = registered;
     }
 }
 
@@ -147,7 +144,7 @@ impl Metadata {
         };
         let ByController::Done(is_alive) = answer else { return None };
         if is_alive {
-            self.registration().state().last_alive_at = Some(sent_at);
+            self.registration().0.lock().last_alive_at = Some(sent_at);
         }
         Some(is_alive)
     }
@@ -158,7 +155,7 @@ impl Metadata {
         if self.image().brokers().count() < 2 {
             return false;
         }
-        let last_alive_at = self.registration().state().last_alive_at;
+        let last_alive_at = self.registration().0.lock().last_alive_at;
         let silence_max = 2 * self.limits().broker_session_timeout;
         last_alive_at.is_some_and(|at| self.clock().monotonic().saturating_sub(at) > silence_max)
     }

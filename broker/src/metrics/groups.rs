@@ -1,8 +1,8 @@
 //! The groups that this broker coordinates: their states, and their lag by topic.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -84,7 +84,7 @@ impl GroupMetrics {
 
     /// Shows these lags, and removes all others.
     pub(crate) fn set(&self, lags: Vec<GroupLag>, totals: LagTotals) {
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.lock();
         let mut gone = std::mem::take(&mut *shown);
         for GroupLag { group, topic, records } in lags {
             let labels = GroupLabels { group, topic };

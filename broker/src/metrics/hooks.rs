@@ -1,9 +1,10 @@
 //! Metrics of the hooks, by topic.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -131,7 +132,7 @@ impl HookMetrics {
     }
 
     fn topic(&self, topic: &TopicName) -> Arc<TopicMetrics> {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.lock();
         if let Some(known) = topics.get(topic.as_str()) {
             return Arc::clone(known);
         }

@@ -1,8 +1,9 @@
 //! Records and bytes of each topic, in and out. The series of a deleted topic are removed.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::{Registry, Unit};
@@ -63,12 +64,12 @@ impl TopicMetrics {
             let counters = [&of.records_in, &of.bytes_in, &of.records_out, &of.bytes_out];
             ((topic != OTHERS).then(|| topic.clone()), counters.map(|counter| counter.get()))
         };
-        self.topics.read().unwrap_or_else(PoisonError::into_inner).iter().map(read).collect()
+        self.topics.read().iter().map(read).collect()
     }
 
     /// Removes the series of topics that don't exist any more.
     pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
-        self.topics.write().unwrap_or_else(PoisonError::into_inner).retain(|topic, _| {
+        self.topics.write().retain(|topic, _| {
             let stays = topic == OTHERS || exists(topic);
             if !stays {
                 let label = TopicLabel { topic: topic.clone() };
@@ -81,10 +82,10 @@ impl TopicMetrics {
     }
 
     fn topic(&self, topic: &str) -> Arc<Traffic> {
-        if let Some(known) = self.topics.read().unwrap_or_else(PoisonError::into_inner).get(topic) {
+        if let Some(known) = self.topics.read().get(topic) {
             return Arc::clone(known);
         }
-        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.write();
         let name = if topics.len() < TOPICS_MAX || topics.contains_key(topic) { topic } else { OTHERS };
         Arc::clone(topics.entry(name.to_owned()).or_insert_with(|| Arc::new(self.resolve(name))))
     }

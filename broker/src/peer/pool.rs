@@ -1,10 +1,11 @@
 //! Keeps idle connections to other brokers for later requests.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::connection::{Connection, PeerError, decode, encode};
 use super::message::{Call, Hello, Request};
@@ -70,7 +71,7 @@ impl ConnectionPool {
     /// Keeps a connection for a later request, if it is usable.
     pub(crate) fn keep(&self, address: &str, connection: Connection) {
         if connection.is_usable() {
-            let mut idle = self.idle();
+            let mut idle = self.idle.lock();
             let idle = idle.entry(address.to_owned()).or_default();
             if idle.len() < IDLE_MAX {
                 idle.push(connection);
@@ -80,7 +81,7 @@ impl ConnectionPool {
 
     /// Returns an idle connection that is still open.
     pub(crate) fn take(&self, address: &str) -> Option<Connection> {
-        let mut all = self.idle();
+        let mut all = self.idle.lock();
         let idle = all.get_mut(address)?;
         while let Some(mut connection) = idle.pop() {
             if connection.is_open() {
@@ -89,10 +90,6 @@ impl ConnectionPool {
         }
         all.remove(address);
         None
-    }
-
-    fn idle(&self) -> MutexGuard<'_, BTreeMap<String, Vec<Connection>>> {
-        self.idle.lock().expect("no code panics while it holds this lock")
     }
 }
 

@@ -1,8 +1,10 @@
 //! The quotas of all clients, and what each client has used of them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::entity::{QUOTA, QuotaKey};
 use super::limits::{Client, Limits};
@@ -45,7 +47,7 @@ impl ClientQuotas {
     /// Updates `has_limits`. Must be called after each change of the metadata. The calls run one at a time, so the last
     /// one reads the newest image.
     pub(crate) fn follow(&self, newest: impl FnOnce() -> Arc<MetadataImage>) {
-        let _one_at_a_time = self.following.lock().expect("no code panics while it holds this lock");
+        let _one_at_a_time = self.following.lock();
         self.has_limits.store(!self.limits(&newest()).is_empty(), Ordering::Release);
     }
 
@@ -86,7 +88,7 @@ impl ClientQuotas {
         now: Duration,
     ) -> Duration {
         let Some(limit) = self.limits(image).find(key, client) else { return Duration::ZERO };
-        let mut rates = self.rates.lock().expect("no code panics while it holds this lock");
+        let mut rates = self.rates.lock();
         let metered = rates.of(key, (limit.user, limit.client_id), client.user, now, Rate::default);
         if let Some(amount) = amount {
             metered.meter.record(self.windows, amount, now);
@@ -122,7 +124,7 @@ impl ClientQuotas {
         let found = self.limits(image).find(QuotaKey::ControllerMutationRate, client);
         let Some(limit) = found else { return Ok(Duration::ZERO) };
         let (windows, per_second) = (self.mutation_windows, limit.per_second);
-        let mut buckets = self.mutations.lock().expect("no code panics while it holds this lock");
+        let mut buckets = self.mutations.lock();
         let full = || TokenBucket::new(windows, per_second, now);
         let key = QuotaKey::ControllerMutationRate;
         let metered = buckets.of(key, (limit.user, limit.client_id), client.user, now, full);

@@ -2,9 +2,10 @@
 //! reports refused files and expired certificates as problems of the broker.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -51,7 +52,7 @@ impl Certificates {
 
     /// Adds a listener's certificate. `None` stands for a listener without TLS.
     pub(super) fn add(&self, listener: &str, certificate: Option<WatchedCertificate>) {
-        let mut reported = self.reported.lock().expect("no code panics while it holds this lock");
+        let mut reported = self.reported.lock();
         reported.listeners.extend(certificate.map(|certificate| (listener.to_owned(), certificate)));
     }
 
@@ -63,7 +64,7 @@ impl Certificates {
     }
 
     pub(super) fn report(&self, broker: &Broker) {
-        let mut reported = self.reported.lock().expect("no code panics while it holds this lock");
+        let mut reported = self.reported.lock();
         let now_ms = broker.clock.wall_ms();
         let states: Vec<_> =
             reported.listeners.iter().map(|(name, watched)| (name.clone(), watched.state())).collect();

@@ -5,9 +5,9 @@
 //! argument: `progress "orders"`. This broker answers that too, and sends it to brokers that don't know queries.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
 use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::RunningBroker;
@@ -56,12 +56,6 @@ fn is_unknown(error: &AskError) -> bool {
 /// The brokers that don't know queries, each with its epoch: after a restart, a broker may have a newer release.
 #[derive(Default)]
 pub(super) struct BrokersWithoutQueries(Mutex<BTreeMap<BrokerId, BrokerEpoch>>);
-
-impl BrokersWithoutQueries {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BrokerId, BrokerEpoch>> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
-}
 
 impl PeerService {
     pub(super) async fn answer_query(&self, body: &[u8]) -> Result<Vec<u8>, String> {
@@ -114,11 +108,11 @@ impl RunningBroker {
     async fn query(&self, id: BrokerId, query: &Query) -> Result<Vec<u8>, AskError> {
         let epoch = self.metadata().image().broker(id).map(|broker| broker.epoch).ok_or(AskError::Gone)?;
         let without_queries = &self.peers.without_queries;
-        let knows_queries = without_queries.lock().get(&id) != Some(&epoch);
+        let knows_queries = without_queries.0.lock().get(&id) != Some(&epoch);
         if knows_queries {
             match self.ask(id, query).await {
                 Err(error) if is_unknown(&error) => {
-                    without_queries.lock().insert(id, epoch);
+                    without_queries.0.lock().insert(id, epoch);
                 }
                 answer => return answer.map(|QueryAnswer(bytes)| bytes),
             }

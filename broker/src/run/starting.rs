@@ -1,8 +1,9 @@
 //! The reason why a broker has not started yet, for requests that come before it serves.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 use crate::admin::list;
 use crate::metadata::Metadata;
@@ -24,22 +25,22 @@ enum Phase {
 
 impl Starting {
     pub(super) fn retries_after(&self, why: &dyn std::fmt::Display) {
-        *self.phase() = Phase::Looking(why.to_string());
+        *self.0.lock() = Phase::Looking(why.to_string());
     }
 
     pub(super) fn joins(&self, metadata: &Metadata) {
-        *self.phase() = Phase::Joining(metadata.clone());
+        *self.0.lock() = Phase::Joining(metadata.clone());
     }
 
     pub(super) fn forms(&self, metadata: &Metadata, seeds: &[String]) {
-        *self.phase() = Phase::Forming(metadata.clone(), seeds.to_vec());
+        *self.0.lock() = Phase::Forming(metadata.clone(), seeds.to_vec());
     }
 
     /// Returns what the broker does or waits for, in words that follow "it". Takes a second if other brokers can't be
     /// reached.
     pub fn waits_for(&self) -> BoxFuture<'_, String> {
         Box::pin(async move {
-            let phase = self.phase().clone();
+            let phase = self.0.lock().clone();
             let metadata = match phase {
                 Phase::Opening => return "opens its data directory".to_owned(),
                 Phase::Looking(why) => return format!("waits for the cluster: {why}"),
@@ -62,9 +63,5 @@ impl Starting {
             let away = list("broker", "brokers", &away);
             format!("waits for the cluster: {away} can't be reached, and most of {voters} must run")
         })
-    }
-
-    fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.0.lock().expect("no code panics while it holds this lock")
     }
 }

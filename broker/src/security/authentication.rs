@@ -1,9 +1,10 @@
 //! Authenticates clients: checks their passwords, SCRAM proofs and tokens.
 
 use std::collections::HashMap;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use subtle::ConstantTimeEq as _;
 use tokio::sync::{Notify, Semaphore};
@@ -74,7 +75,7 @@ impl Authentication {
 
     /// Replaces the keys of tokens.
     pub(super) fn set_token_keys(&self, keys: TokenKeys) {
-        *self.token_keys.write().expect("no code panics while it holds this lock") = Some(Arc::new(keys));
+        *self.token_keys.write() = Some(Arc::new(keys));
     }
 
     /// Handles the client's next SASL message, and returns the answer.
@@ -177,7 +178,7 @@ impl Authentication {
         if !scheme.eq_ignore_ascii_case("bearer") {
             return Err(malformed());
         }
-        let keys = self.token_keys.read().expect("no code panics while it holds this lock").clone();
+        let keys = self.token_keys.read().clone();
         let keys = keys.ok_or(TokenError::NoKeys)?;
         let checked = self.token_rules.check(token.trim(), &keys, self.clock.wall_ms());
         if matches!(checked, Err(TokenError::UnknownKey)) {

@@ -5,10 +5,11 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -76,7 +77,7 @@ impl PeerAcceptor {
 
     /// Gives a certificate to a new broker that has a valid token.
     async fn join(&self, start: StartHandshake<TcpStream>, from: IpAddr) -> Result<(), JoinError> {
-        if !self.attempts.lock().expect("no code panics while it holds this lock").count(from) {
+        if !self.attempts.lock().count(from) {
             return Err(JoinError::Attempts);
         }
         let _place = self.joining.try_acquire().map_err(|_| JoinError::Busy)?;

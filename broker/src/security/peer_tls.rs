@@ -6,10 +6,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::rustls::client::Resumption;
@@ -182,7 +183,7 @@ impl PeerTls {
     /// Returns true if the log has no line about this address from the last minute.
     fn may_log(&self, address: &dyn fmt::Display) -> bool {
         let (now, address) = (Instant::now(), address.to_string());
-        let mut logged = self.logged.lock().expect("no code panics while it holds this lock");
+        let mut logged = self.logged.lock();
         logged.retain(|_, at| now - *at < LINE_INTERVAL);
         let may_log = logged.len() < LOGGED_ADDRESSES_MAX && !logged.contains_key(&address);
         if may_log {

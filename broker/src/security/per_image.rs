@@ -1,6 +1,8 @@
 //! Caches a value that is computed from the documents of one kind, until these documents change.
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 use crate::metadata::MetadataImage;
 
@@ -27,13 +29,13 @@ impl<T: Default> PerImage<T> {
     /// Returns the value for an image. Calls `make` only if the documents have changed.
     pub(crate) fn get(&self, image: &Arc<MetadataImage>, make: impl FnOnce(&MetadataImage) -> T) -> Arc<T> {
         {
-            let current = self.current.read().expect("no code panics while it holds this lock");
+            let current = self.current.read();
             if current.image.as_ref().is_some_and(|known| Arc::ptr_eq(known, image)) {
                 return Arc::clone(&current.value);
             }
         }
         let stamp = (image.documents(self.kind).count(), image.newest_document(self.kind));
-        let mut current = self.current.write().expect("no code panics while it holds this lock");
+        let mut current = self.current.write();
         if current.stamp != stamp {
             current.value = Arc::new(make(image));
             current.stamp = stamp;

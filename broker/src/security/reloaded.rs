@@ -6,8 +6,9 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, RwLock};
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::identity::{Identity, Validity};
@@ -16,8 +17,6 @@ use super::trust::Trust;
 use super::verifier::check_host;
 use crate::clock::SystemClock;
 use crate::config::BrokerConfig;
-
-const NO_PANIC: &str = "no code panics while it holds this lock";
 
 /// Settings that are made of a listener's keystore and truststore.
 pub(super) trait TlsSettings: Sized {
@@ -49,7 +48,7 @@ pub(crate) struct WatchedCertificate(Arc<Mutex<CertificateState>>);
 
 impl WatchedCertificate {
     pub(crate) fn state(&self) -> CertificateState {
-        self.0.lock().expect(NO_PANIC).clone()
+        self.0.lock().clone()
     }
 }
 
@@ -91,7 +90,7 @@ impl<T: TlsSettings> Reloaded<T> {
 
     /// Returns the value for a new connection. Open connections keep the one that they began with.
     pub(super) fn current(&self) -> Arc<T> {
-        Arc::clone(&self.value.read().expect(NO_PANIC))
+        Arc::clone(&self.value.read())
     }
 
     /// Reads the files again if they have changed.
@@ -100,7 +99,7 @@ impl<T: TlsSettings> Reloaded<T> {
     }
 
     pub(super) fn refresh_at(&self, now_ms: i64) {
-        let mut in_use = self.in_use.lock().expect(NO_PANIC);
+        let mut in_use = self.in_use.lock();
         let files = file_states(&self.config);
         if files == in_use.files {
             return;
@@ -112,7 +111,7 @@ impl<T: TlsSettings> Reloaded<T> {
         let is_refused = refused_keystore.is_some() || refused_truststore.is_some();
         in_use.files = if is_refused { Vec::new() } else { files };
         let state = CertificateState { refused_keystore, refused_truststore, ..Self::state(&in_use) };
-        *self.watched.0.lock().expect(NO_PANIC) = state;
+        *self.watched.0.lock() = state;
     }
 
     fn replace_trust(&self, in_use: &mut InUse) -> Result<(), TlsError> {
@@ -154,7 +153,7 @@ impl<T: TlsSettings> Reloaded<T> {
 
     fn install(&self, identity: &Identity, trust: Option<&Arc<Trust>>) -> Result<(), TlsError> {
         let value = Arc::new(T::make(&self.config, identity, trust)?);
-        *self.value.write().expect(NO_PANIC) = value;
+        *self.value.write() = value;
         Ok(())
     }
 

@@ -5,8 +5,9 @@
 //! ```
 //! A client may authenticate again on the same connection (KIP-368), as the same principal.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::scram::{Challenge, ScramError};
 use super::token::TokenError;
@@ -109,32 +110,32 @@ impl Session {
     /// Keeps `place` until the client has authenticated. It is the connection's place among those that are not
     /// authenticated.
     pub(crate) fn keep_until_authenticated(&self, place: impl Send + 'static) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.client.is_none() {
             state.place = Some(Box::new(place));
         }
     }
 
     pub(crate) fn principal(&self) -> Option<Principal> {
-        self.state().client.as_ref().map(|client| client.principal.clone())
+        self.state.lock().client.as_ref().map(|client| client.principal.clone())
     }
 
     /// Returns the reason why the connection must end, if an exchange has failed.
     pub(crate) fn failure(&self) -> Option<String> {
-        self.state().failure.clone()
+        self.state.lock().failure.clone()
     }
 
     /// Records that the client could not authenticate, which ends the connection. A SASL request at the wrong time is
     /// only refused, and does not end it.
     pub(crate) fn fail(&self, error: &AuthenticationError) {
         if !matches!(error, AuthenticationError::NotExpected) {
-            self.state().failure = Some(error.to_string());
+            self.state.lock().failure = Some(error.to_string());
         }
     }
 
     /// True if the client has to authenticate again before it may go on.
     pub(crate) fn has_expired(&self, now: Duration) -> bool {
-        let until = self.state().client.as_ref().and_then(|client| client.until);
+        let until = self.state.lock().client.as_ref().and_then(|client| client.until);
         until.is_some_and(|until| now >= until)
     }
 
@@ -146,7 +147,7 @@ impl Session {
     /// Begins an exchange with the mechanism that the client has chosen.
     pub(crate) fn choose(&self, name: &str) -> Result<(), AuthenticationError> {
         let chosen = self.mechanisms.iter().find(|mechanism| mechanism.as_str() == name);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // Only a client whose authentication expires may authenticate again.
         let is_expected = state.client.as_ref().is_none_or(|client| client.until.is_some());
         if self.mechanisms.is_empty() || !is_expected {
@@ -163,7 +164,7 @@ impl Session {
 
     /// Takes the progress of the exchange, for its next step. Until `put` is called, the session is idle.
     pub(super) fn take(&self) -> Result<Progress, AuthenticationError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match std::mem::replace(&mut state.progress, Progress::Idle) {
             Progress::Idle if self.mechanisms.is_empty() || state.client.is_some() => {
                 Err(AuthenticationError::NotExpected)
@@ -174,12 +175,12 @@ impl Session {
     }
 
     pub(super) fn put(&self, progress: Progress) {
-        self.state().progress = progress;
+        self.state.lock().progress = progress;
     }
 
     /// Ends the exchange with a client that has proved who it is.
     pub(super) fn finish(&self, client: Authenticated) -> Result<(), AuthenticationError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let known = state.client.as_ref().map(|client| client.principal.clone());
         match known {
             Some(known) if client.principal != known => {
@@ -191,10 +192,6 @@ impl Session {
                 Ok(())
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
     }
 }
 

@@ -1,9 +1,10 @@
 //! Calls to other brokers, of which there is a limited number at a time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -38,7 +39,7 @@ struct Places(Arc<Mutex<BTreeMap<BrokerId, Arc<Semaphore>>>>);
 
 impl Places {
     fn of(&self, broker: BrokerId) -> Arc<Semaphore> {
-        let mut all = self.0.lock().expect("no code panics while it holds this lock");
+        let mut all = self.0.lock();
         Arc::clone(all.entry(broker).or_insert_with(|| Arc::new(Semaphore::new(CALLS_MAX))))
     }
 }

@@ -11,11 +11,13 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
 use std::thread::Thread;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::clock::{SharedClock, nanoseconds};
 
@@ -142,7 +144,7 @@ impl Cores {
 
     /// Adds the spare core. Call it before the first instance computes.
     pub(super) fn add_spare(&self) {
-        self.state().spare = Spare::Free;
+        self.state.lock().spare = Spare::Free;
     }
 
     pub(crate) fn place(self: &Arc<Self>) -> Place {
@@ -175,15 +177,11 @@ impl Cores {
 
     /// True if no core was held since the last call. Then `ticker` is unparked as soon as one is taken.
     pub(super) fn may_sleep(&self, ticker: impl FnOnce() -> Thread) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_unused =
             !std::mem::take(&mut state.was_taken) && state.free == self.max && state.spare != Spare::Held;
         state.ticker = is_unused.then(ticker);
         is_unused
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -228,7 +226,7 @@ impl Place {
         let Some(queued) = &self.queued else {
             self.compute_debt = self.compute_debt.saturating_sub(now.saturating_sub(self.released_at));
             let is_long = self.compute_debt >= self.cores.slice_min;
-            let mut state = self.cores.state();
+            let mut state = self.cores.state.lock();
             if state.free > 0 {
                 state.free -= 1;
                 state.was_taken = true;
@@ -250,7 +248,7 @@ impl Place {
             self.queued = Some(Queued { ticket, is_long, since: now });
             return Poll::Pending;
         };
-        let mut state = self.cores.state();
+        let mut state = self.cores.state.lock();
         if let Some(waker) = state.queue(queued.is_long).get_mut(&queued.ticket) {
             waker.clone_from(context.waker());
             return Poll::Pending;
@@ -299,7 +297,7 @@ impl Drop for Computing<'_> {
     fn drop(&mut self) {
         let Some(queued) = self.0.queued.take() else { return };
         let cores = &self.0.cores;
-        if cores.state().queue(queued.is_long).remove(&queued.ticket).is_none() {
+        if cores.state.lock().queue(queued.is_long).remove(&queued.ticket).is_none() {
             drop(Core { cores, is_spare: false });
         }
     }
@@ -395,10 +393,10 @@ struct Core<'a> {
 impl Drop for Core<'_> {
     fn drop(&mut self) {
         if self.is_spare {
-            self.cores.state().spare = Spare::Free;
+            self.cores.state.lock().spare = Spare::Free;
             return;
         }
-        let next = self.cores.state().give_back();
+        let next = self.cores.state.lock().give_back();
         if let Some(waker) = next {
             waker.wake();
         }

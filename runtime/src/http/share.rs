@@ -1,8 +1,9 @@
 //! HTTP limits of one plugin in a pipeline. All of its instances share them, also after a restart.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 /// Maximum number of concurrent DNS lookups. A plugin whose names are never resolved cannot block more of the node's
@@ -35,7 +36,7 @@ type ByPlugin = BTreeMap<(String, String, u32), Weak<Share>>;
 
 impl Shares {
     pub(super) fn of(&self, pipeline: &str, plugin: &str, requests_max: u32) -> Arc<Share> {
-        let mut shares = self.0.lock().expect("no code panics while it holds this lock");
+        let mut shares = self.0.lock();
         shares.retain(|_, share| share.strong_count() > 0);
         let share = shares.entry((pipeline.to_owned(), plugin.to_owned(), requests_max)).or_default();
         share.upgrade().unwrap_or_else(|| {

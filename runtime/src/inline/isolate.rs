@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::answer::{InlineAnswer, InlineError, InlineRecords, answer};
 use super::spec::OnFailure;
@@ -38,7 +40,7 @@ impl CrashingRecords {
         if input.position != Position::View {
             return;
         }
-        let mut found = self.0.lock().expect("no code panics while it holds this lock");
+        let mut found = self.0.lock();
         if found.generation != generation {
             *found = CrashReasons { generation, reasons: BTreeMap::new() };
         }
@@ -51,7 +53,7 @@ impl CrashingRecords {
 
     /// Returns the known crashing records of a batch.
     fn of(&self, generation: u64, input: &InputBatch) -> Vec<Rejection> {
-        let found = self.0.lock().expect("no code panics while it holds this lock");
+        let found = self.0.lock();
         if input.position != Position::View || found.generation != generation || found.reasons.is_empty() {
             return Vec::new();
         }

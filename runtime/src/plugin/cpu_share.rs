@@ -3,8 +3,10 @@
 //! paid for afterwards.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::prefixes::PipelinePrefixes;
 
@@ -34,7 +36,7 @@ impl CpuAccounts {
         prefixes: &PipelinePrefixes,
         now: Duration,
     ) -> Arc<CpuAccount> {
-        let mut accounts = self.0.lock().expect("no code panics while it holds this lock");
+        let mut accounts = self.0.lock();
         // An account with full credit is the same as a new one, so it can be dropped.
         accounts.retain(|_, account| Arc::strong_count(account) > 1 || !account.is_as_new(now));
         let account = accounts.entry((version, percent));
@@ -51,18 +53,18 @@ impl CpuAccount {
 
     /// Adds `cpu` of CPU time, computed since `began`, to the debt.
     pub(crate) fn charge(&self, began: Duration, cpu: Duration) {
-        self.share.lock().expect("no code panics while it holds this lock").charge(began, cpu);
+        self.share.lock().charge(began, cpu);
         self.prefixes.charge(began, cpu);
     }
 
     /// Returns the time until which the next call must wait, or `None` if the plugin has no debt.
     pub(crate) fn owed_until(&self, now: Duration) -> Option<Duration> {
-        let own = self.share.lock().expect("no code panics while it holds this lock").owed_until(now);
+        let own = self.share.lock().owed_until(now);
         own.max(self.prefixes.owed_until(now))
     }
 
     fn is_as_new(&self, now: Duration) -> bool {
-        let share = self.share.lock().expect("no code panics while it holds this lock");
+        let share = self.share.lock();
         share.paid.saturating_add(SAVED_MAX) <= now
     }
 }
@@ -153,6 +155,6 @@ mod tests {
         // All holders of an account share it with later ones.
         assert!(Arc::ptr_eq(&of("a@1", 1, ms(6000)), &of("a@1", 1, ms(6000))));
         of("a@3", 1, ms(65_000));
-        assert_eq!(accounts.0.lock().unwrap().len(), 1, "what is paid for is forgotten");
+        assert_eq!(accounts.0.lock().len(), 1, "what is paid for is forgotten");
     }
 }

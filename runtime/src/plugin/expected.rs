@@ -4,7 +4,8 @@
 //! these lines out of the log.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+
+use parking_lot::Mutex;
 
 use crate::printable::printable;
 
@@ -29,7 +30,7 @@ impl Expected {
             (None, None) => return false,
         };
         let name = printable(name, NAME_BYTES_MAX);
-        let mut things = self.things();
+        let mut things = self.0.lock();
         if things.len() < THINGS_MAX || things.contains_key(&name) {
             *things.entry(name).or_default() |= is_found;
         }
@@ -38,11 +39,7 @@ impl Expected {
 
     /// Returns the name of each thing, and true if a record has had it.
     pub(crate) fn all(&self) -> BTreeMap<String, bool> {
-        self.things().clone()
-    }
-
-    fn things(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
-        self.0.lock().expect("no code panics while it holds this lock")
+        self.0.lock().clone()
     }
 }
 

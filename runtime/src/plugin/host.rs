@@ -1,7 +1,8 @@
 //! The host side of an instance: the log, and WASI without files, network, environment or arguments.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use wasmtime::component::{HasSelf, Linker, ResourceTable};
 use wasmtime::{ResourceLimiter, Result};
 use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
@@ -66,7 +67,7 @@ impl HostState {
         if level == LogLevel::Trace && self.capabilities.expected.note(&self.mask(message)) {
             return;
         }
-        self.log.lock().expect("no code panics while it holds this lock").line(level, message);
+        self.log.lock().line(level, message);
     }
 
     /// Returns the log, for messages about the plugin while the instance is not at hand.
@@ -88,12 +89,12 @@ impl HostState {
 
     /// Masks this value of a secret in all later log lines.
     pub(super) fn hide(&self, name: &str, secret: &[u8]) {
-        self.log.lock().expect("no code panics while it holds this lock").hide(name, secret);
+        self.log.lock().hide(name, secret);
     }
 
     /// Masks secrets in a text of the guest that people will read.
     pub(crate) fn mask(&self, text: &str) -> String {
-        self.log.lock().expect("no code panics while it holds this lock").mask(text).into_owned()
+        self.log.lock().mask(text).into_owned()
     }
 
     /// Returns the last lines that the plugin wrote to standard error, for instance a panic's message.

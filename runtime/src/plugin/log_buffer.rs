@@ -2,8 +2,9 @@
 //! its lines get here.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::log::{LogLevel, PluginLog};
@@ -102,7 +103,7 @@ impl PluginLogs {
 
     /// Returns the lines after number `after`, up to the limits of a response.
     pub fn after(&self, after: u64, filter: &LineFilter) -> LogLines {
-        let state = self.lock();
+        let state = self.state.lock();
         let first = state.lines.front().map_or(state.last + 1, |line| line.seq);
         // A number beyond the last line comes from another buffer or from a mistake.
         let after = after.min(state.last);
@@ -126,7 +127,7 @@ impl PluginLogs {
 
     /// Returns the last lines, up to the limits of a response.
     pub fn newest(&self, lines: usize, filter: &LineFilter) -> LogLines {
-        let state = self.lock();
+        let state = self.state.lock();
         let mut bytes = 0;
         let newest = state.lines.iter().rev().filter(|line| filter.matches(&line.origin));
         let newest = newest.take(lines.min(ANSWER_LINES_MAX)).take_while(|line| {
@@ -140,7 +141,7 @@ impl PluginLogs {
 
     fn push(&self, origin: &Arc<LineOrigin>, level: LogLevel, text: &str) {
         let time_ms = self.clock.wall_ms();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.last += 1;
         let seq = state.last;
         state.bytes += text.len() + LINE_BYTES;
@@ -150,10 +151,6 @@ impl PluginLogs {
             let oldest = state.lines.pop_front().expect("a line takes less than all may");
             state.bytes -= oldest.text.len() + LINE_BYTES;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -241,7 +238,7 @@ mod tests {
         assert_eq!(fixture.after(0, Some("b")), (Vec::new(), LINES_MAX as u64 + 5, 5));
         // Long lines are limited by their bytes.
         (0..2000).for_each(|_| fixture.log("a", &"x".repeat(4096)));
-        let state = fixture.logs.lock();
+        let state = fixture.logs.state.lock();
         assert!(state.bytes <= BYTES_MAX && state.lines.len() < 1100, "{} lines", state.lines.len());
         drop(state);
         let (lines, ..) = fixture.after(0, None);

@@ -1,8 +1,9 @@
 //! Metrics that plugins report. A plugin chooses the names, up to a limit. Pipeline and plugin are labels.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -61,10 +62,10 @@ impl PluginMetricFamilies {
 
     /// Removes the metrics of all plugins of `pipeline` that are not in use.
     pub(crate) fn retain(&self, pipeline: &str, is_used: impl Fn(&str) -> bool) {
-        self.names().retain(|(of, plugin), names| {
+        self.names.lock().retain(|(of, plugin), names| {
             let stays = of != pipeline || is_used(plugin);
             if !stays {
-                let names = names.lock().expect("no code panics while it holds this lock");
+                let names = names.lock();
                 for (name, metric) in names.iter() {
                     let labels = labels_of(pipeline, plugin, name);
                     match metric {
@@ -79,10 +80,6 @@ impl PluginMetricFamilies {
             }
             stays
         });
-    }
-
-    fn names(&self) -> MutexGuard<'_, BTreeMap<(String, String), Names>> {
-        self.names.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -127,7 +124,7 @@ pub(crate) struct PluginMetrics {
 impl PluginMetrics {
     pub(crate) fn new(families: &PluginMetricFamilies, pipeline: &str, plugin: &str) -> Self {
         let (pipeline, plugin) = (pipeline.to_owned(), plugin.to_owned());
-        let known = Arc::clone(families.names().entry((pipeline.clone(), plugin.clone())).or_default());
+        let known = Arc::clone(families.names.lock().entry((pipeline.clone(), plugin.clone())).or_default());
         Self { families: families.clone(), pipeline, plugin, known }
     }
 
@@ -187,7 +184,7 @@ impl PluginMetrics {
         make: impl FnOnce(&Labels) -> Metric,
         take: impl FnOnce(&Metric) -> bool,
     ) -> Result<(), MetricError> {
-        let mut known = self.known.lock().expect("no code panics while it holds this lock");
+        let mut known = self.known.lock();
         if !known.contains_key(name) {
             let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
             if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_legal) {

@@ -2,8 +2,10 @@
 //! several prefixes match a name, each of their limits holds.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::cpu_share::CpuShare;
 use super::error::SharedMemory;
@@ -42,7 +44,7 @@ pub(crate) struct PipelinePrefixes {
 impl Prefixes {
     /// Replaces all limits. A prefix keeps its debt unless its CPU limit changes.
     pub(crate) fn set_limits(&self, limits: &BTreeMap<String, PrefixLimits>) {
-        let mut accounts = self.lock();
+        let mut accounts = self.0.lock();
         let mut before = std::mem::take(&mut accounts.cpu);
         accounts.memory_bytes_max.clear();
         for (prefix, limits) in limits {
@@ -60,10 +62,6 @@ impl Prefixes {
     pub(crate) fn of(&self, pipeline: &str) -> PipelinePrefixes {
         PipelinePrefixes { all: self.clone(), pipeline: pipeline.into() }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Accounts> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
 }
 
 impl PipelinePrefixes {
@@ -73,7 +71,7 @@ impl PipelinePrefixes {
 
     /// Adds `cpu` of CPU time, computed since `began`, to the debt of each prefix.
     pub(super) fn charge(&self, began: Duration, cpu: Duration) {
-        for (_, account) in self.all.lock().cpu.iter_mut().filter(|(prefix, _)| self.has(prefix)) {
+        for (_, account) in self.all.0.lock().cpu.iter_mut().filter(|(prefix, _)| self.has(prefix)) {
             account.share.charge(began, cpu);
             account.throttled_until = account.share.owed_until(began + cpu).or(account.throttled_until);
         }
@@ -81,14 +79,14 @@ impl PipelinePrefixes {
 
     /// Returns the time until which the next call must wait, or `None` if no prefix has a debt.
     pub(super) fn owed_until(&self, now: Duration) -> Option<Duration> {
-        let accounts = self.all.lock();
+        let accounts = self.all.0.lock();
         let own = accounts.cpu.iter().filter(|(prefix, _)| self.has(prefix));
         own.filter_map(|(_, account)| account.share.owed_until(now)).max()
     }
 
     /// Returns a warning if the plugins of a prefix have had to wait for CPU time lately.
     pub(crate) fn cpu_warning(&self, now: Duration) -> Option<String> {
-        let accounts = self.all.lock();
+        let accounts = self.all.0.lock();
         let is_recent = |until: Duration| now < until.saturating_add(THROTTLE_SHOWN);
         let mut own = accounts.cpu.iter().filter(|(prefix, _)| self.has(prefix));
         let (prefix, account) = own.find(|(_, account)| account.throttled_until.is_some_and(is_recent))?;
@@ -98,14 +96,14 @@ impl PipelinePrefixes {
 
     /// Takes memory. Returns the limit that has too little left, and takes nothing then.
     pub(super) fn take_memory(&self, bytes: u64) -> Result<(), SharedMemory> {
-        let mut accounts = self.all.lock();
+        let mut accounts = self.all.0.lock();
         self.check_room(&accounts, bytes)?;
         *accounts.memory_bytes.entry(Arc::clone(&self.pipeline)).or_default() += bytes;
         Ok(())
     }
 
     pub(super) fn give_back_memory(&self, bytes: u64) {
-        let mut accounts = self.all.lock();
+        let mut accounts = self.all.0.lock();
         let left = accounts.memory_bytes.remove(&self.pipeline).unwrap_or(0).saturating_sub(bytes);
         if left > 0 {
             accounts.memory_bytes.insert(Arc::clone(&self.pipeline), left);
@@ -114,7 +112,7 @@ impl PipelinePrefixes {
 
     /// Returns a limit that was set below the memory that the plugins have.
     pub(crate) fn check_memory(&self) -> Result<(), SharedMemory> {
-        self.check_room(&self.all.lock(), 0)
+        self.check_room(&self.all.0.lock(), 0)
     }
 
     fn check_room(&self, accounts: &Accounts, more: u64) -> Result<(), SharedMemory> {

@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::io;
 use std::mem;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 use wasmtime_wasi::async_trait;
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
@@ -54,7 +55,7 @@ impl PluginStdio {
     /// Returns the last lines since the previous call, including an incomplete one. They explain why a plugin
     /// crashed. Several lines are needed because some languages print the cause first and a stack trace after it.
     pub(super) fn take_last_lines(&self) -> Option<String> {
-        let mut lines = self.lines.lock().expect("no code panics while it holds this lock");
+        let mut lines = self.lines.lock();
         if !lines.pending.is_empty() {
             self.end_line(&mut lines);
         }
@@ -64,11 +65,11 @@ impl PluginStdio {
 
     /// Discards the last lines, so that they do not explain a later crash.
     pub(super) fn forget_last_lines(&self) {
-        self.lines.lock().expect("no code panics while it holds this lock").take_last();
+        self.lines.lock().take_last();
     }
 
     pub(super) fn append(&self, mut bytes: &[u8]) {
-        let mut lines = self.lines.lock().expect("no code panics while it holds this lock");
+        let mut lines = self.lines.lock();
         while let Some(end) = bytes.iter().position(|byte| *byte == b'\n') {
             lines.push(&bytes[..end]);
             self.end_line(&mut lines);
@@ -83,7 +84,7 @@ impl PluginStdio {
         if line.trim().is_empty() || line.starts_with(BACKTRACE_NOTE) {
             return;
         }
-        self.log.lock().expect("no code panics while it holds this lock").line(self.level, &line);
+        self.log.lock().line(self.level, &line);
         if line.starts_with(PANIC.0) && line.contains(PANIC.1) {
             // The message follows. Earlier lines do not explain the panic, unless they are an exception.
             if !lines.is_exception {

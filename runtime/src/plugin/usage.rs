@@ -1,10 +1,11 @@
 //! The usage of a plugin: its calls, their times, its CPU time and its memory. Counts all instances in a stage
 //! and all versions.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::stage::{self, Usage};
+use parking_lot::Mutex;
 
 use super::cpu_share::CpuAccount;
 use super::usage_metrics::UsageMetrics;
@@ -46,12 +47,8 @@ impl PluginUsage {
     }
 
     pub(crate) fn status(&self) -> Usage {
-        let counts = self.lock().clone();
+        let counts = self.counts.lock().clone();
         counts.into_status()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -61,13 +58,13 @@ pub(crate) struct VersionUsage(Mutex<(Counts, u64)>);
 
 impl VersionUsage {
     pub(crate) fn count(&self, call: &CallUsage, rejected: usize) {
-        let (counts, records_rejected) = &mut *self.lock();
+        let (counts, records_rejected) = &mut *self.0.lock();
         counts.count(call);
         *records_rejected += rejected as u64;
     }
 
     pub(crate) fn status(&self) -> stage::VersionUsage {
-        let (counts, records_rejected) = self.lock().clone();
+        let (counts, records_rejected) = self.0.lock().clone();
         let Usage { calls, failed_calls, records_in, records_out, cpu_us, call_us_p50, call_us_p99, .. } =
             counts.into_status();
         stage::VersionUsage {
@@ -80,10 +77,6 @@ impl VersionUsage {
             call_us_p50,
             call_us_p99,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (Counts, u64)> {
-        self.0.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -135,7 +128,7 @@ impl InstanceUsage {
     /// Creates the usage of an instance whose computed time is charged to `account`.
     pub(crate) fn new(usage: Arc<PluginUsage>, account: Arc<CpuAccount>, memory_bytes: u64) -> Self {
         {
-            let mut counts = usage.lock();
+            let mut counts = usage.counts.lock();
             counts.status.instances += 1;
             counts.status.memory_bytes += memory_bytes;
         }
@@ -146,7 +139,7 @@ impl InstanceUsage {
     pub(crate) fn count(&mut self, call: &CallUsage, memory_bytes: u64) {
         self.usage.metrics.count(call);
         self.usage.metrics.change(0, signed(memory_bytes) - signed(self.memory_bytes));
-        let mut counts = self.usage.lock();
+        let mut counts = self.usage.counts.lock();
         counts.count(call);
         counts.status.memory_bytes = counts.status.memory_bytes - self.memory_bytes + memory_bytes;
         self.memory_bytes = memory_bytes;
@@ -172,7 +165,7 @@ impl InstanceUsage {
                 tokio::time::sleep(until.saturating_sub(now).min(CLOCK_CHECK_INTERVAL)).await;
                 now = clock.monotonic();
                 let waited = now.saturating_sub(before);
-                self.usage.lock().throttled += waited;
+                self.usage.counts.lock().throttled += waited;
                 self.usage.metrics.throttled.inc_by(waited.as_secs_f64());
             }
         }
@@ -186,7 +179,7 @@ impl InstanceUsage {
 impl Drop for InstanceUsage {
     fn drop(&mut self) {
         self.usage.metrics.change(-1, -signed(self.memory_bytes));
-        let mut counts = self.usage.lock();
+        let mut counts = self.usage.counts.lock();
         counts.status.instances -= 1;
         counts.status.memory_bytes -= self.memory_bytes;
     }

@@ -4,9 +4,10 @@
 //! told to stop ── grace: 3 to 25 s ──> TCP and HTTP end ── 2 s ──> the instance is terminated
 //! ```
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// Time for which connections work after the stop, unless the plugin asks for more; and the most that it gets.
@@ -27,7 +28,7 @@ pub(crate) struct Shutdown {
 impl Shutdown {
     /// Sets the grace, unless it has begun.
     pub(crate) fn extend(&self, grace: Duration) {
-        *self.asked.lock().expect("no code panics while it holds this lock") = Some(grace);
+        *self.asked.lock() = Some(grace);
     }
 
     pub(crate) fn is_extended(&self) -> bool {
@@ -47,7 +48,7 @@ impl Shutdown {
     }
 
     fn asked(&self) -> Option<Duration> {
-        *self.asked.lock().expect("no code panics while it holds this lock")
+        *self.asked.lock()
     }
 
     fn grace(&self) -> Duration {

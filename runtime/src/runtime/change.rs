@@ -16,7 +16,7 @@ pub enum Change {
 impl Runtime {
     /// Returns what `apply` would do to a stage that is not paused; none if this node does not have it.
     pub fn change_of(&self, spec: &StageSpec) -> Option<Change> {
-        let running = self.lock().get(&key(&spec.pipeline, &spec.name)).cloned();
+        let running = self.running.lock().get(&key(&spec.pipeline, &spec.name)).cloned();
         running.map(|running| running.change_to(spec))
     }
 

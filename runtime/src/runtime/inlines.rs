@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::change::{Change, inline_change};
 use super::{Applied, StageKey, key, swap};
@@ -43,7 +45,7 @@ impl Inlines {
                     continue;
                 }
             };
-            let replaced = self.lock().insert(key(pipeline, &name), started);
+            let replaced = self.0.lock().insert(key(pipeline, &name), started);
             match replaced {
                 Some(replaced) => {
                     replaced.stop().await;
@@ -68,18 +70,18 @@ impl Inlines {
     }
 
     pub(super) fn of(&self, pipeline: &str) -> Vec<Inline> {
-        let running = self.lock();
+        let running = self.0.lock();
         let own = running.iter().filter(|(key, _)| key.pipeline == pipeline);
         own.map(|(_, running)| running.inline.clone()).collect()
     }
 
     pub(super) fn status(&self) -> Vec<StageStatus> {
-        self.lock().values().map(|running| running.inline.shared().status()).collect()
+        self.0.lock().values().map(|running| running.inline.shared().status()).collect()
     }
 
     /// Returns the ingests and views of all other pipelines.
     pub(super) fn others(&self, pipeline: &str) -> Vec<Arc<StageShared>> {
-        let running = self.lock();
+        let running = self.0.lock();
         let others = running.iter().filter(|(key, _)| key.pipeline != pipeline);
         others.map(|(_, running)| Arc::clone(running.inline.shared())).collect()
     }
@@ -89,17 +91,13 @@ impl Inlines {
     }
 
     pub(super) fn find(&self, pipeline: &str, name: &str) -> Option<Inline> {
-        self.lock().get(&key(pipeline, name)).map(|running| running.inline.clone())
+        self.0.lock().get(&key(pipeline, name)).map(|running| running.inline.clone())
     }
 
     fn take(&self, wanted: impl Fn(&StageKey) -> bool) -> Vec<RunningInline> {
-        let mut running = self.lock();
+        let mut running = self.0.lock();
         let keys: Vec<StageKey> = running.keys().filter(|key| wanted(key)).cloned().collect();
         keys.iter().filter_map(|key| running.remove(key)).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<StageKey, RunningInline>> {
-        self.0.lock().expect("no code panics while it holds this lock")
     }
 }
 

@@ -2,9 +2,9 @@
 //! resumed.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
 use futures_util::future::BoxFuture;
+use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 use tokio_util::task::TaskTracker;
 
@@ -64,7 +64,7 @@ impl Runtime {
                     // From here on its tasks report the lag.
                     running.shared.metrics.set_stalled_lag(0);
                     let resumed = self.start(running.shared.current_spec());
-                    self.lock().insert(key(pipeline, &name), resumed);
+                    self.running.lock().insert(key(pipeline, &name), resumed);
                 }
                 _ => {}
             }
@@ -76,13 +76,13 @@ impl Runtime {
             if let Some(reason) = stage.shared.status().last_failure {
                 paused.shared.set_last_failure(&reason);
             }
-            self.lock().insert(key(pipeline, &stage.shared.spec.name), paused);
+            self.running.lock().insert(key(pipeline, &stage.shared.spec.name), paused);
         }
     }
 
     /// Returns the pauses of each pipeline.
     pub(super) fn pauses(&self) -> MutexGuard<'_, BTreeMap<String, Pauses>> {
-        self.pauses.lock().expect("no code panics while it holds this lock")
+        self.pauses.lock()
     }
 
     /// Creates a paused stage, which has no tasks.

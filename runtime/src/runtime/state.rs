@@ -74,7 +74,7 @@ impl Runtime {
 
     fn states(&self, pipeline: &str, stage: &str) -> Result<Arc<StageStates>, StateQueryError> {
         let names = || (pipeline.to_owned(), stage.to_owned());
-        let Some(running) = self.lock().get(&key(pipeline, stage)).cloned() else {
+        let Some(running) = self.running.lock().get(&key(pipeline, stage)).cloned() else {
             let (pipeline, stage) = names();
             return Err(StateQueryError::NoStage { pipeline, stage });
         };

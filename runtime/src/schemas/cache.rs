@@ -1,8 +1,10 @@
 //! Recent answers of the registry, for all plugins of a node.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::{Schema, SchemaKey, SubjectVersion};
 
@@ -60,7 +62,7 @@ impl Cache {
     /// deleted schema to another one. Other answers must also be younger than the instance that asks, which began at
     /// `started`: a stage sees the schemas that were registered with it.
     pub(crate) fn get(&self, question: &Question, now: Moment, started: Duration) -> Option<Answer> {
-        let entries = self.entries();
+        let entries = self.0.lock();
         let (answer, asked) = entries.answers.get(question)?;
         let age_max = if *answer == Answer::Nothing { MISSING_AGE_MAX } else { AGE_MAX };
         let is_recent = asked.time >= started && now.time.saturating_sub(asked.time) < age_max;
@@ -70,7 +72,8 @@ impl Cache {
 
     /// True if the registry has just answered this question. Its revision does not show changes that others have made.
     pub(crate) fn is_recent(&self, question: &Question, now: Moment) -> bool {
-        self.entries()
+        self.0
+            .lock()
             .answers
             .get(question)
             .is_some_and(|(_, asked)| now.time.saturating_sub(asked.time) < AGE_MAX)
@@ -78,7 +81,7 @@ impl Cache {
 
     /// Keeps an answer, unless it is about an unknown id: the next record may need a newer answer.
     pub(crate) fn put(&self, question: &Question, answer: &Answer, asked: Moment) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         if let Some((old, _)) = entries.answers.remove(question) {
             entries.bytes -= size(question, &old);
         }
@@ -92,10 +95,6 @@ impl Cache {
         }
         entries.bytes += bytes;
         entries.answers.insert(question.clone(), (answer.clone(), asked));
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -156,7 +155,7 @@ mod tests {
         let cache = Cache::default();
         cache.put(&Question::Schema(SchemaKey::Id(1)), &Answer::Nothing, at(0, 0));
         cache.put(&Question::Subjects { id: 1, with_deleted: false }, &Answer::Subjects([].into()), at(0, 0));
-        let entries = cache.entries();
+        let entries = cache.0.lock();
         assert_eq!((entries.answers.len(), entries.bytes), (0, 0));
     }
 

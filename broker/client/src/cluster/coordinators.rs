@@ -36,7 +36,7 @@ impl Cluster {
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> Result<O, ClientError>,
     ) -> Result<O, ClientError> {
-        let known = self.known().coordinators.get(coordinated).copied();
+        let known = self.known.lock().coordinators.get(coordinated).copied();
         let coordinator = match known {
             Some(coordinator) => coordinator,
             None => self.find_coordinator(coordinated).await?,
@@ -44,7 +44,7 @@ impl Cluster {
         let answer = self.call(Target::Broker(coordinator), limits, request, read);
         let answer = unless_replaced(answer, self.until_replaced(coordinated, coordinator)).await.flatten();
         if answer.as_ref().is_err_and(ClientError::is_misdirected) {
-            self.known().coordinators.remove(coordinated);
+            self.known.lock().coordinators.remove(coordinated);
         }
         answer
     }
@@ -56,7 +56,7 @@ impl Cluster {
         coordinated: &Coordinated,
         key: ApiKey,
     ) -> Result<(), ClientError> {
-        let known = self.known().coordinators.get(coordinated).copied();
+        let known = self.known.lock().coordinators.get(coordinated).copied();
         let Some(coordinator) = known else { return Ok(()) };
         Ok(self.connection((Target::Broker(coordinator), Purpose::of(key))).check_offered(key).await?)
     }
@@ -99,7 +99,7 @@ impl Cluster {
                     return Err(response.error_code);
                 }
                 self.connector.advertise(response.node_id, &response.host, response.port);
-                self.known().coordinators.insert(coordinated.clone(), response.node_id);
+                self.known.lock().coordinators.insert(coordinated.clone(), response.node_id);
                 Ok(response.node_id)
             });
             answer.await

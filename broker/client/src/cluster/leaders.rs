@@ -32,7 +32,7 @@ impl Cluster {
                 found = self.fetch_leaders(&topics).await?;
             }
         }
-        let known = self.known();
+        let known = self.known.lock();
         let leader = |partition: &TopicPartition| {
             let refusal = || match found.get(&*partition.topic) {
                 Some(Err(code)) => *code,
@@ -51,13 +51,13 @@ impl Cluster {
         if !self.is_external() {
             return NO_LEADER_EPOCH;
         }
-        let known = self.known().leader_epochs.get(partition).copied();
+        let known = self.known.lock().leader_epochs.get(partition).copied();
         known.filter(|(id, _)| *id == leader).map_or(NO_LEADER_EPOCH, |(_, epoch)| epoch)
     }
 
     /// Removes the leaders of these partitions from the cache, so that they are fetched again before they are used.
     pub(crate) fn forget_leaders<'a>(&self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         for partition in partitions {
             known.leaders.remove(partition);
         }
@@ -94,7 +94,7 @@ impl Cluster {
     }
 
     fn topics_without_leaders(&self, partitions: &[TopicPartition]) -> BTreeSet<Arc<str>> {
-        let known = self.known();
+        let known = self.known.lock();
         let unknown = partitions.iter().filter(|partition| !known.leaders.contains_key(*partition));
         unknown.map(|partition| Arc::clone(&partition.topic)).collect()
     }
@@ -136,7 +136,7 @@ impl Cluster {
             (leaders, found)
         });
         let (leaders, found) = answer.await?;
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if self.is_external() {
             known.leader_epochs.extend(leaders.iter().cloned());
         }

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
 use super::{Login, OpenError, Security, SecurityError, Socket, Timeouts};
@@ -78,14 +79,14 @@ impl SocketConnector {
             Target::Any => {
                 let mut addresses = self.bootstrap.to_vec();
                 if let Some(failures) = &self.failures {
-                    let advertised = self.advertised();
+                    let advertised = self.advertised.lock();
                     addresses.extend(advertised.values().filter(|at| !self.bootstrap.contains(at)).cloned());
                     let first = failures.load(Ordering::Relaxed) % addresses.len().max(1);
                     addresses.rotate_left(first);
                 }
                 addresses
             }
-            Target::Broker(id) => self.advertised().get(&id).cloned().into_iter().collect(),
+            Target::Broker(id) => self.advertised.lock().get(&id).cloned().into_iter().collect(),
         }
     }
 
@@ -115,10 +116,6 @@ impl SocketConnector {
         }
         Err(io::Error::other(format!("no broker answers at {addresses:?}")))
     }
-
-    fn advertised(&self) -> MutexGuard<'_, BTreeMap<i32, String>> {
-        self.advertised.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Connector for SocketConnector {
@@ -131,7 +128,7 @@ impl Connector for SocketConnector {
     }
 
     fn advertise(&self, broker: i32, host: &str, port: i32) {
-        self.advertised().insert(broker, format!("{host}:{port}"));
+        self.advertised.lock().insert(broker, format!("{host}:{port}"));
     }
 
     fn is_external(&self) -> bool {

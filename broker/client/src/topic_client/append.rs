@@ -96,7 +96,7 @@ impl TopicClient {
     /// tells both.
     async fn ready_leader(&self, of: &TopicPartition) -> Result<i32, ClientError> {
         let leader = self.leader(ApiKey::Produce, of).await?;
-        let has_answered = self.throttles().contains_key(&leader);
+        let has_answered = self.throttles.lock().contains_key(&leader);
         if !has_answered {
             let (empty, partitions) = (request(Vec::new()), std::slice::from_ref(of));
             let answer =

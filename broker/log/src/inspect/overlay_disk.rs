@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
 use crate::disk::{Access, DirLock, Disk, DiskFile, Space};
@@ -41,13 +42,9 @@ impl OverlayDisk {
         self.base.file_bytes(path)
     }
 
-    fn files(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Option<Arc<Mutex<OverlayFile>>>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the file at `path`, with its changes.
     fn file(&self, path: &Path) -> io::Result<Arc<Mutex<OverlayFile>>> {
-        match self.files().get(path) {
+        match self.files.lock().get(path) {
             Some(Some(file)) => return Ok(file.clone()),
             Some(None) => return Err(io::ErrorKind::NotFound.into()),
             None => {}
@@ -70,7 +67,7 @@ impl Disk for OverlayDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let files = self.files();
+        let files = self.files.lock();
         let mut names = self.base.list(dir)?;
         names.retain(|name| !files.contains_key(&dir.join(name)));
         let here = files.iter().filter(|(path, file)| file.is_some() && path.parent() == Some(dir));
@@ -87,14 +84,14 @@ impl Disk for OverlayDisk {
             Access::Write | Access::Read => self.file(path)?,
         };
         if access != Access::Read {
-            self.files().insert(path.to_owned(), Some(file.clone()));
+            self.files.lock().insert(path.to_owned(), Some(file.clone()));
         }
         Ok(Box::new(OverlayHandle { file }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file = self.file(from)?;
-        let mut files = self.files();
+        let mut files = self.files.lock();
         files.insert(from.to_owned(), None);
         files.insert(to.to_owned(), Some(file));
         Ok(())
@@ -102,7 +99,7 @@ impl Disk for OverlayDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.file(path)?;
-        self.files().insert(path.to_owned(), None);
+        self.files.lock().insert(path.to_owned(), None);
         Ok(())
     }
 
@@ -111,7 +108,7 @@ impl Disk for OverlayDisk {
     }
 
     fn drop_page_cache(&self, path: &Path) -> io::Result<()> {
-        if self.files().contains_key(path) { Ok(()) } else { self.base.drop_page_cache(path) }
+        if self.files.lock().contains_key(path) { Ok(()) } else { self.base.drop_page_cache(path) }
     }
 
     fn space(&self, _dir: &Path) -> io::Result<Space> {
@@ -121,7 +118,7 @@ impl Disk for OverlayDisk {
 
     fn file_bytes(&self, path: &Path) -> io::Result<u64> {
         let file = self.file(path)?;
-        let len = file.lock().unwrap_or_else(PoisonError::into_inner).len;
+        let len = file.lock().len;
         Ok(len)
     }
 }
@@ -129,12 +126,6 @@ impl Disk for OverlayDisk {
 #[derive(Debug)]
 struct OverlayHandle {
     file: Arc<Mutex<OverlayFile>>,
-}
-
-impl OverlayHandle {
-    fn lock(&self) -> MutexGuard<'_, OverlayFile> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl OverlayFile {
@@ -169,11 +160,11 @@ impl DiskFile for OverlayHandle {}
 
 impl StorageBackend for OverlayHandle {
     fn len(&self) -> Result<u64, BackendError> {
-        Ok(self.lock().len)
+        Ok(self.file.lock().len)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        let file = self.lock();
+        let file = self.file.lock();
         if offset + out.len() as u64 > file.len {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
@@ -192,7 +183,7 @@ impl StorageBackend for OverlayHandle {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        let mut file = self.lock();
+        let mut file = self.file.lock();
         if len < file.len {
             file.base_len = file.base_len.min(len);
             let end = len.div_ceil(PAGE_BYTES as u64);
@@ -213,7 +204,7 @@ impl StorageBackend for OverlayHandle {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        let mut file = self.lock();
+        let mut file = self.file.lock();
         file.len = file.len.max(offset + data.len() as u64);
         let mut at = 0;
         for (page, within, part) in parts(offset, data.len()) {

@@ -1,11 +1,12 @@
 //! ConsumerGroupHeartbeat: joins, stays in or leaves a consumer group, and returns the member's partitions (KIP-848).
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use millstream_wire::ErrorCode;
 use millstream_wire::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use millstream_wire::consumer_group_heartbeat_response::{self as response, ConsumerGroupHeartbeatResponse};
+use parking_lot::Mutex;
 
 use crate::api::error_code::of_group;
 use crate::api::{Needs, Refused, RequestContext};
@@ -177,7 +178,7 @@ fn visible(broker: &Broker, context: &RequestContext, matched: TopicNames) -> To
         return matched;
     }
     let image = Arc::downgrade(&broker.metadata.image());
-    let mut last = context.peer.visible_topics.0.lock().expect("no code panics while it holds this lock");
+    let mut last = context.peer.visible_topics.0.lock();
     if let Some(last) = last.as_ref().filter(|last| last.image.ptr_eq(&image) && last.matched == matched) {
         return Arc::clone(&last.visible);
     }

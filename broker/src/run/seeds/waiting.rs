@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -129,7 +130,7 @@ impl Waiting {
     /// Asks the seeds. If none has a cluster, adds the answer of a survivor that has the known one.
     async fn survey(&self) -> Vec<Reply> {
         let mut replies = self.seeds.survey().await;
-        let survivor = self.survivor().clone();
+        let survivor = self.survivor.lock().clone();
         if let Some(address) = survivor.filter(|_| replies.iter().all(|reply| reply.cluster().is_none())) {
             let reply = self.seeds.ask(&address, None).await;
             if reply.cluster().is_some_and(|id| self.known.hear_of(id)) {
@@ -185,10 +186,6 @@ impl Waiting {
              seeds with `--forget-cluster={id}` (cluster.forget.id)"
         ))
     }
-
-    fn survivor(&self) -> MutexGuard<'_, Option<String>> {
-        self.survivor.lock().expect("no code panics while it holds this lock")
-    }
 }
 
 /// Logs a reason that is new, and repeats it from time to time. `logged` has the last one.
@@ -221,7 +218,7 @@ impl Service for Waiting {
         if api_key == InviteSeed::API_KEY {
             return Some(read(body).and_then(|InviteSeed { cluster_id, address }| {
                 if self.known.hear_of(cluster_id) {
-                    *self.survivor() = Some(address);
+                    *self.survivor.lock() = Some(address);
                 }
                 codec::encode(&SeedInvited).map_err(|error| error.to_string())
             }));

@@ -98,7 +98,7 @@ fn plugins_compute_on_no_more_than_the_allowed_cores() {
     assert_eq!(third.computing.waited(), Duration::from_millis(7));
     assert_eq!((cores.waited(), third.computing.0.held.total()), (Duration::from_millis(7), SLICE));
     give_back(second);
-    assert_eq!(cores.state().free, 2);
+    assert_eq!(cores.state.lock().free, 2);
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn only_short_calls_of_an_instance_that_ends_its_calls_take_the_spare_core() {
     drop(call);
     assert!(Looping::new(&mut proven, &clock, SLICE).poll(), "the next call begins anew");
     give_back(holder);
-    assert_eq!(cores.state().free, 1);
+    assert_eq!(cores.state.lock().free, 1);
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn the_ticker_sleeps_only_while_no_core_is_held() {
     let may_sleep = || cores.may_sleep(std::thread::current);
     assert!(may_sleep());
     let holder = hold(&cores);
-    assert!(cores.state().ticker.is_none(), "it is woken");
+    assert!(cores.state.lock().ticker.is_none(), "it is woken");
     assert!(!may_sleep() && !may_sleep());
     give_back(holder);
     assert!(may_sleep());
@@ -207,7 +207,7 @@ fn an_instance_that_rests_less_than_it_computes_is_long_running() {
         }
         let holder = hold(&cores);
         assert!(!looping.poll());
-        let is_long = !cores.state().long.is_empty();
+        let is_long = !cores.state.lock().long.is_empty();
         drop(looping);
         give_back(holder);
         is_long
@@ -226,11 +226,11 @@ fn an_instance_that_is_dropped_while_queued_keeps_no_core() {
     let mut queued = Looping::new(&mut place, &clock, SLICE);
     assert!(!queued.poll());
     drop(queued);
-    assert!(cores.state().short.is_empty());
+    assert!(cores.state.lock().short.is_empty());
     let mut given = Looping::new(&mut place, &clock, SLICE);
     assert!(!given.poll());
     give_back(holder);
-    assert_eq!(cores.state().free, 0);
+    assert_eq!(cores.state.lock().free, 0);
     drop(given);
-    assert_eq!(cores.state().free, 1);
+    assert_eq!(cores.state.lock().free, 1);
 }

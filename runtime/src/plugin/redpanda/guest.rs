@@ -2,10 +2,11 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use wasmtime::{InstancePre, Memory, Store};
 
 use super::handoff::BatchHandoff;
@@ -181,7 +182,7 @@ impl State {
     }
 
     pub(super) fn warn(&self, message: &str) {
-        self.log.lock().expect("no code panics while it holds this lock").line(LogLevel::Warn, message);
+        self.log.lock().line(LogLevel::Warn, message);
     }
 
     /// Restarts the guest's time budget, with `budget` as its limit.

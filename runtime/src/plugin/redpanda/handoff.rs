@@ -2,8 +2,9 @@
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
+
+use parking_lot::Mutex;
 
 use super::job::Job;
 
@@ -28,12 +29,12 @@ enum Slot {
 
 impl BatchHandoff {
     pub(super) fn offer(&self, job: Box<Job>) {
-        *self.lock() = Slot::Offered(job);
+        *self.slot.lock() = Slot::Offered(job);
     }
 
     /// Returns the batch that the guest has finished, or `None` if the guest does not wait for a batch.
     pub(super) fn collect(&self) -> Option<Option<Box<Job>>> {
-        match &mut *self.lock() {
+        match &mut *self.slot.lock() {
             Slot::Waiting(done) => Some(done.take()),
             Slot::Busy | Slot::Offered(_) => None,
         }
@@ -46,7 +47,7 @@ impl BatchHandoff {
     /// Called for the guest: returns the finished batch to the host and waits for the next one.
     pub(super) async fn next(&self, done: Option<Box<Job>>, memory_bytes: u64) -> Box<Job> {
         self.memory_bytes.store(memory_bytes, Ordering::Relaxed);
-        *self.lock() = Slot::Waiting(done);
+        *self.slot.lock() = Slot::Waiting(done);
         let take = |slot: &mut Slot| match std::mem::take(slot) {
             Slot::Offered(job) => Poll::Ready(job),
             other => {
@@ -54,10 +55,6 @@ impl BatchHandoff {
                 Poll::Pending
             }
         };
-        poll_fn(|_| take(&mut self.lock())).await
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Slot> {
-        self.slot.lock().expect("no code panics while it holds this lock")
+        poll_fn(|_| take(&mut self.slot.lock())).await
     }
 }

@@ -2,9 +2,10 @@
 //! `crate::http` sends it.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use http::{Method, Request, uri};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wasmtime_wasi_http::{
@@ -96,7 +97,7 @@ impl WasiHttpHooks for Requests {
             metrics.http_request(outcome(&sent));
             sent.map_err(|Failure { error, line }| {
                 if let Some(line) = line {
-                    let mut log = log.lock().expect("no code panics while it holds this lock");
+                    let mut log = log.lock();
                     log.line(LogLevel::Warn, &line);
                 }
                 error
@@ -137,7 +138,7 @@ impl Requests {
             self.references.resolve(request.headers_mut(), &self.environment.secrets, HEAD_BYTES_MAX);
         let secrets = resolved.map_err(|reason| refused(&reason))?;
         // A server may return a secret in its response, which the plugin may then log.
-        let mut log = self.log.lock().expect("no code panics while it holds this lock");
+        let mut log = self.log.lock();
         secrets.iter().for_each(|(name, secret)| log.hide(name, secret.as_bytes()));
         drop(log);
         let share = Arc::clone(&self.share);

@@ -1,9 +1,10 @@
 //! Tells the stages of a pipeline in memory how far those upstream have come.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 use crate::pipeline::{PipelineSpec, flow_to};
 use crate::stage::StageSpec;
@@ -36,12 +37,12 @@ impl MemoryFlows {
     }
 
     pub(super) fn raise_clocks(&self, time_ms: i64) {
-        let clocks_min = &mut self.requests().clocks_min;
+        let clocks_min = &mut self.requests.lock().clocks_min;
         *clocks_min = (*clocks_min).max(Some(time_ms));
     }
 
     pub(super) fn request_flush(&self, flush: Option<(String, u64)>) {
-        self.requests().flush = flush;
+        self.requests.lock().flush = flush;
     }
 
     /// True if the stage has not committed all records of its inputs.
@@ -51,10 +52,6 @@ impl MemoryFlows {
             let mut ends = (0..).zip(self.cluster.end_offsets(topic));
             ends.any(|(partition, end)| committed(partition).map_or(0, |offset| offset.next_offset) < end)
         })
-    }
-
-    fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.requests.lock().expect("no code panics while it holds this lock")
     }
 
     fn reading(&self, group: &str, topic: &str, partition: i32, end: i64) -> Reading {
@@ -70,7 +67,7 @@ impl MemoryFlows {
         };
         let mut readings: Vec<Vec<Reading>> =
             stage.inputs.iter().map(|input| of_topic(&input.topic)).collect();
-        let Some(clocks_min) = self.requests().clocks_min else { return readings };
+        let Some(clocks_min) = self.requests.lock().clocks_min else { return readings };
         let mut notes = readings.iter().flatten().filter_map(|reading| reading.note.as_ref());
         let sets = stage.timing == Timing::Sets || notes.any(|note| note.basis == Basis::Set);
         for reading in readings.iter_mut().flatten() {
@@ -104,6 +101,6 @@ impl Flows for MemoryFlows {
     }
 
     fn flush(&self, _pipeline: &str, stage: &str) -> Option<u64> {
-        self.requests().flush.as_ref().filter(|(name, _)| name == stage).map(|(_, number)| *number)
+        self.requests.lock().flush.as_ref().filter(|(name, _)| name == stage).map(|(_, number)| *number)
     }
 }

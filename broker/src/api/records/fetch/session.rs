@@ -6,10 +6,11 @@
 //! keep to one. A client that has connected again gets FETCH_SESSION_ID_NOT_FOUND, and begins a new session.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_wire::ErrorCode;
+use parking_lot::Mutex;
 
 use super::wanted::WantedPartitions;
 use crate::memory::{FetchSessions, SessionHolder, SessionPlace};
@@ -66,7 +67,7 @@ impl ConnectionSession {
             self.0.evict(id);
             return Ok(FetchSession::new(has_topic_ids));
         }
-        let mut held = self.0.session();
+        let mut held = self.0.0.lock();
         let Some(session) = held.as_mut().filter(|session| session.has_id(id)) else {
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         };
@@ -90,7 +91,7 @@ impl ConnectionSession {
         let place = session.place.take().or_else(|| places.enter(partitions, holder, now));
         let Some(place) = place else { return NO_SESSION };
         let id = place.id();
-        *self.0.session() = Some(FetchSession { place: Some(place), ..session });
+        *self.0.0.lock() = Some(FetchSession { place: Some(place), ..session });
         // Only now, because a session that is not here can't be evicted.
         match places.touch(id, partitions, now) {
             true => id,
@@ -102,15 +103,9 @@ impl ConnectionSession {
     }
 }
 
-impl Holder {
-    fn session(&self) -> MutexGuard<'_, Option<FetchSession>> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
-}
-
 impl SessionHolder for Holder {
     fn evict(&self, id: i32) {
-        drop(self.session().take_if(|session| session.has_id(id)));
+        drop(self.0.lock().take_if(|session| session.has_id(id)));
     }
 }
 
