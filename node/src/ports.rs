@@ -5,6 +5,7 @@ mod placement;
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -16,7 +17,7 @@ use millstream_client::{
     TransportError,
 };
 use millstream_pipelines::{StateStores, TRANSACTIONAL_ID_PREFIX, client_id_of};
-use millstream_runtime::stage::{Delivery, PortError, PortFactory, PortRequest};
+use millstream_runtime::stage::{AnyPort, Delivery, PortError, PortFactory, PortRequest};
 use millstream_runtime::state::StateBackend;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -35,10 +36,9 @@ impl LocalPorts {
     }
 }
 
+#[async_trait]
 impl PortFactory for LocalPorts {
-    type Port = ClientPort;
-
-    async fn open(&self, request: PortRequest) -> Result<Self::Port, PortError> {
+    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
         let client_id = client_id_of(&request.pipeline, &request.stage);
         let config = PortConfig {
             reads_as: request.reads_as.clone(),
@@ -58,9 +58,9 @@ impl PortFactory for LocalPorts {
                 port.spawn_evictions(connector.clone(), tasks, |eviction| {
                     evict_fenced(Arc::clone(connector), request, eviction)
                 });
-                Ok(port)
+                Ok(Box::new(port))
             }
-            Delivery::AtLeastOnce => Ok(ClientPort::open(connector.clone(), config, tasks)),
+            Delivery::AtLeastOnce => Ok(Box::new(ClientPort::open(connector.clone(), config, tasks))),
         }
     }
 }

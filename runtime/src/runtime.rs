@@ -97,7 +97,7 @@ impl Runtime {
     ) -> Self {
         let (events, event_receiver) = mpsc::channel(EVENTS_MAX);
         Self {
-            factory: AnyFactory::new(factory),
+            factory: Arc::new(factory),
             metrics,
             logs: Arc::new(PluginLogs::new(Arc::clone(&clock))),
             clock,

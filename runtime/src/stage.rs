@@ -38,8 +38,8 @@ pub use rejection::headers as dead_letter_headers;
 
 pub use deployment::{Canary, RolledBack};
 pub use millstream_port::{
-    Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
-    PortRequest, RunnerPort, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,
+    AnyFactory, AnyPort, Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError,
+    PortFactory, PortRequest, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,
     TopicRules, on_beat,
 };
 pub use observe::consumer_lag::consumer_lag;
@@ -61,7 +61,6 @@ pub(crate) use observe::tap::TappedBatch;
 pub(crate) use output::assemble::Assembler;
 pub(crate) use output::repartition::with_source;
 pub(crate) use output::topic::OutputTopic;
-pub(crate) use ports::any_port::{AnyFactory, AnyPort};
 pub(crate) use rejection::encoding::{Cause, Original};
 pub(crate) use rejection::halving::Halving;
 pub(crate) use rejection::letter::Letter;

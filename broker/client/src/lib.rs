@@ -1,4 +1,4 @@
-//! The Kafka client of stages, sources and sinks: a [`RunnerPort`](millstream_port::RunnerPort) that sends
+//! The Kafka client of stages, sources and sinks: a [`StagePort`](millstream_port::StagePort) that sends
 //! Kafka's own requests.
 //!
 //! ```text

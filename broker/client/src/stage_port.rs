@@ -6,11 +6,11 @@ mod port_producer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use millstream_port::{
-    Commit, CommittedOffset, Polled, PortError, RunnerPort, SeekTo, StagePort, TopicInfo, TopicPartition,
+    Commit, CommittedOffset, Polled, PortError, SeekTo, StagePort, TopicInfo, TopicPartition,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -88,6 +88,26 @@ impl ClientPort {
             let producer = PortProducer::transactional(&cluster, transactional_id).await;
             let producer = producer.map_err(|error| error.to_port_error())?;
             Ok(Self::start(connector, config, tasks, cluster, producer))
+        })
+    }
+
+    /// Leaves the group.
+    pub fn close(self) -> BoxFuture<'static, ()> {
+        let Self { member, stop, producer, .. } = self;
+        Box::pin(async move {
+            drop(stop);
+            if let PortProducer::Transactional(mut producer) = producer.into_inner()
+                // The member leaves its group in the meantime.
+                && let Err(error) = producer.abort().await
+            {
+                tracing::debug!(target: LOG_TARGET, %error, "another producer has taken over the transaction");
+            }
+            let Some(member) = member else { return };
+            if let Err(error) = member.await
+                && error.is_panic()
+            {
+                std::panic::resume_unwind(error.into_panic());
+            }
         })
     }
 
@@ -324,85 +344,26 @@ impl ClientPort {
             }
         }
     }
-
-    fn describe_with_retries<'a>(
-        &'a self,
-        topics: &'a [Arc<str>],
-    ) -> BoxFuture<'a, Result<Vec<Option<TopicInfo>>, PortError>> {
-        Box::pin(async move {
-            let described = retry(RETRY_TIMEOUT, || self.try_describe_topics(topics)).await;
-            described.map_err(|error| error.to_port_error())
-        })
-    }
-
-    fn committed_with_retries<'a>(
-        &'a self,
-        partitions: &'a [TopicPartition],
-    ) -> BoxFuture<'a, Result<Vec<Option<i64>>, PortError>> {
-        Box::pin(async move {
-            let found = retry(RETRY_TIMEOUT, || self.group.committed(partitions)).await;
-            let found = found.map_err(|error| error.to_port_error())?;
-            Ok(partitions.iter().map(|partition| found.get(partition).copied()).collect())
-        })
-    }
-
-    fn last_value_with_retries<'a>(
-        &'a self,
-        partition: &'a TopicPartition,
-        key: &'a [u8],
-    ) -> BoxFuture<'a, Result<Option<Bytes>, PortError>> {
-        Box::pin(async move {
-            self.end_last_transaction().await.map_err(|error| error.to_port_error())?;
-            let found = retry(RETRY_TIMEOUT, || last_value(&self.cluster, partition, key));
-            // A partition without a leader yields neither records nor an error.
-            let late = |_| PortError::Unavailable(format!("{} was not read in time", partition.topic));
-            let found = tokio::time::timeout(RETRY_TIMEOUT, found).await.map_err(late)?;
-            found.map_err(|error| error.to_port_error())
-        })
-    }
 }
 
-// The futures are boxed, so that their code is compiled in this crate.
+#[async_trait]
 impl StagePort for ClientPort {
-    fn poll(&self, max_wait: Duration) -> impl Future<Output = Result<Polled, PortError>> + Send {
-        async move {
-            match tokio::time::timeout(max_wait, self.poll_inbox()).await {
-                Ok(polled) => polled.map_err(|error| error.to_port_error()),
-                Err(_) => Ok(Polled::default()),
-            }
+    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
+        match tokio::time::timeout(max_wait, self.poll_inbox()).await {
+            Ok(polled) => polled.map_err(|error| error.to_port_error()),
+            Err(_) => Ok(Polled::default()),
         }
-        .boxed()
     }
 
-    fn commit(&self, commit: Commit) -> impl Future<Output = Result<(), PortError>> + Send {
-        async move { self.write(commit).await.map_err(|error| error.to_port_error()) }.boxed()
+    async fn commit(&self, commit: Commit) -> Result<(), PortError> {
+        self.write(commit).await.map_err(|error| error.to_port_error())
     }
 
     async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError> {
-        self.describe_with_retries(topics).await
+        let described = retry(RETRY_TIMEOUT, || self.try_describe_topics(topics)).await;
+        described.map_err(|error| error.to_port_error())
     }
 
-    fn close(self) -> impl Future<Output = ()> + Send {
-        async move {
-        let Self { member, stop, producer, .. } = self;
-        drop(stop);
-        if let PortProducer::Transactional(mut producer) = producer.into_inner()
-            // The member leaves its group in the meantime.
-            && let Err(error) = producer.abort().await
-        {
-            tracing::debug!(target: LOG_TARGET, %error, "another producer has taken over the transaction");
-        }
-        let Some(member) = member else { return };
-        if let Err(error) = member.await
-            && error.is_panic()
-        {
-            std::panic::resume_unwind(error.into_panic());
-        }
-}.boxed()
-    }
-}
-
-impl RunnerPort for ClientPort {
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
         if let Some(reported) = self.reported() {
             self.seeks.request(reported.serial, partition, to);
@@ -410,7 +371,9 @@ impl RunnerPort for ClientPort {
     }
 
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        self.committed_with_retries(partitions).await
+        let found = retry(RETRY_TIMEOUT, || self.group.committed(partitions)).await;
+        let found = found.map_err(|error| error.to_port_error())?;
+        Ok(partitions.iter().map(|partition| found.get(partition).copied()).collect())
     }
 
     async fn last_commits(
@@ -428,7 +391,16 @@ impl RunnerPort for ClientPort {
     }
 
     async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
-        self.last_value_with_retries(partition, key).await
+        self.end_last_transaction().await.map_err(|error| error.to_port_error())?;
+        let found = retry(RETRY_TIMEOUT, || last_value(&self.cluster, partition, key));
+        // A partition without a leader yields neither records nor an error.
+        let late = |_| PortError::Unavailable(format!("{} was not read in time", partition.topic));
+        let found = tokio::time::timeout(RETRY_TIMEOUT, found).await.map_err(late)?;
+        found.map_err(|error| error.to_port_error())
+    }
+
+    async fn close(self: Box<Self>) {
+        Self::close(*self).await;
     }
 }
 

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use millstream_client::{ClientPort, Connector, Eviction, PortConfig};
 use millstream_pipelines::backend::{Documents as _, Peers as _};
 use millstream_pipelines::{KafkaBackend, client_id_of, grows_with_input};
 use millstream_runtime::stage::{
-    Commit, CommittedOffset, Delivery, Polled, PortError, PortFactory, PortRequest, REPARTITION_PREFIX,
-    RunnerPort, SeekTo, StagePort, TopicInfo, TopicPartition,
+    AnyPort, Commit, CommittedOffset, Delivery, Polled, PortError, PortFactory, PortRequest,
+    REPARTITION_PREFIX, SeekTo, StagePort, TopicInfo, TopicPartition,
 };
 use millstream_runtime::state::{Changelog, Placement};
 use tokio_util::task::TaskTracker;
@@ -23,10 +24,9 @@ pub(super) struct KafkaPorts {
     pub(super) tasks: TaskTracker,
 }
 
+#[async_trait]
 impl PortFactory for KafkaPorts {
-    type Port = KafkaPort;
-
-    async fn open(&self, request: PortRequest) -> Result<KafkaPort, PortError> {
+    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
         let Self { backend, connector, tasks } = self;
         backend.check_offsets(&request).await?;
         let client_id = client_id_of(&request.pipeline, &request.stage);
@@ -49,7 +49,7 @@ impl PortFactory for KafkaPorts {
             }
             Delivery::AtLeastOnce => ClientPort::open(Arc::clone(connector), config, tasks),
         };
-        Ok(KafkaPort { port, backend: Arc::clone(backend), may_outgrow_state })
+        Ok(Box::new(KafkaPort { port, backend: Arc::clone(backend), may_outgrow_state }))
     }
 }
 
@@ -83,6 +83,7 @@ pub(super) struct KafkaPort {
     may_outgrow_state: Vec<String>,
 }
 
+#[async_trait]
 impl StagePort for KafkaPort {
     /// A stage with state must stop before it maps a record that was written after its input has grown. Nobody tells a
     /// worker of new partitions, so it asks after each fetch.
@@ -102,12 +103,6 @@ impl StagePort for KafkaPort {
         self.port.describe_topics(topics).await
     }
 
-    async fn close(self) {
-        self.port.close().await;
-    }
-}
-
-impl RunnerPort for KafkaPort {
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
         self.port.seek(partition, to);
     }
@@ -125,6 +120,10 @@ impl RunnerPort for KafkaPort {
 
     async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
         self.port.last_value(partition, key).await
+    }
+
+    async fn close(self: Box<Self>) {
+        self.port.close().await;
     }
 }
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use millstream_record::{BatchBuilder, RecordBatch};
 
 use crate::{
-    Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortFactory, PortRequest,
-    RunnerPort, SeekTo, SkipReporter, StagePort, TopicInfo, TopicPartition, TopicRules,
+    AnyPort, Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortFactory,
+    PortRequest, SeekTo, SkipReporter, TopicInfo, TopicPartition, TopicRules,
 };
 
 const WAIT: Duration = Duration::from_millis(200);
@@ -81,7 +81,7 @@ fn member(stage: &str, from: &[&str], delivery: Delivery) -> PortRequest {
 }
 
 /// Checks seeks. The partition contains "A" and "B", and the port has read both.
-async fn check_seeks(port: &impl RunnerPort, topic: &str) {
+async fn check_seeks(port: &AnyPort, topic: &str) {
     let partition = TopicPartition { topic: topic.into(), partition: 0 };
     let nobody = TopicPartition { topic: "no-such-topic".into(), partition: 7 };
     assert_eq!(port.committed(&[nobody.clone(), partition.clone()]).await, Ok(vec![None, None]));
@@ -127,7 +127,7 @@ async fn check_positions<F: PortFactory>(factory: &F, topic: &str, delivery: Del
 }
 
 /// Polls until there are records. The markers of transactions come alone sometimes.
-async fn fetch(port: &impl StagePort) -> FetchedPartition {
+async fn fetch(port: &AnyPort) -> FetchedPartition {
     for _ in 0..EMPTY_POLLS_MAX {
         let mut polled = port.poll(WAIT).await.expect("the poll works");
         if has_records(&polled)

@@ -26,9 +26,9 @@ pub use changelog::{
     CHANGELOG_PREFIX, Changelog, ChangelogBounds, ChangelogPart, Changelogs, Placement, StateError,
     TABLE_SEPARATOR, TopicEnds, changelog_topic,
 };
-pub use request::{Delivery, PortFactory, PortRequest, SkipReporter};
+pub use request::{AnyFactory, Delivery, PortFactory, PortRequest, SkipReporter};
 pub use stage_port::{
-    Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, RunnerPort, SeekTo, StagePort,
+    AnyPort, Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, SeekTo, StagePort,
     TopicPartition,
 };
 pub use stored_name::StoredName;

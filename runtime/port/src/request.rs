@@ -4,15 +4,18 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::stage_port::{PortError, RunnerPort, TopicPartition};
+use async_trait::async_trait;
+
+use crate::stage_port::{AnyPort, PortError, TopicPartition};
 use crate::stored_name::StoredName;
 
 /// Opens the ports of stages, sources and sinks.
+#[async_trait]
 pub trait PortFactory: Send + Sync + 'static {
-    type Port: RunnerPort;
-
-    fn open(&self, request: PortRequest) -> impl Future<Output = Result<Self::Port, PortError>> + Send;
+    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError>;
 }
+
+pub type AnyFactory = Arc<dyn PortFactory>;
 
 /// The member that a port is opened for.
 #[derive(Debug, Clone)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::topic::TopicInfo;
@@ -90,26 +91,42 @@ pub enum PortError {
 ///
 /// `poll` and `commit` may be in flight at the same time, one of each. Both are dropped without notice when the
 /// stage stops.
+#[async_trait]
 pub trait StagePort: Send + Sync + 'static {
     /// Waits at most `max_wait` for records or a change of assignment.
-    fn poll(&self, max_wait: Duration) -> impl Future<Output = Result<Polled, PortError>> + Send;
+    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError>;
 
     /// Writes the outputs and the position, and commits the offsets.
     ///
     /// With `Delivery::ExactlyOnce`, readers of committed records see all of this or nothing. After an error, they
     /// see nothing, unless it is [`PortError::Undecided`] or [`PortError::Fenced`]. With `Delivery::AtLeastOnce`,
     /// outputs may have been written in spite of an error.
-    fn commit(&self, commit: Commit) -> impl Future<Output = Result<(), PortError>> + Send;
+    async fn commit(&self, commit: Commit) -> Result<(), PortError>;
 
     /// Returns partitions and limits of each topic; none for a topic that does not exist.
-    fn describe_topics(
+    async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError>;
+
+    /// Moves the position of an assigned partition. Later polls return records from there. Does nothing if the
+    /// partition is not assigned.
+    fn seek(&self, partition: &TopicPartition, to: SeekTo);
+
+    /// Returns the group's committed offset of each partition, in their order.
+    async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError>;
+
+    /// Does the same, with the metadata of the offsets. It does not wait for open transactions.
+    async fn last_commits(
         &self,
-        topics: &[Arc<str>],
-    ) -> impl Future<Output = Result<Vec<Option<TopicInfo>>, PortError>> + Send;
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Option<CommittedOffset>>, PortError>;
+
+    /// Returns the value of the partition's last record with this key.
+    async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError>;
 
     /// Leaves the group.
-    fn close(self) -> impl Future<Output = ()> + Send;
+    async fn close(self: Box<Self>);
 }
+
+pub type AnyPort = Box<dyn StagePort>;
 
 /// The next position of a member in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,30 +139,4 @@ pub enum SeekTo {
     End,
     /// No records are read until the next seek.
     Paused,
-}
-
-/// The additional interface for sources and sinks.
-pub trait RunnerPort: StagePort {
-    /// Moves the position of an assigned partition. Later polls return records from there. Does nothing if the
-    /// partition is not assigned.
-    fn seek(&self, partition: &TopicPartition, to: SeekTo);
-
-    /// Returns the group's committed offset of each partition, in their order.
-    fn committed(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> impl Future<Output = Result<Vec<Option<i64>>, PortError>> + Send;
-
-    /// Does the same, with the metadata of the offsets. It does not wait for open transactions.
-    fn last_commits(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> impl Future<Output = Result<Vec<Option<CommittedOffset>>, PortError>> + Send;
-
-    /// Returns the value of the partition's last record with this key.
-    fn last_value(
-        &self,
-        partition: &TopicPartition,
-        key: &[u8],
-    ) -> impl Future<Output = Result<Option<Bytes>, PortError>> + Send;
 }

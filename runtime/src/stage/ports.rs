@@ -1,5 +1,4 @@
 //! The ports of stages: their requests, ports as trait objects, and a cluster in memory.
 
-pub(super) mod any_port;
 pub mod memory;
 mod request;

@@ -17,13 +17,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt as _};
-use millstream_port::{Commit, Polled, PortError, SeekTo, TopicInfo, TopicPartition, on_beat};
+use millstream_port::{
+    AnyFactory, AnyPort, Commit, Polled, PortError, SeekTo, TopicInfo, TopicPartition, on_beat,
+};
 use tokio_util::sync::CancellationToken;
 
 use self::checked_poll::checked_poll;
 use self::open_states::{Opened, check_partitions, open_states, partition_numbers};
 use super::output::topic::OutputTopic;
-use super::ports::any_port::{AnyFactory, AnyPort};
 use super::spec::OnError;
 use super::status::{StageFailure, StageShared, StageState};
 use super::worker::unit::{Ending, Unit};

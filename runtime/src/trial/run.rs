@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
@@ -20,11 +21,11 @@ use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
 use crate::plugin::{ANSWER_LINES_MAX, LineFilter, Plugin, PluginLogs};
 use crate::runner::{POSITIONS_TOPIC, position_key, run_runner};
-use crate::stage::memory::{MemoryCluster, MemoryPort};
+use crate::stage::memory::MemoryCluster;
 use crate::stage::{
-    AnyFactory, Commit, CommittedOffset, Delivery, KeyUse, OnError, Polled, PortError, PortFactory,
-    PortRequest, RetryPolicy, RunnerPort, RunnerSpec, RuntimeMetrics, SeekTo, StagePlugin, StagePort,
-    StageShared, StageSpec, StageState, TopicInfo, TopicPartition,
+    AnyPort, Commit, CommittedOffset, Delivery, KeyUse, OnError, Polled, PortError, PortFactory, PortRequest,
+    RetryPolicy, RunnerSpec, RuntimeMetrics, SeekTo, StagePlugin, StagePort, StageShared, StageSpec,
+    StageState, TopicInfo, TopicPartition,
 };
 
 /// The name of the pipeline, the stage and the plugin.
@@ -127,7 +128,7 @@ impl RunTrial {
             stop: CancellationToken::new(),
         });
         let began = clock.monotonic();
-        let factory = AnyFactory::new(ObservedCluster(Arc::clone(&observer)));
+        let factory = Arc::new(ObservedCluster(Arc::clone(&observer)));
         let run = run_runner(shared, factory, 0, observer.stop.clone());
         let ((), end) = tokio::join!(run, observer.end(self.time_max));
         let group_offset = cluster.committed(GROUP, &self.input.topic, self.input.partition);
@@ -300,19 +301,19 @@ impl Observer {
 struct ObservedCluster(Arc<Observer>);
 
 struct ObservedPort {
-    port: MemoryPort,
+    port: AnyPort,
     observer: Arc<Observer>,
 }
 
+#[async_trait]
 impl PortFactory for ObservedCluster {
-    type Port = ObservedPort;
-
-    async fn open(&self, request: PortRequest) -> Result<ObservedPort, PortError> {
+    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
         let port = self.0.cluster.open(request).await?;
-        Ok(ObservedPort { port, observer: Arc::clone(&self.0) })
+        Ok(Box::new(ObservedPort { port, observer: Arc::clone(&self.0) }))
     }
 }
 
+#[async_trait]
 impl StagePort for ObservedPort {
     async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
         self.observer.observe_memory();
@@ -341,12 +342,6 @@ impl StagePort for ObservedPort {
         self.port.describe_topics(topics).await
     }
 
-    async fn close(self) {
-        self.port.close().await;
-    }
-}
-
-impl RunnerPort for ObservedPort {
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
         self.port.seek(partition, to);
     }
@@ -364,5 +359,9 @@ impl RunnerPort for ObservedPort {
 
     async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
         self.port.last_value(partition, key).await
+    }
+
+    async fn close(self: Box<Self>) {
+        self.port.close().await;
     }
 }

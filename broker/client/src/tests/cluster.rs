@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_port::{Commit, PortError, RunnerPort, StagePort, TopicPartition};
+use millstream_port::{Commit, PortError, StagePort, TopicPartition};
 use millstream_record::RecordBatch;
 use millstream_wire::ApiKey;
 use tokio::time::Instant;

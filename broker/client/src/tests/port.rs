@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use millstream_port::{
-    Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
-    PortRequest, StagePort, TopicInfo, TopicRules, contract,
+    AnyPort, Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError,
+    PortFactory, PortRequest, StagePort, TopicInfo, TopicRules, contract,
 };
 use millstream_record::{BatchBuilder, RecordBatch};
 use millstream_wire::{ApiKey, ErrorCode};
@@ -77,16 +78,15 @@ fn produced(broker: &FakeBroker, partition: usize) -> i64 {
 
 struct Ports(Arc<FakeBroker>);
 
+#[async_trait]
 impl PortFactory for Ports {
-    type Port = ClientPort;
-
-    async fn open(&self, request: PortRequest) -> Result<Self::Port, PortError> {
+    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
         let (config, tasks) = (PortConfig::new("test", &request.group, request.from), TaskTracker::new());
         match request.delivery {
-            Delivery::ExactlyOnce => {
-                ClientPort::open_transactional(self.0.clone(), config, &request.stage, &tasks).await
-            }
-            Delivery::AtLeastOnce => Ok(ClientPort::open(self.0.clone(), config, &tasks)),
+            Delivery::ExactlyOnce => Ok(Box::new(
+                ClientPort::open_transactional(self.0.clone(), config, &request.stage, &tasks).await?,
+            )),
+            Delivery::AtLeastOnce => Ok(Box::new(ClientPort::open(self.0.clone(), config, &tasks))),
         }
     }
 }

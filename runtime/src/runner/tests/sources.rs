@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use millstream_api::stage::StageState;
 use millstream_record::Compression;
 use prometheus_client::registry::Registry;
@@ -19,9 +20,9 @@ use crate::loader::PluginEngine;
 use crate::pipeline::Pipeline;
 use crate::runner::POSITIONS_TOPIC;
 use crate::runtime::Runtime;
-use crate::stage::memory::{MemoryCluster, MemoryPort};
+use crate::stage::memory::MemoryCluster;
 use crate::stage::{
-    Delivery, OnError, PortError, PortFactory, PortRequest, RetryPolicy, RunnerSpec, RuntimeMetrics,
+    AnyPort, Delivery, OnError, PortError, PortFactory, PortRequest, RetryPolicy, RunnerSpec, RuntimeMetrics,
     StagePlugin, StageSpec, StageStatus,
 };
 
@@ -152,10 +153,9 @@ async fn messages_are_written_together_with_their_position() {
 /// Ports that never open, like those that wait for the coordinator of transactions.
 struct Unavailable(Arc<Notify>);
 
+#[async_trait]
 impl PortFactory for Unavailable {
-    type Port = MemoryPort;
-
-    async fn open(&self, _: PortRequest) -> Result<MemoryPort, PortError> {
+    async fn open(&self, _: PortRequest) -> Result<AnyPort, PortError> {
         self.0.notify_one();
         std::future::pending().await
     }

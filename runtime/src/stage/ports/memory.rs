@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_port::{
-    Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory, PortRequest,
-    RunnerPort, SeekTo, StagePort, TopicInfo, TopicPartition, TopicRules,
+    AnyPort, Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
+    PortRequest, SeekTo, StagePort, TopicInfo, TopicPartition, TopicRules,
 };
 use millstream_record::{RecordBatch, RecordIter};
 use tokio::sync::watch;
@@ -230,13 +231,12 @@ pub struct MemoryPort {
     positions: Mutex<BTreeMap<TopicPartition, i64>>,
 }
 
+#[async_trait]
 impl PortFactory for MemoryCluster {
-    type Port = MemoryPort;
-
-    async fn open(&self, request: PortRequest) -> Result<MemoryPort, PortError> {
+    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
         self.lock().opened += 1;
         let PortRequest { group, from, .. } = request;
-        Ok(MemoryPort { cluster: self.clone(), group, from, positions: Mutex::default() })
+        Ok(Box::new(MemoryPort { cluster: self.clone(), group, from, positions: Mutex::default() }))
     }
 }
 
@@ -309,6 +309,7 @@ impl Log {
     }
 }
 
+#[async_trait]
 impl StagePort for MemoryPort {
     async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
         let mut changed = self.cluster.changed.subscribe();
@@ -371,52 +372,6 @@ impl StagePort for MemoryPort {
         Ok(described.collect())
     }
 
-    async fn close(self) {}
-}
-
-/// Any topic of this cluster can be a changelog.
-impl Changelogs for MemoryCluster {
-    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
-        Box::pin(async {
-            let end_offset = self.log_of(of, |log| log.end)?;
-            let topic_id = of.topic.to_string();
-            Ok(ChangelogBounds { topic_id, start_offset: 0, stable_offset: end_offset, end_offset })
-        })
-    }
-
-    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
-        Box::pin(async move {
-            let arrived = self.until(|cluster| cluster.log_of(of, |log| log.end > from).unwrap_or(true));
-            let _ = tokio::time::timeout(Duration::from_secs(1), arrived).await;
-            let fetched = self.log_of(of, |log| log.fetch(from))?;
-            let (batches, next_offset) = fetched.unwrap_or((Bytes::new(), from));
-            Ok(ChangelogPart { batches, next_offset })
-        })
-    }
-}
-
-/// Another node comes first for each partition.
-impl Placement for MemoryCluster {
-    fn partitions(&self, topic: &str) -> Option<i32> {
-        i32::try_from(self.lock().topics.get(topic)?.logs.len()).ok()
-    }
-
-    fn rank(&self, _: &Changelog) -> Option<usize> {
-        Some(1)
-    }
-}
-
-impl MemoryCluster {
-    fn log_of<T>(&self, of: &Changelog, read: impl FnOnce(&Log) -> T) -> Result<T, StateError> {
-        let state = self.lock();
-        let logs = state.topics.get(&of.topic).map(|topic| &topic.logs);
-        let log = logs.and_then(|logs| logs.get(usize::try_from(of.partition).ok()?));
-        let missing = || StateError::Unavailable(format!("there is no topic {:?}", of.topic));
-        log.map(read).ok_or_else(missing)
-    }
-}
-
-impl RunnerPort for MemoryPort {
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
         let state = self.cluster.lock();
         let mut positions = self.positions.lock().expect("no code panics while it holds this lock");
@@ -465,5 +420,49 @@ impl RunnerPort for MemoryPort {
             }
         }
         Ok(last)
+    }
+
+    async fn close(self: Box<Self>) {}
+}
+
+/// Any topic of this cluster can be a changelog.
+impl Changelogs for MemoryCluster {
+    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
+        Box::pin(async {
+            let end_offset = self.log_of(of, |log| log.end)?;
+            let topic_id = of.topic.to_string();
+            Ok(ChangelogBounds { topic_id, start_offset: 0, stable_offset: end_offset, end_offset })
+        })
+    }
+
+    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
+        Box::pin(async move {
+            let arrived = self.until(|cluster| cluster.log_of(of, |log| log.end > from).unwrap_or(true));
+            let _ = tokio::time::timeout(Duration::from_secs(1), arrived).await;
+            let fetched = self.log_of(of, |log| log.fetch(from))?;
+            let (batches, next_offset) = fetched.unwrap_or((Bytes::new(), from));
+            Ok(ChangelogPart { batches, next_offset })
+        })
+    }
+}
+
+/// Another node comes first for each partition.
+impl Placement for MemoryCluster {
+    fn partitions(&self, topic: &str) -> Option<i32> {
+        i32::try_from(self.lock().topics.get(topic)?.logs.len()).ok()
+    }
+
+    fn rank(&self, _: &Changelog) -> Option<usize> {
+        Some(1)
+    }
+}
+
+impl MemoryCluster {
+    fn log_of<T>(&self, of: &Changelog, read: impl FnOnce(&Log) -> T) -> Result<T, StateError> {
+        let state = self.lock();
+        let logs = state.topics.get(&of.topic).map(|topic| &topic.logs);
+        let log = logs.and_then(|logs| logs.get(usize::try_from(of.partition).ok()?));
+        let missing = || StateError::Unavailable(format!("there is no topic {:?}", of.topic));
+        log.map(read).ok_or_else(missing)
     }
 }

@@ -4,10 +4,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use millstream_port::{Polled, PortError};
+use millstream_port::{AnyPort, Polled, PortError};
 
 use super::grown_input::GrownInput;
-use crate::stage::ports::any_port::AnyPort;
 use crate::stage::spec::StageSpec;
 use crate::stage::status::{StageShared, StageState};
 use crate::state::StageStates;

@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use millstream_port::{PortError, TopicPartition};
+use millstream_port::{AnyPort, PortError, TopicPartition};
 
 use super::Ended;
 use super::checked_poll::with_table_waits;
-use crate::stage::ports::any_port::AnyPort;
 use crate::stage::status::StageShared;
 use crate::stage::worker::Topology;
 use crate::state::StageStates;

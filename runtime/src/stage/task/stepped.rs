@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::TryStreamExt as _;
-use millstream_port::{OutputBatch, Polled, PortError};
+use millstream_port::{AnyFactory, AnyPort, OutputBatch, Polled, PortError};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::checked_poll::checked_poll;
 use super::open_states::{check_partitions, open_states, partition_numbers};
 use super::{Ended, topology};
-use crate::stage::ports::any_port::{AnyFactory, AnyPort};
 use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::worker::processor::{BatchProcessor, Halt};
 use crate::stage::worker::unit::{Ending, Unit};
