@@ -16,7 +16,6 @@ mod transactions;
 
 // Code that requests of several subjects share.
 mod audit;
-mod cluster_access;
 mod error_code;
 mod permissions;
 mod repeated;
@@ -25,6 +24,7 @@ mod throttle;
 #[cfg(test)]
 mod reference;
 
+use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -198,9 +198,9 @@ impl Peer {
     }
 }
 
-/// The header of a request, and its client.
-#[derive(Debug, Clone)]
+/// The header of a request, its client, and the broker that answers it.
 pub(crate) struct RequestContext {
+    broker: Arc<Broker>,
     pub(crate) api: ApiKey,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
@@ -227,6 +227,7 @@ pub(crate) fn begin(
     let key = i16::from_be_bytes([k0, k1]);
     let api = ApiKey::try_from(key).map_err(|_| RequestError::UnknownApi(key))?;
     let mut context = RequestContext {
+        broker: Arc::clone(broker),
         api,
         version,
         correlation_id: i32::from_be_bytes([c0, c1, c2, c3]),
@@ -241,7 +242,7 @@ pub(crate) fn begin(
         }
         // A client can't know which versions of ApiVersions are served, so it gets the list in version 0 (KIP-511).
         context.version = 0;
-        let outcome = context.answer(broker, &api_versions::unsupported());
+        let outcome = context.answer(&api_versions::unsupported());
         return Ok(Begun { outcome: Box::pin(async { outcome }), deferred: false, starting: None });
     }
     let malformed = |source| RequestError::Malformed { api, version, source };
@@ -249,72 +250,66 @@ pub(crate) fn begin(
     let (_, header) = decode_request_header(&mut reader).map_err(malformed)?;
     context.client_id = header.client_id.as_deref().unwrap_or_default().into();
     let body = frame.slice_ref(reader.rest());
-    let Some(cost) = Cost::of(broker, &context) else {
-        return start(Arc::clone(broker), context, body, may_begin);
+    let Some(cost) = Cost::of(&context) else {
+        return start(context, body, may_begin);
     };
     context.cost = Some(Arc::clone(&cost));
-    let begun = start(Arc::clone(broker), context, body, may_begin)?;
+    let begun = start(context, body, may_begin)?;
     Ok(begun.measured(cost, Arc::clone(broker)))
 }
 
-fn start(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    body: Bytes,
-    may_begin: bool,
-) -> Result<Begun, RequestError> {
+fn start(context: RequestContext, body: Bytes, may_begin: bool) -> Result<Begun, RequestError> {
     if context.api != ApiKey::Produce || !may_begin {
-        return Ok(Begun { outcome: dispatch(broker, context, body), deferred: true, starting: None });
+        return Ok(Begun { outcome: dispatch(context, body), deferred: true, starting: None });
     }
     // The leader has to ask the coordinator of the transaction first.
-    if produce::begins_transaction(&broker, &context, &body) {
+    if produce::begins_transaction(&context, &body) {
         let (started, starting) = oneshot::channel();
-        let outcome = answer_produce(broker, context, body, Some(started));
+        let outcome = answer_produce(context, body, Some(started));
         return Ok(Begun { outcome, deferred: false, starting: Some(starting) });
     }
-    let pending = start_produce(&broker, &context, &body, produce::Refusals::new())?;
-    let outcome = Box::pin(async move { produce::finish(&broker, &context, pending).await });
+    let pending = start_produce(&context, &body, produce::Refusals::new())?;
+    let outcome = Box::pin(async move { produce::finish(&context, pending).await });
     Ok(Begun { outcome, deferred: false, starting: None })
 }
 
 /// Starts a Produce, and charges its bytes to the client's quota.
 fn start_produce(
-    broker: &Arc<Broker>,
     context: &RequestContext,
     body: &Bytes,
     refusals: produce::Refusals,
 ) -> Result<produce::Pending, RequestError> {
-    context.charge_produce(broker, body.len());
-    produce::start(broker, context, body, refusals)
+    context.charge_produce(body.len());
+    produce::start(context, body, refusals)
 }
 
 /// Answers a Produce that has not started when it was read. Drops `started` when it has started.
 fn answer_produce(
-    broker: Arc<Broker>,
     context: RequestContext,
     body: Bytes,
     started: Option<oneshot::Sender<()>>,
 ) -> BoxFuture<'static, Outcome> {
     Box::pin(async move {
         const _: Needs = produce::NEEDS;
-        let refusals = produce::join_transaction(&broker, &context, &body).await?;
-        let pending = start_produce(&broker, &context, &body, refusals)?;
+        let refusals = produce::join_transaction(&context, &body).await?;
+        let pending = start_produce(&context, &body, refusals)?;
         drop(started);
-        produce::finish(&broker, &context, pending).await
+        produce::finish(&context, pending).await
     })
 }
 
 impl RequestContext {
     /// Returns true if the client may do this.
-    fn may(&self, broker: &Broker, operation: Operation, resource: Resource<'_>) -> bool {
+    fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        let broker = &self.broker;
         // Without an authorizer, a check costs nothing.
         !broker.access.is_enabled()
             || broker.access.allows(&broker.metadata.image(), self.subject(), operation, resource)
     }
 
     /// Returns true if there is a resource of this type, existing or not, on which the client may do this.
-    fn may_any(&self, broker: &Broker, operation: Operation, resource_type: ResourceType) -> bool {
-        broker.access.allows_any(&broker.metadata.image(), self.subject(), operation, resource_type)
+    fn may_any(&self, operation: Operation, resource_type: ResourceType) -> bool {
+        self.broker.access.allows_any(&self.broker.metadata.image(), self.subject(), operation, resource_type)
     }
 
     fn check_session(&self) -> Result<(), RequestError> {
@@ -342,16 +337,16 @@ impl RequestContext {
     }
 
     /// Returns the operations that the client may do, as the bits of a response; see KIP-430.
-    fn authorized_operations(&self, broker: &Broker, resource: Resource<'_>) -> i32 {
+    fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
         let allowed = Operation::of(resource.resource_type())
             .iter()
-            .filter(|operation| self.may(broker, **operation, resource));
+            .filter(|operation| self.may(**operation, resource));
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
     /// Returns where this client reaches a broker; none if that broker doesn't serve the client's listener.
-    fn address_of(&self, broker: &Broker, image: &Arc<MetadataImage>, of: &BrokerImage) -> Option<Address> {
-        broker.endpoints.address(image, of, self.peer.listener.as_deref())
+    fn address_of(&self, image: &Arc<MetadataImage>, of: &BrokerImage) -> Option<Address> {
+        self.broker.endpoints.address(image, of, self.peer.listener.as_deref())
     }
 
     /// Decodes the body of a request, when its turn comes. First checks the client's authentication, which may have
@@ -364,16 +359,16 @@ impl RequestContext {
     }
 
     /// Encodes a response and counts the request as answered.
-    fn answer<'a, M: Response<'a>>(&self, broker: &Broker, response: &M) -> Outcome {
+    fn answer<'a, M: Response<'a>>(&self, response: &M) -> Outcome {
         let mut chunks = self.encode(response)?;
         let bytes = chunks.iter().map(Chunk::len).sum();
-        if let Some(throttle_time_ms) = self.charge_answer(broker, bytes) {
+        if let Some(throttle_time_ms) = self.charge_answer(bytes) {
             let mut throttled = response.clone();
             throttled.set_throttle_time_ms(throttle_time_ms);
             chunks = self.encode(&throttled)?;
         }
-        broker.metrics.bytes_out(bytes);
-        self.answered(broker);
+        self.broker.metrics.bytes_out(bytes);
+        self.answered();
         Ok(Some(chunks))
     }
 
@@ -382,7 +377,24 @@ impl RequestContext {
         encode_response_chunks(response, self.version, self.correlation_id).map_err(unanswerable)
     }
 
-    fn answered(&self, broker: &Broker) {
+    /// Counts the code in the metrics if it is an error, and returns it.
+    fn count_error(&self, code: ErrorCode) -> ErrorCode {
+        if code.is_error() {
+            self.broker.metrics.error(self.api, code);
+        }
+        code
+    }
+
+    /// Returns the error code and the message for a part of a request, and counts an error.
+    fn error_fields(&self, result: Result<(), Refused>) -> (ErrorCode, Option<Cow<'static, str>>) {
+        match result {
+            Ok(()) => (ErrorCode::NONE, None),
+            Err((code, message)) => (self.count_error(code), Some(message.into())),
+        }
+    }
+
+    fn answered(&self) {
+        let broker = &self.broker;
         broker.metrics.request(self.api, broker.clock.monotonic().saturating_sub(self.received));
         if self.cost.as_ref().is_some_and(|cost| cost.is_throttled()) {
             broker.metrics.throttled(self.api);
@@ -397,32 +409,28 @@ macro_rules! dispatch {
         changes { $($change:ident: $change_folder:ident::$change_module:ident,)* }
         others { $($api:ident: $folder:ident::$module:ident,)* }
     ) => {
-        fn dispatch(
-            broker: Arc<Broker>,
-            context: RequestContext,
-            body: Bytes,
-        ) -> BoxFuture<'static, Outcome> {
+        fn dispatch(context: RequestContext, body: Bytes) -> BoxFuture<'static, Outcome> {
             match context.api {
-                ApiKey::Produce => answer_produce(broker, context, body, None),
-                ApiKey::Fetch => answer_fetch(broker, context, body),
+                ApiKey::Produce => answer_produce(context, body, None),
+                ApiKey::Fetch => answer_fetch(context, body),
                 $(ApiKey::$api => Box::pin(async move {
                     // An API that doesn't state the permissions that it needs doesn't compile.
                     const _: Needs = $folder::$module::NEEDS;
                     let request: <millstream_wire::api::$api as millstream_wire::Api>::Request<'_> =
                         context.decode(&body)?;
-                    let response = $folder::$module::handle(&broker, &context, request).await;
-                    context.answer(&broker, &response)
+                    let response = $folder::$module::handle(&context, request).await;
+                    context.answer(&response)
                 }),)*
                 $(ApiKey::$change => Box::pin(async move {
                     const _: Needs = $change_folder::$change_module::NEEDS;
                     let request: <millstream_wire::api::$change as millstream_wire::Api>::Request<'_> =
                         context.decode(&body)?;
                     let mut audited = AuditedChange::begin(&context, &request);
-                    let response = $change_folder::$change_module::handle(&broker, &context, request).await;
+                    let response = $change_folder::$change_module::handle(&context, request).await;
                     if let Some(audited) = &mut audited {
                         audited.answered(&response);
                     }
-                    context.answer(&broker, &response)
+                    context.answer(&response)
                 }),)*
             }
         }

@@ -79,8 +79,8 @@ pub(super) struct Cost {
 
 impl Cost {
     /// Returns `None` if no quota applies to the request. This is the usual case, so it must cost nothing.
-    pub(super) fn of(broker: &Broker, context: &RequestContext) -> Option<Arc<Self>> {
-        if !broker.quotas.has_limits() || EXEMPT.contains(&context.api) {
+    pub(super) fn of(context: &RequestContext) -> Option<Arc<Self>> {
+        if !context.broker.quotas.has_limits() || EXEMPT.contains(&context.api) {
             return None;
         }
         let peer = &context.peer;
@@ -150,7 +150,8 @@ impl RequestContext {
 
     /// Counts the bytes of a Produce. They count when the Produce starts, so that no further request is read if they
     /// exceed the quota.
-    pub(super) fn charge_produce(&self, broker: &Broker, bytes: usize) {
+    pub(super) fn charge_produce(&self, bytes: usize) {
+        let broker = &self.broker;
         let Some(cost) = &self.cost else { return };
         let (image, now) = (broker.metadata.image(), broker.clock.monotonic());
         let key = QuotaKey::ProducerByteRate;
@@ -159,7 +160,8 @@ impl RequestContext {
 
     /// Limits a Fetch to the bytes that the client may fetch at once. Returns false if the client has exceeded its
     /// quota before.
-    fn admit_fetch(&self, broker: &Broker, request: &mut FetchRequest<'_>) -> bool {
+    fn admit_fetch(&self, request: &mut FetchRequest<'_>) -> bool {
+        let broker = &self.broker;
         let Some(cost) = &self.cost else { return true };
         let (image, now) = (broker.metadata.image(), broker.clock.monotonic());
         if let Some(bytes_max) = broker.quotas.fetch_bytes_max(&image, self.quota_client()) {
@@ -171,12 +173,8 @@ impl RequestContext {
 
     /// Charges the client's quota for partitions that it creates or deletes. If the quota is used up, the request is
     /// refused from the version `strict_since` on. In older versions, the client is only throttled (KIP-599).
-    pub(super) fn take_partitions(
-        &self,
-        broker: &Broker,
-        partitions: i32,
-        strict_since: i16,
-    ) -> Result<(), Refused> {
+    pub(super) fn take_partitions(&self, partitions: i32, strict_since: i16) -> Result<(), Refused> {
+        let broker = &self.broker;
         let Some(cost) = &self.cost else { return Ok(()) };
         let (image, now) = (broker.metadata.image(), broker.clock.monotonic());
         let is_strict = self.version >= strict_since;
@@ -195,7 +193,8 @@ impl RequestContext {
 
     /// Counts the time of the request, and the bytes that a Fetch returns. Returns the throttle time for the answer, if
     /// there is one.
-    pub(super) fn charge_answer(&self, broker: &Broker, bytes: usize) -> Option<i32> {
+    pub(super) fn charge_answer(&self, bytes: usize) -> Option<i32> {
+        let broker = &self.broker;
         let cost = self.cost.as_ref()?;
         let (image, now) = (broker.metadata.image(), broker.clock.monotonic());
         let is_admitted = !cost.is_throttled();
@@ -218,19 +217,15 @@ impl RequestContext {
 }
 
 /// Answers a Fetch. A client that has fetched too much before gets no records, as in Kafka.
-pub(super) fn answer_fetch(
-    broker: Arc<Broker>,
-    context: RequestContext,
-    body: Bytes,
-) -> BoxFuture<'static, Outcome> {
+pub(super) fn answer_fetch(context: RequestContext, body: Bytes) -> BoxFuture<'static, Outcome> {
     Box::pin(async move {
         const _: Needs = fetch::NEEDS;
         let mut request = context.decode::<FetchRequest<'_>>(&body)?;
-        let response = match context.admit_fetch(&broker, &mut request) {
-            true => fetch::handle(&broker, &context, request).await,
-            false => fetch::throttled(&broker, &context, request),
+        let response = match context.admit_fetch(&mut request) {
+            true => fetch::handle(&context, request).await,
+            false => fetch::throttled(&context, request),
         };
-        context.answer(&broker, &response)
+        context.answer(&response)
     })
 }
 

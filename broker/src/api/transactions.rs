@@ -32,13 +32,8 @@ impl RequestContext {
     }
 
     /// Checks that the client may do this with a transactional id.
-    pub(super) fn check_transactional_id(
-        &self,
-        broker: &Broker,
-        operation: Operation,
-        id: &str,
-    ) -> Result<(), ErrorCode> {
-        match self.may(broker, operation, Resource::TransactionalId(id)) {
+    pub(super) fn check_transactional_id(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
+        match self.may(operation, Resource::TransactionalId(id)) {
             true => Ok(()),
             false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
         }

@@ -6,33 +6,28 @@ use millstream_wire::add_raft_voter_response::AddRaftVoterResponse;
 use crate::admin::Voter;
 use crate::api::error_code::of_voter;
 use crate::api::{Needs, Refused, RequestContext, admin_timeout};
-use crate::broker::Broker;
 use crate::ids::BrokerId;
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AddRaftVoterRequest<'_>,
 ) -> AddRaftVoterResponse<'static> {
-    match add(broker, context, &request).await {
+    match add(context, &request).await {
         Ok(()) => AddRaftVoterResponse::default(),
         Err((error_code, message)) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             AddRaftVoterResponse { error_code, error_message: Some(message.into()), ..Default::default() }
         }
     }
 }
 
-async fn add(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &AddRaftVoterRequest<'_>,
-) -> Result<(), Refused> {
-    context.check_cluster(broker, Operation::Alter)?;
+async fn add(context: &RequestContext, request: &AddRaftVoterRequest<'_>) -> Result<(), Refused> {
+    context.check_cluster(Operation::Alter)?;
     let voter = Voter { id: BrokerId(request.voter_id), directory_id: request.voter_directory_id };
-    let added = broker.add_voter(request.cluster_id.as_deref(), voter, admin_timeout(request.timeout_ms));
+    let added =
+        context.broker.add_voter(request.cluster_id.as_deref(), voter, admin_timeout(request.timeout_ms));
     added.await.map_err(|error| (of_voter(&error), error.to_string()))
 }

@@ -30,18 +30,17 @@ fn is_valid_software(text: &str) -> bool {
 }
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ApiVersionsRequest<'_>,
 ) -> ApiVersionsResponse<'static> {
-    if let Err(error_code) = check(broker, context, &request) {
+    if let Err(error_code) = check(context, &request) {
         return ApiVersionsResponse { error_code, ..Default::default() };
     }
     context.peer.names_software.store(context.version >= SOFTWARE_VERSION, Ordering::Relaxed);
     // Some clients choose the protocol of their group by these keys alone.
     let is_served = |api: &&ApiKey| match api {
         ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe => {
-            broker.check_consumer_protocol().is_ok()
+            context.broker.check_consumer_protocol().is_ok()
         }
         _ => true,
     };
@@ -51,15 +50,11 @@ pub(in crate::api) async fn handle(
     };
     match context.version {
         ..SOFTWARE_VERSION => response,
-        version => with_features(broker, version, response),
+        version => with_features(&context.broker, version, response),
     }
 }
 
-fn check(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &ApiVersionsRequest<'_>,
-) -> Result<(), ErrorCode> {
+fn check(context: &RequestContext, request: &ApiVersionsRequest<'_>) -> Result<(), ErrorCode> {
     let has_valid_software = is_valid_software(&request.client_software_name)
         && is_valid_software(&request.client_software_version);
     if context.version >= SOFTWARE_VERSION && !has_valid_software {
@@ -71,8 +66,8 @@ fn check(
         (None, NO_NODE) => Ok(()),
         (None, _) | (Some(_), NO_NODE) => Err(ErrorCode::INVALID_REQUEST),
         (Some(cluster_id), node_id) => {
-            let own_id = broker.metadata.image().cluster_id().to_string();
-            let is_expected = cluster_id == own_id && node_id == broker.metadata.node_id().0;
+            let own_id = context.broker.metadata.image().cluster_id().to_string();
+            let is_expected = cluster_id == own_id && node_id == context.broker.metadata.node_id().0;
             if is_expected { Ok(()) } else { Err(ErrorCode::REBOOTSTRAP_REQUIRED) }
         }
     }

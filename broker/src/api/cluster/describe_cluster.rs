@@ -5,7 +5,6 @@ use millstream_wire::describe_cluster_request::DescribeClusterRequest;
 use millstream_wire::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::security::acl::Operation;
 use crate::security::{Address, Resource};
 
@@ -19,18 +18,17 @@ const NO_CONTROLLER: i32 = -1;
 const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse<'static> {
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let cluster_id = image.cluster_id().to_string().into();
     if request.endpoint_type != BROKERS {
         let code = match request.endpoint_type {
             CONTROLLERS => ErrorCode::MISMATCHED_ENDPOINT_TYPE,
             _ => ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
         };
-        broker.metrics.error(context.api, code);
+        context.count_error(code);
         return DescribeClusterResponse {
             error_code: code,
             error_message: Some("only the endpoints of brokers are served here".into()),
@@ -41,7 +39,7 @@ pub(in crate::api) async fn handle(
     let wanted = image.brokers().filter(|known| request.include_fenced_brokers || image.is_alive(known.id));
     let brokers: Vec<_> = wanted
         .filter_map(|known| {
-            let Address { host, port } = context.address_of(broker, &image, known)?;
+            let Address { host, port } = context.address_of(&image, known)?;
             Some(DescribeClusterBroker {
                 broker_id: known.id.0,
                 host: host.into(),
@@ -51,7 +49,7 @@ pub(in crate::api) async fn handle(
             })
         })
         .collect();
-    let controller = broker.named_controller(&image).map(|id| id.0);
+    let controller = context.broker.named_controller(&image).map(|id| id.0);
     // A client can't ask a broker whose address it doesn't get.
     let controller = controller.filter(|id| brokers.iter().any(|known| known.broker_id == *id));
     DescribeClusterResponse {
@@ -59,8 +57,8 @@ pub(in crate::api) async fn handle(
         controller_id: controller.unwrap_or(NO_CONTROLLER),
         brokers,
         cluster_authorized_operations: match request.include_cluster_authorized_operations {
-            true if context.may(broker, Operation::Describe, Resource::Cluster) => {
-                context.authorized_operations(broker, Resource::Cluster)
+            true if context.may(Operation::Describe, Resource::Cluster) => {
+                context.authorized_operations(Resource::Cluster)
             }
             true => 0,
             false => OPERATIONS_OMITTED,

@@ -11,7 +11,6 @@ use uuid::Uuid;
 use crate::admin::{Quorum, QuorumMember};
 use crate::api::error_code::of_admin;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::config::Listener;
 use crate::ids::BrokerId;
 use crate::security::Address;
@@ -27,26 +26,25 @@ const UNKNOWN: i64 = -1;
 const WITH_NODES: i16 = 2;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeQuorumRequest<'_>,
 ) -> DescribeQuorumResponse<'static> {
     let refused = |(error_code, message): Refused| {
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         DescribeQuorumResponse { error_code, error_message: Some(message.into()), ..Default::default() }
     };
-    if let Err(error) = context.check_cluster(broker, Operation::Describe) {
+    if let Err(error) = context.check_cluster(Operation::Describe) {
         return refused(error);
     }
     if !asks_for_metadata(&request) {
-        broker.metrics.error(context.api, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        context.count_error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         return DescribeQuorumResponse {
             topics: request.topics.into_iter().map(unknown).collect(),
             ..Default::default()
         };
     }
-    match broker.quorum().await {
-        Ok(quorum) => describe(broker, context, &quorum),
+    match context.broker.quorum().await {
+        Ok(quorum) => describe(context, &quorum),
         Err(error) => refused((of_admin(&error), error.to_string())),
     }
 }
@@ -70,7 +68,7 @@ fn unknown(topic: describe_quorum_request::TopicData<'_>) -> TopicData<'static> 
     TopicData { topic_name: topic.topic_name.into_owned().into(), partitions: partitions.collect() }
 }
 
-fn describe(broker: &Broker, context: &RequestContext, quorum: &Quorum) -> DescribeQuorumResponse<'static> {
+fn describe(context: &RequestContext, quorum: &Quorum) -> DescribeQuorumResponse<'static> {
     let version = context.version;
     let states = |members: &[QuorumMember]| members.iter().map(|member| state(member, version)).collect();
     let partition = PartitionData {
@@ -84,7 +82,7 @@ fn describe(broker: &Broker, context: &RequestContext, quorum: &Quorum) -> Descr
     };
     let nodes = match version {
         ..WITH_NODES => Vec::new(),
-        _ => quorum.voters.iter().map(|voter| node(broker, context, voter.id)).collect(),
+        _ => quorum.voters.iter().map(|voter| node(context, voter.id)).collect(),
     };
     DescribeQuorumResponse {
         topics: vec![TopicData { topic_name: METADATA_TOPIC.into(), partitions: vec![partition] }],
@@ -106,14 +104,14 @@ fn state(member: &QuorumMember, version: i16) -> ReplicaState {
 }
 
 /// Returns a voter with its address for this client.
-fn node(broker: &Broker, context: &RequestContext, id: BrokerId) -> Node<'static> {
-    let image = broker.metadata.image();
+fn node(context: &RequestContext, id: BrokerId) -> Node<'static> {
+    let image = context.broker.metadata.image();
     let name = context.peer.listener.as_ref().map_or(Listener::PLAINTEXT, |listener| listener.name.as_str());
     let listener = |Address { host, port }| describe_quorum_response::Listener {
         name: name.to_owned().into(),
         host: host.into(),
         port,
     };
-    let address = image.broker(id).and_then(|known| context.address_of(broker, &image, known));
+    let address = image.broker(id).and_then(|known| context.address_of(&image, known));
     Node { node_id: id.0, listeners: address.into_iter().map(listener).collect() }
 }

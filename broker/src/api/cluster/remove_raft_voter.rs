@@ -8,7 +8,6 @@ use millstream_wire::remove_raft_voter_response::RemoveRaftVoterResponse;
 use crate::admin::Voter;
 use crate::api::error_code::of_voter;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::ids::BrokerId;
 use crate::security::acl::{Operation, ResourceType};
 
@@ -18,26 +17,21 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Clust
 const TIME_MAX: Duration = Duration::from_secs(20);
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: RemoveRaftVoterRequest<'_>,
 ) -> RemoveRaftVoterResponse<'static> {
-    match remove(broker, context, &request).await {
+    match remove(context, &request).await {
         Ok(()) => RemoveRaftVoterResponse::default(),
         Err((error_code, message)) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             RemoveRaftVoterResponse { error_code, error_message: Some(message.into()), ..Default::default() }
         }
     }
 }
 
-async fn remove(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &RemoveRaftVoterRequest<'_>,
-) -> Result<(), Refused> {
-    context.check_cluster(broker, Operation::Alter)?;
+async fn remove(context: &RequestContext, request: &RemoveRaftVoterRequest<'_>) -> Result<(), Refused> {
+    context.check_cluster(Operation::Alter)?;
     let voter = Voter { id: BrokerId(request.voter_id), directory_id: request.voter_directory_id };
-    let removed = broker.remove_voter(request.cluster_id.as_deref(), voter, TIME_MAX);
+    let removed = context.broker.remove_voter(request.cluster_id.as_deref(), voter, TIME_MAX);
     removed.await.map_err(|error| (of_voter(&error), error.to_string()))
 }

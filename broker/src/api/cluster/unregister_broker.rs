@@ -5,28 +5,26 @@ use millstream_wire::unregister_broker_response::UnregisterBrokerResponse;
 
 use crate::api::error_code::of_admin;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::ids::BrokerId;
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse<'static> {
-    match unregister(broker, context, BrokerId(request.broker_id)).await {
+    match unregister(context, BrokerId(request.broker_id)).await {
         Ok(()) => UnregisterBrokerResponse::default(),
         Err((error_code, message)) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             UnregisterBrokerResponse { error_code, error_message: Some(message.into()), ..Default::default() }
         }
     }
 }
 
-async fn unregister(broker: &Broker, context: &RequestContext, id: BrokerId) -> Result<(), Refused> {
-    context.check_cluster(broker, Operation::Alter)?;
-    let unregistered = broker.unregister_broker(id).await;
+async fn unregister(context: &RequestContext, id: BrokerId) -> Result<(), Refused> {
+    context.check_cluster(Operation::Alter)?;
+    let unregistered = context.broker.unregister_broker(id).await;
     unregistered.map_err(|error| (of_admin(&error), error.to_string()))
 }

@@ -7,7 +7,6 @@ use millstream_wire::update_features_response::{UpdatableFeatureResult, UpdateFe
 use crate::admin::LevelChange;
 use crate::api::error_code::of_feature;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
@@ -22,12 +21,11 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: UpdateFeaturesRequest<'_>,
 ) -> UpdateFeaturesResponse<'static> {
-    if let Err((error_code, message)) = update(broker, context, &request).await {
-        broker.metrics.error(context.api, error_code);
+    if let Err((error_code, message)) = update(context, &request).await {
+        context.count_error(error_code);
         return UpdateFeaturesResponse {
             error_code,
             error_message: Some(message.into()),
@@ -46,12 +44,8 @@ pub(in crate::api) async fn handle(
     UpdateFeaturesResponse { error_message: None, results, ..Default::default() }
 }
 
-async fn update(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &UpdateFeaturesRequest<'_>,
-) -> Result<(), Refused> {
-    context.check_cluster(broker, Operation::Alter)?;
+async fn update(context: &RequestContext, request: &UpdateFeaturesRequest<'_>) -> Result<(), Refused> {
+    context.check_cluster(Operation::Alter)?;
     let mut changes = Vec::with_capacity(request.feature_updates.len());
     for update in &request.feature_updates {
         let change = match (context.version, update.upgrade_type) {
@@ -66,6 +60,6 @@ async fn update(
         };
         changes.push((&*update.feature, update.max_version_level, change));
     }
-    let changed = broker.change_features(&changes, request.validate_only).await;
+    let changed = context.broker.change_features(&changes, request.validate_only).await;
     changed.map_err(|error| (of_feature(&error), error.to_string()))
 }

@@ -15,7 +15,6 @@ use crate::metadata::MetadataImage;
 pub(in crate::api) const NEEDS: Needs = ALTER_NEEDS;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AlterConfigsRequest<'_>,
 ) -> AlterConfigsResponse<'static> {
@@ -24,7 +23,7 @@ pub(in crate::api) async fn handle(
         resource_name: resource.resource_name,
         configs: resource.configs,
     });
-    let altered = alter_each(broker, context, resources.collect(), to_edit, request.validate_only).await;
+    let altered = alter_each(context, resources.collect(), to_edit, request.validate_only).await;
     let responses = altered.into_iter().map(|altered| AlterConfigsResourceResponse {
         error_code: altered.error_code,
         error_message: altered.error_message,

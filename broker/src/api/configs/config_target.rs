@@ -44,7 +44,6 @@ pub(in crate::api) struct AlteredResource {
 
 /// Alters each resource on its own. Those that the request names twice stay as they are.
 pub(in crate::api) async fn alter_each<C>(
-    broker: &Broker,
     context: &RequestContext,
     resources: Vec<RequestedResource<'_, C>>,
     to_edit: ToEdit<C>,
@@ -57,15 +56,9 @@ pub(in crate::api) async fn alter_each<C>(
     for resource in resources {
         let altered = match repeated.contains(&key(&resource)) {
             true => Err((ErrorCode::INVALID_REQUEST, "the request names the resource twice".to_owned())),
-            false => alter(broker, context, &resource, to_edit, validate_only).await,
+            false => alter(context, &resource, to_edit, validate_only).await,
         };
-        let (error_code, error_message) = match altered {
-            Ok(()) => (ErrorCode::NONE, None),
-            Err((code, message)) => {
-                broker.metrics.error(context.api, code);
-                (code, Some(message.into()))
-            }
-        };
+        let (error_code, error_message) = context.error_fields(altered);
         results.push(AlteredResource {
             error_code,
             error_message,
@@ -77,13 +70,13 @@ pub(in crate::api) async fn alter_each<C>(
 }
 
 async fn alter<C>(
-    broker: &Broker,
     context: &RequestContext,
     resource: &RequestedResource<'_, C>,
     to_edit: ToEdit<C>,
     validate_only: bool,
 ) -> Result<(), Refused> {
-    let target = ConfigTarget::new(broker, context, resource.resource_type, &resource.resource_name)?;
+    let broker = &context.broker;
+    let target = ConfigTarget::new(context, resource.resource_type, &resource.resource_name)?;
     let mut attempts = 0;
     loop {
         attempts += 1;
@@ -105,7 +98,6 @@ pub(in crate::api) const ALTER_NEEDS: Needs = &[
 /// Refuses a client that may not do this with the configuration of a resource. The answer does not reveal whether the
 /// resource exists.
 pub(in crate::api) fn check_config(
-    broker: &Broker,
     context: &RequestContext,
     operation: Operation,
     resource_type: i8,
@@ -117,7 +109,7 @@ pub(in crate::api) fn check_config(
         // Brokers, their loggers, and metrics of clients.
         _ => (Resource::Cluster, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
     };
-    match context.may(broker, operation, resource) {
+    match context.may(operation, resource) {
         true => Ok(()),
         false => Err(context.denied(error_code)),
     }
@@ -142,13 +134,8 @@ pub(in crate::api) enum ConfigTarget<'a> {
 
 impl<'a> ConfigTarget<'a> {
     /// Returns the target, if the client may change its configuration.
-    fn new(
-        broker: &Broker,
-        context: &RequestContext,
-        resource_type: i8,
-        name: &'a str,
-    ) -> Result<Self, Refused> {
-        check_config(broker, context, Operation::AlterConfigs, resource_type, name)?;
+    fn new(context: &RequestContext, resource_type: i8, name: &'a str) -> Result<Self, Refused> {
+        check_config(context, Operation::AlterConfigs, resource_type, name)?;
         match resource_type {
             TOPIC => match TopicName::new(name) {
                 Ok(_) => Ok(Self::Topic(name)),
@@ -158,7 +145,7 @@ impl<'a> ConfigTarget<'a> {
             BROKER if name.is_empty() => Ok(Self::Broker(None)),
             BROKER => {
                 let id = name.parse().ok().map(BrokerId);
-                match id.filter(|id| broker.metadata.image().broker(*id).is_some()) {
+                match id.filter(|id| context.broker.metadata.image().broker(*id).is_some()) {
                     Some(id) => Ok(Self::Broker(Some(id))),
                     None => Err((ErrorCode::INVALID_REQUEST, format!("no broker is registered as {name:?}"))),
                 }

@@ -13,7 +13,6 @@ use super::config_target::{check_config, check_group_name};
 use crate::admin::TopicError;
 use crate::api::error_code::of_topic;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::config::{
     ConfigSource, DescribedConfig, describe_broker, describe_defaults, describe_dynamic, describe_group,
     describe_topic,
@@ -52,11 +51,10 @@ struct Include {
 }
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeConfigsRequest<'_>,
 ) -> DescribeConfigsResponse<'static> {
-    if let Some(result) = answer_query(broker, context, &request).await {
+    if let Some(result) = answer_query(context, &request).await {
         return DescribeConfigsResponse { results: vec![result], ..Default::default() };
     }
     let include =
@@ -65,7 +63,7 @@ pub(in crate::api) async fn handle(
         let (resource_type, name) = (resource.resource_type, resource.resource_name.clone().into_owned());
         let result =
             DescribeConfigsResult { resource_type, resource_name: name.into(), ..Default::default() };
-        match described(broker, context, &resource) {
+        match described(context, &resource) {
             Ok(configs) => {
                 let wanted = wanted_keys(&resource);
                 let configs = configs
@@ -76,7 +74,7 @@ pub(in crate::api) async fn handle(
                 DescribeConfigsResult { configs, ..result }
             }
             Err((code, message)) => {
-                broker.metrics.error(context.api, code);
+                context.count_error(code);
                 DescribeConfigsResult { error_code: code, error_message: Some(message.into()), ..result }
             }
         }
@@ -92,7 +90,6 @@ pub(in crate::api) async fn handle(
 
 /// Returns the node's answer, if the request is a query of a command.
 async fn answer_query(
-    broker: &Broker,
     context: &RequestContext,
     request: &DescribeConfigsRequest<'_>,
 ) -> Option<DescribeConfigsResult<'static>> {
@@ -102,7 +99,8 @@ async fn answer_query(
         return None;
     }
     let peer = &context.peer;
-    let answer = broker.hooks.clients.answer_client(peer.principal.clone(), peer.address.ip(), query).await?;
+    let answer =
+        context.broker.hooks.clients.answer_client(peer.principal.clone(), peer.address.ip(), query).await?;
     let mut configs = Vec::new();
     let mut rest = answer.as_str();
     while !rest.is_empty() {
@@ -124,12 +122,12 @@ fn wanted_keys<'a>(resource: &'a DescribeConfigsResource<'_>) -> Option<HashSet<
 }
 
 fn described(
-    broker: &Broker,
     context: &RequestContext,
     resource: &DescribeConfigsResource<'_>,
 ) -> Result<Vec<DescribedConfig>, Refused> {
+    let broker = &context.broker;
     let name = &*resource.resource_name;
-    check_config(broker, context, Operation::DescribeConfigs, resource.resource_type, name)?;
+    check_config(context, Operation::DescribeConfigs, resource.resource_type, name)?;
     let image = broker.metadata.image();
     match resource.resource_type {
         TOPIC => match (TopicName::new(name), image.listed(name)) {

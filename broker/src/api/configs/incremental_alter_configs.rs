@@ -24,7 +24,6 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest<'_>,
 ) -> IncrementalAlterConfigsResponse<'static> {
@@ -33,7 +32,7 @@ pub(in crate::api) async fn handle(
         resource_name: resource.resource_name,
         configs: resource.configs,
     });
-    let altered = alter_each(broker, context, resources.collect(), to_edit, request.validate_only).await;
+    let altered = alter_each(context, resources.collect(), to_edit, request.validate_only).await;
     let responses = altered.into_iter().map(|altered| AlterConfigsResourceResponse {
         error_code: altered.error_code,
         error_message: altered.error_message,

@@ -6,7 +6,6 @@ use millstream_wire::list_config_resources_response::{ConfigResource, ListConfig
 
 use super::describe_configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::security::acl::{Operation, ResourceType};
 
 /// As in Kafka, a client with this permission sees all topics.
@@ -19,15 +18,14 @@ const KNOWN: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 const WITH_TYPES: i16 = 1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse<'static> {
     let refused = |error_code| {
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         ListConfigResourcesResponse { error_code, ..Default::default() }
     };
-    if let Err((error_code, _)) = context.check_cluster(broker, Operation::DescribeConfigs) {
+    if let Err((error_code, _)) = context.check_cluster(Operation::DescribeConfigs) {
         return refused(error_code);
     }
     let types = request.resource_types;
@@ -35,7 +33,7 @@ pub(in crate::api) async fn handle(
         return refused(ErrorCode::UNSUPPORTED_VERSION);
     }
     let lists = |listed: i8| context.version >= WITH_TYPES && (types.is_empty() || types.contains(&listed));
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let mut config_resources = Vec::new();
     if lists(BROKER) {
         config_resources.extend(image.alive_brokers().map(|known| resource(BROKER, known.id.0.to_string())));

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 
 use crate::api::error_code::of_group;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::group::{
     ConsumerHeartbeat, ConsumerHeartbeatReply, GroupId, GroupInstanceId, MemberEpoch, MemberId, PatternMatch,
     TopicNames, UpdatePattern, by_topic,
@@ -47,11 +46,10 @@ struct Checked {
 }
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ConsumerGroupHeartbeatRequest<'_>,
 ) -> ConsumerGroupHeartbeatResponse<'static> {
-    match heartbeat(broker, context, request).await {
+    match heartbeat(context, request).await {
         Ok(reply) => ConsumerGroupHeartbeatResponse {
             member_id: Some(reply.member_id.to_string().into()),
             member_epoch: reply.member_epoch.0,
@@ -66,7 +64,7 @@ pub(in crate::api) async fn handle(
             ..Default::default()
         },
         Err((error_code, message)) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             ConsumerGroupHeartbeatResponse {
                 error_code,
                 error_message: Some(message.into()),
@@ -77,49 +75,43 @@ pub(in crate::api) async fn handle(
 }
 
 async fn heartbeat(
-    broker: &Broker,
     context: &RequestContext,
     request: ConsumerGroupHeartbeatRequest<'_>,
 ) -> Result<ConsumerHeartbeatReply, Refused> {
-    check(broker, context, &request)?;
+    check(context, &request)?;
     let is_leaving = request.member_epoch < 0;
     let pattern = match request.subscribed_topic_regex.as_deref().filter(|_| !is_leaving) {
         None => None,
-        Some(pattern) => Some(
-            match_pattern(broker, context, pattern.into(), NEW_PATTERN_TIME_MAX).await?.ok_or_else(|| {
+        Some(pattern) => {
+            Some(match_pattern(context, pattern.into(), NEW_PATTERN_TIME_MAX).await?.ok_or_else(|| {
                 (
                     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
                     "the topic pattern is still being matched".to_owned(),
                 )
-            })?,
-        ),
+            })?)
+        }
     };
     let has_known_pattern = pattern.is_none() && !is_leaving;
     let heartbeat = read(context, request, pattern);
     let group_id = heartbeat.group_id.clone();
-    let reply = broker.groups.consumer_heartbeat(heartbeat).await;
+    let reply = context.broker.groups.consumer_heartbeat(heartbeat).await;
     let reply = reply.map_err(|error| (of_group(error), error.to_string()))?;
     if let Some(known) = reply.pattern.as_ref().filter(|_| has_known_pattern) {
-        let matched =
-            match_pattern(broker, context, Arc::clone(&known.pattern), KNOWN_PATTERN_TIME_MAX).await?;
+        let matched = match_pattern(context, Arc::clone(&known.pattern), KNOWN_PATTERN_TIME_MAX).await?;
         if let Some(matched) = matched.filter(|matched| matched != known) {
             let update = UpdatePattern { group_id, member_id: reply.member_id.clone(), matched };
-            let _repeated_by_the_next_heartbeat = broker.groups.update_pattern(update).await;
+            let _repeated_by_the_next_heartbeat = context.broker.groups.update_pattern(update).await;
         }
     }
     Ok(reply)
 }
 
 /// Makes the checks that need no group. The coordinator validates the other fields.
-fn check(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &ConsumerGroupHeartbeatRequest<'_>,
-) -> Result<(), Refused> {
-    broker.check_consumer_protocol().map_err(|reason| (ErrorCode::UNSUPPORTED_VERSION, reason))?;
-    context.check_group(broker, Operation::Read, &request.group_id).map_err(|code| context.denied(code))?;
+fn check(context: &RequestContext, request: &ConsumerGroupHeartbeatRequest<'_>) -> Result<(), Refused> {
+    context.broker.check_consumer_protocol().map_err(|reason| (ErrorCode::UNSUPPORTED_VERSION, reason))?;
+    context.check_group(Operation::Read, &request.group_id).map_err(|code| context.denied(code))?;
     for name in request.subscribed_topic_names.iter().flatten() {
-        context.check_topic(broker, Operation::Describe, name).map_err(|code| context.denied(code))?;
+        context.check_topic(Operation::Describe, name).map_err(|code| context.denied(code))?;
     }
     if context.version >= OWN_MEMBER_ID_VERSION && request.member_id.trim().is_empty() {
         return Err((ErrorCode::INVALID_REQUEST, "the member id is empty".to_owned()));
@@ -158,7 +150,6 @@ fn read(
 
 /// Finds the topics that match and that the client may describe. `None` if that takes longer than `time_max`.
 async fn match_pattern(
-    broker: &Broker,
     context: &RequestContext,
     pattern: Arc<str>,
     time_max: Duration,
@@ -166,23 +157,23 @@ async fn match_pattern(
     if pattern.is_empty() {
         return Ok(Some(PatternMatch { pattern, topics: TopicNames::default() }));
     }
-    let matching = broker.patterns.matches(&pattern, || broker.metadata.image());
+    let matching = context.broker.patterns.matches(&pattern, || context.broker.metadata.image());
     let Ok(matched) = tokio::time::timeout(time_max, matching).await else { return Ok(None) };
     let matched = matched.map_err(|error| (ErrorCode::INVALID_REGULAR_EXPRESSION, error.to_string()))?;
-    Ok(Some(PatternMatch { pattern, topics: visible(broker, context, matched) }))
+    Ok(Some(PatternMatch { pattern, topics: visible(context, matched) }))
 }
 
 /// Leaves out the topics that the client may not describe.
-fn visible(broker: &Broker, context: &RequestContext, matched: TopicNames) -> TopicNames {
-    if !broker.access.is_enabled() {
+fn visible(context: &RequestContext, matched: TopicNames) -> TopicNames {
+    if !context.broker.access.is_enabled() {
         return matched;
     }
-    let image = Arc::downgrade(&broker.metadata.image());
+    let image = Arc::downgrade(&context.broker.metadata.image());
     let mut last = context.peer.visible_topics.0.lock();
     if let Some(last) = last.as_ref().filter(|last| last.image.ptr_eq(&image) && last.matched == matched) {
         return Arc::clone(&last.visible);
     }
-    let may_describe = |name: &&String| context.may(broker, Operation::Describe, Resource::Topic(name));
+    let may_describe = |name: &&String| context.may(Operation::Describe, Resource::Topic(name));
     let names: Vec<_> = matched.iter().filter(may_describe).collect();
     let visible = match names.len() == matched.len() {
         true => Arc::clone(&matched),

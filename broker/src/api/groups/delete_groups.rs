@@ -8,7 +8,6 @@ use millstream_wire::delete_groups_request::DeleteGroupsRequest;
 use millstream_wire::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::GroupId;
 use crate::security::acl::{Operation, ResourceType};
 
@@ -18,7 +17,6 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Delete, ResourceType::Grou
 const TOGETHER_MAX: usize = 64;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DeleteGroupsRequest<'_>,
 ) -> DeleteGroupsResponse<'static> {
@@ -26,22 +24,20 @@ pub(in crate::api) async fn handle(
     let names: Vec<_> = request.groups_names.into_iter().filter(|name| seen.insert(name.clone())).collect();
     let mut results = Vec::new();
     for together in names.chunks(TOGETHER_MAX) {
-        results.extend(join_all(together.iter().map(|name| delete(broker, context, name))).await);
+        results.extend(join_all(together.iter().map(|name| delete(context, name))).await);
     }
     DeleteGroupsResponse { results, ..Default::default() }
 }
 
-async fn delete(broker: &Broker, context: &RequestContext, name: &str) -> DeletableGroupResult<'static> {
-    let error_code = match context.check_group(broker, Operation::Delete, name) {
+async fn delete(context: &RequestContext, name: &str) -> DeletableGroupResult<'static> {
+    let error_code = match context.check_group(Operation::Delete, name) {
         Err(denied) => denied,
         Ok(()) => {
-            let deleted = broker.groups.delete_group(GroupId::new(name)).await;
+            let deleted = context.broker.groups.delete_group(GroupId::new(name)).await;
             deleted.map_or_else(crate::api::error_code::of_group, |()| ErrorCode::NONE)
         }
     };
-    if error_code.is_error() {
-        broker.metrics.error(context.api, error_code);
-    }
+    context.count_error(error_code);
     let error_message = error_code.is_error().then(|| error_code.message().into());
     DeletableGroupResult { group_id: name.to_owned().into(), error_code, error_message }
 }

@@ -9,7 +9,6 @@ use millstream_wire::describe_groups_response::{
 };
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{GroupDescription, GroupError, GroupId, GroupState, MemberDescription};
 use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
@@ -20,7 +19,6 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Gr
 const NOT_FOUND_VERSION: i16 = 6;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeGroupsRequest<'_>,
 ) -> DescribeGroupsResponse<'static> {
@@ -32,26 +30,23 @@ pub(in crate::api) async fn handle(
         if !seen.insert(group_id.clone()) {
             continue;
         }
-        let described = match context.check_group(broker, Operation::Describe, &name) {
-            Ok(()) => find(broker, context, &group_id).await,
+        let described = match context.check_group(Operation::Describe, &name) {
+            Ok(()) => find(context, &group_id).await,
             Err(error_code) => DescribedGroup { error_code, ..Default::default() },
         };
-        let has_failed = described.error_code.is_error();
-        if has_failed {
-            broker.metrics.error(context.api, described.error_code);
-        }
+        let has_failed = context.count_error(described.error_code).is_error();
         let is_asked = request.include_authorized_operations && !has_failed;
         groups.push(DescribedGroup {
             group_id: group_id.to_string().into(),
-            authorized_operations: context.operations_if(is_asked, broker, Resource::Group(&name)),
+            authorized_operations: context.operations_if(is_asked, Resource::Group(&name)),
             ..described
         });
     }
     DescribeGroupsResponse { groups, ..Default::default() }
 }
 
-async fn find(broker: &Broker, context: &RequestContext, group_id: &GroupId) -> DescribedGroup<'static> {
-    match broker.groups.describe_group(group_id.clone()).await {
+async fn find(context: &RequestContext, group_id: &GroupId) -> DescribedGroup<'static> {
+    match context.broker.groups.describe_group(group_id.clone()).await {
         Ok(description) => describe(description),
         Err(GroupError::GroupIdNotFound) => not_found(group_id, context.version),
         Err(error) => {

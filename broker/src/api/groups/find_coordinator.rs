@@ -24,7 +24,6 @@ const NO_NODE: i32 = -1;
 const NO_PORT: i32 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: FindCoordinatorRequest<'_>,
 ) -> FindCoordinatorResponse<'static> {
@@ -32,15 +31,15 @@ pub(in crate::api) async fn handle(
         true => request.coordinator_keys,
         false => vec![request.key],
     };
-    broker.metadata.wait_for_failover().await;
+    context.broker.metadata.wait_for_failover().await;
     let mut coordinators = Vec::with_capacity(keys.len());
     for key in keys {
         let found = match Coordinated::of(request.key_type, &key) {
-            Some(coordinated) => find(broker, context, coordinated).await,
+            Some(coordinated) => find(context, coordinated).await,
             None => Err((ErrorCode::INVALID_REQUEST, "only groups and transactions have coordinators here")),
         };
         let coordinator = found.unwrap_or_else(|(error_code, message)| {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             Coordinator {
                 error_code,
                 error_message: Some(message.into()),
@@ -88,10 +87,10 @@ impl<'a> Coordinated<'a> {
         }
     }
 
-    fn check(self, broker: &Broker, context: &RequestContext) -> Result<(), ErrorCode> {
+    fn check(self, context: &RequestContext) -> Result<(), ErrorCode> {
         match self {
-            Self::Group(id) => context.check_group(broker, Operation::Describe, id),
-            Self::Transactions(id) => context.check_transactional_id(broker, Operation::Describe, id),
+            Self::Group(id) => context.check_group(Operation::Describe, id),
+            Self::Transactions(id) => context.check_transactional_id(Operation::Describe, id),
         }
     }
 
@@ -105,11 +104,11 @@ impl<'a> Coordinated<'a> {
 
 /// Returns the coordinator. Creates its topic for the first group or transactional id.
 async fn find(
-    broker: &Broker,
     context: &RequestContext,
     coordinated: Coordinated<'_>,
 ) -> Result<Coordinator<'static>, (ErrorCode, &'static str)> {
-    coordinated.check(broker, context).map_err(|denied| (denied, coordinated.denial()))?;
+    let broker = &context.broker;
+    coordinated.check(context).map_err(|denied| (denied, coordinated.denial()))?;
     let unavailable = |message| (ErrorCode::COORDINATOR_NOT_AVAILABLE, message);
     let topic = coordinated.topic();
     if let Err(error) = broker.create_coordinated_topic(topic).await {
@@ -124,7 +123,7 @@ async fn find(
         .and_then(|leader| image.broker(leader))
         .ok_or(unavailable("the coordinator's partition has no leader"))?;
     let address = context
-        .address_of(broker, &image, leader)
+        .address_of(&image, leader)
         .ok_or(unavailable("the coordinator does not serve the listener that the client uses"))?;
     Ok(Coordinator {
         node_id: leader.id.0,

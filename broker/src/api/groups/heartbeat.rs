@@ -5,14 +5,12 @@ use millstream_wire::heartbeat_request::HeartbeatRequest;
 use millstream_wire::heartbeat_response::HeartbeatResponse;
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{GenerationId, GroupId, GroupInstanceId, Heartbeat, MemberId};
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Read, ResourceType::Group)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: HeartbeatRequest<'_>,
 ) -> HeartbeatResponse {
@@ -22,15 +20,13 @@ pub(in crate::api) async fn handle(
         member_id: MemberId::new(&request.member_id),
         group_instance_id: request.group_instance_id.as_deref().map(GroupInstanceId::new),
     };
-    let error_code = match context.check_group(broker, Operation::Read, &request.group_id) {
+    let error_code = match context.check_group(Operation::Read, &request.group_id) {
         Err(denied) => denied,
         Ok(()) => {
-            let outcome = broker.groups.heartbeat(heartbeat).await;
+            let outcome = context.broker.groups.heartbeat(heartbeat).await;
             outcome.map_or_else(crate::api::error_code::of_group, |()| ErrorCode::NONE)
         }
     };
-    if error_code.is_error() {
-        broker.metrics.error(context.api, error_code);
-    }
+    context.count_error(error_code);
     HeartbeatResponse { error_code, ..Default::default() }
 }

@@ -7,7 +7,6 @@ use millstream_wire::join_group_response::{JoinGroupResponse, JoinGroupResponseM
 use uuid::Uuid;
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{GroupId, GroupInstanceId, JoinGroup, JoinedMember, MemberId, Protocol};
 use crate::security::acl::{Operation, ResourceType};
 
@@ -23,12 +22,11 @@ const NULLABLE_PROTOCOL_VERSION: i16 = 7;
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: JoinGroupRequest<'_>,
 ) -> JoinGroupResponse<'static> {
-    if let Err(denied) = context.check_group(broker, Operation::Read, &request.group_id) {
-        return refuse(broker, context, denied, &MemberId::unknown());
+    if let Err(denied) = context.check_group(Operation::Read, &request.group_id) {
+        return refuse(context, denied, &MemberId::unknown());
     }
     let join = JoinGroup {
         group_id: GroupId::new(&request.group_id),
@@ -55,7 +53,7 @@ pub(in crate::api) async fn handle(
         reason: request.reason.map(Into::into),
         random: Uuid::nil(),
     };
-    match broker.groups.join_group(join).await {
+    match context.broker.groups.join_group(join).await {
         Ok(joined) => JoinGroupResponse {
             error_code: ErrorCode::NONE,
             generation_id: joined.generation_id.0,
@@ -67,19 +65,16 @@ pub(in crate::api) async fn handle(
             members: joined.members.into_iter().map(member).collect(),
             ..Default::default()
         },
-        Err(refused) => {
-            refuse(broker, context, crate::api::error_code::of_group(refused.error), &refused.member_id)
-        }
+        Err(refused) => refuse(context, crate::api::error_code::of_group(refused.error), &refused.member_id),
     }
 }
 
 fn refuse(
-    broker: &Broker,
     context: &RequestContext,
     error_code: ErrorCode,
     member_id: &MemberId,
 ) -> JoinGroupResponse<'static> {
-    broker.metrics.error(context.api, error_code);
+    context.count_error(error_code);
     JoinGroupResponse {
         error_code,
         protocol_name: (context.version < NULLABLE_PROTOCOL_VERSION).then(|| "".into()),

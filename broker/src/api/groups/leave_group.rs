@@ -5,7 +5,6 @@ use millstream_wire::leave_group_request::LeaveGroupRequest;
 use millstream_wire::leave_group_response::{LeaveGroupResponse, MemberResponse};
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{GroupId, GroupInstanceId, LeaveGroup, LeavingMember, MemberId, MemberLeft};
 use crate::security::acl::{Operation, ResourceType};
 
@@ -15,12 +14,11 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Read, ResourceType::Group)
 const BATCH_VERSION: i16 = 3;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: LeaveGroupRequest<'_>,
 ) -> LeaveGroupResponse<'static> {
-    if let Err(error_code) = context.check_group(broker, Operation::Read, &request.group_id) {
-        broker.metrics.error(context.api, error_code);
+    if let Err(error_code) = context.check_group(Operation::Read, &request.group_id) {
+        context.count_error(error_code);
         return LeaveGroupResponse { error_code, ..Default::default() };
     }
     let batch = context.version >= BATCH_VERSION;
@@ -40,10 +38,10 @@ pub(in crate::api) async fn handle(
     let leave = LeaveGroup { group_id: GroupId::new(&request.group_id), members };
     let error = |error| {
         let error_code = crate::api::error_code::of_group(error);
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         error_code
     };
-    match broker.groups.leave_group(leave).await {
+    match context.broker.groups.leave_group(leave).await {
         Ok(left) if batch => LeaveGroupResponse {
             error_code: ErrorCode::NONE,
             members: left

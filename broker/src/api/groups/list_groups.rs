@@ -7,7 +7,6 @@ use millstream_wire::list_groups_request::ListGroupsRequest;
 use millstream_wire::list_groups_response::{ListGroupsResponse, ListedGroup};
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{GroupId, GroupState, GroupType, ListGroups};
 use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
@@ -16,18 +15,16 @@ pub(in crate::api) const NEEDS: Needs =
     &[(Operation::Describe, ResourceType::Cluster), (Operation::Describe, ResourceType::Group)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ListGroupsRequest<'_>,
 ) -> ListGroupsResponse<'static> {
     let [lists_classic, lists_consumer] =
         [GroupType::Classic, GroupType::Consumer].map(|kind| names(&request.types_filter, kind.as_str()));
-    let listed = broker.groups.list_groups(ListGroups { states: wanted_states(&request) }).await;
+    let listed = context.broker.groups.list_groups(ListGroups { states: wanted_states(&request) }).await;
     // As in Kafka, a client that may describe the cluster sees all groups.
-    let sees_all = context.may(broker, Operation::Describe, Resource::Cluster);
-    let is_visible = |group_id: &GroupId| {
-        sees_all || context.may(broker, Operation::Describe, Resource::Group(group_id.as_str()))
-    };
+    let sees_all = context.may(Operation::Describe, Resource::Cluster);
+    let is_visible =
+        |group_id: &GroupId| sees_all || context.may(Operation::Describe, Resource::Group(group_id.as_str()));
     match listed {
         Ok(groups) => ListGroupsResponse {
             error_code: ErrorCode::NONE,
@@ -49,7 +46,7 @@ pub(in crate::api) async fn handle(
         },
         Err(error) => {
             let error_code = crate::api::error_code::of_group(error);
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             ListGroupsResponse { error_code, ..Default::default() }
         }
     }

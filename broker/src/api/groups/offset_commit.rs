@@ -8,7 +8,6 @@ use millstream_wire::offset_commit_response::{
 
 use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{
     CommitOffsets, GenerationId, GroupError, GroupId, GroupInstanceId, MemberId, OffsetToCommit,
 };
@@ -25,13 +24,12 @@ const NOT_FOUND_VERSION: i16 = 9;
 const TOPIC_ID_VERSION: i16 = 10;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: OffsetCommitRequest<'_>,
 ) -> OffsetCommitResponse<'static> {
-    let group = context.check_group(broker, Operation::Read, &request.group_id);
+    let group = context.check_group(Operation::Read, &request.group_id);
     let by_id = context.version >= TOPIC_ID_VERSION;
-    let (mut topics, offsets) = read_offsets(broker, context, group, by_id, request.topics);
+    let (mut topics, offsets) = read_offsets(context, group, by_id, request.topics);
     if !offsets.is_empty() {
         let commit = CommitOffsets {
             group_id: GroupId::new(&request.group_id),
@@ -42,11 +40,11 @@ pub(in crate::api) async fn handle(
             knows_group_id_not_found: context.version >= NOT_FOUND_VERSION,
             offsets,
         };
-        set_codes(&mut topics, codes(broker.groups.commit_offsets(commit).await));
+        set_codes(&mut topics, codes(context.broker.groups.commit_offsets(commit).await));
     }
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     for failed in partitions.filter(|partition| partition.error_code.is_error()) {
-        broker.metrics.error(context.api, failed.error_code);
+        context.count_error(failed.error_code);
     }
     OffsetCommitResponse { topics, ..Default::default() }
 }
@@ -54,16 +52,15 @@ pub(in crate::api) async fn handle(
 /// Returns the offsets that can be committed, and the topics of the response. These have the errors of all other
 /// offsets. An error in `access` counts for each offset.
 pub(in crate::api) fn read_offsets(
-    broker: &Broker,
     context: &RequestContext,
     access: Result<(), ErrorCode>,
     by_id: bool,
     asked: Vec<OffsetCommitRequestTopic<'_>>,
 ) -> (Vec<OffsetCommitResponseTopic<'static>>, Vec<OffsetToCommit>) {
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let (mut topics, mut offsets) = (Vec::with_capacity(asked.len()), Vec::new());
     for topic in asked {
-        let known = access.and_then(|()| find(broker, context, &image, by_id, &topic));
+        let known = access.and_then(|()| find(context, &image, by_id, &topic));
         topics.push(collect(known, topic, &mut offsets));
     }
     (topics, offsets)
@@ -71,18 +68,17 @@ pub(in crate::api) fn read_offsets(
 
 /// Returns the topic, if the client may commit offsets for it.
 fn find<'a>(
-    broker: &Broker,
     context: &RequestContext,
     image: &'a MetadataImage,
     by_id: bool,
     topic: &OffsetCommitRequestTopic<'_>,
 ) -> Result<ListedTopic<'a>, ErrorCode> {
     if !by_id {
-        context.check_topic(broker, Operation::Read, &topic.name)?;
+        context.check_topic(Operation::Read, &topic.name)?;
         return image.listed(&topic.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
     let known = image.listed_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
-    context.check_topic(broker, Operation::Read, known.name().as_str())?;
+    context.check_topic(Operation::Read, known.name().as_str())?;
     Ok(known)
 }
 

@@ -7,7 +7,6 @@ use millstream_wire::offset_delete_response::{
 };
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{DeleteOffsets, GroupId};
 use crate::ids::{PartitionIndex, TopicPartition};
 use crate::security::acl::{Operation, ResourceType};
@@ -16,22 +15,21 @@ pub(in crate::api) const NEEDS: Needs =
     &[(Operation::Delete, ResourceType::Group), (Operation::Read, ResourceType::Topic)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: OffsetDeleteRequest<'_>,
 ) -> OffsetDeleteResponse<'static> {
     let refuse = |error_code| {
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         OffsetDeleteResponse { error_code, ..Default::default() }
     };
-    if let Err(denied) = context.check_group(broker, Operation::Delete, &request.group_id) {
+    if let Err(denied) = context.check_group(Operation::Delete, &request.group_id) {
         return refuse(denied);
     }
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let mut asked = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let checked = context.check_topic(broker, Operation::Read, &topic.name);
+        let checked = context.check_topic(Operation::Read, &topic.name);
         let known =
             checked.and_then(|()| image.listed(&topic.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -50,7 +48,7 @@ pub(in crate::api) async fn handle(
         topics.push(OffsetDeleteResponseTopic { name: topic.name.into_owned().into(), partitions });
     }
     let delete = DeleteOffsets { group_id: GroupId::new(&request.group_id), partitions: asked };
-    let results = match broker.groups.delete_offsets(delete).await {
+    let results = match context.broker.groups.delete_offsets(delete).await {
         Ok(results) => results,
         Err(error) => return refuse(crate::api::error_code::of_group(error)),
     };
@@ -61,7 +59,7 @@ pub(in crate::api) async fn handle(
     }
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     for failed in partitions.filter(|partition| partition.error_code.is_error()) {
-        broker.metrics.error(context.api, failed.error_code);
+        context.count_error(failed.error_code);
     }
     OffsetDeleteResponse { topics, ..Default::default() }
 }

@@ -13,7 +13,6 @@ use millstream_wire::offset_fetch_response::{
 
 use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{
     CommittedOffset, FetchOffsets, FetchOffsetsTopic, GroupError, GroupId, MemberEpoch, MemberId,
 };
@@ -35,31 +34,26 @@ const NO_OFFSET: i64 = -1;
 const NO_LEADER_EPOCH: i32 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: OffsetFetchRequest<'_>,
 ) -> OffsetFetchResponse<'static> {
     let require_stable = request.require_stable;
     if context.version < GROUPS_VERSION {
-        return single(broker, context, request).await;
+        return single(context, request).await;
     }
     let mut seen = HashSet::new();
     let mut groups = Vec::new();
     for group in request.groups {
         // Each group is described once: its name takes bytes in the request, but its offsets may take megabytes.
         if seen.insert(group.group_id.clone()) {
-            groups.push(fetch(broker, context, group, require_stable).await);
+            groups.push(fetch(context, group, require_stable).await);
         }
     }
     OffsetFetchResponse { groups, ..Default::default() }
 }
 
 /// Handles the versions in which a request names one group, and the response has only that group's offsets.
-async fn single(
-    broker: &Broker,
-    context: &RequestContext,
-    request: OffsetFetchRequest<'_>,
-) -> OffsetFetchResponse<'static> {
+async fn single(context: &RequestContext, request: OffsetFetchRequest<'_>) -> OffsetFetchResponse<'static> {
     let topics = request.topics.map(|topics| {
         topics
             .into_iter()
@@ -72,7 +66,7 @@ async fn single(
     });
     let asked = if context.version < TOP_LEVEL_ERROR_VERSION { topics.clone() } else { None };
     let group = OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() };
-    let mut group = fetch(broker, context, group, request.require_stable).await;
+    let mut group = fetch(context, group, request.require_stable).await;
     if group.error_code.is_error() {
         // Without an error of the whole request, each partition has the error.
         group.topics = asked.into_iter().flatten().map(|topic| absent(topic, group.error_code)).collect();
@@ -101,7 +95,6 @@ async fn single(
 }
 
 async fn fetch(
-    broker: &Broker,
     context: &RequestContext,
     group: OffsetFetchRequestGroup<'_>,
     require_stable: bool,
@@ -112,12 +105,12 @@ async fn fetch(
     let member = is_member.then_some((member_id, MemberEpoch(group.member_epoch)));
     let request =
         FetchOffsets { group_id: GroupId::new(&group.group_id), member, topics: None, require_stable };
-    let fetched = match context.check_group(broker, Operation::Describe, &group.group_id) {
+    let fetched = match context.check_group(Operation::Describe, &group.group_id) {
         Err(denied) => Err(denied),
         Ok(()) => {
             let fetched = match group.topics {
-                Some(topics) => asked_topics(broker, context, request, topics).await,
-                None => all_topics(broker, context, request).await,
+                Some(topics) => asked_topics(context, request, topics).await,
+                None => all_topics(context, request).await,
             };
             fetched.map_err(of_group)
         }
@@ -125,7 +118,7 @@ async fn fetch(
     let (topics, error_code) = match fetched {
         Ok(topics) => (topics, ErrorCode::NONE),
         Err(error_code) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             (Vec::new(), error_code)
         }
     };
@@ -133,13 +126,12 @@ async fn fetch(
 }
 
 async fn asked_topics(
-    broker: &Broker,
     context: &RequestContext,
     request: FetchOffsets,
     topics: Vec<OffsetFetchRequestTopics<'_>>,
 ) -> Result<Vec<OffsetFetchResponseTopics<'static>>, GroupError> {
     let by_id = context.version >= TOPIC_ID_VERSION;
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let mut known = Vec::new();
     let mut answered = Vec::new();
     let mut seen = HashSet::new();
@@ -150,7 +142,7 @@ async fn asked_topics(
         }
         topic.partition_indexes.sort_unstable();
         topic.partition_indexes.dedup();
-        match name(broker, context, &image, &topic) {
+        match name(context, &image, &topic) {
             Ok((name, topic_id)) => {
                 let partitions = topic.partition_indexes.into_iter().map(PartitionIndex).collect();
                 known.push(FetchOffsetsTopic { topic: name, topic_id, partitions });
@@ -161,7 +153,7 @@ async fn asked_topics(
     let topic_ids: Vec<_> = known.iter().map(|topic| topic.topic_id).collect();
     let asked = if request.require_stable { known.clone() } else { Vec::new() };
     let request = FetchOffsets { topics: Some(known), ..request };
-    let fetched = match broker.groups.fetch_offsets(request).await {
+    let fetched = match context.broker.groups.fetch_offsets(request).await {
         // An earlier commit takes long. Consumers retry after this error of a partition, but not after that of the
         // group (librdkafka, Java).
         Err(GroupError::UnstableOffsets) => {
@@ -180,18 +172,17 @@ async fn asked_topics(
 
 /// Returns the offsets of all topics that the client may describe.
 async fn all_topics(
-    broker: &Broker,
     context: &RequestContext,
     request: FetchOffsets,
 ) -> Result<Vec<OffsetFetchResponseTopics<'static>>, GroupError> {
-    let fetched = broker.groups.fetch_offsets(request).await.map_err(|error| match error {
+    let fetched = context.broker.groups.fetch_offsets(request).await.map_err(|error| match error {
         // Admin clients retry after this error.
         GroupError::UnstableOffsets => GroupError::CoordinatorLoadInProgress,
         error => error,
     })?;
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let respond = |topic: crate::group::FetchedTopic| {
-        context.check_topic(broker, Operation::Describe, topic.topic.as_str()).ok()?;
+        context.check_topic(Operation::Describe, topic.topic.as_str()).ok()?;
         let topic_id = match context.version >= TOPIC_ID_VERSION {
             // A deleted topic has no id that could be returned.
             true => Some(image.listed(topic.topic.as_str())?.id()),
@@ -205,17 +196,16 @@ async fn all_topics(
 /// Returns the topic's name, and its id if it exists. The id keeps out the offsets of an earlier topic of that name.
 /// Offsets of a topic that does not exist can be fetched by name. Fails if the client may not describe the topic.
 fn name(
-    broker: &Broker,
     context: &RequestContext,
     image: &MetadataImage,
     topic: &OffsetFetchRequestTopics<'_>,
 ) -> Result<(TopicName, Option<TopicId>), ErrorCode> {
     if context.version >= TOPIC_ID_VERSION {
         let known = image.listed_by_id(TopicId(topic.topic_id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
-        context.check_topic(broker, Operation::Describe, known.name().as_str())?;
+        context.check_topic(Operation::Describe, known.name().as_str())?;
         return Ok((known.name().clone(), Some(known.id())));
     }
-    context.check_topic(broker, Operation::Describe, &topic.name)?;
+    context.check_topic(Operation::Describe, &topic.name)?;
     match image.listed(&topic.name) {
         Some(known) => Ok((known.name().clone(), Some(known.id()))),
         // No topic can have this name, so it has no offsets.

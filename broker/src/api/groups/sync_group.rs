@@ -6,7 +6,6 @@ use millstream_wire::sync_group_request::SyncGroupRequest;
 use millstream_wire::sync_group_response::SyncGroupResponse;
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{GenerationId, GroupId, GroupInstanceId, MemberId, SyncGroup};
 use crate::security::acl::{Operation, ResourceType};
 
@@ -16,19 +15,18 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Read, ResourceType::Group)
 const PROTOCOL_VERSION: i16 = 5;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: SyncGroupRequest<'_>,
 ) -> SyncGroupResponse<'static> {
     let refuse = |error_code| {
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         SyncGroupResponse { error_code, ..Default::default() }
     };
     let unnamed = request.protocol_type.is_none() || request.protocol_name.is_none();
     if context.version >= PROTOCOL_VERSION && unnamed {
         return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     }
-    if let Err(denied) = context.check_group(broker, Operation::Read, &request.group_id) {
+    if let Err(denied) = context.check_group(Operation::Read, &request.group_id) {
         return refuse(denied);
     }
     let sync = SyncGroup {
@@ -44,7 +42,7 @@ pub(in crate::api) async fn handle(
             .map(|member| (MemberId::new(&member.member_id), Bytes::copy_from_slice(&member.assignment)))
             .collect(),
     };
-    match broker.groups.sync_group(sync).await {
+    match context.broker.groups.sync_group(sync).await {
         Ok(synced) => SyncGroupResponse {
             error_code: ErrorCode::NONE,
             protocol_type: synced.protocol_type.map(|name| name.to_string().into()),

@@ -15,11 +15,10 @@ use crate::security::acl::{Operation, ResourceType};
 pub(in crate::api) const NEEDS: Needs = &[(Operation::AlterConfigs, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AlterClientQuotasRequest<'_>,
 ) -> AlterClientQuotasResponse<'static> {
-    let access = context.check_cluster(broker, Operation::AlterConfigs);
+    let access = context.check_cluster(Operation::AlterConfigs);
     let repeated = repeated(request.entries.iter().filter_map(|entry| read(&entry.entity).ok()));
     let mut entries = Vec::with_capacity(request.entries.len());
     for entry in request.entries {
@@ -27,16 +26,10 @@ pub(in crate::api) async fn handle(
             Ok(entity) if repeated.contains(&entity) => {
                 Err((ErrorCode::INVALID_REQUEST, "the request names the entity twice".to_owned()))
             }
-            Ok(entity) => alter(broker, &entity, &entry.ops, request.validate_only).await,
+            Ok(entity) => alter(&context.broker, &entity, &entry.ops, request.validate_only).await,
             Err(refused) => Err(refused),
         };
-        let (error_code, error_message) = match altered {
-            Ok(()) => (ErrorCode::NONE, None),
-            Err((error_code, message)) => {
-                broker.metrics.error(context.api, error_code);
-                (error_code, Some(message.into()))
-            }
-        };
+        let (error_code, error_message) = context.error_fields(altered);
         let part = |part: alter_client_quotas_request::EntityData<'_>| EntityData {
             entity_type: part.entity_type.into_owned().into(),
             entity_name: part.entity_name.map(|name| name.into_owned().into()),

@@ -9,7 +9,6 @@ use millstream_wire::describe_client_quotas_response::{
 };
 
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::quotas::{EntityName, QuotaDocument, QuotaEntity};
 use crate::security::acl::{Operation, ResourceType};
 
@@ -30,14 +29,13 @@ const SPECIFIED: i8 = 2;
 type Wanted = Option<EntityName>;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeClientQuotasRequest<'_>,
 ) -> DescribeClientQuotasResponse<'static> {
-    let access = context.check_cluster(broker, Operation::DescribeConfigs);
+    let access = context.check_cluster(Operation::DescribeConfigs);
     match access.and_then(|()| wanted(&request.components)) {
         Ok(wanted) => {
-            let found: BTreeMap<QuotaEntity, _> = QuotaDocument::all(&broker.metadata.image())
+            let found: BTreeMap<QuotaEntity, _> = QuotaDocument::all(&context.broker.metadata.image())
                 .filter(|document| selects(&wanted, request.strict, &document.entity))
                 .map(|document| (document.entity, document.limits))
                 .collect();
@@ -45,7 +43,7 @@ pub(in crate::api) async fn handle(
             DescribeClientQuotasResponse { error_message: None, entries, ..Default::default() }
         }
         Err((error_code, message)) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             let error_message = Some(message.into());
             DescribeClientQuotasResponse { error_code, error_message, entries: None, ..Default::default() }
         }

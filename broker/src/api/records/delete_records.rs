@@ -9,7 +9,7 @@ use millstream_wire::delete_records_response::{
 use tokio::time::Instant;
 
 use crate::api::{Needs, RequestContext, admin_timeout};
-use crate::broker::{Broker, Readable};
+use crate::broker::Readable;
 use crate::ids::Offset;
 use crate::partition::DeleteRecordsError;
 use crate::security::Resource;
@@ -22,7 +22,6 @@ const HIGH_WATERMARK: i64 = -1;
 const NO_WATERMARK: i64 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DeleteRecordsRequest<'_>,
 ) -> DeleteRecordsResponse<'static> {
@@ -30,8 +29,8 @@ pub(in crate::api) async fn handle(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         // A client that may not delete records doesn't learn whether the topic exists.
-        let readable = match context.may(broker, Operation::Delete, Resource::Topic(&topic.name)) {
-            true => broker.readable(&topic.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        let readable = match context.may(Operation::Delete, Resource::Topic(&topic.name)) {
+            true => context.broker.readable(&topic.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         };
         let deleting = topic.partitions.iter().map(async |wanted| {
@@ -39,13 +38,10 @@ pub(in crate::api) async fn handle(
             let readable = readable.as_ref().map_err(|error_code| *error_code);
             let deleted = tokio::time::timeout_at(deadline, delete(readable, wanted)).await;
             let deleted = deleted.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
-            if let Err(code) = deleted {
-                broker.metrics.error(context.api, code);
-            }
             DeleteRecordsPartitionResult {
                 partition_index: wanted.partition_index,
                 low_watermark: deleted.map_or(NO_WATERMARK, |offset| offset.0),
-                error_code: deleted.err().unwrap_or(ErrorCode::NONE),
+                error_code: context.count_error(deleted.err().unwrap_or(ErrorCode::NONE)),
             }
         });
         let partitions = join_all(deleting).await;

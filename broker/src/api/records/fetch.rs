@@ -34,7 +34,6 @@ use self::session::{FINAL_EPOCH, FetchSession};
 use self::topic::TOPIC_ID_VERSION;
 use self::wanted::WantedPartitions;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::security::acl::{Operation, ResourceType};
 
@@ -64,36 +63,34 @@ impl Limits {
 }
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: FetchRequest<'_>,
 ) -> FetchResponse<'static> {
-    let mut session = match begin(broker, context, &request) {
+    let mut session = match begin(context, &request) {
         Ok(session) => session,
         Err(refusal) => return refusal,
     };
-    let limits = Limits::of(&broker.config, &request);
+    let limits = Limits::of(&context.broker.config, &request);
     let has_session = request.session_epoch != FINAL_EPOCH;
-    session.wanted.update(broker, context, request);
-    let pass = read(broker, context, &mut session.wanted, &limits).await;
+    session.wanted.update(context, request);
+    let pass = read(context, &mut session.wanted, &limits).await;
     let is_incremental = session.is_known();
-    let response = respond(broker, context, &mut session.wanted, pass, is_incremental);
+    let response = respond(context, &mut session.wanted, pass, is_incremental);
     match has_session {
-        true => FetchResponse { session_id: keep(broker, context, session), ..response },
+        true => FetchResponse { session_id: keep(context, session), ..response },
         false => response,
     }
 }
 
 /// Returns no records, because the client is over its quota. Its session goes on: its next fetch has the next epoch.
 pub(in crate::api) fn throttled(
-    broker: &Broker,
     context: &RequestContext,
     request: FetchRequest<'_>,
 ) -> FetchResponse<'static> {
-    match begin(broker, context, &request) {
+    match begin(context, &request) {
         Ok(mut session) if session.is_known() => {
-            session.wanted.update(broker, context, request);
-            FetchResponse { session_id: keep(broker, context, session), ..Default::default() }
+            session.wanted.update(context, request);
+            FetchResponse { session_id: keep(context, session), ..Default::default() }
         }
         Ok(_) => FetchResponse::default(),
         Err(refusal) => refusal,
@@ -101,30 +98,25 @@ pub(in crate::api) fn throttled(
 }
 
 fn begin(
-    broker: &Broker,
     context: &RequestContext,
     request: &FetchRequest<'_>,
 ) -> Result<FetchSession, FetchResponse<'static>> {
     let has_topic_ids = context.version >= TOPIC_ID_VERSION;
     let connection = &context.peer.fetch_session;
     connection.begin(request.session_id, request.session_epoch, has_topic_ids).map_err(|error_code| {
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         FetchResponse { error_code, ..Default::default() }
     })
 }
 
 /// Keeps the session for the client's next fetch, and returns its id.
-fn keep(broker: &Broker, context: &RequestContext, session: FetchSession) -> i32 {
-    context.peer.fetch_session.keep(session, &broker.fetch_sessions, broker.clock.monotonic())
+fn keep(context: &RequestContext, session: FetchSession) -> i32 {
+    context.peer.fetch_session.keep(session, &context.broker.fetch_sessions, context.broker.clock.monotonic())
 }
 
 /// Reads until there are enough bytes, or until the client has waited for long enough.
-async fn read(
-    broker: &Broker,
-    context: &RequestContext,
-    wanted: &mut WantedPartitions,
-    limits: &Limits,
-) -> Pass {
+async fn read(context: &RequestContext, wanted: &mut WantedPartitions, limits: &Limits) -> Pass {
+    let broker = &context.broker;
     loop {
         // Registered before the pass, so that the wait sees a change during the pass.
         wanted.watch();
@@ -133,7 +125,7 @@ async fn read(
             true => (&broker.view_response_budget, limits.bytes_max.min(VIEW_FETCH_BYTES_MAX)),
             false => (&broker.response_budget, limits.bytes_max),
         };
-        let (pass, lease) = read_leased(broker, context, budget, wanted, bytes_max).await;
+        let (pass, lease) = read_leased(context, budget, wanted, bytes_max).await;
         if pass.urgent
             || pass.stored_bytes >= limits.min_bytes.min(bytes_max)
             || wanted.queue.len() == 0
@@ -156,6 +148,6 @@ async fn read(
             () = broker.stopping.cancelled() => {}
         }
         // The wait can take a minute, and the client may have lost its permissions.
-        wanted.catch_up(broker, context);
+        wanted.catch_up(context);
     }
 }

@@ -8,7 +8,6 @@ use millstream_wire::ErrorCode;
 use uuid::Uuid;
 
 use crate::api::RequestContext;
-use crate::broker::Broker;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::security::Address;
@@ -50,10 +49,9 @@ impl LeaderHints {
     /// serve the client's listener.
     pub(in crate::api) fn endpoints(
         &self,
-        broker: &Broker,
         context: &RequestContext,
     ) -> impl Iterator<Item = (&BrokerImage, Address)> {
         let named = self.named.iter().filter_map(|id| self.image.broker(*id));
-        named.filter_map(move |named| Some((named, context.address_of(broker, &self.image, named)?)))
+        named.filter_map(move |named| Some((named, context.address_of(&self.image, named)?)))
     }
 }

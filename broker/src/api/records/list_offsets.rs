@@ -45,10 +45,10 @@ struct Found {
 }
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ListOffsetsRequest<'_>,
 ) -> ListOffsetsResponse<'static> {
+    let broker = &context.broker;
     broker.write_order.wait_for_partitions();
     // As in Kafka, a repeated partition is refused without a look-up, and answered once. Each look-up may decompress a
     // batch.
@@ -59,7 +59,7 @@ pub(in crate::api) async fn handle(
     let current = OnceCell::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let denied = context.check_topic(broker, Operation::Describe, &topic.name).err();
+        let denied = context.check_topic(Operation::Describe, &topic.name).err();
         // A view has the offsets of its source.
         let local = broker.readable(&topic.name).map(|readable| readable.topic);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -103,7 +103,7 @@ pub(in crate::api) async fn handle(
                     // Clients of older versions don't know this code, and may not retry.
                     let is_known = code != ErrorCode::OFFSET_NOT_AVAILABLE || context.version >= 5;
                     let code = if is_known { code } else { ErrorCode::LEADER_NOT_AVAILABLE };
-                    broker.metrics.error(context.api, code);
+                    context.count_error(code);
                     ListOffsetsPartitionResponse { partition_index, error_code: code, ..Default::default() }
                 }
             });

@@ -10,7 +10,6 @@ use millstream_wire::offset_for_leader_epoch_response::{
 };
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::LeaderEpoch;
 use crate::partition::LocalTopic;
 use crate::security::Resource;
@@ -22,26 +21,26 @@ pub(in crate::api) const NEEDS: Needs =
 const UNDEFINED: i32 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: OffsetForLeaderEpochRequest<'_>,
 ) -> OffsetForLeaderEpochResponse<'static> {
     // As in Kafka, whoever may act as a broker needs no permission for each topic.
-    let may_all = context.may(broker, Operation::ClusterAction, Resource::Cluster);
+    let may_all = context.may(Operation::ClusterAction, Resource::Cluster);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let checked = match may_all {
             true => Ok(()),
-            false => context.check_topic(broker, Operation::Describe, &topic.topic),
+            false => context.check_topic(Operation::Describe, &topic.topic),
         };
         let local = checked.and_then(|()| {
-            let readable = broker.readable(&topic.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+            let readable =
+                context.broker.readable(&topic.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
             Ok(readable.topic)
         });
         let end = |wanted: OffsetForLeaderPartition| {
             let ended = local.as_deref().map_err(|&code| code).and_then(|topic| end_offset(topic, &wanted));
             ended.unwrap_or_else(|code| {
-                broker.metrics.error(context.api, code);
+                context.count_error(code);
                 EpochEndOffset { error_code: code, partition: wanted.partition, ..Default::default() }
             })
         };

@@ -138,16 +138,16 @@ impl From<IngestError> for Refusal {
 /// Starts to append every batch of the request, except those that are refused already. Work that would block the
 /// network thread continues in tasks.
 pub(in crate::api) fn start(
-    broker: &Arc<Broker>,
     context: &RequestContext,
     body: &Bytes,
     mut refusals: Refusals,
 ) -> Result<Pending, RequestError> {
+    let broker = &context.broker;
     let request = context.decode::<ProduceRequest<'_>>(body)?;
     let acks = request.acks;
     let refused = match &request.transactional_id {
         // A producer names its transactional id only if its records belong to transactions.
-        Some(id) if !context.may(broker, Operation::Write, Resource::TransactionalId(id)) => {
+        Some(id) if !context.may(Operation::Write, Resource::TransactionalId(id)) => {
             Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
         }
         _ if !matches!(acks, ACKS_ALL | ACKS_NONE | ACKS_LEADER) => Some(ErrorCode::INVALID_REQUIRED_ACKS),
@@ -164,7 +164,7 @@ pub(in crate::api) fn start(
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for (topic_at, topic) in request.topic_data.into_iter().enumerate() {
         let local = match refused {
-            None => find_topic(broker, context, &topic),
+            None => find_topic(context, &topic),
             Some(code) => Err(code.into()),
         };
         let bound = local.map(|local| (broker.hooks.batches.ingest(local.image()), local));
@@ -214,15 +214,12 @@ fn check_request(context: &RequestContext, names_transaction: bool, records: &[u
 }
 
 /// Returns the topic, if it stores records and the client may write to it.
-fn find_topic(
-    broker: &Broker,
-    context: &RequestContext,
-    topic: &TopicProduceData<'_>,
-) -> Result<Arc<LocalTopic>, Refusal> {
+fn find_topic(context: &RequestContext, topic: &TopicProduceData<'_>) -> Result<Arc<LocalTopic>, Refusal> {
+    let broker = &context.broker;
     let image = broker.metadata.image();
     let (view, local, unknown) = match context.version {
         ..TOPIC_ID_VERSION => {
-            context.check_topic(broker, Operation::Write, &topic.name).map_err(Refusal::of_denied)?;
+            context.check_topic(Operation::Write, &topic.name).map_err(Refusal::of_denied)?;
             let (view, local) = (image.view(&topic.name), broker.topics.by_name(&topic.name));
             (view, local, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         }
@@ -231,7 +228,7 @@ fn find_topic(
             let (view, local) = (image.view_by_id(id), broker.topics.by_id(id));
             let name = view.map(|view| &view.name).or(local.as_ref().map(|local| &local.image().name));
             if let Some(name) = name {
-                let checked = context.check_topic(broker, Operation::Write, name.as_str());
+                let checked = context.check_topic(Operation::Write, name.as_str());
                 checked.map_err(Refusal::of_denied)?;
             }
             (view, local, ErrorCode::UNKNOWN_TOPIC_ID)
@@ -261,16 +258,17 @@ fn partition<'a>(
     }
 }
 
-pub(in crate::api) async fn finish(broker: &Broker, context: &RequestContext, pending: Pending) -> Outcome {
+pub(in crate::api) async fn finish(context: &RequestContext, pending: Pending) -> Outcome {
+    let broker = &context.broker;
     if pending.acks == ACKS_NONE {
         let mut has_failed = false;
         for (_, begun) in pending.topics.into_iter().flat_map(|topic| topic.partitions) {
             if let Err(refusal) = appended(begun).await {
-                broker.metrics.error(context.api, refusal.code);
+                context.count_error(refusal.code);
                 has_failed = true;
             }
         }
-        context.answered(broker);
+        context.answered();
         return if has_failed { Err(RequestError::UnacknowledgedProduce) } else { Ok(None) };
     }
     let deadlines = Deadlines::new(pending.timeout);
@@ -293,7 +291,7 @@ pub(in crate::api) async fn finish(broker: &Broker, context: &RequestContext, pe
                 let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
                 let start = refusal.is_of_log.then(|| log_start(broker, &name, topic_id, index)).flatten();
                 let log_start_offset = start.map_or(-1, |offset| offset.0);
-                let refused = refuse(broker, context, index, refusal);
+                let refused = refuse(context, index, refusal);
                 PartitionProduceResponse { current_leader, log_start_offset, ..refused }
             })
         };
@@ -306,8 +304,8 @@ pub(in crate::api) async fn finish(broker: &Broker, context: &RequestContext, pe
         port: address.port.into(),
         rack: named.rack.clone().map(Into::into),
     };
-    let node_endpoints = hints.endpoints(broker, context).map(endpoint).collect();
-    context.answer(broker, &ProduceResponse { responses, node_endpoints, ..Default::default() })
+    let node_endpoints = hints.endpoints(context).map(endpoint).collect();
+    context.answer(&ProduceResponse { responses, node_endpoints, ..Default::default() })
 }
 
 fn log_start(broker: &Broker, name: &str, topic_id: Uuid, index: i32) -> Option<Offset> {
@@ -368,13 +366,8 @@ fn decided(outcome: Result<Result<(), Unacknowledged>, RecvError>) -> Result<(),
     }
 }
 
-fn refuse(
-    broker: &Broker,
-    context: &RequestContext,
-    index: i32,
-    refusal: Refusal,
-) -> PartitionProduceResponse<'static> {
-    broker.metrics.error(context.api, refusal.code);
+fn refuse(context: &RequestContext, index: i32, refusal: Refusal) -> PartitionProduceResponse<'static> {
+    context.count_error(refusal.code);
     let record_errors = refusal.records.into_iter().map(|record| BatchIndexAndErrorMessage {
         batch_index: record.index,
         batch_index_error_message: Some(record.message.into()),

@@ -19,12 +19,11 @@ use crate::security::acl::{Operation, ResourceType};
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AlterPartitionReassignmentsRequest<'_>,
 ) -> AlterPartitionReassignmentsResponse<'static> {
-    if let Err(refused) = context.check_cluster(broker, Operation::Alter) {
-        broker.metrics.error(context.api, refused.0);
+    if let Err(refused) = context.check_cluster(Operation::Alter) {
+        context.count_error(refused.0);
         return denied(request, &refused);
     }
     let allow_replication_factor_change = request.allow_replication_factor_change;
@@ -35,7 +34,7 @@ pub(in crate::api) async fn handle(
         for wanted in topic.partitions {
             let refusal = match allow_replication_factor_change {
                 true => None,
-                false => factor_change(broker, &topic.name, &wanted),
+                false => factor_change(&context.broker, &topic.name, &wanted),
             };
             let partition_index = wanted.partition_index;
             partitions.push(match refusal {
@@ -54,7 +53,7 @@ pub(in crate::api) async fn handle(
         responses.push(ReassignableTopicResponse { name: topic.name.into_owned().into(), partitions });
     }
     // There is a result for each requested move, in order. These are the partitions without an error.
-    let results = broker.reassign(asked).await;
+    let results = context.broker.reassign(asked).await;
     let partitions = responses.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (partition, result) in partitions.filter(|partition| !partition.error_code.is_error()).zip(results) {
         if let Err(error) = result {
@@ -64,7 +63,7 @@ pub(in crate::api) async fn handle(
     }
     let partitions = responses.iter().flat_map(|topic| &topic.partitions);
     for failed in partitions.filter(|partition| partition.error_code.is_error()) {
-        broker.metrics.error(context.api, failed.error_code);
+        context.count_error(failed.error_code);
     }
     AlterPartitionReassignmentsResponse { allow_replication_factor_change, responses, ..Default::default() }
 }

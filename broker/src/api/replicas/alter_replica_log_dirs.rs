@@ -12,27 +12,23 @@ use millstream_wire::alter_replica_log_dirs_response::{
 
 use crate::api::error_code::of_placing;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AlterReplicaLogDirsRequest<'_>,
 ) -> AlterReplicaLogDirsResponse<'static> {
-    let denied = context.check_cluster(broker, Operation::Alter).err().map(|(error_code, _)| error_code);
+    let denied = context.check_cluster(Operation::Alter).err().map(|(error_code, _)| error_code);
     let mut results = Vec::new();
     for dir in request.dirs {
         let path = Path::new(&*dir.path);
         for topic in dir.topics {
             let placed = |index: i32| {
-                let place = || broker.topics.place_replica(&topic.name, index, path);
+                let place = || context.broker.topics.place_replica(&topic.name, index, path);
                 let error_code = denied.unwrap_or_else(|| place().err().map_or(ErrorCode::NONE, of_placing));
-                if error_code.is_error() {
-                    broker.metrics.error(context.api, error_code);
-                }
+                context.count_error(error_code);
                 AlterReplicaLogDirPartitionResult { partition_index: index, error_code }
             };
             let partitions = topic.partitions.into_iter().map(placed).collect();

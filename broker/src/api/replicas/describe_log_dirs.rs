@@ -10,7 +10,6 @@ use millstream_wire::describe_log_dirs_response::{
 };
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::TopicName;
 use crate::log::dir::LogDir;
 use crate::metadata::MetadataImage;
@@ -22,12 +21,11 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cl
 type Named = Option<HashMap<String, HashSet<i32>>>;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeLogDirsRequest<'_>,
 ) -> DescribeLogDirsResponse<'static> {
-    if let Err((error_code, _)) = context.check_cluster(broker, Operation::Describe) {
-        broker.metrics.error(context.api, error_code);
+    if let Err((error_code, _)) = context.check_cluster(Operation::Describe) {
+        context.count_error(error_code);
         return DescribeLogDirsResponse { error_code, ..Default::default() };
     }
     let named: Named = request.topics.map(|topics| {
@@ -37,10 +35,11 @@ pub(in crate::api) async fn handle(
         }
         named
     });
-    let image = broker.metadata.image();
-    let results: Vec<_> = broker.topics.log_dirs().iter().map(|dir| describe(dir, &image, &named)).collect();
+    let image = context.broker.metadata.image();
+    let results: Vec<_> =
+        context.broker.topics.log_dirs().iter().map(|dir| describe(dir, &image, &named)).collect();
     for failed in results.iter().filter(|result| result.error_code.is_error()) {
-        broker.metrics.error(context.api, failed.error_code);
+        context.count_error(failed.error_code);
     }
     DescribeLogDirsResponse { results, ..Default::default() }
 }

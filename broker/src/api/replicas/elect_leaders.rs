@@ -9,7 +9,6 @@ use millstream_wire::elect_leaders_response::{ElectLeadersResponse, PartitionRes
 use crate::admin::AdminError;
 use crate::api::error_code::of_admin;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
@@ -18,7 +17,6 @@ const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ElectLeadersRequest<'_>,
 ) -> ElectLeadersResponse<'static> {
@@ -27,8 +25,8 @@ pub(in crate::api) async fn handle(
             topics.iter().flat_map(|topic| topic.partitions.iter().map(move |&index| (topic, index)));
         partitions.map(|(topic, index)| (topic.topic.to_string(), index)).collect()
     });
-    if let Err((error_code, message)) = context.check_cluster(broker, Operation::Alter) {
-        broker.metrics.error(context.api, error_code);
+    if let Err((error_code, message)) = context.check_cluster(Operation::Alter) {
+        context.count_error(error_code);
         return refused(context, named, error_code, &message);
     }
     let unclean = match request.election_type {
@@ -36,20 +34,18 @@ pub(in crate::api) async fn handle(
         UNCLEAN => true,
         other => {
             let error_code = ErrorCode::INVALID_REQUEST;
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             let message = format!("unknown election type {other}: 0 is for preferred leaders, 1 for any");
             return refused(context, named, error_code, &message);
         }
     };
     let of_all = named.is_none();
-    let mut results = broker.elect_leaders(named, unclean).await;
+    let mut results = context.broker.elect_leaders(named, unclean).await;
     // A request for all partitions gets only the results of those that needed an election, as in Kafka.
     results.retain(|(_, elected)| !(of_all && matches!(elected, Err(AdminError::NoElectionNeeded))));
     let results = results.into_iter().map(|(partition, elected)| {
         let code = elected.as_ref().map_or_else(of_admin, |()| ErrorCode::NONE);
-        if code.is_error() {
-            broker.metrics.error(context.api, code);
-        }
+        context.count_error(code);
         (partition, code, elected.err().map(|error| error.to_string()))
     });
     ElectLeadersResponse { replica_election_results: by_topic(results), ..Default::default() }

@@ -8,19 +8,17 @@ use millstream_wire::list_partition_reassignments_response::{
 };
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::{BrokerId, TopicName};
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ListPartitionReassignmentsRequest<'_>,
 ) -> ListPartitionReassignmentsResponse<'static> {
-    if let Err((error_code, message)) = context.check_cluster(broker, Operation::Describe) {
-        broker.metrics.error(context.api, error_code);
+    if let Err((error_code, message)) = context.check_cluster(Operation::Describe) {
+        context.count_error(error_code);
         let error_message = Some(message.into());
         return ListPartitionReassignmentsResponse { error_code, error_message, ..Default::default() };
     }
@@ -31,7 +29,7 @@ pub(in crate::api) async fn handle(
     });
     let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
     let mut topics: BTreeMap<TopicName, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
-    for ((topic, partition), under_way) in broker.reassignments(named) {
+    for ((topic, partition), under_way) in context.broker.reassignments(named) {
         topics.entry(topic).or_default().push(OngoingPartitionReassignment {
             partition_index: partition.0,
             replicas: ids(under_way.replicas),

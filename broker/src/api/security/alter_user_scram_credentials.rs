@@ -20,29 +20,18 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Clust
 type Change = Result<(ScramMechanism, Option<ScramCredential>), Refused>;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AlterUserScramCredentialsRequest<'_>,
 ) -> AlterUserScramCredentialsResponse<'static> {
-    let may_alter = context.may(broker, Operation::Alter, Resource::Cluster);
+    let may_alter = context.may(Operation::Alter, Resource::Cluster);
     let mut results = Vec::new();
     for (user, changes) in changes(&request) {
         let altered = match may_alter {
-            true => alter(broker, &user, changes).await,
+            true => alter(&context.broker, &user, changes).await,
             false => Err(context.denied(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
         };
-        let (error_code, message) = match altered {
-            Ok(()) => (ErrorCode::NONE, None),
-            Err((error_code, message)) => {
-                broker.metrics.error(context.api, error_code);
-                (error_code, Some(message.into()))
-            }
-        };
-        results.push(AlterUserScramCredentialsResult {
-            user: user.into(),
-            error_code,
-            error_message: message,
-        });
+        let (error_code, error_message) = context.error_fields(altered);
+        results.push(AlterUserScramCredentialsResult { user: user.into(), error_code, error_message });
     }
     AlterUserScramCredentialsResponse { results, ..Default::default() }
 }

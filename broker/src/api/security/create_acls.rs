@@ -7,22 +7,22 @@ use millstream_wire::create_acls_response::{AclCreationResult, CreateAclsRespons
 use super::acl_codes::{Codes, NO_AUTHORIZER};
 use crate::api::error_code::of_access;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::security::Resource;
 use crate::security::acl::{Acl, AclRule, Operation, ResourcePattern, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: CreateAclsRequest<'_>,
 ) -> CreateAclsResponse<'static> {
     let refused = match () {
-        () if !context.may(broker, Operation::Alter, Resource::Cluster) => {
+        () if !context.may(Operation::Alter, Resource::Cluster) => {
             Some(context.denied(ErrorCode::CLUSTER_AUTHORIZATION_FAILED))
         }
-        () if !broker.access.is_enabled() => Some((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned())),
+        () if !context.broker.access.is_enabled() => {
+            Some((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned()))
+        }
         () => None,
     };
     let mut valid = Vec::new();
@@ -34,7 +34,7 @@ pub(in crate::api) async fn handle(
             None => read(creation).map(|acl| valid.push(acl)),
         })
         .collect();
-    let mut created = broker.create_acls(valid).await.into_iter();
+    let mut created = context.broker.create_acls(valid).await.into_iter();
     let results = checked.into_iter().map(|checked| {
         let outcome = checked.and_then(|()| {
             let created = created.next().expect("an entry has its outcome");
@@ -43,7 +43,7 @@ pub(in crate::api) async fn handle(
         match outcome {
             Ok(()) => AclCreationResult::default(),
             Err((error_code, message)) => {
-                broker.metrics.error(context.api, error_code);
+                context.count_error(error_code);
                 AclCreationResult { error_code, error_message: Some(message.into()) }
             }
         }

@@ -10,23 +10,20 @@ use super::acl_codes::{FilterCodes, NO_AUTHORIZER};
 use crate::admin::AccessError;
 use crate::api::error_code::of_access;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
-use crate::security::Resource;
 use crate::security::acl::{Acl, Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DeleteAclsRequest<'_>,
 ) -> DeleteAclsResponse<'static> {
     let mut filter_results = Vec::with_capacity(request.filters.len());
     for filter in &request.filters {
-        filter_results.push(match delete(broker, context, filter).await {
+        filter_results.push(match delete(context, filter).await {
             Ok(matching_acls) => DeleteAclsFilterResult { matching_acls, ..Default::default() },
             Err((error_code, message)) => {
-                broker.metrics.error(context.api, error_code);
+                context.count_error(error_code);
                 DeleteAclsFilterResult {
                     error_code,
                     error_message: Some(message.into()),
@@ -39,14 +36,11 @@ pub(in crate::api) async fn handle(
 }
 
 async fn delete(
-    broker: &Broker,
     context: &RequestContext,
     filter: &DeleteAclsFilter<'_>,
 ) -> Result<Vec<DeleteAclsMatchingAcl<'static>>, Refused> {
-    if !context.may(broker, Operation::Alter, Resource::Cluster) {
-        return Err(context.denied(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
-    }
-    if !broker.access.is_enabled() {
+    context.check_cluster(Operation::Alter)?;
+    if !context.broker.access.is_enabled() {
         return Err((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned()));
     }
     let codes = FilterCodes {
@@ -58,7 +52,7 @@ async fn delete(
         operation: filter.operation,
         permission: filter.permission_type,
     };
-    Ok(broker.delete_acls(&codes.filter()?).await.into_iter().map(matching).collect())
+    Ok(context.broker.delete_acls(&codes.filter()?).await.into_iter().map(matching).collect())
 }
 
 fn matching((acl, deleted): (Acl, Result<(), AccessError>)) -> DeleteAclsMatchingAcl<'static> {

@@ -8,35 +8,29 @@ use millstream_wire::describe_acls_response::{AclDescription, DescribeAclsResour
 
 use super::acl_codes::{FilterCodes, NO_AUTHORIZER};
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
-use crate::security::Resource;
 use crate::security::acl::{Acl, Operation, ResourcePattern, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeAclsRequest<'_>,
 ) -> DescribeAclsResponse<'static> {
-    match describe(broker, context, &request) {
+    match describe(context, &request) {
         Ok(resources) => DescribeAclsResponse { resources, ..Default::default() },
         Err((error_code, message)) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             DescribeAclsResponse { error_code, error_message: Some(message.into()), ..Default::default() }
         }
     }
 }
 
 fn describe(
-    broker: &Broker,
     context: &RequestContext,
     request: &DescribeAclsRequest<'_>,
 ) -> Result<Vec<DescribeAclsResource<'static>>, Refused> {
-    if !context.may(broker, Operation::Describe, Resource::Cluster) {
-        return Err(context.denied(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
-    }
-    if !broker.access.is_enabled() {
+    context.check_cluster(Operation::Describe)?;
+    if !context.broker.access.is_enabled() {
         return Err((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned()));
     }
     let codes = FilterCodes {
@@ -49,7 +43,7 @@ fn describe(
         permission: request.permission_type,
     };
     let mut patterns: BTreeMap<ResourcePattern, Vec<AclDescription<'static>>> = BTreeMap::new();
-    for Acl { pattern, rule } in broker.acls(&codes.filter()?) {
+    for Acl { pattern, rule } in context.broker.acls(&codes.filter()?) {
         patterns.entry(pattern).or_default().push(AclDescription {
             principal: rule.principal.into(),
             host: rule.host.into(),

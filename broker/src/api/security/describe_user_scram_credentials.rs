@@ -9,24 +9,22 @@ use millstream_wire::describe_user_scram_credentials_response::{
 };
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::security::acl::{Operation, ResourceType};
 use crate::security::{Resource, User};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeUserScramCredentialsRequest<'_>,
 ) -> DescribeUserScramCredentialsResponse<'static> {
-    if !context.may(broker, Operation::Describe, Resource::Cluster) {
+    if !context.may(Operation::Describe, Resource::Cluster) {
         let (error_code, message) = context.denied(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         let error_message = Some(message.into());
         return DescribeUserScramCredentialsResponse { error_code, error_message, ..Default::default() };
     }
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let results = match request.users.filter(|users| !users.is_empty()) {
         None => User::all(&image).map(|(name, user)| described(name, &user)).collect(),
         Some(users) => {

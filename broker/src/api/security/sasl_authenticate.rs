@@ -5,21 +5,19 @@ use millstream_wire::sasl_authenticate_request::SaslAuthenticateRequest;
 use millstream_wire::sasl_authenticate_response::SaslAuthenticateResponse;
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::security::{AuthenticationError, Step};
 
 /// It comes before the client is known.
 pub(in crate::api) const NEEDS: Needs = &[];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: SaslAuthenticateRequest<'_>,
 ) -> SaslAuthenticateResponse<'static> {
     let peer = &context.peer;
     let stepped = match &peer.listener {
         Some(listener) => {
-            let image = broker.metadata.image();
+            let image = context.broker.metadata.image();
             listener.authentication.step(&peer.session, &image, &request.auth_bytes).await
         }
         None => Err(AuthenticationError::NotExpected),
@@ -38,7 +36,7 @@ pub(in crate::api) async fn handle(
                 }
                 _ => ErrorCode::SASL_AUTHENTICATION_FAILED,
             };
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             peer.session.fail(&error);
             let error_message = Some(error.answer().into());
             SaslAuthenticateResponse { error_code, error_message, ..Default::default() }

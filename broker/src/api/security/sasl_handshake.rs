@@ -5,14 +5,12 @@ use millstream_wire::sasl_handshake_request::SaslHandshakeRequest;
 use millstream_wire::sasl_handshake_response::SaslHandshakeResponse;
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::security::AuthenticationError;
 
 /// It comes before the client is known.
 pub(in crate::api) const NEEDS: Needs = &[];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: SaslHandshakeRequest<'_>,
 ) -> SaslHandshakeResponse<'static> {
@@ -21,12 +19,10 @@ pub(in crate::api) async fn handle(
         Ok(()) => ErrorCode::NONE,
         Err(error) => {
             session.fail(&error);
-            let error_code = match error {
+            context.count_error(match error {
                 AuthenticationError::Mechanism(_) => ErrorCode::UNSUPPORTED_SASL_MECHANISM,
                 _ => ErrorCode::ILLEGAL_SASL_STATE,
-            };
-            broker.metrics.error(context.api, error_code);
-            error_code
+            })
         }
     };
     SaslHandshakeResponse { error_code, mechanisms: session.mechanisms().map(Into::into).collect() }

@@ -9,7 +9,6 @@ use millstream_wire::create_partitions_response::{CreatePartitionsResponse, Crea
 use crate::api::error_code::refusal;
 use crate::api::repeated::repeated;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::ids::BrokerId;
 use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
@@ -21,7 +20,6 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Topic
 const STRICT_SINCE: i16 = 3;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: CreatePartitionsRequest<'_>,
 ) -> CreatePartitionsResponse<'static> {
@@ -36,28 +34,25 @@ pub(in crate::api) async fn handle(
         }
         let grown = match is_repeated {
             true => Err((ErrorCode::INVALID_REQUEST, "the request names the topic twice".to_owned())),
-            false => grow(broker, context, &topic, request.validate_only).await,
+            false => grow(context, &topic, request.validate_only).await,
         };
-        let error_code = grown.as_ref().map_or_else(|(code, _)| *code, |()| ErrorCode::NONE);
-        if error_code.is_error() {
-            broker.metrics.error(context.api, error_code);
-        }
+        let (error_code, error_message) = context.error_fields(grown);
         results.push(CreatePartitionsTopicResult {
             name: topic.name.into_owned().into(),
             error_code,
-            error_message: grown.err().map(|(_, message)| message.into()),
+            error_message,
         });
     }
     CreatePartitionsResponse { results, ..Default::default() }
 }
 
 async fn grow(
-    broker: &Broker,
     context: &RequestContext,
     topic: &CreatePartitionsTopic<'_>,
     validate_only: bool,
 ) -> Result<(), Refused> {
-    if !context.may(broker, Operation::Alter, Resource::Topic(&topic.name)) {
+    let broker = &context.broker;
+    if !context.may(Operation::Alter, Resource::Topic(&topic.name)) {
         return Err(context.denied(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     }
     if context.has_quota() {
@@ -65,7 +60,7 @@ async fn grow(
         let checked = broker.create_partitions(&topic.name, topic.count, assignment(topic), true).await;
         checked.map_err(refusal)?;
         let has = broker.metadata.image().topic(&topic.name).map_or(0, |topic| topic.partition_count());
-        context.take_partitions(broker, (topic.count - has).max(0), STRICT_SINCE)?;
+        context.take_partitions((topic.count - has).max(0), STRICT_SINCE)?;
     }
     let grown = broker.create_partitions(&topic.name, topic.count, assignment(topic), validate_only).await;
     grown.map_err(refusal)

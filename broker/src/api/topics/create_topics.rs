@@ -11,7 +11,6 @@ use millstream_wire::create_topics_response::{
 use crate::admin::{NewTopic, TopicError};
 use crate::api::error_code::refusal;
 use crate::api::{Needs, Refused, RequestContext, admin_timeout};
-use crate::broker::Broker;
 use crate::config::describe_topic;
 use crate::ids::BrokerId;
 use crate::metadata::TopicImage;
@@ -29,7 +28,6 @@ pub(in crate::api) const NEEDS: Needs = &[
 const STRICT_SINCE: i16 = 6;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: CreateTopicsRequest<'_>,
 ) -> CreateTopicsResponse<'static> {
@@ -37,15 +35,14 @@ pub(in crate::api) async fn handle(
     for topic in &request.topics {
         *named.entry(topic.name.clone().into_owned()).or_default() += 1;
     }
-    let may_create_all = context.may(broker, Operation::Create, Resource::Cluster);
-    let may_create =
-        |name: &str| may_create_all || context.may(broker, Operation::Create, Resource::Topic(name));
+    let may_create_all = context.may(Operation::Create, Resource::Cluster);
+    let may_create = |name: &str| may_create_all || context.may(Operation::Create, Resource::Topic(name));
     let (mut asked, mut wanted) = (Vec::with_capacity(request.topics.len()), Vec::new());
     for topic in &request.topics {
         let name = topic.name.clone().into_owned();
         let new = match named.remove(&name) {
             Some(1) if !may_create(&name) => Err(context.denied(ErrorCode::TOPIC_AUTHORIZATION_FAILED)),
-            Some(1) => new_topic(topic).and_then(|new| within_quota(broker, context, &name, new)),
+            Some(1) => new_topic(topic).and_then(|new| within_quota(context, &name, new)),
             // All entries of a name share one result, as in Kafka.
             None => continue,
             Some(_) => Err((ErrorCode::INVALID_REQUEST, "the request names the topic twice".to_owned())),
@@ -53,16 +50,16 @@ pub(in crate::api) async fn handle(
         asked.push((name.clone(), new.map(|new| wanted.push((name, new)))));
     }
     let created = match request.validate_only {
-        true => wanted.into_iter().map(|(name, new)| broker.check_new_topic(&name, new)).collect(),
-        false => broker.create_topics(wanted, admin_timeout(request.timeout_ms)).await,
+        true => wanted.into_iter().map(|(name, new)| context.broker.check_new_topic(&name, new)).collect(),
+        false => context.broker.create_topics(wanted, admin_timeout(request.timeout_ms)).await,
     };
     let mut created = created.into_iter();
     let answer = |(name, asked): (String, Result<(), Refused>)| {
         let outcome = asked.and_then(|()| created.next().expect("a topic has its outcome").map_err(refusal));
         match outcome {
-            Ok(topic) => result(broker, context, &topic),
+            Ok(topic) => result(context, &topic),
             Err((code, message)) => {
-                broker.metrics.error(context.api, code);
+                context.count_error(code);
                 CreatableTopicResult {
                     name: name.into(),
                     error_code: code,
@@ -76,16 +73,11 @@ pub(in crate::api) async fn handle(
 }
 
 /// Charges the client's quota for the partitions of a new topic.
-fn within_quota(
-    broker: &Broker,
-    context: &RequestContext,
-    name: &str,
-    new: NewTopic,
-) -> Result<NewTopic, Refused> {
+fn within_quota(context: &RequestContext, name: &str, new: NewTopic) -> Result<NewTopic, Refused> {
     if context.has_quota() {
         // The number of partitions may be a default. A topic that can't be created costs nothing.
-        let planned = broker.check_new_topic(name, new.clone()).map_err(refusal)?;
-        context.take_partitions(broker, planned.partition_count(), STRICT_SINCE)?;
+        let planned = context.broker.check_new_topic(name, new.clone()).map_err(refusal)?;
+        context.take_partitions(planned.partition_count(), STRICT_SINCE)?;
     }
     Ok(new)
 }
@@ -131,17 +123,17 @@ fn assignment(topic: &CreatableTopic<'_>) -> Result<Vec<Vec<BrokerId>>, TopicErr
     }
 }
 
-fn result(broker: &Broker, context: &RequestContext, topic: &TopicImage) -> CreatableTopicResult<'static> {
+fn result(context: &RequestContext, topic: &TopicImage) -> CreatableTopicResult<'static> {
     let name = topic.name.as_str();
     let created =
         CreatableTopicResult { name: name.to_owned().into(), topic_id: topic.id.0, ..Default::default() };
-    if !context.may(broker, Operation::DescribeConfigs, Resource::Topic(name)) {
+    if !context.may(Operation::DescribeConfigs, Resource::Topic(name)) {
         let topic_config_error_code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         return CreatableTopicResult { topic_config_error_code, ..created };
     }
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let configs =
-        describe_topic(&topic.configs, broker.defaults_of(&image, name)).into_iter().map(|config| {
+        describe_topic(&topic.configs, context.broker.defaults_of(&image, name)).into_iter().map(|config| {
             CreatableTopicConfigs {
                 name: config.name.into(),
                 value: config.value.map(Into::into),

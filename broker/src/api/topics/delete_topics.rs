@@ -11,7 +11,6 @@ use crate::admin::TopicError;
 use crate::api::error_code::refusal;
 use crate::api::repeated::repeated;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::broker::Broker;
 use crate::ids::TopicId;
 use crate::metadata::TopicImage;
 use crate::security::Resource;
@@ -34,7 +33,6 @@ struct Refusal {
 }
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DeleteTopicsRequest<'_>,
 ) -> DeleteTopicsResponse<'static> {
@@ -43,9 +41,9 @@ pub(in crate::api) async fn handle(
         ..6 => request.topic_names.into_iter().map(by_name).collect(),
         _ => request.topics,
     };
-    let may_delete_all = context.may(broker, Operation::Delete, Resource::Cluster);
-    let may = |operation, name: &str| may_delete_all || context.may(broker, operation, Resource::Topic(name));
-    let asked = wanted.into_iter().map(|topic| (find(broker, context, &may, &topic), topic));
+    let may_delete_all = context.may(Operation::Delete, Resource::Cluster);
+    let may = |operation, name: &str| may_delete_all || context.may(operation, Resource::Topic(name));
+    let asked = wanted.into_iter().map(|topic| (find(context, &may, &topic), topic));
     let asked: Vec<_> = asked.map(|(found, topic)| (Key::of(&topic, &found), found, topic)).collect();
     let repeated = repeated(asked.iter().map(|(key, ..)| key.clone()));
     let mut refused = HashSet::new();
@@ -68,22 +66,18 @@ pub(in crate::api) async fn handle(
             _ if is_repeated => {
                 Err((ErrorCode::INVALID_REQUEST, "the request names the topic twice".to_owned()))
             }
-            Ok(found) => delete(broker, context, &found).await,
+            Ok(found) => delete(context, &found).await,
             Err(refusal) => Err(refusal.error),
         };
-        let error_code = deleted.as_ref().map_or_else(|(code, _)| *code, |()| ErrorCode::NONE);
-        if error_code.is_error() {
-            broker.metrics.error(context.api, error_code);
-        }
-        let error_message = deleted.err().map(|(_, message)| message.into());
+        let (error_code, error_message) = context.error_fields(deleted);
         responses.push(DeletableTopicResult { name, topic_id, error_code, error_message });
     }
     DeleteTopicsResponse { responses, ..Default::default() }
 }
 
-async fn delete(broker: &Broker, context: &RequestContext, topic: &TopicImage) -> Result<(), Refused> {
-    context.take_partitions(broker, topic.partition_count(), STRICT_SINCE)?;
-    broker.delete_topic(topic).await.map_err(refusal)
+async fn delete(context: &RequestContext, topic: &TopicImage) -> Result<(), Refused> {
+    context.take_partitions(topic.partition_count(), STRICT_SINCE)?;
+    context.broker.delete_topic(topic).await.map_err(refusal)
 }
 
 /// Two entries of a request with the same key name the same topic.
@@ -105,12 +99,11 @@ impl Key {
 
 /// Finds a topic that the client may delete. `may` tells what it may do with a topic.
 fn find(
-    broker: &Broker,
     context: &RequestContext,
     may: &impl Fn(Operation, &str) -> bool,
     wanted: &DeleteTopicState<'_>,
 ) -> Result<Arc<TopicImage>, Refusal> {
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let requested = wanted.name.as_deref().map(str::to_owned);
     let refused = |error| Refusal { error, name: requested.clone() };
     let denied = || context.denied(ErrorCode::TOPIC_AUTHORIZATION_FAILED);

@@ -9,7 +9,6 @@ use millstream_wire::describe_topic_partitions_response::{
 };
 
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::{BrokerId, TopicName};
 use crate::metadata::{ListedTopic, MetadataImage};
 use crate::security::Resource;
@@ -22,14 +21,13 @@ const PARTITIONS_MAX: i32 = 2000;
 const NO_LEADER: i32 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeTopicPartitionsRequest<'_>,
 ) -> DescribeTopicPartitionsResponse<'static> {
     if request.cursor.as_ref().is_some_and(|cursor| cursor.partition_index < 0) {
-        return refuse_cursor(broker, context, request);
+        return refuse_cursor(context, request);
     }
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let is_of_all = request.topics.is_empty();
     let mut names: Vec<String> = match is_of_all {
         true => image.all_listed().map(|topic| topic.name().as_str().to_owned()).collect(),
@@ -45,9 +43,9 @@ pub(in crate::api) async fn handle(
     let mut left = request.response_partition_limit.clamp(1, PARTITIONS_MAX) as usize;
     names.retain(|name| *name >= first_topic);
     // A client that may not describe a topic doesn't learn whether it exists.
-    let may_describe = |name: &String| context.may(broker, Operation::Describe, Resource::Topic(name));
+    let may_describe = |name: &String| context.may(Operation::Describe, Resource::Topic(name));
     let (names, denied): (Vec<_>, Vec<_>) = names.into_iter().partition(may_describe);
-    let refused = |name, error_code| refuse(broker, context, name, error_code);
+    let refused = |name, error_code| refuse(context, name, error_code);
     let mut response = DescribeTopicPartitionsResponse::default();
     for name in names {
         let skip = if name == first_topic { first_partition as usize } else { 0 };
@@ -55,7 +53,7 @@ pub(in crate::api) async fn handle(
             response.next_cursor = Some(Cursor { topic_name: name.into(), partition_index: skip as i32 });
             break;
         }
-        let topic_authorized_operations = context.authorized_operations(broker, Resource::Topic(&name));
+        let topic_authorized_operations = context.authorized_operations(Resource::Topic(&name));
         let Some(topic) = image.listed(&name) else {
             let code = match TopicName::new(&name) {
                 Ok(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -93,22 +91,20 @@ pub(in crate::api) async fn handle(
 
 /// Returns the answer to a request that begins at a negative partition.
 fn refuse_cursor(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeTopicPartitionsRequest<'_>,
 ) -> DescribeTopicPartitionsResponse<'static> {
     let names = request.topics.into_iter().map(|topic| topic.name.into_owned());
-    let topics = names.map(|name| refuse(broker, context, name, ErrorCode::INVALID_REQUEST)).collect();
+    let topics = names.map(|name| refuse(context, name, ErrorCode::INVALID_REQUEST)).collect();
     DescribeTopicPartitionsResponse { topics, ..Default::default() }
 }
 
 fn refuse(
-    broker: &Broker,
     context: &RequestContext,
     name: String,
     error_code: ErrorCode,
 ) -> DescribeTopicPartitionsResponseTopic<'static> {
-    broker.metrics.error(context.api, error_code);
+    context.count_error(error_code);
     DescribeTopicPartitionsResponseTopic { name: Some(name.into()), error_code, ..Default::default() }
 }
 

@@ -12,7 +12,6 @@ use millstream_wire::metadata_response::{
 use crate::admin::TopicError;
 use crate::api::error_code::of_topic;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicName};
 use crate::metadata::{BrokerImage, ListedTopic, MetadataImage, PartitionImage};
 use crate::security::acl::{Operation, ResourceType};
@@ -32,33 +31,33 @@ const LISTENER_NOT_FOUND_VERSION: i16 = 6;
 const NULL_NAME_VERSION: i16 = 12;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: MetadataRequest<'_>,
 ) -> MetadataResponse<'static> {
+    let broker = &context.broker;
     broker.metadata.wait_for_failover().await;
     let may_create = request.allow_auto_topic_creation
         && broker.metadata.image().defaults(&broker.config).auto_creates_topics();
     // Version 0 has no null: an empty list requests all topics.
     let asked = request.topics.filter(|topics| context.version > 0 || !topics.is_empty()).map(distinct);
     let refused = match &asked {
-        Some(topics) if may_create => create_missing(broker, context, topics).await,
+        Some(topics) if may_create => create_missing(context, topics).await,
         _ => HashMap::new(),
     };
     let image = broker.metadata.image();
     let has_operations = request.include_topic_authorized_operations;
-    let cluster = VisibleCluster::new(broker, context, &image, has_operations);
+    let cluster = VisibleCluster::new(context, &image, has_operations);
     let topics: Vec<_> = match &asked {
         Some(topics) => topics.iter().map(|topic| cluster.describe(topic, &refused)).collect(),
         None => cluster.describe_all(),
     };
     for topic in topics.iter().filter(|topic| topic.error_code != ErrorCode::NONE) {
-        broker.metrics.error(context.api, topic.error_code);
+        context.count_error(topic.error_code);
     }
     let cluster_authorized_operations = match request.include_cluster_authorized_operations {
         // As in Kafka: a client that may not describe the cluster may do nothing with it.
-        true if !context.may(broker, Operation::Describe, Resource::Cluster) => 0,
-        is_asked => context.operations_if(is_asked, broker, Resource::Cluster),
+        true if !context.may(Operation::Describe, Resource::Cluster) => 0,
+        is_asked => context.operations_if(is_asked, Resource::Cluster),
     };
     // Clients that ask for no topic, or for all, may be about to send a request to each broker.
     let stopped = match asked.as_ref().is_none_or(Vec::is_empty) {
@@ -89,25 +88,25 @@ fn distinct(topics: Vec<MetadataRequestTopic<'_>>) -> Vec<MetadataRequestTopic<'
 /// Creates the topics that don't exist, if the client may describe and create them. Returns the errors of those that it
 /// may not create, and of those that can't be created.
 async fn create_missing(
-    broker: &Broker,
     context: &RequestContext,
     topics: &[MetadataRequestTopic<'_>],
 ) -> HashMap<TopicName, ErrorCode> {
+    let broker = &context.broker;
     let image = broker.metadata.image();
     let names = topics.iter().filter_map(name_of);
     let missing = names.filter(|name| image.listed(name).is_none());
-    let missing = missing.filter(|name| context.check_topic(broker, Operation::Describe, name).is_ok());
+    let missing = missing.filter(|name| context.check_topic(Operation::Describe, name).is_ok());
     let missing: Vec<TopicName> = missing.filter_map(|name| TopicName::new(name).ok()).collect();
     if missing.is_empty() {
         return HashMap::new();
     }
-    let may_create_all = context.may(broker, Operation::Create, Resource::Cluster);
-    let (missing, denied): (Vec<_>, Vec<_>) = missing.into_iter().partition(|name| {
-        may_create_all || context.check_topic(broker, Operation::Create, name.as_str()).is_ok()
-    });
+    let may_create_all = context.may(Operation::Create, Resource::Cluster);
+    let (missing, denied): (Vec<_>, Vec<_>) = missing
+        .into_iter()
+        .partition(|name| may_create_all || context.check_topic(Operation::Create, name.as_str()).is_ok());
     let partitions = image.defaults(&broker.config).partitions();
     let (missing, throttled): (Vec<_>, Vec<_>) =
-        missing.into_iter().partition(|_| context.take_partitions(broker, partitions, 0).is_ok());
+        missing.into_iter().partition(|_| context.take_partitions(partitions, 0).is_ok());
     let code = |error: &TopicError| match error {
         // The client retries after this code. So its next requests don't have to wait until there is a controller.
         TopicError::Propose(_) => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -127,7 +126,6 @@ async fn create_missing(
 
 /// The cluster as the client may see it, with the brokers that it can reach.
 struct VisibleCluster<'a> {
-    broker: &'a Broker,
     context: &'a RequestContext,
     image: &'a Arc<MetadataImage>,
     /// The address of each broker that is alive and serves the client's listener.
@@ -137,23 +135,17 @@ struct VisibleCluster<'a> {
 }
 
 impl<'a> VisibleCluster<'a> {
-    fn new(
-        broker: &'a Broker,
-        context: &'a RequestContext,
-        image: &'a Arc<MetadataImage>,
-        has_operations: bool,
-    ) -> Self {
-        let address = |alive: &BrokerImage| Some((alive.id, context.address_of(broker, image, alive)?));
+    fn new(context: &'a RequestContext, image: &'a Arc<MetadataImage>, has_operations: bool) -> Self {
+        let address = |alive: &BrokerImage| Some((alive.id, context.address_of(image, alive)?));
         let addresses = image.alive_brokers().filter_map(address).collect();
-        Self { broker, context, image, addresses, has_operations }
+        Self { context, image, addresses, has_operations }
     }
 
     /// Lists the brokers that are alive, and those in `stopped`. If one response both moves a partition and drops its
     /// old leader, librdkafka may forget the new leader for a second.
     fn brokers(&self, stopped: &[BrokerId]) -> Vec<MetadataResponseBroker<'static>> {
-        let address = |id: &BrokerId| {
-            Some((*id, self.context.address_of(self.broker, self.image, self.image.broker(*id)?)?))
-        };
+        let address =
+            |id: &BrokerId| Some((*id, self.context.address_of(self.image, self.image.broker(*id)?)?));
         let stopped: BTreeMap<_, _> =
             stopped.iter().filter(|id| !self.addresses.contains_key(id)).filter_map(address).collect();
         let describe = |(id, address): (&BrokerId, &Address)| MetadataResponseBroker {
@@ -168,7 +160,7 @@ impl<'a> VisibleCluster<'a> {
     /// Returns the broker to which the client sends changes. Every broker passes them on to the controller, so any that
     /// the client can reach will do.
     fn controller(&self) -> Option<BrokerId> {
-        let controller = self.broker.named_controller(self.image)?;
+        let controller = self.context.broker.named_controller(self.image)?;
         match self.addresses.contains_key(&controller) {
             true => Some(controller),
             false => self.addresses.keys().next().copied(),
@@ -176,7 +168,7 @@ impl<'a> VisibleCluster<'a> {
     }
 
     fn may_describe(&self, name: &str) -> bool {
-        self.context.may(self.broker, Operation::Describe, Resource::Topic(name))
+        self.context.may(Operation::Describe, Resource::Topic(name))
     }
 
     fn describe_all(&self) -> Vec<MetadataResponseTopic<'static>> {
@@ -237,7 +229,7 @@ impl<'a> VisibleCluster<'a> {
     }
 
     fn operations(&self, topic: &str) -> i32 {
-        self.context.operations_if(self.has_operations, self.broker, Resource::Topic(topic))
+        self.context.operations_if(self.has_operations, Resource::Topic(topic))
     }
 
     fn describe_partition(

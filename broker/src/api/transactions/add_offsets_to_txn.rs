@@ -8,7 +8,6 @@ use millstream_wire::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
 use super::{offsets_partition, producer};
 use crate::api::error_code::of_transaction;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::TransactionalId;
 use crate::security::acl::{Operation, ResourceType};
 use crate::transaction::AddPartitions;
@@ -17,29 +16,22 @@ pub(in crate::api) const NEEDS: Needs =
     &[(Operation::Write, ResourceType::TransactionalId), (Operation::Read, ResourceType::Group)];
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AddOffsetsToTxnRequest<'_>,
 ) -> AddOffsetsToTxnResponse {
-    let error_code = add(broker, context, &request).await.err().unwrap_or(ErrorCode::NONE);
-    if error_code.is_error() {
-        broker.metrics.error(context.api, error_code);
-    }
+    let error_code = add(context, &request).await.err().unwrap_or(ErrorCode::NONE);
+    context.count_error(error_code);
     AddOffsetsToTxnResponse { error_code, ..Default::default() }
 }
 
-async fn add(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &AddOffsetsToTxnRequest<'_>,
-) -> Result<(), ErrorCode> {
-    context.check_transactional_id(broker, Operation::Write, &request.transactional_id)?;
-    context.check_group(broker, Operation::Read, &request.group_id)?;
+async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ErrorCode> {
+    context.check_transactional_id(Operation::Write, &request.transactional_id)?;
+    context.check_group(Operation::Read, &request.group_id)?;
     let add = AddPartitions {
         transactional_id: TransactionalId::new(&request.transactional_id),
         producer: producer(request.producer_id, request.producer_epoch),
-        partitions: vec![offsets_partition(broker, &request.group_id).await?],
+        partitions: vec![offsets_partition(&context.broker, &request.group_id).await?],
         version: context.transaction_version(),
     };
-    broker.transactions.add_partitions(add).await.map_err(|error| of_transaction(error, context))
+    context.broker.transactions.add_partitions(add).await.map_err(|error| of_transaction(error, context))
 }

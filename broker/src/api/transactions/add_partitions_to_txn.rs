@@ -14,7 +14,6 @@ use super::producer;
 use crate::admin::stored_topic;
 use crate::api::error_code::{of_topic, of_transaction};
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::{PartitionIndex, TopicPartition, TransactionalId};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::security::acl::{Operation, ResourceType};
@@ -30,7 +29,6 @@ pub(in crate::api) const NEEDS: Needs = &[
 const BROKERS_VERSION: i16 = 4;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: AddPartitionsToTxnRequest<'_>,
 ) -> AddPartitionsToTxnResponse<'static> {
@@ -43,18 +41,18 @@ pub(in crate::api) async fn handle(
             topics: request.v3_and_below_topics,
         };
         let id = &transaction.transactional_id;
-        let access = context.check_transactional_id(broker, Operation::Write, id);
-        let results_by_topic_v3_and_below = add(broker, context, access, transaction).await;
+        let access = context.check_transactional_id(Operation::Write, id);
+        let results_by_topic_v3_and_below = add(context, access, transaction).await;
         return AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() };
     }
-    if let Err((error_code, _)) = context.check_cluster(broker, Operation::ClusterAction) {
-        broker.metrics.error(context.api, error_code);
+    if let Err((error_code, _)) = context.check_cluster(Operation::ClusterAction) {
+        context.count_error(error_code);
         return AddPartitionsToTxnResponse { error_code, ..Default::default() };
     }
     let mut results_by_transaction = Vec::with_capacity(request.transactions.len());
     for transaction in request.transactions {
         let transactional_id = transaction.transactional_id.to_string().into();
-        let topic_results = add(broker, context, Ok(()), transaction).await;
+        let topic_results = add(context, Ok(()), transaction).await;
         results_by_transaction.push(AddPartitionsToTxnResult { transactional_id, topic_results });
     }
     AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() }
@@ -62,16 +60,15 @@ pub(in crate::api) async fn handle(
 
 /// Adds the partitions to the transaction, or verifies them. If one can't be added, none is.
 async fn add(
-    broker: &Broker,
     context: &RequestContext,
     access: Result<(), ErrorCode>,
     transaction: AddPartitionsToTxnTransaction<'_>,
 ) -> Vec<AddPartitionsToTxnTopicResult<'static>> {
-    let image = broker.metadata.image();
+    let image = context.broker.metadata.image();
     let mut partitions = Vec::new();
     let mut topics = Vec::with_capacity(transaction.topics.len());
     for topic in transaction.topics {
-        let known = access.and_then(|()| find(broker, context, &image, &topic));
+        let known = access.and_then(|()| find(context, &image, &topic));
         topics.push(collect(known, topic, &mut partitions));
     }
     let results = topics.iter_mut().flat_map(|topic| &mut topic.results_by_partition);
@@ -84,7 +81,7 @@ async fn add(
             partitions,
             version: context.transaction_version(),
         };
-        ask(broker, context, add, transaction.verify_only).await
+        ask(context, add, transaction.verify_only).await
     } else {
         vec![ErrorCode::OPERATION_NOT_ATTEMPTED; accepted.len()]
     };
@@ -93,21 +90,20 @@ async fn add(
     }
     let results = topics.iter().flat_map(|topic| &topic.results_by_partition);
     for failed in results.filter(|partition| partition.partition_error_code.is_error()) {
-        broker.metrics.error(context.api, failed.partition_error_code);
+        context.count_error(failed.partition_error_code);
     }
     topics
 }
 
 /// Returns the topic, if the client may write to it in a transaction.
 fn find<'a>(
-    broker: &Broker,
     context: &RequestContext,
     image: &'a MetadataImage,
     topic: &AddPartitionsToTxnTopic<'_>,
 ) -> Result<&'a TopicImage, ErrorCode> {
     let is_client = context.version < BROKERS_VERSION;
     if is_client {
-        context.check_topic(broker, Operation::Write, &topic.name)?;
+        context.check_topic(Operation::Write, &topic.name)?;
     }
     let known = stored_topic(image, &topic.name).map_err(|error| of_topic(&error))?;
     // Clients write offsets through the coordinator of their group.
@@ -137,16 +133,11 @@ fn collect(
 }
 
 /// Returns the code for each partition, in the request's order.
-async fn ask(
-    broker: &Broker,
-    context: &RequestContext,
-    request: AddPartitions,
-    verify_only: bool,
-) -> Vec<ErrorCode> {
+async fn ask(context: &RequestContext, request: AddPartitions, verify_only: bool) -> Vec<ErrorCode> {
     let partitions = request.partitions.len();
     let results = match verify_only {
-        true => broker.transactions.verify_partitions(request).await,
-        false => broker.transactions.add_partitions(request).await.map(|()| vec![Ok(()); partitions]),
+        true => context.broker.transactions.verify_partitions(request).await,
+        false => context.broker.transactions.add_partitions(request).await.map(|()| vec![Ok(()); partitions]),
     };
     let results = results.unwrap_or_else(|error| vec![Err(error); partitions]);
     let code = |result: Result<(), _>| match result {

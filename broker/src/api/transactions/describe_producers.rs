@@ -21,7 +21,6 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Read, ResourceType::Topic)
 const NO_OFFSET: i64 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeProducersRequest<'_>,
 ) -> DescribeProducersResponse<'static> {
@@ -34,11 +33,12 @@ pub(in crate::api) async fn handle(
         }
         topic.partition_indexes.sort_unstable();
         topic.partition_indexes.dedup();
-        let found = check(broker, context, &topic.name);
+        let found = check(context, &topic.name);
         let partitions = topic.partition_indexes.into_iter().map(|partition_index| {
-            let described = found.clone().and_then(|()| describe(broker, &topic.name, partition_index));
+            let described =
+                found.clone().and_then(|()| describe(&context.broker, &topic.name, partition_index));
             described.unwrap_or_else(|(error_code, message)| {
-                broker.metrics.error(context.api, error_code);
+                context.count_error(error_code);
                 let error_message = Some(message.into());
                 PartitionResponse { partition_index, error_code, error_message, ..Default::default() }
             })
@@ -50,10 +50,10 @@ pub(in crate::api) async fn handle(
 }
 
 /// Returns an error unless the topic stores records, and the client may read them.
-fn check(broker: &Broker, context: &RequestContext, topic: &str) -> Result<(), Refused> {
+fn check(context: &RequestContext, topic: &str) -> Result<(), Refused> {
     TopicName::new(topic).map_err(|error| refusal(error.into()))?;
-    context.check_topic(broker, Operation::Read, topic).map_err(|denied| context.denied(denied))?;
-    stored_topic(&broker.metadata.image(), topic).map_err(refusal)?;
+    context.check_topic(Operation::Read, topic).map_err(|denied| context.denied(denied))?;
+    stored_topic(&context.broker.metadata.image(), topic).map_err(refusal)?;
     Ok(())
 }
 

@@ -10,7 +10,6 @@ use millstream_wire::describe_transactions_response::{
 
 use crate::api::error_code::of_transaction;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::{Producer, TopicName, TransactionalId};
 use crate::security::acl::{Operation, ResourceType};
 use crate::transaction::TransactionDescription;
@@ -21,7 +20,6 @@ pub(in crate::api) const NEEDS: Needs =
 const NO_TIME: i64 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: DescribeTransactionsRequest<'_>,
 ) -> DescribeTransactionsResponse<'static> {
@@ -32,10 +30,10 @@ pub(in crate::api) async fn handle(
         if !seen.insert(id.clone()) {
             continue;
         }
-        transaction_states.push(match find(broker, context, &id).await {
-            Ok(found) => describe(broker, context, &id, found),
+        transaction_states.push(match find(context, &id).await {
+            Ok(found) => describe(context, &id, found),
             Err(error_code) => {
-                broker.metrics.error(context.api, error_code);
+                context.count_error(error_code);
                 let transactional_id = id.into_owned().into();
                 TransactionState { error_code, transactional_id, ..Default::default() }
             }
@@ -44,28 +42,19 @@ pub(in crate::api) async fn handle(
     DescribeTransactionsResponse { transaction_states, ..Default::default() }
 }
 
-async fn find(
-    broker: &Broker,
-    context: &RequestContext,
-    id: &str,
-) -> Result<TransactionDescription, ErrorCode> {
-    context.check_transactional_id(broker, Operation::Describe, id)?;
-    let found = broker.transactions.describe(TransactionalId::new(id)).await;
+async fn find(context: &RequestContext, id: &str) -> Result<TransactionDescription, ErrorCode> {
+    context.check_transactional_id(Operation::Describe, id)?;
+    let found = context.broker.transactions.describe(TransactionalId::new(id)).await;
     found.map_err(|error| of_transaction(error, context))
 }
 
 /// Describes a transaction without the topics that are not for the client.
-fn describe(
-    broker: &Broker,
-    context: &RequestContext,
-    id: &str,
-    found: TransactionDescription,
-) -> TransactionState<'static> {
+fn describe(context: &RequestContext, id: &str, found: TransactionDescription) -> TransactionState<'static> {
     let mut topics: BTreeMap<TopicName, Vec<i32>> = BTreeMap::new();
     for partition in found.partitions {
         topics.entry(partition.topic).or_default().push(partition.partition.0);
     }
-    topics.retain(|topic, _| context.check_topic(broker, Operation::Describe, topic.as_str()).is_ok());
+    topics.retain(|topic, _| context.check_topic(Operation::Describe, topic.as_str()).is_ok());
     let topic =
         |(topic, partitions): (TopicName, _)| TopicData { topic: String::from(topic).into(), partitions };
     let Producer { id: producer_id, epoch: producer_epoch } = found.producer;

@@ -8,24 +8,19 @@ use millstream_wire::end_txn_response::EndTxnResponse;
 use super::producer;
 use crate::api::error_code::of_transaction;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::TransactionalId;
 use crate::security::acl::{Operation, ResourceType};
 use crate::transaction::EndTransaction;
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Write, ResourceType::TransactionalId)];
 
-pub(in crate::api) async fn handle(
-    broker: &Broker,
-    context: &RequestContext,
-    request: EndTxnRequest<'_>,
-) -> EndTxnResponse {
+pub(in crate::api) async fn handle(context: &RequestContext, request: EndTxnRequest<'_>) -> EndTxnResponse {
     let refuse = |error_code: ErrorCode| {
-        broker.metrics.error(context.api, error_code);
+        context.count_error(error_code);
         EndTxnResponse { error_code, ..Default::default() }
     };
     let id = &request.transactional_id;
-    if let Err(denied) = context.check_transactional_id(broker, Operation::Write, id) {
+    if let Err(denied) = context.check_transactional_id(Operation::Write, id) {
         return refuse(denied);
     }
     let end = EndTransaction {
@@ -34,7 +29,7 @@ pub(in crate::api) async fn handle(
         is_commit: request.committed,
         version: context.transaction_version(),
     };
-    match broker.transactions.end(end, &broker.metadata).await {
+    match context.broker.transactions.end(end, &context.broker.metadata).await {
         Ok(next) => {
             EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() }
         }

@@ -8,7 +8,6 @@ use millstream_wire::init_producer_id_response::InitProducerIdResponse;
 use super::producer;
 use crate::api::error_code::of_transaction;
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::ids::{Producer, TransactionalId};
 use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
@@ -24,32 +23,31 @@ const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: InitProducerIdRequest<'_>,
 ) -> InitProducerIdResponse {
     let initialized = match &request.transactional_id {
-        Some(id) => transactional(broker, context, id, &request).await,
-        None => idempotent(broker, context).await,
+        Some(id) => transactional(context, id, &request).await,
+        None => idempotent(context).await,
     };
     match initialized {
         Ok(Producer { id, epoch }) => {
             InitProducerIdResponse { producer_id: id.0, producer_epoch: epoch.0, ..Default::default() }
         }
         Err(error_code) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             InitProducerIdResponse { error_code, producer_epoch: NO_EPOCH, ..Default::default() }
         }
     }
 }
 
 async fn transactional(
-    broker: &Broker,
     context: &RequestContext,
     id: &str,
     request: &InitProducerIdRequest<'_>,
 ) -> Result<Producer, ErrorCode> {
-    context.check_transactional_id(broker, Operation::Write, id)?;
+    let broker = &context.broker;
+    context.check_transactional_id(Operation::Write, id)?;
     let init = InitProducer {
         transactional_id: TransactionalId::new(id),
         timeout_ms: request.transaction_timeout_ms,
@@ -67,15 +65,15 @@ async fn transactional(
     initialized.map_err(|error| of_transaction(error, context))
 }
 
-async fn idempotent(broker: &Broker, context: &RequestContext) -> Result<Producer, ErrorCode> {
+async fn idempotent(context: &RequestContext) -> Result<Producer, ErrorCode> {
     // A client that may write to some topic may use an idempotent producer for that (KIP-679).
-    let may_write = context.may(broker, Operation::IdempotentWrite, Resource::Cluster)
-        || context.may_any(broker, Operation::Write, ResourceType::Topic);
+    let may_write = context.may(Operation::IdempotentWrite, Resource::Cluster)
+        || context.may_any(Operation::Write, ResourceType::Topic);
     if !may_write {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     // A producer that lost its epoch gets a new id: without a transactional id, nothing ties it to the old one.
-    match broker.metadata.next_producer_id().await {
+    match context.broker.metadata.next_producer_id().await {
         Ok(id) => Ok(producer(id.0, 0)),
         Err(error) => {
             tracing::warn!(error = &error as &dyn std::error::Error, "can't allocate a producer id");

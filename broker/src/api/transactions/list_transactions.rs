@@ -8,7 +8,6 @@ use regex_lite::{Regex, RegexBuilder};
 use crate::api::error_code::of_transaction;
 use crate::api::{Needs, RequestContext};
 use crate::blocking::blocking;
-use crate::broker::Broker;
 use crate::ids::ProducerId;
 use crate::security::acl::{Operation, ResourceType};
 use crate::transaction::{ListTransactions, ListedTransaction, TransactionState};
@@ -19,14 +18,13 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Tr
 const PATTERN_BYTES_MAX: usize = 16 * 1024;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: ListTransactionsRequest<'_>,
 ) -> ListTransactionsResponse<'static> {
-    let (error_code, listed) = match list(broker, context, &request).await {
+    let (error_code, listed) = match list(context, &request).await {
         Ok(listed) => (ErrorCode::NONE, listed),
         Err(error_code) => {
-            broker.metrics.error(context.api, error_code);
+            context.count_error(error_code);
             (error_code, Vec::new())
         }
     };
@@ -45,7 +43,6 @@ pub(in crate::api) async fn handle(
 }
 
 async fn list(
-    broker: &Broker,
     context: &RequestContext,
     request: &ListTransactionsRequest<'_>,
 ) -> Result<Vec<ListedTransaction>, ErrorCode> {
@@ -62,11 +59,11 @@ async fn list(
         producer_ids: request.producer_id_filters.iter().copied().map(ProducerId).collect(),
         longer_than_ms: Some(request.duration_filter).filter(|duration_ms| *duration_ms >= 0),
     };
-    let listed = broker.transactions.list(asked).await;
+    let listed = context.broker.transactions.list(asked).await;
     let mut listed = listed.map_err(|error| of_transaction(error, context))?;
     listed.retain(|listed| {
         let id = listed.transactional_id.as_str();
-        context.check_transactional_id(broker, Operation::Describe, id).is_ok()
+        context.check_transactional_id(Operation::Describe, id).is_ok()
     });
     let Some(pattern) = pattern else { return Ok(listed) };
     let matches = move || {

@@ -12,7 +12,6 @@ use super::{offsets_partition, producer};
 use crate::api::error_code::{of_group, of_join};
 use crate::api::groups::offset_commit::{codes, read_offsets, set_codes};
 use crate::api::{Needs, RequestContext};
-use crate::broker::Broker;
 use crate::group::{CommitOffsets, GenerationId, GroupId, GroupInstanceId, MemberId, OffsetToCommit};
 use crate::ids::TransactionalId;
 use crate::security::acl::{Operation, ResourceType};
@@ -32,17 +31,16 @@ const TOPIC_ID_VERSION: i16 = 6;
 const NOT_FOUND_VERSION: i16 = 6;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     mut request: TxnOffsetCommitRequest<'_>,
 ) -> TxnOffsetCommitResponse<'static> {
-    let id = context.check_transactional_id(broker, Operation::Write, &request.transactional_id);
-    let access = id.and_then(|()| context.check_group(broker, Operation::Read, &request.group_id));
+    let id = context.check_transactional_id(Operation::Write, &request.transactional_id);
+    let access = id.and_then(|()| context.check_group(Operation::Read, &request.group_id));
     let by_id = context.version >= TOPIC_ID_VERSION;
     let topics = std::mem::take(&mut request.topics).into_iter().map(plain_topic).collect();
-    let (mut topics, offsets) = read_offsets(broker, context, access, by_id, topics);
+    let (mut topics, offsets) = read_offsets(context, access, by_id, topics);
     if !offsets.is_empty() {
-        set_codes(&mut topics, commit(broker, context, &request, offsets).await);
+        set_codes(&mut topics, commit(context, &request, offsets).await);
     }
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for failed in partitions.filter(|partition| partition.error_code.is_error()) {
@@ -53,18 +51,18 @@ pub(in crate::api) async fn handle(
         if failed.error_code == ErrorCode::STALE_MEMBER_EPOCH && context.version < NOT_FOUND_VERSION {
             failed.error_code = ErrorCode::ILLEGAL_GENERATION;
         }
-        broker.metrics.error(context.api, failed.error_code);
+        context.count_error(failed.error_code);
     }
     TxnOffsetCommitResponse { topics: topics.into_iter().map(response_topic).collect(), ..Default::default() }
 }
 
 /// Returns the code for each offset, in order. An error of the whole request counts for all of them.
 async fn commit(
-    broker: &Broker,
     context: &RequestContext,
     request: &TxnOffsetCommitRequest<'_>,
     offsets: Vec<OffsetToCommit>,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
+    let broker = &context.broker;
     // As in Kafka, only simple commits may have an empty group id.
     if request.group_id.is_empty() {
         return Err(ErrorCode::INVALID_GROUP_ID);

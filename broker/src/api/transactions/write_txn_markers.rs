@@ -24,23 +24,21 @@ pub(in crate::api) const NEEDS: Needs =
 const RAISED_EPOCH_VERSION: i8 = 2;
 
 pub(in crate::api) async fn handle(
-    broker: &Broker,
     context: &RequestContext,
     request: WriteTxnMarkersRequest<'_>,
 ) -> WriteTxnMarkersResponse<'static> {
     // Either of the two permissions is enough.
-    let access = context.check_cluster(broker, Operation::Alter);
-    let access = access.or_else(|_| context.check_cluster(broker, Operation::ClusterAction));
+    let access = context.check_cluster(Operation::Alter);
+    let access = access.or_else(|_| context.check_cluster(Operation::ClusterAction));
     let access = access.map_err(|(denied, _)| denied);
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
-        markers.push(write(broker, context, access, marker).await);
+        markers.push(write(context, access, marker).await);
     }
     WriteTxnMarkersResponse { markers }
 }
 
 async fn write(
-    broker: &Broker,
     context: &RequestContext,
     access: Result<(), ErrorCode>,
     marker: WritableTxnMarker<'_>,
@@ -59,13 +57,11 @@ async fn write(
     for topic in marker.topics {
         let ended = topic.partition_indexes.iter().map(async |&partition_index| {
             let ended = match checked {
-                Ok(()) => end_in(broker, &topic.name, partition_index, &end).await,
+                Ok(()) => end_in(&context.broker, &topic.name, partition_index, &end).await,
                 Err(refused) => Err(refused),
             };
             let error_code = ended.err().unwrap_or(ErrorCode::NONE);
-            if error_code.is_error() {
-                broker.metrics.error(context.api, error_code);
-            }
+            context.count_error(error_code);
             WritableTxnMarkerPartitionResult { partition_index, error_code }
         });
         let partitions = join_all(ended).await;

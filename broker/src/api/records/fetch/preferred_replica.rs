@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use crate::api::RequestContext;
-use crate::broker::Broker;
 use crate::config::ReplicaSelector;
 use crate::ids::{BrokerId, Offset};
 use crate::partition::{InSyncFollower, Partition};
@@ -11,19 +10,19 @@ use crate::partition::{InSyncFollower, Partition};
 /// Returns the follower that a consumer in `rack` should read from, if its next record is at `offset`. `None` if this
 /// broker serves the consumer. An empty rack is none.
 pub(super) fn preferred_replica(
-    broker: &Broker,
     context: &RequestContext,
     partition: &Partition,
     rack: &str,
     offset: Offset,
 ) -> Option<BrokerId> {
+    let broker = &context.broker;
     if rack.is_empty() || broker.config.replica_selector_class == ReplicaSelector::Leader {
         return None;
     }
     let image = broker.metadata.image();
     let is_near = |id: BrokerId| {
         let known = image.broker(id).filter(|known| known.rack.as_deref() == Some(rack));
-        let is_served = known.is_some_and(|known| context.address_of(broker, &image, known).is_some());
+        let is_served = known.is_some_and(|known| context.address_of(&image, known).is_some());
         is_served && image.is_alive(id)
     };
     select(broker.config.id(), partition.in_sync_followers(offset), is_near)

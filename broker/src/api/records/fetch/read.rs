@@ -11,7 +11,6 @@ use super::preferred_replica::preferred_replica;
 use super::wanted::{Consumer, WantedPartitions};
 use crate::api::records::fetch_marker::readable_from;
 use crate::api::{RequestContext, error_code};
-use crate::broker::Broker;
 use crate::hooks::{ReadView, VIEW_TIME_MAX};
 use crate::ids::BrokerId;
 use crate::log::read::{ReadOutcome, ReadRequest};
@@ -109,7 +108,6 @@ impl Read {
 /// Reads as much as the lease allows. The first batch is read whatever its size, so it may have to wait for more
 /// memory.
 pub(super) async fn read_leased(
-    broker: &Broker,
     context: &RequestContext,
     budget: &ResponseBudget,
     wanted: &WantedPartitions,
@@ -117,14 +115,14 @@ pub(super) async fn read_leased(
 ) -> (Pass, ResponseLease) {
     let partitions = wanted.queue.queued().map(|(_, wanted)| wanted.position.bytes_max);
     let mut lease = budget.lease(&context.peer.slice, bytes_max.min(total(partitions))).await;
-    let pass = read_queued(broker, context, wanted, bytes_max.min(lease.bytes())).await;
+    let pass = read_queued(context, wanted, bytes_max.min(lease.bytes())).await;
     if lease.cover(budget, pass.held_bytes) {
         return (pass, lease);
     }
     let first_batch_bytes = pass.held_bytes;
     drop((pass, lease));
     let lease = budget.lease_all(first_batch_bytes).await;
-    let pass = read_queued(broker, context, wanted, bytes_max.min(lease.bytes())).await;
+    let pass = read_queued(context, wanted, bytes_max.min(lease.bytes())).await;
     (pass, lease)
 }
 
@@ -133,18 +131,13 @@ fn total(partitions_bytes_max: impl Iterator<Item = usize>) -> usize {
     partitions_bytes_max.fold(0, usize::saturating_add)
 }
 
-async fn read_queued(
-    broker: &Broker,
-    context: &RequestContext,
-    wanted: &WantedPartitions,
-    bytes_max: usize,
-) -> Pass {
+async fn read_queued(context: &RequestContext, wanted: &WantedPartitions, bytes_max: usize) -> Pass {
     let mut pass = Pass::default();
     let views_until = tokio::time::Instant::now() + VIEW_TIME_MAX;
     let mut allowance = Allowance { bytes: bytes_max, nothing_yet: true, views_until };
     let current = OnceCell::new();
     for (number, partition) in wanted.queue.queued() {
-        let read = read_confirmed(broker, context, partition, &allowance, &wanted.consumer, &current);
+        let read = read_confirmed(context, partition, &allowance, &wanted.consumer, &current);
         let read = match read.await {
             Ok(read) => read,
             Err(error) => {
@@ -170,7 +163,6 @@ async fn read_queued(
 /// it still leads: after it was suspended or cut off, its successor may have these records, and the client would reset
 /// its position. `current` keeps the controller's answer for the other partitions.
 async fn read_confirmed(
-    broker: &Broker,
     context: &RequestContext,
     wanted: &Wanted<Arc<Partition>>,
     allowance: &Allowance,
@@ -179,15 +171,15 @@ async fn read_confirmed(
 ) -> Result<Read, ErrorCode> {
     let partition = wanted.partition.as_ref().map_err(|&code| code)?;
     let led_epoch = partition.led_epoch();
-    let read = read_one(broker, context, wanted, allowance, consumer).await;
+    let read = read_one(context, wanted, allowance, consumer).await;
     let lacks_position = match &read {
         Ok(read) => matches!(read.outcome, Outcome::Diverged(_)),
         Err(ErrorCode::OFFSET_OUT_OF_RANGE) => wanted.position.offset >= partition.log().log_start_offset(),
         Err(_) => false,
     };
     let Some(epoch) = led_epoch.filter(|_| lacks_position) else { return read };
-    let current = current.get_or_init(|| Box::pin(broker.metadata.current_image())).await;
-    let (id, me) = (partition.id(), broker.metadata.node_id());
+    let current = current.get_or_init(|| Box::pin(context.broker.metadata.current_image())).await;
+    let (id, me) = (partition.id(), context.broker.metadata.node_id());
     let leads = match current {
         Ok(image) => image.leadership(id.topic.as_str(), id.partition) == Some((me, epoch)),
         // Otherwise no consumer could reset its position until the upgrade is complete.
@@ -201,7 +193,6 @@ async fn read_confirmed(
 }
 
 async fn read_one(
-    broker: &Broker,
     context: &RequestContext,
     wanted: &Wanted<Arc<Partition>>,
     allowance: &Allowance,
@@ -218,7 +209,7 @@ async fn read_one(
     }
     let bounds = partition.check_position(consumer.from, position.offset, position.epoch);
     let bounds = bounds.map_err(|error| error_code::of_position(&error))?;
-    let preferred_replica = preferred_replica(broker, context, partition, &consumer.rack, position.offset);
+    let preferred_replica = preferred_replica(context, partition, &consumer.rack, position.offset);
     if preferred_replica.is_some() {
         let redirected = Read::without_records(ErrorCode::NONE, Outcome::Redirected(bounds));
         return Ok(Read { preferred_replica, ..redirected });
@@ -240,16 +231,14 @@ async fn read_one(
     let (first_offset, end) = outcome.offsets.unwrap_or((from, from));
     let (chunks, is_full) = match &wanted.topic.view {
         None => (outcome.data, outcome.is_full),
-        Some(view) => {
-            show(broker, context, view, partition, outcome.in_memory(), bytes_max, allowance).await?
-        }
+        Some(view) => show(context, view, partition, outcome.in_memory(), bytes_max, allowance).await?,
     };
     // Batches in files are large, so there are records, and the first one isn't before the requested offset.
     let chunks = match chunks.iter().any(StoredBytes::is_in_file) {
         true => chunks,
         false => {
             let chunks = chunks.into_iter().map(StoredBytes::into_memory).collect();
-            let readable = readable_from(from, first_offset, chunks, &broker.decompression).await;
+            let readable = readable_from(from, first_offset, chunks, &context.broker.decompression).await;
             readable.into_iter().map(StoredBytes::Memory).collect()
         }
     };
@@ -304,7 +293,6 @@ async fn read_log(
 
 /// Returns the batches as the view shows them. True if there are more.
 async fn show(
-    broker: &Broker,
     context: &RequestContext,
     view: &Arc<ViewImage>,
     partition: &Partition,
@@ -321,8 +309,8 @@ async fn show(
         min_one_batch: allowance.nothing_yet,
         deadline: allowance.views_until,
     };
-    let shown =
-        broker.views.show(read, &context.client_id).await.map_err(|error| error_code::of_view(&error))?;
+    let shown = context.broker.views.show(read, &context.client_id).await;
+    let shown = shown.map_err(|error| error_code::of_view(&error))?;
     Ok((shown.batches.into_iter().map(StoredBytes::Memory).collect(), shown.is_full || stored.is_full))
 }
 

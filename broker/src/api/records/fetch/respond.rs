@@ -23,14 +23,13 @@ const NO_REPLICA: i32 = -1;
 /// Returns the response, and records what the client knows then. An incremental response leaves out partitions without
 /// news.
 pub(super) fn respond(
-    broker: &Broker,
     context: &RequestContext,
     wanted: &mut WantedPartitions,
     pass: Pass,
     is_incremental: bool,
 ) -> FetchResponse<'static> {
-    count(broker, wanted, &pass);
-    let mut hints = LeaderHints::new(broker.metadata.image(), context, HINTS_VERSION);
+    count(&context.broker, wanted, &pass);
+    let mut hints = LeaderHints::new(context.broker.metadata.image(), context, HINTS_VERSION);
     let mut responses: Vec<FetchableTopicResponse<'static>> = Vec::new();
     for (number, read) in pass.reads {
         let is_news = wanted.queue.answer(number, read.outcome);
@@ -41,7 +40,7 @@ pub(super) fn respond(
         let (key, index) = (&partition.topic.key, partition.index);
         let (leader_id, leader_epoch) = hints.leader(&key.name, key.id, index, read.error);
         let current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
-        let data = partition_data(broker, context, index, read, wanted.consumer.read_committed);
+        let data = partition_data(context, index, read, wanted.consumer.read_committed);
         let data = PartitionData { current_leader, ..data };
         match responses.last_mut() {
             Some(last) if last.topic_id == key.id && last.topic == key.name => last.partitions.push(data),
@@ -58,7 +57,7 @@ pub(super) fn respond(
         port: address.port.into(),
         rack: named.rack.clone().map(Into::into),
     };
-    let node_endpoints = hints.endpoints(broker, context).map(endpoint).collect();
+    let node_endpoints = hints.endpoints(context).map(endpoint).collect();
     FetchResponse { responses, node_endpoints, ..Default::default() }
 }
 
@@ -87,15 +86,12 @@ fn chunk_of(stored: StoredBytes) -> Chunk {
 }
 
 fn partition_data(
-    broker: &Broker,
     context: &RequestContext,
     partition_index: i32,
     read: Read,
     read_committed: bool,
 ) -> PartitionData<'static> {
-    if read.error != ErrorCode::NONE {
-        broker.metrics.error(context.api, read.error);
-    }
+    context.count_error(read.error);
     let bounds = read.outcome.bounds();
     // As in Kafka, the list is null for read_uncommitted, for a client that is sent to another replica, and after most
     // errors. Kafka checks these ones earlier.

@@ -6,7 +6,7 @@ use millstream_wire::ErrorCode;
 use uuid::Uuid;
 
 use crate::api::RequestContext;
-use crate::broker::{Broker, Readable};
+use crate::broker::Readable;
 use crate::ids::{TopicId, TopicName};
 use crate::metadata::{MetadataImage, ViewImage};
 use crate::partition::{LocalTopic, Partition, ReadFrom};
@@ -34,7 +34,6 @@ impl Topic {
     /// Returns an error if the client may not read the topic any more, or if the view is gone.
     pub(super) fn check_again(
         &self,
-        broker: &Broker,
         context: &RequestContext,
         image: &MetadataImage,
     ) -> Result<(), ErrorCode> {
@@ -42,7 +41,7 @@ impl Topic {
         if self.view.as_ref().is_some_and(|view| image.view_by_id(view.id).is_none()) {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
-        context.check_topic(broker, Operation::Read, name.as_str())
+        context.check_topic(Operation::Read, name.as_str())
     }
 }
 
@@ -54,8 +53,8 @@ pub(super) struct FoundTopic {
 }
 
 impl FoundTopic {
-    pub(super) fn find(broker: &Broker, context: &RequestContext, key: TopicKey) -> Self {
-        let (name, view, local) = match readable(broker, context, &key) {
+    pub(super) fn find(context: &RequestContext, key: TopicKey) -> Self {
+        let (name, view, local) = match readable(context, &key) {
             Ok(found) => (Some(name_of(&found).clone()), found.view, Ok(found.topic)),
             Err(code) => (None, None, Err(code)),
         };
@@ -74,13 +73,13 @@ impl FoundTopic {
 }
 
 /// Returns the topic or view, if the client may read it. Reading a view takes no permission for its source.
-fn readable(broker: &Broker, context: &RequestContext, key: &TopicKey) -> Result<Readable, ErrorCode> {
+fn readable(context: &RequestContext, key: &TopicKey) -> Result<Readable, ErrorCode> {
     if context.version < TOPIC_ID_VERSION {
-        context.check_topic(broker, Operation::Read, &key.name)?;
-        return broker.readable(&key.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        context.check_topic(Operation::Read, &key.name)?;
+        return context.broker.readable(&key.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
-    let readable = broker.readable_by_id(TopicId(key.id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
-    context.check_topic(broker, Operation::Read, name_of(&readable).as_str())?;
+    let readable = context.broker.readable_by_id(TopicId(key.id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+    context.check_topic(Operation::Read, name_of(&readable).as_str())?;
     Ok(readable)
 }
 

@@ -7,7 +7,6 @@ use millstream_wire::fetch_request::{FetchPartition, FetchRequest};
 use super::partition_queue::{PartitionQueue, Position};
 use super::topic::{FoundTopic, TopicKey};
 use crate::api::RequestContext;
-use crate::broker::Broker;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::metadata::MetadataImage;
 use crate::partition::{FetchWait, Partition, ReadFrom};
@@ -54,14 +53,14 @@ pub(super) struct WantedPartitions {
 
 impl WantedPartitions {
     /// Applies the client's next request: adds and removes partitions, and changes its positions.
-    pub(super) fn update(&mut self, broker: &Broker, context: &RequestContext, request: FetchRequest<'_>) {
+    pub(super) fn update(&mut self, context: &RequestContext, request: FetchRequest<'_>) {
         let consumer = Consumer::of(context, &request);
         if consumer != self.consumer {
             self.consumer = consumer;
             self.queue.enqueue_all();
         }
-        self.catch_up(broker, context);
-        self.search_again(broker, context);
+        self.catch_up(context);
+        self.search_again(context);
         self.queue.enqueue_next(UNCHANGED_READS);
         for topic in request.topics {
             let key = TopicKey { name: topic.topic.into_owned(), id: topic.topic_id };
@@ -69,7 +68,7 @@ impl WantedPartitions {
             for wanted in &topic.partitions {
                 let (index, position) = (wanted.partition, position(wanted));
                 if !self.queue.move_to(&key, index, position) {
-                    let found = found.get_or_insert_with(|| FoundTopic::find(broker, context, key.clone()));
+                    let found = found.get_or_insert_with(|| FoundTopic::find(context, key.clone()));
                     let partition = found.partition(index, self.consumer.from);
                     self.queue.insert(&found.topic, index, position, partition);
                 }
@@ -93,14 +92,14 @@ impl WantedPartitions {
     }
 
     /// Searches again for partitions that had an error: the topic may exist by now, or this broker may lead it.
-    fn search_again(&mut self, broker: &Broker, context: &RequestContext) {
+    fn search_again(&mut self, context: &RequestContext) {
         let mut last: Option<FoundTopic> = None;
         for number in self.queue.failed() {
             let wanted = self.queue.get(number);
             let (key, index) = (&wanted.topic.key, wanted.index);
             let found = match last.take().filter(|found| found.topic.key == *key) {
                 Some(found) => found,
-                None => FoundTopic::find(broker, context, key.clone()),
+                None => FoundTopic::find(context, key.clone()),
             };
             self.queue.replace(number, &found.topic, found.partition(index, self.consumer.from));
             last = Some(found);
@@ -119,13 +118,13 @@ impl WantedPartitions {
     }
 
     /// Queues the partitions that have changed, and those that the client may not read any more.
-    pub(super) fn catch_up(&mut self, broker: &Broker, context: &RequestContext) {
+    pub(super) fn catch_up(&mut self, context: &RequestContext) {
         for number in self.wait.0.take_changed() {
             self.queue.changed(number);
         }
-        let image = broker.metadata.image();
+        let image = context.broker.metadata.image();
         if !std::ptr::eq(Arc::as_ptr(&image), self.image.as_ptr()) {
-            self.queue.check_topics(|topic| topic.check_again(broker, context, &image));
+            self.queue.check_topics(|topic| topic.check_again(context, &image));
             self.image = Arc::downgrade(&image);
         }
     }

@@ -15,7 +15,6 @@ use millstream_wire::{ErrorCode, Reader};
 use super::{Refusal, find_topic};
 use crate::api::error_code::of_join;
 use crate::api::{RequestContext, RequestError};
-use crate::broker::Broker;
 use crate::ids::TransactionalId;
 use crate::log::batch::ProducerBatch;
 use crate::partition::{Partition, Verification};
@@ -35,19 +34,18 @@ struct Beginning {
 }
 
 /// Returns true if a batch of the request would begin a transaction in its partition.
-pub(in crate::api) fn begins_transaction(broker: &Broker, context: &RequestContext, body: &Bytes) -> bool {
+pub(in crate::api) fn begins_transaction(context: &RequestContext, body: &Bytes) -> bool {
     // Most requests have no transactional id, and are not decoded here. One that can't be decoded gets its error when
     // it starts.
     names_transaction(context, body)
         && context
             .decode::<ProduceRequest<'_>>(body)
-            .is_ok_and(|request| !beginnings(broker, context, &request, body).is_empty())
+            .is_ok_and(|request| !beginnings(context, &request, body).is_empty())
 }
 
 /// Lets the batches of the request join their transaction, if they begin it in their partitions. Returns those that
 /// can't.
 pub(in crate::api) async fn join_transaction(
-    broker: &Broker,
     context: &RequestContext,
     body: &Bytes,
 ) -> Result<Refusals, RequestError> {
@@ -56,7 +54,7 @@ pub(in crate::api) async fn join_transaction(
         return Ok(refusals);
     }
     let request = context.decode::<ProduceRequest<'_>>(body)?;
-    let mut joining = beginnings(broker, context, &request, body);
+    let mut joining = beginnings(context, &request, body);
     let Some(producer) = joining.first().map(|first| first.verification.producer()) else {
         return Ok(refusals);
     };
@@ -70,7 +68,7 @@ pub(in crate::api) async fn join_transaction(
         partitions: joining.iter().map(|batch| batch.partition.id().clone()).collect(),
         version: context.transaction_version(),
     };
-    let joined = broker.transaction_peers.join(add).await;
+    let joined = context.broker.transaction_peers.join(add).await;
     for (batch, joined) in joining.into_iter().zip(joined) {
         let Err(error) = joined else {
             batch.partition.verified(batch.verification);
@@ -97,19 +95,14 @@ fn names_transaction(context: &RequestContext, body: &Bytes) -> bool {
 
 /// Returns the batches that would begin a transaction in a partition. Leaves out those that the client may not write,
 /// or that another broker must append: they get their errors when the request starts.
-fn beginnings(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &ProduceRequest<'_>,
-    body: &Bytes,
-) -> Vec<Beginning> {
+fn beginnings(context: &RequestContext, request: &ProduceRequest<'_>, body: &Bytes) -> Vec<Beginning> {
     let mut found = Vec::new();
     let id = request.transactional_id.as_deref().unwrap_or_default();
-    if context.check_transactional_id(broker, Operation::Write, id).is_err() {
+    if context.check_transactional_id(Operation::Write, id).is_err() {
         return found;
     }
     for (topic_at, topic) in request.topic_data.iter().enumerate() {
-        let Ok(local) = find_topic(broker, context, topic) else { continue };
+        let Ok(local) = find_topic(context, topic) else { continue };
         for (at, data) in topic.partition_data.iter().enumerate() {
             let (Some(records), Ok(partition)) = (&data.records, local.partition(data.index)) else {
                 continue;
