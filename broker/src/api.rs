@@ -17,6 +17,7 @@ mod transactions;
 // Code that requests of several subjects share.
 mod audit;
 mod error_code;
+mod handled;
 mod permissions;
 mod repeated;
 mod throttle;
@@ -41,6 +42,7 @@ use tokio::sync::oneshot;
 use self::audit::AuditedChange;
 use self::cluster::api_versions;
 use self::groups::consumer_group_heartbeat::VisibleTopics;
+use self::handled::Handled;
 use self::records::fetch::ConnectionSession;
 use self::records::produce;
 pub(crate) use self::throttle::Mute;
@@ -418,15 +420,16 @@ macro_rules! dispatch {
                     const _: Needs = $folder::$module::NEEDS;
                     let request: <millstream_wire::api::$api as millstream_wire::Api>::Request<'_> =
                         context.decode(&body)?;
-                    let response = $folder::$module::handle(&context, request).await;
-                    context.answer(&response)
+                    let handled = $folder::$module::handle(&context, request).await;
+                    context.answer(&handled.into_response(&context))
                 }),)*
                 $(ApiKey::$change => Box::pin(async move {
                     const _: Needs = $change_folder::$change_module::NEEDS;
                     let request: <millstream_wire::api::$change as millstream_wire::Api>::Request<'_> =
                         context.decode(&body)?;
                     let mut audited = AuditedChange::begin(&context, &request);
-                    let response = $change_folder::$change_module::handle(&context, request).await;
+                    let handled = $change_folder::$change_module::handle(&context, request).await;
+                    let response = handled.into_response(&context);
                     if let Some(audited) = &mut audited {
                         audited.answered(&response);
                     }

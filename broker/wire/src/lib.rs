@@ -36,7 +36,7 @@ pub use encode_error::EncodeError;
 pub use error_code::ErrorCode;
 pub use frame::Frame;
 pub use generated::*;
-pub use message::{Api, CoordinatorKey, Message, Request, Response};
+pub use message::{Api, CoordinatorKey, ErrorResponse, Message, Request, Response};
 pub use reader::{DECODED_BYTES_MIN, DECODED_BYTES_PER_FRAME_BYTE, Reader};
 pub use records::Records;
 pub use writer::{FrameWriter, SPLICE_BYTES_MIN, TaggedMark};

@@ -56,3 +56,9 @@ pub trait Response<'a>: Message<'a> {
 pub trait CoordinatorKey<'a>: Message<'a> {
     const RECORD_TYPE: i16;
 }
+
+/// A response with an error code for the whole request.
+pub trait ErrorResponse: Default {
+    /// The message is dropped if the response has no field for it.
+    fn set_error(&mut self, code: crate::ErrorCode, message: Option<String>);
+}

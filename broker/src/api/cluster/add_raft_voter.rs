@@ -14,20 +14,11 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Clust
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: AddRaftVoterRequest<'_>,
-) -> AddRaftVoterResponse<'static> {
-    match add(context, &request).await {
-        Ok(()) => AddRaftVoterResponse::default(),
-        Err((error_code, message)) => {
-            context.count_error(error_code);
-            AddRaftVoterResponse { error_code, error_message: Some(message.into()), ..Default::default() }
-        }
-    }
-}
-
-async fn add(context: &RequestContext, request: &AddRaftVoterRequest<'_>) -> Result<(), Refused> {
+) -> Result<AddRaftVoterResponse<'static>, Refused> {
     context.check_cluster(Operation::Alter)?;
     let voter = Voter { id: BrokerId(request.voter_id), directory_id: request.voter_directory_id };
     let added =
         context.broker.add_voter(request.cluster_id.as_deref(), voter, admin_timeout(request.timeout_ms));
-    added.await.map_err(|error| (of_voter(&error), error.to_string()))
+    added.await.map_err(|error| (of_voter(&error), error.to_string()))?;
+    Ok(AddRaftVoterResponse::default())
 }

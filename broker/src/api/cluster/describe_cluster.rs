@@ -15,7 +15,6 @@ pub(in crate::api) const NEEDS: Needs = &[];
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 const NO_CONTROLLER: i32 = -1;
-const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 pub(in crate::api) async fn handle(
     context: &RequestContext,
@@ -57,11 +56,8 @@ pub(in crate::api) async fn handle(
         controller_id: controller.unwrap_or(NO_CONTROLLER),
         brokers,
         cluster_authorized_operations: match request.include_cluster_authorized_operations {
-            true if context.may(Operation::Describe, Resource::Cluster) => {
-                context.authorized_operations(Resource::Cluster)
-            }
-            true => 0,
-            false => OPERATIONS_OMITTED,
+            true if !context.may(Operation::Describe, Resource::Cluster) => 0,
+            is_asked => context.operations_if(is_asked, Resource::Cluster),
         },
         ..Default::default()
     }

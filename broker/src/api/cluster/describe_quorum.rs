@@ -28,25 +28,17 @@ const WITH_NODES: i16 = 2;
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: DescribeQuorumRequest<'_>,
-) -> DescribeQuorumResponse<'static> {
-    let refused = |(error_code, message): Refused| {
-        context.count_error(error_code);
-        DescribeQuorumResponse { error_code, error_message: Some(message.into()), ..Default::default() }
-    };
-    if let Err(error) = context.check_cluster(Operation::Describe) {
-        return refused(error);
-    }
+) -> Result<DescribeQuorumResponse<'static>, Refused> {
+    context.check_cluster(Operation::Describe)?;
     if !asks_for_metadata(&request) {
         context.count_error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-        return DescribeQuorumResponse {
+        return Ok(DescribeQuorumResponse {
             topics: request.topics.into_iter().map(unknown).collect(),
             ..Default::default()
-        };
+        });
     }
-    match context.broker.quorum().await {
-        Ok(quorum) => describe(context, &quorum),
-        Err(error) => refused((of_admin(&error), error.to_string())),
-    }
+    let quorum = context.broker.quorum().await.map_err(|error| (of_admin(&error), error.to_string()))?;
+    Ok(describe(context, &quorum))
 }
 
 /// True if the request names the metadata's partition and no other. Otherwise it is not described, as in Kafka.

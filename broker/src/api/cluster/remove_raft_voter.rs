@@ -19,19 +19,10 @@ const TIME_MAX: Duration = Duration::from_secs(20);
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: RemoveRaftVoterRequest<'_>,
-) -> RemoveRaftVoterResponse<'static> {
-    match remove(context, &request).await {
-        Ok(()) => RemoveRaftVoterResponse::default(),
-        Err((error_code, message)) => {
-            context.count_error(error_code);
-            RemoveRaftVoterResponse { error_code, error_message: Some(message.into()), ..Default::default() }
-        }
-    }
-}
-
-async fn remove(context: &RequestContext, request: &RemoveRaftVoterRequest<'_>) -> Result<(), Refused> {
+) -> Result<RemoveRaftVoterResponse<'static>, Refused> {
     context.check_cluster(Operation::Alter)?;
     let voter = Voter { id: BrokerId(request.voter_id), directory_id: request.voter_directory_id };
     let removed = context.broker.remove_voter(request.cluster_id.as_deref(), voter, TIME_MAX);
-    removed.await.map_err(|error| (of_voter(&error), error.to_string()))
+    removed.await.map_err(|error| (of_voter(&error), error.to_string()))?;
+    Ok(RemoveRaftVoterResponse::default())
 }

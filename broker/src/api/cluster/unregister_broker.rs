@@ -13,18 +13,9 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Clust
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: UnregisterBrokerRequest,
-) -> UnregisterBrokerResponse<'static> {
-    match unregister(context, BrokerId(request.broker_id)).await {
-        Ok(()) => UnregisterBrokerResponse::default(),
-        Err((error_code, message)) => {
-            context.count_error(error_code);
-            UnregisterBrokerResponse { error_code, error_message: Some(message.into()), ..Default::default() }
-        }
-    }
-}
-
-async fn unregister(context: &RequestContext, id: BrokerId) -> Result<(), Refused> {
+) -> Result<UnregisterBrokerResponse<'static>, Refused> {
     context.check_cluster(Operation::Alter)?;
-    let unregistered = context.broker.unregister_broker(id).await;
-    unregistered.map_err(|error| (of_admin(&error), error.to_string()))
+    let unregistered = context.broker.unregister_broker(BrokerId(request.broker_id)).await;
+    unregistered.map_err(|error| (of_admin(&error), error.to_string()))?;
+    Ok(UnregisterBrokerResponse::default())
 }

@@ -23,28 +23,7 @@ const UNSAFE_DOWNGRADE: i8 = 3;
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: UpdateFeaturesRequest<'_>,
-) -> UpdateFeaturesResponse<'static> {
-    if let Err((error_code, message)) = update(context, &request).await {
-        context.count_error(error_code);
-        return UpdateFeaturesResponse {
-            error_code,
-            error_message: Some(message.into()),
-            ..Default::default()
-        };
-    }
-    let result = |update: FeatureUpdateKey<'_>| UpdatableFeatureResult {
-        feature: update.feature.into_owned().into(),
-        error_code: ErrorCode::NONE,
-        error_message: None,
-    };
-    let results = match context.version < ONE_RESULT_VERSION {
-        true => request.feature_updates.into_iter().map(result).collect(),
-        false => Vec::new(),
-    };
-    UpdateFeaturesResponse { error_message: None, results, ..Default::default() }
-}
-
-async fn update(context: &RequestContext, request: &UpdateFeaturesRequest<'_>) -> Result<(), Refused> {
+) -> Result<UpdateFeaturesResponse<'static>, Refused> {
     context.check_cluster(Operation::Alter)?;
     let mut changes = Vec::with_capacity(request.feature_updates.len());
     for update in &request.feature_updates {
@@ -61,5 +40,15 @@ async fn update(context: &RequestContext, request: &UpdateFeaturesRequest<'_>) -
         changes.push((&*update.feature, update.max_version_level, change));
     }
     let changed = context.broker.change_features(&changes, request.validate_only).await;
-    changed.map_err(|error| (of_feature(&error), error.to_string()))
+    changed.map_err(|error| (of_feature(&error), error.to_string()))?;
+    let result = |update: FeatureUpdateKey<'_>| UpdatableFeatureResult {
+        feature: update.feature.into_owned().into(),
+        error_code: ErrorCode::NONE,
+        error_message: None,
+    };
+    let results = match context.version < ONE_RESULT_VERSION {
+        true => request.feature_updates.into_iter().map(result).collect(),
+        false => Vec::new(),
+    };
+    Ok(UpdateFeaturesResponse { error_message: None, results, ..Default::default() })
 }

@@ -3,7 +3,7 @@
 
 use millstream_wire::ErrorCode;
 use millstream_wire::alter_configs_request::{AlterConfigsRequest, AlterableConfig};
-use millstream_wire::alter_configs_response::{AlterConfigsResourceResponse, AlterConfigsResponse};
+use millstream_wire::alter_configs_response::AlterConfigsResponse;
 
 use super::config_target::{ALTER_NEEDS, ConfigTarget, RequestedResource, alter_each};
 use crate::admin::{ConfigChanges, ConfigEdit};
@@ -23,14 +23,8 @@ pub(in crate::api) async fn handle(
         resource_name: resource.resource_name,
         configs: resource.configs,
     });
-    let altered = alter_each(context, resources.collect(), to_edit, request.validate_only).await;
-    let responses = altered.into_iter().map(|altered| AlterConfigsResourceResponse {
-        error_code: altered.error_code,
-        error_message: altered.error_message,
-        resource_type: altered.resource_type,
-        resource_name: altered.resource_name,
-    });
-    AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+    let responses = alter_each(context, resources.collect(), to_edit, request.validate_only).await;
+    AlterConfigsResponse { responses, ..Default::default() }
 }
 
 fn to_edit(

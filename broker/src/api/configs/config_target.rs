@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use millstream_wire::ErrorCode;
+use millstream_wire::alter_configs_response::AlterConfigsResourceResponse;
 
 use super::describe_configs::{BROKER, GROUP, TOPIC};
 use crate::admin::{ConfigEdit, TopicError};
@@ -34,21 +35,13 @@ pub(in crate::api) struct RequestedResource<'a, C> {
     pub(in crate::api) configs: Vec<C>,
 }
 
-/// The result for a resource, with the fields of both responses.
-pub(in crate::api) struct AlteredResource {
-    pub(in crate::api) error_code: ErrorCode,
-    pub(in crate::api) error_message: Option<Cow<'static, str>>,
-    pub(in crate::api) resource_type: i8,
-    pub(in crate::api) resource_name: Cow<'static, str>,
-}
-
 /// Alters each resource on its own. Those that the request names twice stay as they are.
 pub(in crate::api) async fn alter_each<C>(
     context: &RequestContext,
     resources: Vec<RequestedResource<'_, C>>,
     to_edit: ToEdit<C>,
     validate_only: bool,
-) -> Vec<AlteredResource> {
+) -> Vec<AlterConfigsResourceResponse<'static>> {
     let key =
         |resource: &RequestedResource<'_, C>| (resource.resource_type, resource.resource_name.to_string());
     let repeated = repeated(resources.iter().map(key));
@@ -59,7 +52,7 @@ pub(in crate::api) async fn alter_each<C>(
             false => alter(context, &resource, to_edit, validate_only).await,
         };
         let (error_code, error_message) = context.error_fields(altered);
-        results.push(AlteredResource {
+        results.push(AlterConfigsResourceResponse {
             error_code,
             error_message,
             resource_type: resource.resource_type,

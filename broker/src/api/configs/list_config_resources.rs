@@ -20,17 +20,11 @@ const WITH_TYPES: i16 = 1;
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: ListConfigResourcesRequest,
-) -> ListConfigResourcesResponse<'static> {
-    let refused = |error_code| {
-        context.count_error(error_code);
-        ListConfigResourcesResponse { error_code, ..Default::default() }
-    };
-    if let Err((error_code, _)) = context.check_cluster(Operation::DescribeConfigs) {
-        return refused(error_code);
-    }
+) -> Result<ListConfigResourcesResponse<'static>, ErrorCode> {
+    context.check_cluster(Operation::DescribeConfigs).map_err(|(code, _)| code)?;
     let types = request.resource_types;
     if types.iter().any(|wanted| !KNOWN.contains(wanted)) {
-        return refused(ErrorCode::UNSUPPORTED_VERSION);
+        return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
     let lists = |listed: i8| context.version >= WITH_TYPES && (types.is_empty() || types.contains(&listed));
     let image = context.broker.metadata.image();
@@ -44,7 +38,7 @@ pub(in crate::api) async fn handle(
     if lists(GROUP) {
         config_resources.extend(image.configured_groups().map(|group| resource(GROUP, group)));
     }
-    ListConfigResourcesResponse { config_resources, ..Default::default() }
+    Ok(ListConfigResourcesResponse { config_resources, ..Default::default() })
 }
 
 fn resource(resource_type: i8, name: String) -> ConfigResource<'static> {

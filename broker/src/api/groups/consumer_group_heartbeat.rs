@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use crate::api::error_code::of_group;
 use crate::api::{Needs, Refused, RequestContext};
 use crate::group::{
-    ConsumerHeartbeat, ConsumerHeartbeatReply, GroupId, GroupInstanceId, MemberEpoch, MemberId, PatternMatch,
-    TopicNames, UpdatePattern, by_topic,
+    ConsumerHeartbeat, GroupId, GroupInstanceId, MemberEpoch, MemberId, PatternMatch, TopicNames,
+    UpdatePattern, by_topic,
 };
 use crate::ids::{PartitionIndex, TopicId};
 use crate::metadata::MetadataImage;
@@ -48,36 +48,7 @@ struct Checked {
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: ConsumerGroupHeartbeatRequest<'_>,
-) -> ConsumerGroupHeartbeatResponse<'static> {
-    match heartbeat(context, request).await {
-        Ok(reply) => ConsumerGroupHeartbeatResponse {
-            member_id: Some(reply.member_id.to_string().into()),
-            member_epoch: reply.member_epoch.0,
-            heartbeat_interval_ms: i32::try_from(reply.heartbeat_interval.as_millis()).unwrap_or(i32::MAX),
-            assignment: reply.assignment.map(|assignment| {
-                let topic =
-                    |(id, partitions): (TopicId, _)| response::TopicPartitions { topic_id: id.0, partitions };
-                response::Assignment {
-                    topic_partitions: by_topic(&assignment).into_iter().map(topic).collect(),
-                }
-            }),
-            ..Default::default()
-        },
-        Err((error_code, message)) => {
-            context.count_error(error_code);
-            ConsumerGroupHeartbeatResponse {
-                error_code,
-                error_message: Some(message.into()),
-                ..Default::default()
-            }
-        }
-    }
-}
-
-async fn heartbeat(
-    context: &RequestContext,
-    request: ConsumerGroupHeartbeatRequest<'_>,
-) -> Result<ConsumerHeartbeatReply, Refused> {
+) -> Result<ConsumerGroupHeartbeatResponse<'static>, Refused> {
     check(context, &request)?;
     let is_leaving = request.member_epoch < 0;
     let pattern = match request.subscribed_topic_regex.as_deref().filter(|_| !is_leaving) {
@@ -103,7 +74,16 @@ async fn heartbeat(
             let _repeated_by_the_next_heartbeat = context.broker.groups.update_pattern(update).await;
         }
     }
-    Ok(reply)
+    let topic = |(id, partitions): (TopicId, _)| response::TopicPartitions { topic_id: id.0, partitions };
+    Ok(ConsumerGroupHeartbeatResponse {
+        member_id: Some(reply.member_id.to_string().into()),
+        member_epoch: reply.member_epoch.0,
+        heartbeat_interval_ms: i32::try_from(reply.heartbeat_interval.as_millis()).unwrap_or(i32::MAX),
+        assignment: reply.assignment.map(|assignment| response::Assignment {
+            topic_partitions: by_topic(&assignment).into_iter().map(topic).collect(),
+        }),
+        ..Default::default()
+    })
 }
 
 /// Makes the checks that need no group. The coordinator validates the other fields.

@@ -7,6 +7,7 @@ use millstream_wire::ErrorCode;
 use millstream_wire::delete_groups_request::DeleteGroupsRequest;
 use millstream_wire::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
 
+use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::group::GroupId;
 use crate::security::acl::{Operation, ResourceType};
@@ -34,7 +35,7 @@ async fn delete(context: &RequestContext, name: &str) -> DeletableGroupResult<'s
         Err(denied) => denied,
         Ok(()) => {
             let deleted = context.broker.groups.delete_group(GroupId::new(name)).await;
-            deleted.map_or_else(crate::api::error_code::of_group, |()| ErrorCode::NONE)
+            deleted.map_or_else(of_group, |()| ErrorCode::NONE)
         }
     };
     context.count_error(error_code);

@@ -8,6 +8,7 @@ use millstream_wire::describe_groups_response::{
     DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
 
+use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::group::{GroupDescription, GroupError, GroupId, GroupState, MemberDescription};
 use crate::security::Resource;
@@ -50,7 +51,7 @@ async fn find(context: &RequestContext, group_id: &GroupId) -> DescribedGroup<'s
         Ok(description) => describe(description),
         Err(GroupError::GroupIdNotFound) => not_found(group_id, context.version),
         Err(error) => {
-            let error_code = crate::api::error_code::of_group(error);
+            let error_code = of_group(error);
             DescribedGroup { error_code, ..Default::default() }
         }
     }

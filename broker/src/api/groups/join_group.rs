@@ -6,6 +6,7 @@ use millstream_wire::join_group_request::JoinGroupRequest;
 use millstream_wire::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 use uuid::Uuid;
 
+use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::group::{GroupId, GroupInstanceId, JoinGroup, JoinedMember, MemberId, Protocol};
 use crate::security::acl::{Operation, ResourceType};
@@ -65,7 +66,7 @@ pub(in crate::api) async fn handle(
             members: joined.members.into_iter().map(member).collect(),
             ..Default::default()
         },
-        Err(refused) => refuse(context, crate::api::error_code::of_group(refused.error), &refused.member_id),
+        Err(refused) => refuse(context, of_group(refused.error), &refused.member_id),
     }
 }
 

@@ -4,6 +4,7 @@ use millstream_wire::ErrorCode;
 use millstream_wire::leave_group_request::LeaveGroupRequest;
 use millstream_wire::leave_group_response::{LeaveGroupResponse, MemberResponse};
 
+use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::group::{GroupId, GroupInstanceId, LeaveGroup, LeavingMember, MemberId, MemberLeft};
 use crate::security::acl::{Operation, ResourceType};
@@ -16,11 +17,8 @@ const BATCH_VERSION: i16 = 3;
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: LeaveGroupRequest<'_>,
-) -> LeaveGroupResponse<'static> {
-    if let Err(error_code) = context.check_group(Operation::Read, &request.group_id) {
-        context.count_error(error_code);
-        return LeaveGroupResponse { error_code, ..Default::default() };
-    }
+) -> Result<LeaveGroupResponse<'static>, ErrorCode> {
+    context.check_group(Operation::Read, &request.group_id)?;
     let batch = context.version >= BATCH_VERSION;
     let members = match batch {
         true => request
@@ -36,29 +34,16 @@ pub(in crate::api) async fn handle(
         }
     };
     let leave = LeaveGroup { group_id: GroupId::new(&request.group_id), members };
-    let error = |error| {
-        let error_code = crate::api::error_code::of_group(error);
-        context.count_error(error_code);
-        error_code
-    };
-    match context.broker.groups.leave_group(leave).await {
-        Ok(left) if batch => LeaveGroupResponse {
-            error_code: ErrorCode::NONE,
-            members: left
-                .into_iter()
-                .map(|MemberLeft { member_id, group_instance_id, result }| MemberResponse {
-                    member_id: member_id.to_string().into(),
-                    group_instance_id: group_instance_id.map(|id| id.to_string().into()),
-                    error_code: result.map_or_else(error, |()| ErrorCode::NONE),
-                })
-                .collect(),
-            ..Default::default()
-        },
-        Ok(left) => {
-            let result = left.into_iter().try_for_each(|member| member.result);
-            let error_code = result.map_or_else(error, |()| ErrorCode::NONE);
-            LeaveGroupResponse { error_code, ..Default::default() }
-        }
-        Err(refused) => LeaveGroupResponse { error_code: error(refused), ..Default::default() },
+    let left = context.broker.groups.leave_group(leave).await.map_err(of_group)?;
+    if !batch {
+        left.into_iter().try_for_each(|member| member.result).map_err(of_group)?;
+        return Ok(LeaveGroupResponse::default());
     }
+    let members =
+        left.into_iter().map(|MemberLeft { member_id, group_instance_id, result }| MemberResponse {
+            member_id: member_id.to_string().into(),
+            group_instance_id: group_instance_id.map(|id| id.to_string().into()),
+            error_code: context.count_error(result.map_or_else(of_group, |()| ErrorCode::NONE)),
+        });
+    Ok(LeaveGroupResponse { members: members.collect(), ..Default::default() })
 }

@@ -6,6 +6,7 @@ use millstream_wire::ErrorCode;
 use millstream_wire::list_groups_request::ListGroupsRequest;
 use millstream_wire::list_groups_response::{ListGroupsResponse, ListedGroup};
 
+use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::group::{GroupId, GroupState, GroupType, ListGroups};
 use crate::security::Resource;
@@ -17,7 +18,7 @@ pub(in crate::api) const NEEDS: Needs =
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: ListGroupsRequest<'_>,
-) -> ListGroupsResponse<'static> {
+) -> Result<ListGroupsResponse<'static>, ErrorCode> {
     let [lists_classic, lists_consumer] =
         [GroupType::Classic, GroupType::Consumer].map(|kind| names(&request.types_filter, kind.as_str()));
     let listed = context.broker.groups.list_groups(ListGroups { states: wanted_states(&request) }).await;
@@ -25,31 +26,16 @@ pub(in crate::api) async fn handle(
     let sees_all = context.may(Operation::Describe, Resource::Cluster);
     let is_visible =
         |group_id: &GroupId| sees_all || context.may(Operation::Describe, Resource::Group(group_id.as_str()));
-    match listed {
-        Ok(groups) => ListGroupsResponse {
-            error_code: ErrorCode::NONE,
-            groups: groups
-                .into_iter()
-                .filter(|group| match group.group_type {
-                    GroupType::Classic => lists_classic,
-                    GroupType::Consumer => lists_consumer,
-                })
-                .filter(|group| is_visible(&group.group_id))
-                .map(|group| ListedGroup {
-                    group_id: group.group_id.to_string().into(),
-                    protocol_type: group.protocol_type.as_deref().unwrap_or_default().to_owned().into(),
-                    group_state: group.state.as_str().into(),
-                    group_type: group.group_type.as_str().into(),
-                })
-                .collect(),
-            ..Default::default()
-        },
-        Err(error) => {
-            let error_code = crate::api::error_code::of_group(error);
-            context.count_error(error_code);
-            ListGroupsResponse { error_code, ..Default::default() }
-        }
-    }
+    let is_wanted = |kind| if kind == GroupType::Classic { lists_classic } else { lists_consumer };
+    let mut groups = listed.map_err(of_group)?;
+    groups.retain(|group| is_wanted(group.group_type) && is_visible(&group.group_id));
+    let groups = groups.into_iter().map(|group| ListedGroup {
+        group_id: group.group_id.to_string().into(),
+        protocol_type: group.protocol_type.as_deref().unwrap_or_default().to_owned().into(),
+        group_state: group.state.as_str().into(),
+        group_type: group.group_type.as_str().into(),
+    });
+    Ok(ListGroupsResponse { groups: groups.collect(), ..Default::default() })
 }
 
 /// Returns the existing states that the filter names, however many names it has.

@@ -6,6 +6,7 @@ use millstream_wire::offset_delete_response::{
     OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
+use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::group::{DeleteOffsets, GroupId};
 use crate::ids::{PartitionIndex, TopicPartition};
@@ -17,14 +18,8 @@ pub(in crate::api) const NEEDS: Needs =
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: OffsetDeleteRequest<'_>,
-) -> OffsetDeleteResponse<'static> {
-    let refuse = |error_code| {
-        context.count_error(error_code);
-        OffsetDeleteResponse { error_code, ..Default::default() }
-    };
-    if let Err(denied) = context.check_group(Operation::Delete, &request.group_id) {
-        return refuse(denied);
-    }
+) -> Result<OffsetDeleteResponse<'static>, ErrorCode> {
+    context.check_group(Operation::Delete, &request.group_id)?;
     let image = context.broker.metadata.image();
     let mut asked = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -48,18 +43,15 @@ pub(in crate::api) async fn handle(
         topics.push(OffsetDeleteResponseTopic { name: topic.name.into_owned().into(), partitions });
     }
     let delete = DeleteOffsets { group_id: GroupId::new(&request.group_id), partitions: asked };
-    let results = match context.broker.groups.delete_offsets(delete).await {
-        Ok(results) => results,
-        Err(error) => return refuse(crate::api::error_code::of_group(error)),
-    };
+    let results = context.broker.groups.delete_offsets(delete).await.map_err(of_group)?;
     // There is a result for each requested partition, in order. These are the partitions without an error.
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (partition, result) in partitions.filter(|partition| !partition.error_code.is_error()).zip(results) {
-        partition.error_code = result.map_or_else(crate::api::error_code::of_group, |()| ErrorCode::NONE);
+        partition.error_code = result.map_or_else(of_group, |()| ErrorCode::NONE);
     }
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     for failed in partitions.filter(|partition| partition.error_code.is_error()) {
         context.count_error(failed.error_code);
     }
-    OffsetDeleteResponse { topics, ..Default::default() }
+    Ok(OffsetDeleteResponse { topics, ..Default::default() })
 }

@@ -239,12 +239,8 @@ fn topic_response(
 }
 
 fn unstable(topic: FetchOffsetsTopic, by_id: bool) -> OffsetFetchResponseTopics<'static> {
-    let nothing = |index: PartitionIndex| nothing(index.0, ErrorCode::UNSTABLE_OFFSET_COMMIT);
-    OffsetFetchResponseTopics {
-        name: topic.topic.as_str().to_owned().into(),
-        topic_id: topic.topic_id.filter(|_| by_id).map(|id| id.0).unwrap_or_default(),
-        partitions: topic.partitions.into_iter().map(nothing).collect(),
-    }
+    let partitions = topic.partitions.into_iter().map(|index| (index, Err(GroupError::UnstableOffsets)));
+    topic_response(&topic.topic, topic.topic_id.filter(|_| by_id), partitions.collect())
 }
 
 fn absent(topic: OffsetFetchRequestTopics<'_>, error_code: ErrorCode) -> OffsetFetchResponseTopics<'static> {

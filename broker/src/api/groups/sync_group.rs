@@ -5,6 +5,7 @@ use millstream_wire::ErrorCode;
 use millstream_wire::sync_group_request::SyncGroupRequest;
 use millstream_wire::sync_group_response::SyncGroupResponse;
 
+use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
 use crate::group::{GenerationId, GroupId, GroupInstanceId, MemberId, SyncGroup};
 use crate::security::acl::{Operation, ResourceType};
@@ -17,18 +18,12 @@ const PROTOCOL_VERSION: i16 = 5;
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: SyncGroupRequest<'_>,
-) -> SyncGroupResponse<'static> {
-    let refuse = |error_code| {
-        context.count_error(error_code);
-        SyncGroupResponse { error_code, ..Default::default() }
-    };
+) -> Result<SyncGroupResponse<'static>, ErrorCode> {
     let unnamed = request.protocol_type.is_none() || request.protocol_name.is_none();
     if context.version >= PROTOCOL_VERSION && unnamed {
-        return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+        return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     }
-    if let Err(denied) = context.check_group(Operation::Read, &request.group_id) {
-        return refuse(denied);
-    }
+    context.check_group(Operation::Read, &request.group_id)?;
     let sync = SyncGroup {
         group_id: GroupId::new(&request.group_id),
         generation_id: GenerationId(request.generation_id),
@@ -42,14 +37,11 @@ pub(in crate::api) async fn handle(
             .map(|member| (MemberId::new(&member.member_id), Bytes::copy_from_slice(&member.assignment)))
             .collect(),
     };
-    match context.broker.groups.sync_group(sync).await {
-        Ok(synced) => SyncGroupResponse {
-            error_code: ErrorCode::NONE,
-            protocol_type: synced.protocol_type.map(|name| name.to_string().into()),
-            protocol_name: synced.protocol_name.map(|name| name.to_string().into()),
-            assignment: synced.assignment.to_vec().into(),
-            ..Default::default()
-        },
-        Err(error) => refuse(crate::api::error_code::of_group(error)),
-    }
+    let synced = context.broker.groups.sync_group(sync).await.map_err(of_group)?;
+    Ok(SyncGroupResponse {
+        protocol_type: synced.protocol_type.map(|name| name.to_string().into()),
+        protocol_name: synced.protocol_name.map(|name| name.to_string().into()),
+        assignment: synced.assignment.to_vec().into(),
+        ..Default::default()
+    })
 }

@@ -9,7 +9,7 @@ use millstream_wire::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResponse, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 
-use crate::api::{Needs, RequestContext};
+use crate::api::{Needs, Refused, RequestContext};
 use crate::ids::TopicName;
 use crate::log::dir::LogDir;
 use crate::metadata::MetadataImage;
@@ -23,11 +23,8 @@ type Named = Option<HashMap<String, HashSet<i32>>>;
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: DescribeLogDirsRequest<'_>,
-) -> DescribeLogDirsResponse<'static> {
-    if let Err((error_code, _)) = context.check_cluster(Operation::Describe) {
-        context.count_error(error_code);
-        return DescribeLogDirsResponse { error_code, ..Default::default() };
-    }
+) -> Result<DescribeLogDirsResponse<'static>, Refused> {
+    context.check_cluster(Operation::Describe)?;
     let named: Named = request.topics.map(|topics| {
         let mut named: HashMap<_, HashSet<_>> = HashMap::new();
         for topic in topics {
@@ -41,7 +38,7 @@ pub(in crate::api) async fn handle(
     for failed in results.iter().filter(|result| result.error_code.is_error()) {
         context.count_error(failed.error_code);
     }
-    DescribeLogDirsResponse { results, ..Default::default() }
+    Ok(DescribeLogDirsResponse { results, ..Default::default() })
 }
 
 fn describe(dir: &LogDir, image: &MetadataImage, named: &Named) -> DescribeLogDirsResult<'static> {

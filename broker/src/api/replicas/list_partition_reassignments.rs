@@ -7,7 +7,7 @@ use millstream_wire::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 
-use crate::api::{Needs, RequestContext};
+use crate::api::{Needs, Refused, RequestContext};
 use crate::ids::{BrokerId, TopicName};
 use crate::security::acl::{Operation, ResourceType};
 
@@ -16,12 +16,8 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cl
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: ListPartitionReassignmentsRequest<'_>,
-) -> ListPartitionReassignmentsResponse<'static> {
-    if let Err((error_code, message)) = context.check_cluster(Operation::Describe) {
-        context.count_error(error_code);
-        let error_message = Some(message.into());
-        return ListPartitionReassignmentsResponse { error_code, error_message, ..Default::default() };
-    }
+) -> Result<ListPartitionReassignmentsResponse<'static>, Refused> {
+    context.check_cluster(Operation::Describe)?;
     let named = request.topics.map(|topics| {
         let partitions =
             topics.iter().flat_map(|topic| topic.partition_indexes.iter().map(move |&index| (topic, index)));
@@ -41,8 +37,8 @@ pub(in crate::api) async fn handle(
         name: String::from(name).into(),
         partitions,
     };
-    ListPartitionReassignmentsResponse {
+    Ok(ListPartitionReassignmentsResponse {
         topics: topics.into_iter().map(of_topic).collect(),
         ..Default::default()
-    }
+    })
 }

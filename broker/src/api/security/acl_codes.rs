@@ -1,8 +1,9 @@
 //! Access control entries as the messages have them: numbers, some of which stand for all values in a filter.
 
 use millstream_wire::ErrorCode;
+use millstream_wire::create_acls_request::AclCreation;
 
-use crate::api::Refused;
+use crate::api::{Refused, RequestContext};
 use crate::security::acl::{
     Acl, AclFilter, AclRule, Operation, PatternFilter, PatternType, Permission, ResourcePattern, ResourceType,
 };
@@ -12,35 +13,31 @@ const ANY: i8 = 1;
 /// Selects the patterns that match a name.
 const MATCH: i8 = 2;
 
-pub(in crate::api) const NO_AUTHORIZER: &str = "this broker has no authorizer: set authorizer.class.name";
+const NO_AUTHORIZER: &str = "this broker has no authorizer: set authorizer.class.name";
 
-/// An entry as CreateAcls names it.
-pub(in crate::api) struct Codes<'a> {
-    pub(in crate::api) resource_type: i8,
-    pub(in crate::api) pattern_type: i8,
-    pub(in crate::api) name: &'a str,
-    pub(in crate::api) principal: &'a str,
-    pub(in crate::api) host: &'a str,
-    pub(in crate::api) operation: i8,
-    pub(in crate::api) permission: i8,
+/// Checks that the client may do this on the cluster, and that the broker has an authorizer.
+pub(super) fn check_access(context: &RequestContext, operation: Operation) -> Result<(), Refused> {
+    context.check_cluster(operation)?;
+    match context.broker.access.is_enabled() {
+        true => Ok(()),
+        false => Err((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned())),
+    }
 }
 
-impl Codes<'_> {
-    pub(in crate::api) fn acl(&self) -> Result<Acl, Refused> {
-        Ok(Acl {
-            pattern: ResourcePattern {
-                resource_type: known(kafka_type(self.resource_type), "resource type")?,
-                pattern_type: known(PatternType::from_code(self.pattern_type), "pattern type")?,
-                name: self.name.to_owned(),
-            },
-            rule: AclRule {
-                principal: self.principal.to_owned(),
-                host: self.host.to_owned(),
-                operation: known(Operation::from_code(self.operation), "operation")?,
-                permission: known(Permission::from_code(self.permission), "permission type")?,
-            },
-        })
-    }
+pub(super) fn read(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
+    Ok(Acl {
+        pattern: ResourcePattern {
+            resource_type: known(kafka_type(creation.resource_type), "resource type")?,
+            pattern_type: known(PatternType::from_code(creation.resource_pattern_type), "pattern type")?,
+            name: creation.resource_name.to_string(),
+        },
+        rule: AclRule {
+            principal: creation.principal.to_string(),
+            host: creation.host.to_string(),
+            operation: known(Operation::from_code(creation.operation), "operation")?,
+            permission: known(Permission::from_code(creation.permission_type), "permission type")?,
+        },
+    })
 }
 
 /// A filter as DescribeAcls and DeleteAcls name it.

@@ -1,13 +1,11 @@
 //! CreateAcls: adds access control entries. Each of them succeeds or fails on its own.
 
-use millstream_wire::ErrorCode;
 use millstream_wire::create_acls_request::{AclCreation, CreateAclsRequest};
 use millstream_wire::create_acls_response::{AclCreationResult, CreateAclsResponse};
 
-use super::acl_codes::{Codes, NO_AUTHORIZER};
+use super::acl_codes::{check_access, read};
 use crate::api::error_code::of_access;
-use crate::api::{Needs, Refused, RequestContext};
-use crate::security::Resource;
+use crate::api::{Needs, RequestContext};
 use crate::security::acl::{Acl, AclRule, Operation, ResourcePattern, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Alter, ResourceType::Cluster)];
@@ -16,24 +14,10 @@ pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: CreateAclsRequest<'_>,
 ) -> CreateAclsResponse<'static> {
-    let refused = match () {
-        () if !context.may(Operation::Alter, Resource::Cluster) => {
-            Some(context.denied(ErrorCode::CLUSTER_AUTHORIZATION_FAILED))
-        }
-        () if !context.broker.access.is_enabled() => {
-            Some((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned()))
-        }
-        () => None,
-    };
+    let access = check_access(context, Operation::Alter);
     let mut valid = Vec::new();
-    let checked: Vec<Result<(), Refused>> = request
-        .creations
-        .iter()
-        .map(|creation| match &refused {
-            Some(refused) => Err(refused.clone()),
-            None => read(creation).map(|acl| valid.push(acl)),
-        })
-        .collect();
+    let check = |creation| access.clone().and_then(|()| read(creation)).map(|acl| valid.push(acl));
+    let checked: Vec<_> = request.creations.iter().map(check).collect();
     let mut created = context.broker.create_acls(valid).await.into_iter();
     let results = checked.into_iter().map(|checked| {
         let outcome = checked.and_then(|()| {
@@ -57,17 +41,4 @@ pub(in crate::api) fn describe(creation: &AclCreation<'_>) -> String {
     let ResourcePattern { resource_type, pattern_type, name } = pattern;
     let AclRule { principal, host, operation, permission } = rule;
     format!("{permission} {principal} from {host} {operation} on {pattern_type} {resource_type} {name:?}")
-}
-
-fn read(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
-    let codes = Codes {
-        resource_type: creation.resource_type,
-        pattern_type: creation.resource_pattern_type,
-        name: &creation.resource_name,
-        principal: &creation.principal,
-        host: &creation.host,
-        operation: creation.operation,
-        permission: creation.permission_type,
-    };
-    codes.acl()
 }

@@ -6,7 +6,7 @@ use millstream_wire::delete_acls_response::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsResponse,
 };
 
-use super::acl_codes::{FilterCodes, NO_AUTHORIZER};
+use super::acl_codes::{FilterCodes, check_access};
 use crate::admin::AccessError;
 use crate::api::error_code::of_access;
 use crate::api::{Needs, Refused, RequestContext};
@@ -39,10 +39,7 @@ async fn delete(
     context: &RequestContext,
     filter: &DeleteAclsFilter<'_>,
 ) -> Result<Vec<DeleteAclsMatchingAcl<'static>>, Refused> {
-    context.check_cluster(Operation::Alter)?;
-    if !context.broker.access.is_enabled() {
-        return Err((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned()));
-    }
+    check_access(context, Operation::Alter)?;
     let codes = FilterCodes {
         resource_type: filter.resource_type_filter,
         pattern_type: filter.pattern_type_filter,

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use millstream_wire::ErrorCode;
 use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use millstream_wire::describe_acls_response::{AclDescription, DescribeAclsResource, DescribeAclsResponse};
 
-use super::acl_codes::{FilterCodes, NO_AUTHORIZER};
+use super::acl_codes::{FilterCodes, check_access};
 use crate::api::{Needs, Refused, RequestContext};
 use crate::security::acl::{Acl, Operation, ResourcePattern, ResourceType};
 
@@ -15,24 +14,8 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cl
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: DescribeAclsRequest<'_>,
-) -> DescribeAclsResponse<'static> {
-    match describe(context, &request) {
-        Ok(resources) => DescribeAclsResponse { resources, ..Default::default() },
-        Err((error_code, message)) => {
-            context.count_error(error_code);
-            DescribeAclsResponse { error_code, error_message: Some(message.into()), ..Default::default() }
-        }
-    }
-}
-
-fn describe(
-    context: &RequestContext,
-    request: &DescribeAclsRequest<'_>,
-) -> Result<Vec<DescribeAclsResource<'static>>, Refused> {
-    context.check_cluster(Operation::Describe)?;
-    if !context.broker.access.is_enabled() {
-        return Err((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned()));
-    }
+) -> Result<DescribeAclsResponse<'static>, Refused> {
+    check_access(context, Operation::Describe)?;
     let codes = FilterCodes {
         resource_type: request.resource_type_filter,
         pattern_type: request.pattern_type_filter,
@@ -57,5 +40,5 @@ fn describe(
         pattern_type: pattern.pattern_type.code(),
         acls,
     };
-    Ok(patterns.into_iter().map(resource).collect())
+    Ok(DescribeAclsResponse { resources: patterns.into_iter().map(resource).collect(), ..Default::default() })
 }

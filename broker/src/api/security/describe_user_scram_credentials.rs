@@ -8,22 +8,17 @@ use millstream_wire::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
 
-use crate::api::{Needs, RequestContext};
+use crate::api::{Needs, Refused, RequestContext};
+use crate::security::User;
 use crate::security::acl::{Operation, ResourceType};
-use crate::security::{Resource, User};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cluster)];
 
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: DescribeUserScramCredentialsRequest<'_>,
-) -> DescribeUserScramCredentialsResponse<'static> {
-    if !context.may(Operation::Describe, Resource::Cluster) {
-        let (error_code, message) = context.denied(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-        context.count_error(error_code);
-        let error_message = Some(message.into());
-        return DescribeUserScramCredentialsResponse { error_code, error_message, ..Default::default() };
-    }
+) -> Result<DescribeUserScramCredentialsResponse<'static>, Refused> {
+    context.check_cluster(Operation::Describe)?;
     let image = context.broker.metadata.image();
     let results = match request.users.filter(|users| !users.is_empty()) {
         None => User::all(&image).map(|(name, user)| described(name, &user)).collect(),
@@ -55,7 +50,7 @@ pub(in crate::api) async fn handle(
             results
         }
     };
-    DescribeUserScramCredentialsResponse { results, ..Default::default() }
+    Ok(DescribeUserScramCredentialsResponse { results, ..Default::default() })
 }
 
 fn described(name: &str, user: &User) -> DescribeUserScramCredentialsResult<'static> {

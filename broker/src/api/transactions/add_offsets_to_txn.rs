@@ -18,13 +18,7 @@ pub(in crate::api) const NEEDS: Needs =
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: AddOffsetsToTxnRequest<'_>,
-) -> AddOffsetsToTxnResponse {
-    let error_code = add(context, &request).await.err().unwrap_or(ErrorCode::NONE);
-    context.count_error(error_code);
-    AddOffsetsToTxnResponse { error_code, ..Default::default() }
-}
-
-async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ErrorCode> {
+) -> Result<AddOffsetsToTxnResponse, ErrorCode> {
     context.check_transactional_id(Operation::Write, &request.transactional_id)?;
     context.check_group(Operation::Read, &request.group_id)?;
     let add = AddPartitions {
@@ -33,5 +27,6 @@ async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest<'_>) -> 
         partitions: vec![offsets_partition(&context.broker, &request.group_id).await?],
         version: context.transaction_version(),
     };
-    context.broker.transactions.add_partitions(add).await.map_err(|error| of_transaction(error, context))
+    context.broker.transactions.add_partitions(add).await.map_err(|error| of_transaction(error, context))?;
+    Ok(AddOffsetsToTxnResponse::default())
 }

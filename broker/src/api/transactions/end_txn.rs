@@ -14,25 +14,19 @@ use crate::transaction::EndTransaction;
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Write, ResourceType::TransactionalId)];
 
-pub(in crate::api) async fn handle(context: &RequestContext, request: EndTxnRequest<'_>) -> EndTxnResponse {
-    let refuse = |error_code: ErrorCode| {
-        context.count_error(error_code);
-        EndTxnResponse { error_code, ..Default::default() }
-    };
+pub(in crate::api) async fn handle(
+    context: &RequestContext,
+    request: EndTxnRequest<'_>,
+) -> Result<EndTxnResponse, ErrorCode> {
     let id = &request.transactional_id;
-    if let Err(denied) = context.check_transactional_id(Operation::Write, id) {
-        return refuse(denied);
-    }
+    context.check_transactional_id(Operation::Write, id)?;
     let end = EndTransaction {
         transactional_id: TransactionalId::new(id),
         producer: producer(request.producer_id, request.producer_epoch),
         is_commit: request.committed,
         version: context.transaction_version(),
     };
-    match context.broker.transactions.end(end, &context.broker.metadata).await {
-        Ok(next) => {
-            EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() }
-        }
-        Err(error) => refuse(of_transaction(error, context)),
-    }
+    let ended = context.broker.transactions.end(end, &context.broker.metadata).await;
+    let next = ended.map_err(|error| of_transaction(error, context))?;
+    Ok(EndTxnResponse { producer_id: next.id.0, producer_epoch: next.epoch.0, ..Default::default() })
 }

@@ -30,6 +30,7 @@ pub(super) fn module(message: &Message) -> Result<String, String> {
         code.push_str("    }\n");
     }
     code.push_str(&message_impl(message, low, high));
+    code.extend(error_response_impl(message));
     code.push_str("}\n");
     Ok(code)
 }
@@ -198,4 +199,23 @@ fn message_impl(message: &Message, low: i16, high: i16) -> String {
     }}\n"
     );
     code
+}
+
+fn error_response_impl(message: &Message) -> Option<String> {
+    let structure = message.structs.first().filter(|_| message.kind == MessageKind::Response)?;
+    let field = |name| structure.fields.iter().find(|field| field.name == name);
+    field("error_code")?;
+    let set_message = match field("error_message") {
+        Some(_) => "self.error_message = message.map(Into::into);",
+        None => "drop(message);",
+    };
+    let type_name = format!("{}{}", structure.name, if structure.borrows { "<'_>" } else { "" });
+    Some(format!(
+        "    impl crate::ErrorResponse for {type_name} {{
+        fn set_error(&mut self, code: crate::ErrorCode, message: Option<String>) {{
+            self.error_code = code;
+            {set_message}
+        }}
+    }}\n"
+    ))
 }
