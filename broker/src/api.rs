@@ -369,7 +369,7 @@ impl RequestContext {
             throttled.set_throttle_time_ms(throttle_time_ms);
             chunks = self.encode(&throttled)?;
         }
-        self.broker.metrics.bytes_out(bytes);
+        self.broker.metrics.bytes_out.inc_by(bytes as u64);
         self.answered();
         Ok(Some(chunks))
     }

@@ -163,7 +163,7 @@ async fn read_requests<R: AsyncRead + Unpin>(
         let is_produce = frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes());
         // Reserve the place in the queue first: a request that has started must be answered.
         let Ok(place) = queue.reserve().await else { return Ok(ReadEnd::Closed) };
-        broker.metrics.bytes_in(frame.len());
+        broker.metrics.bytes_in.inc_by(frame.len() as u64);
         let may_begin = deferred.load(Ordering::Acquire) == 0;
         let mut request = api::begin(broker, peer, frame, may_begin)?;
         request.start().await;

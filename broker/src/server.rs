@@ -66,7 +66,7 @@ pub(crate) async fn run(
         let places = match limits.enter(address.ip(), security.protocol != SecurityProtocol::Plaintext) {
             Ok(places) => places,
             Err(limit) => {
-                broker.metrics.connection_refused();
+                broker.metrics.connections_refused.inc();
                 refusals.refused(address.ip(), Refusal::TooManyConnections, limit);
                 continue;
             }
@@ -161,7 +161,7 @@ async fn serve(
         return;
     }
     let metrics = Arc::clone(&broker.metrics);
-    metrics.connection_opened();
+    metrics.connections.inc();
     let served = async {
         let (socket, session) = match shutdown.run_until_cancelled(security.accept(stream)).await {
             Some(Ok(accepted)) => accepted,
@@ -197,7 +197,7 @@ async fn serve(
         },
         () = broker.hang_up.notified() => tracing::debug!(%address, "hung up"),
     }
-    metrics.connection_closed();
+    metrics.connections.dec();
 }
 
 /// Returns the refusal to log for a connection that ended before its first request.

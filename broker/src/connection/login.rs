@@ -82,7 +82,7 @@ async fn authenticate<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             error => error.into(),
         });
         let Some(frame) = frame? else { return Ok(Login::Closed) };
-        broker.metrics.bytes_in(frame.len());
+        broker.metrics.bytes_in.inc_by(frame.len() as u64);
         let answer = match comes_without_requests {
             true => step(peer, broker, &frame).await,
             false => {

@@ -3,7 +3,8 @@
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-#[derive(Default)]
+use super::NewMetric;
+
 pub(crate) struct ClusterMetrics {
     without_leader: Gauge,
     under_replicated: Gauge,
@@ -12,24 +13,19 @@ pub(crate) struct ClusterMetrics {
 
 impl ClusterMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
         let cluster = registry.sub_registry_with_prefix("cluster_partitions");
-        cluster.register(
-            "without_leader",
-            "Partitions of the cluster that have no leader: they can't be read or written",
-            metrics.without_leader.clone(),
-        );
-        cluster.register(
-            "under_replicated",
-            "Partitions of the cluster with replicas that are not in sync",
-            metrics.under_replicated.clone(),
-        );
-        cluster.register(
-            "under_min_isr",
-            "Partitions of the cluster with fewer replicas in sync than min.insync.replicas: acks=all is refused",
-            metrics.under_min_isr.clone(),
-        );
-        metrics
+        Self {
+            without_leader: cluster.metric(
+                "without_leader",
+                "Partitions of the cluster that have no leader: they can't be read or written",
+            ),
+            under_replicated: cluster
+                .metric("under_replicated", "Partitions of the cluster with replicas that are not in sync"),
+            under_min_isr: cluster.metric(
+                "under_min_isr",
+                "Partitions of the cluster with fewer replicas in sync than min.insync.replicas: acks=all is refused",
+            ),
+        }
     }
 
     pub(crate) fn set(&self, without_leader: usize, under_replicated: usize, under_min_isr: usize) {

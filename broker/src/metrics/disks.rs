@@ -6,8 +6,9 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 
+use super::NewMetric;
 use crate::log::disk::Space;
 
 /// The path of a log dir, as in DescribeLogDirs.
@@ -23,7 +24,6 @@ impl LogDirLabel {
     }
 }
 
-#[derive(Default)]
 pub(super) struct DiskMetrics {
     size: Family<LogDirLabel, Gauge>,
     free: Family<LogDirLabel, Gauge>,
@@ -33,29 +33,23 @@ pub(super) struct DiskMetrics {
 }
 
 impl DiskMetrics {
-    pub(super) fn register(&self, log: &mut Registry) {
-        log.register_with_unit("dir_disk_size", "Size of the log dir's disk", Unit::Bytes, self.size.clone());
-        log.register_with_unit(
-            "dir_disk_free",
-            "Bytes that are free on the log dir's disk",
-            Unit::Bytes,
-            self.free.clone(),
-        );
-        log.register(
-            "dir_writable",
-            "1 while the log dir takes records, 0 while its disk is full or has failed",
-            self.writable.clone(),
-        );
-        log.register(
-            "dir_damaged_partitions",
-            "Partitions of the log dir that are known to have damaged records",
-            self.damaged.clone(),
-        );
-        log.register(
-            "dir_refused_appends",
-            "Appends that were refused because the log dir's disk was full",
-            self.refused.clone(),
-        );
+    pub(super) fn new(log: &mut Registry) -> Self {
+        Self {
+            size: log.bytes("dir_disk_size", "Size of the log dir's disk"),
+            free: log.bytes("dir_disk_free", "Bytes that are free on the log dir's disk"),
+            writable: log.metric(
+                "dir_writable",
+                "1 while the log dir takes records, 0 while its disk is full or has failed",
+            ),
+            damaged: log.metric(
+                "dir_damaged_partitions",
+                "Partitions of the log dir that are known to have damaged records",
+            ),
+            refused: log.metric(
+                "dir_refused_appends",
+                "Appends that were refused because the log dir's disk was full",
+            ),
+        }
     }
 
     pub(super) fn looked(&self, dir: &Path, space: Option<Space>, is_writable: bool) {
@@ -83,8 +77,8 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_reported_with_its_path() {
-        let (mut registry, metrics) = (Registry::default(), DiskMetrics::default());
-        metrics.register(&mut registry);
+        let mut registry = Registry::default();
+        let metrics = DiskMetrics::new(&mut registry);
         metrics.looked(Path::new("/a"), Some(Space { bytes: 100, free_bytes: 90 }), true);
         metrics.looked(Path::new("/b"), Some(Space { bytes: 100, free_bytes: 3 }), false);
         metrics.refused(Path::new("/b"));

@@ -3,6 +3,8 @@
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
+use super::NewMetric;
+
 pub(crate) struct FetchSessionMetrics {
     sessions: Gauge,
     partitions: Gauge,
@@ -10,18 +12,13 @@ pub(crate) struct FetchSessionMetrics {
 
 impl FetchSessionMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self { sessions: Gauge::default(), partitions: Gauge::default() };
-        registry.register(
-            "fetch_sessions",
-            "Fetch sessions of consumers; max.incremental.fetch.session.cache.slots limits them",
-            metrics.sessions.clone(),
-        );
-        registry.register(
-            "fetch_session_partitions",
-            "Partitions in these sessions",
-            metrics.partitions.clone(),
-        );
-        metrics
+        Self {
+            sessions: registry.metric(
+                "fetch_sessions",
+                "Fetch sessions of consumers; max.incremental.fetch.session.cache.slots limits them",
+            ),
+            partitions: registry.metric("fetch_session_partitions", "Partitions in these sessions"),
+        }
     }
 
     pub(crate) fn set(&self, sessions: usize, partitions: usize) {

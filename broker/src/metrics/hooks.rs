@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::REQUEST_BUCKETS;
+use super::durations;
 use crate::ids::TopicName;
 
 /// Most topics with counters of their own.
@@ -75,10 +75,7 @@ impl HookMetrics {
         let metrics = Self {
             batches: Family::default(),
             records: Family::default(),
-            duration: Family::new_with_constructor(|| {
-                let (start, factor, count) = REQUEST_BUCKETS;
-                Histogram::new(exponential_buckets(start, factor, count))
-            }),
+            duration: Family::new_with_constructor(durations),
             topics: Mutex::default(),
         };
         let hooks = registry.sub_registry_with_prefix(prefix);

@@ -63,7 +63,7 @@ pub(super) fn respond(
 
 /// Counts the records and bytes that are sent, under the topic names that the client knows.
 fn count(broker: &Broker, wanted: &WantedPartitions, pass: &Pass) {
-    broker.metrics.fetched(pass.bytes);
+    broker.metrics.fetched_bytes.inc_by(pass.bytes as u64);
     let topic = |number: u32| &wanted.queue.get(number).topic;
     for reads in pass.reads.chunk_by(|(one, _), (next, _)| topic(*one).key == topic(*next).key) {
         let sent = reads.iter().map(|(_, read)| read).filter(|read| !read.chunks.is_empty());
