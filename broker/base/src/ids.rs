@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -10,7 +12,7 @@ use uuid::Uuid;
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 /// A valid topic name: 1 to 249 characters of `[a-zA-Z0-9._-]`, neither `.` nor `..`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
 #[serde(try_from = "String", into = "String")]
 pub struct TopicName(Arc<str>);
 
@@ -66,12 +68,6 @@ impl std::borrow::Borrow<str> for TopicName {
     }
 }
 
-impl fmt::Display for TopicName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
 impl fmt::Debug for TopicName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", &*self.0)
@@ -79,7 +75,7 @@ impl fmt::Debug for TopicName {
 }
 
 /// A client's identity in Kafka's form: its type, a colon, its name.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Display)]
 pub struct Principal(Arc<str>);
 
 impl Principal {
@@ -106,12 +102,6 @@ impl Principal {
     /// Returns the name without the type: `alice` for `User:alice`.
     pub fn name(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, name)| name)
-    }
-}
-
-impl fmt::Display for Principal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 
@@ -158,53 +148,33 @@ macro_rules! text_id {
 }
 
 /// A topic's identity. A topic that is deleted and created again gets another one (KIP-516).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
 pub struct TopicId(pub Uuid);
 
-impl fmt::Display for TopicId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// A partition's number within its topic, from 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
 pub struct PartitionIndex(pub i32);
 
-impl fmt::Display for PartitionIndex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// A partition, identified by its topic's id. Storage and replication use it as their key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{topic_id}-{partition}")]
 pub struct TopicIdPartition {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
 }
 
-impl fmt::Display for TopicIdPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic_id, self.partition)
-    }
-}
-
 /// A partition, identified by its topic's name, as in the requests of clients.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{topic}-{partition}")]
 pub struct TopicPartition {
     pub topic: TopicName,
     pub partition: PartitionIndex,
 }
 
-impl fmt::Display for TopicPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
-    }
-}
-
 /// A record's position in its partition. Bounds are exclusive unless their doc says otherwise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display, Default,
+)]
 pub struct Offset(pub i64);
 
 impl Offset {
@@ -216,41 +186,17 @@ impl Offset {
     }
 }
 
-impl fmt::Display for Offset {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// Counts the leaders of a partition. Each batch has the epoch of its leader. It fences old leaders (KIP-101).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaderEpoch(pub i32);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
 pub struct BrokerId(pub i32);
 
-impl fmt::Display for BrokerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// The cluster's identity, which never changes. Displayed as in Kafka: 22 characters of URL-safe base64.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{}", BASE64_URL_SAFE_NO_PAD.encode(_0))]
 pub struct ClusterId(pub Uuid);
-
-impl fmt::Display for ClusterId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-        // 22 digits of 6 bits hold 132 bits: the 128 of the id, from the top, and four zeros.
-        for digit in 0..22 {
-            let at_top = self.0.as_u128() << (6 * digit).min(126);
-            let value = if digit == 21 { (self.0.as_u128() & 3) << 4 } else { at_top >> 122 };
-            write!(f, "{}", char::from(ALPHABET[value as usize]))?;
-        }
-        Ok(())
-    }
-}
 
 /// An idempotent producer's identity. The cluster assigns it, and never reuses it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -260,16 +206,11 @@ pub struct ProducerId(pub i64);
 pub struct ProducerEpoch(pub i16);
 
 /// A producer with its epoch. A higher epoch fences all earlier instances of the producer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{} in epoch {}", id.0, epoch.0)]
 pub struct Producer {
     pub id: ProducerId,
     pub epoch: ProducerEpoch,
-}
-
-impl fmt::Display for Producer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} in epoch {}", self.id.0, self.epoch.0)
-    }
 }
 
 text_id! {

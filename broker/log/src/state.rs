@@ -11,7 +11,7 @@ use super::producer_states::{EndedTransaction, ProducerStates};
 use super::recent_markers::{RecentMarker, RecentMarkers};
 
 /// State of one log in a checkpoint.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogState {
     pub log_start_offset: Offset,
     /// Exclusive: the offset of the next batch.
@@ -21,19 +21,6 @@ pub struct LogState {
     pub(crate) recent_markers: RecentMarkers,
     /// True if the log has transactions that this state lacks. It must be copied again from another replica.
     pub(crate) lacks_transactions: bool,
-}
-
-impl Default for LogState {
-    fn default() -> Self {
-        Self {
-            log_start_offset: Offset::ZERO,
-            log_end_offset: Offset::ZERO,
-            leader_epochs: LeaderEpochs::default(),
-            producer_states: ProducerStates::default(),
-            recent_markers: RecentMarkers::default(),
-            lacks_transactions: false,
-        }
-    }
 }
 
 /// A change of one log.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use derive_more::Display;
+
 use super::SecurityProtocol;
 use super::definition::{ConfigType, InvalidValue};
 use super::value::ConfigValue;
@@ -43,7 +45,8 @@ impl fmt::Display for HostPort {
 }
 
 /// `NAME://host:port`. Without a name, it is PLAINTEXT. The broker's configuration maps names to protocols.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("{name}://{address}")]
 pub struct Listener {
     /// In capitals, because Kafka ignores case.
     pub name: String,
@@ -61,12 +64,6 @@ impl ConfigValue for Listener {
         let (name, address) = text.trim().split_once("://").unwrap_or((Self::PLAINTEXT, text));
         let address = HostPort::parse(address).map_err(|_| InvalidValue::NotAListener)?;
         Ok(Self { name: name.to_ascii_uppercase(), address })
-    }
-}
-
-impl fmt::Display for Listener {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", self.name, self.address)
     }
 }
 

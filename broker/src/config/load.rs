@@ -2,8 +2,9 @@
 //! place of the mistake.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::path::{Path, PathBuf};
+
+use derive_more::Display;
 
 use super::broker::{BROKER_CONFIGS, BrokerConfig, INTER_BROKER, broker_config};
 use super::definition::{ConfigError, InvalidValue};
@@ -74,21 +75,14 @@ impl Setting {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub enum Origin {
+    #[display("{}:{line}", path.display())]
     File { path: PathBuf, line: usize },
+    #[display("environment variable {variable}")]
     Environment { variable: String },
+    #[display("command line")]
     Flag,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File { path, line } => write!(f, "{}:{line}", path.display()),
-            Self::Environment { variable } => write!(f, "environment variable {variable}"),
-            Self::Flag => f.write_str("command line"),
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! The kinds of groups, their states, and the transitions of a classic group.
 
-use std::fmt;
+use derive_more::Display;
 
 /// The protocol with which a group assigns its partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -26,7 +26,7 @@ impl GroupType {
 ///   |  v      |    |
 ///   | Dead    +----+----> Empty                             the last member has left
 /// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Display)]
 pub enum GroupState {
     /// No members; committed offsets may remain.
     Empty,
@@ -85,11 +85,5 @@ impl GroupState {
             Dead => matches!(self, Empty),
             Self::Assigning | Self::Reconciling => false,
         }
-    }
-}
-
-impl fmt::Display for GroupState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }

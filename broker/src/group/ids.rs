@@ -1,7 +1,6 @@
 //! The ids of groups, members and generations.
 
-use std::fmt;
-
+use derive_more::Display;
 use millstream_base::text_id;
 
 text_id! {
@@ -25,7 +24,7 @@ impl MemberId {
 }
 
 /// Counts a group's rebalances; 0 before the first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Display)]
 pub struct GenerationId(pub i32);
 
 impl GenerationId {
@@ -35,11 +34,5 @@ impl GenerationId {
     pub fn next(self) -> Self {
         // After 2^31 rebalances, the count starts again at 1. Negative generations mean "none" on the wire.
         Self(self.0.checked_add(1).unwrap_or(1))
-    }
-}
-
-impl fmt::Display for GenerationId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

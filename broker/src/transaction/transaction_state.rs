@@ -1,6 +1,6 @@
 //! The states of a transaction, and the versions of the protocol.
 
-use std::fmt;
+use derive_more::Display;
 
 /// ```text
 ///   Empty ---------> Ongoing ---> PrepareCommit ---> CompleteCommit
@@ -9,7 +9,7 @@ use std::fmt;
 ///                     +--------------------------------+  the next transaction
 /// ```
 /// The numbers are those of Kafka's records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Display)]
 pub enum TransactionState {
     /// The producer has had no transaction yet.
     Empty = 0,
@@ -64,12 +64,6 @@ impl TransactionState {
             Self::PrepareAbort | Self::CompleteAbort => Some(false),
             Self::Empty | Self::Ongoing | Self::Dead | Self::PrepareEpochFence => None,
         }
-    }
-}
-
-impl fmt::Display for TransactionState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

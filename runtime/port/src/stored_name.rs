@@ -1,13 +1,13 @@
 //! The name under which a stage's offsets, state and position are stored. It stays when the stage is renamed.
 
-use std::fmt;
-
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::changelog::changelog_topic;
 
 /// The original names of a pipeline and of its stage, source or sink.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[display("{pipeline}/{stage}")]
 pub struct StoredName {
     pub pipeline: String,
     pub stage: String,
@@ -26,11 +26,5 @@ impl StoredName {
     /// Returns the consumer group of a stage that names none.
     pub fn default_group(&self) -> String {
         format!("{}.{}", self.pipeline, self.stage)
-    }
-}
-
-impl fmt::Display for StoredName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.pipeline, self.stage)
     }
 }

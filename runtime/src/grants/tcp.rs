@@ -2,18 +2,19 @@
 //! TLS. The second form may have options.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use super::http::{HostGrant, HostGrantError, Origin, OriginHost, Scheme};
 use super::tls_options::{TlsOptionError, TlsOptions};
 
 /// A host and its port for TCP, granted by a pipeline. It is displayed with `tcp://` or `tls://`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
 #[serde(into = "String", try_from = "String")]
+#[display("{host}{options}")]
 pub struct TcpGrant {
     host: HostGrant,
     pub(crate) options: TlsOptions,
@@ -82,12 +83,6 @@ impl FromStr for TcpGrant {
             Some(_) => return Err(TlsOptionError::Scheme.into()),
         };
         Ok(Self { host: HostGrant::parse(scheme, rest, text)?, options })
-    }
-}
-
-impl fmt::Display for TcpGrant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.host, self.options)
     }
 }
 

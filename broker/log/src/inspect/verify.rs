@@ -1,11 +1,11 @@
 //! Verifies a log dir: checks its batches, entries, indexes and logs against each other.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fmt;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use derive_more::Display;
 use millstream_base::clock::SharedClock;
 use millstream_base::ids::{LeaderEpoch, Offset, ProducerId};
 use millstream_record::RecordBatch;
@@ -40,17 +40,12 @@ pub struct Verification {
 }
 
 /// A problem in a log dir.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("{}: {}", path.display(), what)]
 pub struct Finding {
     /// Path of the segment, or of the log dir.
     pub path: PathBuf,
     pub what: String,
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.path.display(), self.what)
-    }
 }
 
 /// Checks each segment by itself: its pieces, its entries, its index, its aborted transactions, and each batch that
