@@ -31,6 +31,17 @@ pub trait Encoded: Serialize + DeserializeOwned {
     const KIND: u8;
 }
 
+/// Gives each type its [`Kind`].
+macro_rules! kinds {
+    ($($type:ty => $kind:ident,)+) => {$(
+        impl $crate::codec::Encoded for $type {
+            const KIND: u8 = $crate::codec::Kind::$kind as u8;
+        }
+    )+};
+}
+
+pub(crate) use kinds;
+
 #[derive(Debug, thiserror::Error)]
 pub enum EncodeError {
     #[error("the value has {0} bytes, more than {VALUE_BYTES_MAX}")]
@@ -97,40 +108,6 @@ pub fn decode<T: Encoded>(bytes: &[u8]) -> Result<T, DecodeError> {
     }
 }
 
-/// For `#[serde(with = "crate::codec::bytes")]`: encodes a byte string in one piece, not byte by byte.
-pub mod bytes {
-    use std::fmt;
-
-    use serde::de::{Deserializer, Error, Visitor};
-    use serde::ser::Serializer;
-
-    pub fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(bytes)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        deserializer.deserialize_byte_buf(Bytes)
-    }
-
-    struct Bytes;
-
-    impl Visitor<'_> for Bytes {
-        type Value = Vec<u8>;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("bytes")
-        }
-
-        fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
-            Ok(bytes.to_vec())
-        }
-
-        fn visit_byte_buf<E: Error>(self, bytes: Vec<u8>) -> Result<Vec<u8>, E> {
-            Ok(bytes)
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde::Deserialize;
@@ -142,7 +119,7 @@ mod tests {
         number: u64,
         text: String,
         list: Vec<Option<i32>>,
-        #[serde(with = "super::bytes")]
+        #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     }
 

@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use self::calls::Calls;
 pub(crate) use self::markers::{EndError, Markers};
 use self::members::Members;
-use self::message::{EndTransaction, JoinTransaction, Refusal, TransactionEnded, TransactionJoined};
+use self::message::{EndTransaction, JoinTransaction, TransactionEnded, TransactionJoined};
 use crate::codec::{self, Encoded};
 use crate::ids::{BrokerId, ProducerId, TopicPartition, TransactionalId};
 use crate::metadata::Metadata;
@@ -67,9 +67,7 @@ impl TransactionPeers {
             return self.join_here(request, Confirm::Queued).await;
         }
         match self.calls.ask(coordinator, &JoinTransaction::from(request)).await {
-            Some(TransactionJoined(joined)) => {
-                joined.into_iter().map(|joined| joined.map_err(|Refusal(error)| error)).collect()
-            }
+            Some(TransactionJoined(joined)) => joined,
             None => unavailable(partitions),
         }
     }
@@ -122,7 +120,6 @@ impl TransactionPeers {
             }
             JoinTransaction::API_KEY => {
                 let joined = self.join_here(read::<JoinTransaction>(body)?.into(), Confirm::Committed).await;
-                let joined = joined.into_iter().map(|joined| joined.map_err(Refusal)).collect();
                 written(&TransactionJoined(joined))
             }
             other => Err(format!("request {other} is not about a transaction")),

@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::raft::{Raft, TypeConfig};
-use crate::codec::{self, Encoded, Kind, PeerApiKey};
+use crate::codec::{self, PeerApiKey, kinds};
 use crate::ids::BrokerId;
 use crate::peer::{Call, Connect, Connection, ConnectionPool, Hello, PeerError};
 
@@ -38,28 +38,13 @@ const LATE_TIME_MAX: Duration = Duration::from_secs(3);
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotAnswer(Result<InstallSnapshotResponse<u64>, InstallSnapshotError>);
 
-impl Encoded for AppendEntriesRequest<TypeConfig> {
-    const KIND: u8 = Kind::AppendEntries as u8;
-}
-
-impl Encoded for AppendEntriesResponse<u64> {
-    const KIND: u8 = Kind::EntriesAppended as u8;
-}
-
-impl Encoded for VoteRequest<u64> {
-    const KIND: u8 = Kind::AskVote as u8;
-}
-
-impl Encoded for VoteResponse<u64> {
-    const KIND: u8 = Kind::VoteAnswer as u8;
-}
-
-impl Encoded for InstallSnapshotRequest<TypeConfig> {
-    const KIND: u8 = Kind::InstallSnapshot as u8;
-}
-
-impl Encoded for SnapshotAnswer {
-    const KIND: u8 = Kind::SnapshotAnswer as u8;
+kinds! {
+    AppendEntriesRequest<TypeConfig> => AppendEntries,
+    AppendEntriesResponse<u64> => EntriesAppended,
+    VoteRequest<u64> => AskVote,
+    VoteResponse<u64> => VoteAnswer,
+    InstallSnapshotRequest<TypeConfig> => InstallSnapshot,
+    SnapshotAnswer => SnapshotAnswer,
 }
 
 impl Call for AppendEntriesRequest<TypeConfig> {

@@ -10,7 +10,7 @@ use super::command::{CommandBatch, Rejection, Response};
 use super::log_store::READ_BYTES_MAX;
 use super::proposer::COMMAND_BYTES_MAX;
 use super::snapshot::SnapshotData;
-use crate::codec::{Encoded, Kind};
+use crate::codec::kinds;
 use crate::ids::{BrokerId, ClusterId};
 
 /// The number of log entries between snapshots. A snapshot costs nothing, and allows Raft to purge the log.
@@ -82,32 +82,14 @@ pub(super) struct Origin {
     pub(super) is_founder: bool,
 }
 
-impl Encoded for Vote<u64> {
-    const KIND: u8 = Kind::Vote as u8;
-}
-
-impl Encoded for LogId<u64> {
-    const KIND: u8 = Kind::LogId as u8;
-}
-
-impl Encoded for Entry {
-    const KIND: u8 = Kind::Entry as u8;
-}
-
-impl Encoded for AppliedState {
-    const KIND: u8 = Kind::AppliedState as u8;
-}
-
-impl Encoded for Identity {
-    const KIND: u8 = Kind::Identity as u8;
-}
-
-impl Encoded for Origin {
-    const KIND: u8 = Kind::Origin as u8;
-}
-
-impl Encoded for super::command::Command {
-    const KIND: u8 = Kind::Command as u8;
+kinds! {
+    Vote<u64> => Vote,
+    LogId<u64> => LogId,
+    Entry => Entry,
+    AppliedState => AppliedState,
+    Identity => Identity,
+    Origin => Origin,
+    super::command::Command => Command,
 }
 
 pub(super) fn raft_config() -> Arc<Config> {

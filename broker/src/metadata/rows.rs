@@ -41,7 +41,7 @@ pub(super) enum Row {
         kind: String,
         name: String,
         version: u64,
-        #[serde(with = "crate::codec::bytes")]
+        #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
     View(ViewImage),

@@ -37,7 +37,9 @@ pub(crate) struct OnDisk {
 }
 
 /// Why a follower can't fetch from its position.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+///
+/// Brokers send it to each other, and the place of a variant is its number. So add new variants at the end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum FollowError {
     /// The leader or the follower doesn't know the newest metadata yet.
     NotLeader,

@@ -36,13 +36,7 @@ pub(crate) trait Call: Encoded + Send + Sync {
 /// their names in `codec/numbers.rs`.
 macro_rules! calls {
     ($($request:ident -> $response:ident;)+) => {$(
-        impl $crate::codec::Encoded for $request {
-            const KIND: u8 = $crate::codec::Kind::$request as u8;
-        }
-
-        impl $crate::codec::Encoded for $response {
-            const KIND: u8 = $crate::codec::Kind::$response as u8;
-        }
+        $crate::codec::kinds! { $request => $request, $response => $response, }
 
         impl $crate::peer::Call for $request {
             const API_KEY: i16 = $crate::codec::PeerApiKey::$request as i16;

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::message::{Flushed, FollowerMessage, Part, Refusal, Subscribe};
+use super::message::{Flushed, FollowerMessage, Part, Subscribe};
 use super::subscriptions::{Followed, Subscriptions};
 use crate::ids::LeaderEpoch;
-use crate::partition::{Partition, ReadySlots, Slot, SlotNotifier, Truncation};
+use crate::partition::{FollowError, Partition, ReadySlots, Slot, SlotNotifier, Truncation};
 
 /// The partitions that a broker fetches from one leader.
 #[derive(Default)]
@@ -84,11 +84,11 @@ impl Following {
                 self.subscriptions().retry(slot, now, true);
                 return PartOutcome::Retry;
             }
-            Part::Refused(Refusal::NotLeader) => None,
-            Part::Refused(Refusal::Diverged { epoch: leader_epoch, end }) => {
+            Part::Refused(FollowError::NotLeader) => None,
+            Part::Refused(FollowError::Diverged { epoch: leader_epoch, end }) => {
                 partition.truncate(epoch, leader_epoch, end)
             }
-            Part::Refused(Refusal::OutOfRange { log_start, log_end }) => {
+            Part::Refused(FollowError::OutOfRange { log_start, log_end }) => {
                 partition.restart(epoch, log_start, log_end)
             }
         };

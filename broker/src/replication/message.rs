@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::timeout;
 
-use crate::codec::{self, DecodeError, EncodeError, Encoded, Kind, PeerApiKey};
+use crate::codec::{self, DecodeError, EncodeError, Encoded, PeerApiKey, kinds};
 use crate::gathered_writes::{Gathered, StallLimits, WRITE_STALL_MAX};
 use crate::ids::{LeaderEpoch, Offset, TopicIdPartition};
 use crate::partition::{FollowError, FollowerPosition, OnDisk, Slot};
@@ -32,10 +32,6 @@ const PEER_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Turns a peer connection into a follower's replication connection.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Replicate;
-
-impl Encoded for Replicate {
-    const KIND: u8 = Kind::Replicate as u8;
-}
 
 impl Call for Replicate {
     const API_KEY: i16 = PeerApiKey::Replicate as i16;
@@ -73,18 +69,16 @@ pub(super) struct Flushed {
     pub(super) on_disk: OnDisk,
 }
 
-impl Encoded for FollowerMessage {
-    const KIND: u8 = Kind::FollowerMessage as u8;
-}
-
 /// A message from a leader to a follower: answers and new records, in order.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Shipment {
     pub(super) parts: Vec<(Slot, Part)>,
 }
 
-impl Encoded for Shipment {
-    const KIND: u8 = Kind::Shipment as u8;
+kinds! {
+    Replicate => Replicate,
+    FollowerMessage => FollowerMessage,
+    Shipment => Shipment,
 }
 
 impl Shipment {
@@ -110,25 +104,7 @@ pub(super) enum Part {
     /// Whole batches of `bytes` bytes, possibly none.
     Records { bytes: u32, log_start: Offset, high_watermark: Offset },
     /// The subscription has ended.
-    Refused(Refusal),
-}
-
-/// See [`FollowError`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Refusal {
-    NotLeader,
-    Diverged { epoch: LeaderEpoch, end: Offset },
-    OutOfRange { log_start: Offset, log_end: Offset },
-}
-
-impl From<FollowError> for Refusal {
-    fn from(error: FollowError) -> Self {
-        match error {
-            FollowError::NotLeader => Self::NotLeader,
-            FollowError::Diverged { epoch, end } => Self::Diverged { epoch, end },
-            FollowError::OutOfRange { log_start, log_end } => Self::OutOfRange { log_start, log_end },
-        }
-    }
+    Refused(FollowError),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -227,7 +203,7 @@ mod tests {
     #[tokio::test]
     async fn messages_round_trip_and_invalid_lengths_are_refused() {
         let (mut one, mut other) = tokio::io::duplex(64);
-        let parts = vec![(1, Part::Accepted), (2, Part::Refused(Refusal::NotLeader))];
+        let parts = vec![(1, Part::Accepted), (2, Part::Refused(FollowError::NotLeader))];
         let sent = Shipment { parts };
         let records = vec![Bytes::from_static(&[7; 1000]), Bytes::from_static(b"end")];
         let write = async { write_message(&mut one, &sent, records).await.unwrap() };

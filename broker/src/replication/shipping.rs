@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
-use super::message::{Flushed, FollowerMessage, Part, Refusal, SHIPMENT_BYTES_MAX, Shipment, Subscribe};
+use super::message::{Flushed, FollowerMessage, Part, SHIPMENT_BYTES_MAX, Shipment, Subscribe};
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
 use crate::log::read::{ReadError, ReadOutcome, ReadRequest};
-use crate::partition::{Bounds, Partition, ReadySlots, Slot, SlotNotifier};
+use crate::partition::{Bounds, FollowError, Partition, ReadySlots, Slot, SlotNotifier};
 
 /// Limit for one partition's records in a shipment, so that a busy partition leaves room for others.
 const PARTITION_BYTES_MAX: usize = 1024 * 1024;
@@ -110,10 +110,8 @@ impl Shipping {
         let notifier = SlotNotifier { ready: Arc::clone(&self.ready), slot };
         let mut state = self.state();
         let followed = match &replica {
-            Some(partition) => {
-                partition.follow(self.follower, subscribe.position(), notifier.clone()).map_err(Refusal::from)
-            }
-            None => Err(Refusal::NotLeader),
+            Some(partition) => partition.follow(self.follower, subscribe.position(), notifier.clone()),
+            None => Err(FollowError::NotLeader),
         };
         let answer = match (followed, replica) {
             (Ok(()), Some(partition)) => {
@@ -163,17 +161,18 @@ impl Shipping {
         let Subscribed { partition, epoch, .. } = &subscribed;
         // Checked after the read: if the leader changed before it, the records may be another leader's.
         if !partition.is_followed(self.follower, *epoch, &self.ready, slot) {
-            return self.refuse(load, slot, Refusal::NotLeader);
+            return self.refuse(load, slot, FollowError::NotLeader);
         }
         let outcome = match read {
             Ok(outcome) => outcome,
             Err(ReadError::OffsetOutOfRange { log_start_offset, log_end_offset, .. }) => {
-                let refusal = Refusal::OutOfRange { log_start: log_start_offset, log_end: log_end_offset };
+                let refusal =
+                    FollowError::OutOfRange { log_start: log_start_offset, log_end: log_end_offset };
                 return self.refuse(load, slot, refusal);
             }
             Err(ReadError::Storage(error)) => {
                 tracing::error!(partition = %partition.id(), %error, "can't read records for a follower");
-                return self.refuse(load, slot, Refusal::NotLeader);
+                return self.refuse(load, slot, FollowError::NotLeader);
             }
         };
         let bytes = u32::try_from(outcome.bytes).expect("a frame's length fits");
@@ -193,7 +192,7 @@ impl Shipping {
         }
     }
 
-    fn refuse(&self, load: &mut Load, slot: Slot, refusal: Refusal) {
+    fn refuse(&self, load: &mut Load, slot: Slot, refusal: FollowError) {
         self.state().subscriptions.remove(&slot);
         load.shipment.parts.push((slot, Part::Refused(refusal)));
     }

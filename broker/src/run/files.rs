@@ -37,12 +37,12 @@ pub(super) struct AskFile {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct FileAnswer(#[serde(with = "crate::codec::bytes")] pub(super) Vec<u8>);
+pub(super) struct FileAnswer(#[serde(with = "serde_bytes")] pub(super) Vec<u8>);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct KeepFile {
     name: String,
-    #[serde(with = "crate::codec::bytes")]
+    #[serde(with = "serde_bytes")]
     bytes: Vec<u8>,
 }
 

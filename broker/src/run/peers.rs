@@ -21,7 +21,7 @@ use crate::api::{HttpCaller, Peer};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
-use crate::codec::{self, Encoded, Kind, PeerApiKey};
+use crate::codec::{self, Encoded, PeerApiKey, kinds};
 use crate::config::BrokerConfig;
 use crate::connection;
 use crate::ids::{BrokerId, Principal};
@@ -41,10 +41,6 @@ struct ServeClient {
     principal: String,
 }
 
-impl Encoded for ServeClient {
-    const KIND: u8 = Kind::ServeClient as u8;
-}
-
 impl Call for ServeClient {
     const API_KEY: i16 = PeerApiKey::ServeClient as i16;
     type Response = Accepted;
@@ -58,8 +54,9 @@ struct ServeHttpCaller {
     is_trusted: bool,
 }
 
-impl Encoded for ServeHttpCaller {
-    const KIND: u8 = Kind::ServeHttpCaller as u8;
+kinds! {
+    ServeClient => ServeClient,
+    ServeHttpCaller => ServeHttpCaller,
 }
 
 impl Call for ServeHttpCaller {

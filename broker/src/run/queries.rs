@@ -23,12 +23,12 @@ use crate::peer::{Call, calls};
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Query {
     pub(super) name: String,
-    #[serde(with = "crate::codec::bytes")]
+    #[serde(with = "serde_bytes")]
     pub(super) argument: Vec<u8>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct QueryAnswer(#[serde(with = "crate::codec::bytes")] Vec<u8>);
+pub(super) struct QueryAnswer(#[serde(with = "serde_bytes")] Vec<u8>);
 
 calls! {
     Query -> QueryAnswer;

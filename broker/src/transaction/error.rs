@@ -1,9 +1,13 @@
 //! The coordinator's errors. One enum for all requests, because each can fail with most of them.
 
+use serde::{Deserialize, Serialize};
+
 use crate::coordinator::AppendError;
 
 /// Corresponds to Kafka's error of the same name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+///
+/// Brokers send it to each other, and the place of a variant is its number. So add new variants at the end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum TransactionError {
     #[error("the coordinator is still loading the partition of this transactional id")]
     CoordinatorLoadInProgress,

@@ -30,29 +30,7 @@ pub(super) struct JoinTransaction {
 
 /// One result per partition, in the order of the request.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct TransactionJoined(pub(super) Vec<Result<(), Refusal>>);
-
-/// The coordinator's reason to refuse a partition.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Refusal(#[serde(with = "EncodedError")] pub(super) TransactionError);
-
-/// The encoding of [`TransactionError`]: the place of an error in this list is its number. So add new errors at the
-/// end.
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "TransactionError")]
-enum EncodedError {
-    CoordinatorLoadInProgress,
-    NotCoordinator,
-    CoordinatorNotAvailable,
-    InvalidTransactionalId,
-    InvalidTimeout,
-    UnknownTransactionalId,
-    InvalidProducerIdMapping,
-    ProducerFenced,
-    ConcurrentTransactions,
-    InvalidState,
-    NotAdded,
-}
+pub(super) struct TransactionJoined(pub(super) Vec<Result<(), TransactionError>>);
 
 calls! {
     EndTransaction -> TransactionEnded;
@@ -122,7 +100,7 @@ mod tests {
             version: TransactionVersion::V2,
         };
         check(&JoinTransaction::from(request), "01780e020101740601");
-        let joined = vec![Ok(()), Err(Refusal(TransactionError::NotAdded))];
+        let joined = vec![Ok(()), Err(TransactionError::NotAdded)];
         check(&TransactionJoined(joined), "0200010a");
     }
 }
