@@ -85,6 +85,16 @@ pub fn encode<T: Encoded>(value: &T) -> Result<Vec<u8>, EncodeError> {
     Ok(bytes)
 }
 
+/// Encodes the answer to another broker. An error is the reason for a refusal.
+pub(crate) fn written<T: Encoded>(answer: &T) -> Result<Vec<u8>, String> {
+    encode(answer).map_err(|error| error.to_string())
+}
+
+/// Decodes the request of another broker. An error is the reason for a refusal.
+pub(crate) fn read<T: Encoded>(body: &[u8]) -> Result<T, String> {
+    decode(body).map_err(|error| format!("the request can't be read: {error}"))
+}
+
 pub fn decode<T: Encoded>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (header, body) =
         bytes.split_first_chunk::<HEADER_BYTES>().ok_or(DecodeError::Truncated(bytes.len()))?;

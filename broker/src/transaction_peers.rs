@@ -20,7 +20,7 @@ use self::calls::Calls;
 pub(crate) use self::markers::{EndError, Markers};
 use self::members::Members;
 use self::message::{EndTransaction, JoinTransaction, TransactionEnded, TransactionJoined};
-use crate::codec::{self, Encoded};
+use crate::codec::{read, written};
 use crate::ids::{BrokerId, ProducerId, TopicPartition, TransactionalId};
 use crate::metadata::Metadata;
 use crate::partition::TransactionEnd;
@@ -134,14 +134,6 @@ pub(crate) fn is_transaction_request(api_key: i16) -> bool {
 
 fn unavailable(partitions: usize) -> Vec<Result<(), TransactionError>> {
     vec![Err(TransactionError::CoordinatorNotAvailable); partitions]
-}
-
-fn read<C: Encoded>(body: &[u8]) -> Result<C, String> {
-    codec::decode(body).map_err(|error| format!("the request can't be read: {error}"))
-}
-
-fn written<R: Encoded>(answer: &R) -> Result<Vec<u8>, String> {
-    codec::encode(answer).map_err(|error| error.to_string())
 }
 
 impl ProducerIds for Metadata {

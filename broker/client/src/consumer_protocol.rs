@@ -2,7 +2,7 @@
 //! the clients of all languages do.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -60,19 +60,13 @@ pub fn decode_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>, ConsumerPr
         return Ok(Vec::new());
     }
     let (_, assignment) = decode_versioned_forward::<ConsumerProtocolAssignment<'_>>(bytes)?;
-    let mut topics: BTreeMap<Arc<str>, Vec<i32>> = BTreeMap::new();
+    let mut partitions = BTreeSet::new();
     for assigned in assignment.assigned_partitions {
-        topics.entry(assigned.topic.as_ref().into()).or_default().extend(assigned.partitions);
+        let topic: Arc<str> = assigned.topic.into();
+        let numbered = |partition| TopicPartition { topic: Arc::clone(&topic), partition };
+        partitions.extend(assigned.partitions.into_iter().map(numbered));
     }
-    let mut partitions = Vec::new();
-    for (topic, mut indexes) in topics {
-        indexes.sort_unstable();
-        indexes.dedup();
-        partitions.extend(
-            indexes.into_iter().map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }),
-        );
-    }
-    Ok(partitions)
+    Ok(partitions.into_iter().collect())
 }
 
 #[cfg(test)]

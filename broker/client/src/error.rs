@@ -1,7 +1,6 @@
 //! The errors of the client, and what they mean to a stage.
 
 use std::error::Error;
-use std::fmt::Write;
 use std::sync::Arc;
 
 use millstream_port::{PortError, TopicPartition};
@@ -230,13 +229,8 @@ impl ClientError {
 
 /// Returns an error and its causes in one line.
 pub fn with_causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        write!(text, ": {cause}").expect("writing to a string does not fail");
-        source = cause.source();
-    }
-    text
+    let causes = std::iter::successors(error.source(), |error| (*error).source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 /// True if the code means that the broker is not, or not yet, the right one for the request.

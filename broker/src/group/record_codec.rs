@@ -22,8 +22,8 @@ use millstream_wire::group_metadata_value::{GroupMetadataValue, MemberMetadata a
 use millstream_wire::offset_commit_key::OffsetCommitKey;
 use millstream_wire::offset_commit_value::OffsetCommitValue;
 use millstream_wire::{
-    CoordinatorKey, DecodeError, EncodeError, Reader, coordinator_record_type, decode_coordinator_key,
-    decode_versioned, encode_coordinator_key, encode_versioned,
+    CoordinatorKey, DecodeError, EncodeError, Message, Reader, coordinator_record_type,
+    decode_coordinator_key, decode_versioned, encode_coordinator_key, encode_versioned,
 };
 use uuid::Uuid;
 
@@ -153,15 +153,21 @@ pub(super) fn decode(record: &LogRecord) -> Result<Option<GroupRecord>, RecordEr
     }
 }
 
+fn value_of<'a, V: Message<'a>>(stored: &'a LogRecord, group_id: &str) -> Result<Option<V>, RecordError> {
+    let value = stored.value.as_deref().map(decode_versioned::<V>).transpose();
+    let value = value.map_err(|source| RecordError::Value { group_id: GroupId::new(group_id), source })?;
+    Ok(value.map(|(_, value)| value))
+}
+
+fn key_of<'a, K: CoordinatorKey<'a>>(stored: &'a LogRecord) -> Result<K, RecordError> {
+    decode_coordinator_key(&stored.key).map_err(RecordError::Key)
+}
+
 fn decode_group(record: &LogRecord) -> Result<GroupRecord, RecordError> {
-    let key: GroupMetadataKey<'_> = decode_coordinator_key(&record.key).map_err(RecordError::Key)?;
+    let key: GroupMetadataKey<'_> = key_of(record)?;
     let group_id = GroupId::new(&key.group);
-    let Some(bytes) = &record.value else {
+    let Some(value) = value_of::<GroupMetadataValue<'_>>(record, &key.group)? else {
         return Ok(GroupRecord::GroupMetadata { group_id, value: None });
-    };
-    let (_, value) = match decode_versioned::<GroupMetadataValue<'_>>(bytes) {
-        Ok(decoded) => decoded,
-        Err(source) => return Err(RecordError::Value { group_id, source }),
     };
     let members = value.members.into_iter().map(|member| MemberMetadata {
         member_id: MemberId::new(&member.member_id),
@@ -189,19 +195,13 @@ fn decode_group(record: &LogRecord) -> Result<GroupRecord, RecordError> {
 }
 
 fn decode_offset(record: &LogRecord) -> Result<(OffsetKey, Option<CommittedOffset>), RecordError> {
-    let key: OffsetCommitKey<'_> = decode_coordinator_key(&record.key).map_err(RecordError::Key)?;
+    let key: OffsetCommitKey<'_> = key_of(record)?;
     let group_id = GroupId::new(&key.group);
     let topic = match TopicName::new(&key.topic) {
         Ok(topic) => topic,
         Err(source) => return Err(RecordError::Topic { group_id, source }),
     };
-    let value = match &record.value {
-        None => None,
-        Some(bytes) => match decode_versioned::<OffsetCommitValue<'_>>(bytes) {
-            Ok((_, value)) => Some(committed_offset(value)),
-            Err(source) => return Err(RecordError::Value { group_id, source }),
-        },
-    };
+    let value = value_of(record, &key.group)?.map(committed_offset);
     Ok((OffsetKey { group_id, topic, partition: PartitionIndex(key.partition) }, value))
 }
 

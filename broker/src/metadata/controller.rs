@@ -185,7 +185,7 @@ impl Metadata {
             return self.redirect_to(self.controller().filter(|id| *id != self.node_id()));
         }
         let (matched, committed) = self.progress_of(id);
-        self.sessions().record(id, heartbeat.epoch, self.clock().monotonic(), matched, committed);
+        self.inner.sessions.record(id, heartbeat.epoch, self.clock().monotonic(), matched, committed);
         let image = self.image();
         let is_current = image.broker(id).is_some_and(|broker| broker.epoch == heartbeat.epoch);
         ByController::Done(is_current && image.is_alive(id))
@@ -271,18 +271,18 @@ impl Metadata {
             return;
         }
         self.expect_failover(id);
-        if !self.failovers().request_probe(id) {
+        if !self.inner.failovers.request_probe(id) {
             return;
         }
         let metadata = self.clone();
         self.spawn(Box::pin(async move {
             let probes = async {
-                while metadata.failovers().take_probe_request(id) {
+                while metadata.inner.failovers.take_probe_request(id) {
                     if metadata.probe_and_fail_over(id).await {
                         continue;
                     }
                     // Clients wait for a requested probe, so that one comes at once.
-                    let again = metadata.failovers().until_probe_request(id);
+                    let again = metadata.inner.failovers.until_probe_request(id);
                     if tokio::time::timeout(SECOND_PROBE_DELAY, again).await.is_err() {
                         metadata.probe_and_fail_over(id).await;
                     }
@@ -307,7 +307,7 @@ impl Metadata {
     /// Makes requests for leaders wait until the broker is fenced or has turned out to be running.
     fn expect_failover(&self, id: BrokerId) {
         if let Some(epoch) = self.alive_epoch(id) {
-            self.failovers().add(id, epoch, self.clock().monotonic());
+            self.inner.failovers.add(id, epoch, self.clock().monotonic());
         }
     }
 
@@ -318,7 +318,7 @@ impl Metadata {
             return true;
         }
         if self.probe(id).await != Probe::Refused {
-            self.failovers().remove(id);
+            self.inner.failovers.remove(id);
             return false;
         }
         self.expect_failover(id);
@@ -401,7 +401,7 @@ impl Metadata {
             let has_stalled = now.saturating_sub(looked_at) > STALL;
             looked_at = now;
             if !self.is_active_controller() || has_stalled {
-                self.sessions().0.lock().clear();
+                self.inner.sessions.0.lock().clear();
                 predecessor = None;
             }
             if !has_taken_over(&self.raft().metrics().borrow()) {
@@ -425,12 +425,12 @@ impl Metadata {
                 if !image.ptr_eq(&scanned.0) || now.saturating_sub(scanned.1) >= RESCAN_INTERVAL {
                     scanned = (image, now);
                     self.elect_unclean_leaders().await;
-                    if self.limits().grow_internal_topics {
+                    if self.inner.limits.grow_internal_topics {
                         self.grow_internal_topics().await;
                     }
                 }
             }
-            let interval = self.limits().leader_imbalance_check_interval;
+            let interval = self.inner.limits.leader_imbalance_check_interval;
             if now.saturating_sub(*leaders_at.get_or_insert(now)) >= interval {
                 leaders_at = Some(now);
                 self.elect_preferred_leaders().await;
@@ -463,9 +463,10 @@ impl Metadata {
     }
 
     async fn end_sessions(&self, now: Duration) {
-        let (others, limits) = (self.others_alive(), self.limits());
+        let (others, limits) = (self.others_alive(), &self.inner.limits);
         let (timeout, interval) = (limits.broker_session_timeout, limits.broker_heartbeat_interval);
-        self.fence(self.sessions().expired(&others, now, timeout, interval), "its session has ended").await;
+        self.fence(self.inner.sessions.expired(&others, now, timeout, interval), "its session has ended")
+            .await;
     }
 
     /// Elects the preferred replica as the leader of every partition where it is in sync.
@@ -502,7 +503,7 @@ impl Metadata {
             });
             let is_allowed = match topic.configs.get(UNCLEAN).or(cluster) {
                 Some(value) => value.trim().eq_ignore_ascii_case("true"),
-                None => self.limits().unclean_leader_election,
+                None => self.inner.limits.unclean_leader_election,
             };
             for (partition, state) in topic.partitions().filter(|_| is_allowed) {
                 if image.leader_of(state).is_none() && state.replicas.iter().any(|id| image.is_alive(*id)) {

@@ -133,7 +133,7 @@ impl Metadata {
         let id = broker_of(controller)?;
         let is_refused = self.probe(id).await == Probe::Refused;
         let refusal = is_refused.then(|| (controller, self.clock().monotonic()));
-        let before = std::mem::replace(&mut *self.elections().refusal.lock(), refusal);
+        let before = std::mem::replace(&mut *self.inner.elections.refusal.lock(), refusal);
         if is_refused && before.is_none_or(|(known, _)| known != controller) {
             // This voter may be the one that has to stand, and may have had no connection that broke.
             self.start_probes(id);
@@ -145,7 +145,7 @@ impl Metadata {
 
     /// Stands for election, unless the controller has a successor by now.
     async fn stand_against(&self, controller: Vote<u64>) {
-        let _exclusive = self.elections().requests.write().await;
+        let _exclusive = self.inner.elections.requests.write().await;
         let Some(vote) = self.own_vote().await.filter(|vote| !is_successor(*vote, controller)) else {
             return;
         };
@@ -159,11 +159,11 @@ impl Metadata {
 
     /// Ends the lease of a controller that has just refused this voter, so that Raft considers the candidate.
     pub(super) async fn end_lease_for(&self, candidate: &VoteRequest<u64>) {
-        let Some((controller, refused_at)) = *self.elections().refusal.lock() else { return };
+        let Some((controller, refused_at)) = *self.inner.elections.refusal.lock() else { return };
         let is_recent = self.clock().monotonic().saturating_sub(refused_at) <= REFUSAL_AGE_MAX;
         let has_skipped_a_term = candidate.vote.leader_id.term > controller.leader_id.term.saturating_add(1);
         if is_recent && has_skipped_a_term {
-            let _exclusive = self.elections().requests.write().await;
+            let _exclusive = self.inner.elections.requests.write().await;
             if self.own_vote().await == Some(controller) {
                 self.stand().await;
             }

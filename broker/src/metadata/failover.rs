@@ -100,7 +100,7 @@ impl Metadata {
     /// Returns brokers that seem to have stopped. `select` gets their state in the image, and the time since their
     /// connections ended.
     fn lost_brokers(&self, select: impl Fn(bool, Duration) -> bool) -> Vec<BrokerId> {
-        let mut state = self.failovers().state.lock();
+        let mut state = self.inner.failovers.state.lock();
         let since = &mut state.since;
         if since.is_empty() {
             return Vec::new();

@@ -29,7 +29,7 @@ impl Metadata {
     /// Waits until this broker must stop, and returns the reason. Either Raft has stopped, because its storage failed
     /// or `shutdown` was called, or `fail` was called.
     pub(crate) async fn failed(&self) -> String {
-        let mut reason = self.failure().reason.subscribe();
+        let mut reason = self.inner.failure.reason.subscribe();
         tokio::select! {
             biased;
             why = reason.wait_for(Option::is_some) => {
@@ -53,7 +53,7 @@ impl Metadata {
 
     /// Makes this broker stop, with a reason for the operator.
     pub(super) fn fail(&self, why: String) {
-        self.failure().reason.send_replace(Some(why));
+        self.inner.failure.reason.send_replace(Some(why));
     }
 
     /// Handles a peer of another cluster that expects one of its members at this address. If this broker has just
@@ -64,7 +64,7 @@ impl Metadata {
         if self.image().members().any(|member| member.id != me) {
             return;
         }
-        let Some(store) = self.failure().release_store() else { return };
+        let Some(store) = self.inner.failure.release_store() else { return };
         let why = format!(
             "this data directory was new, but broker {by} of cluster {other} expects broker {me} here. If the disk was replaced, \
              forget the old one there (`millstream cluster remove {me} --replaced`), empty this directory, and start with --join HOST:PORT of \

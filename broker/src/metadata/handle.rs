@@ -123,24 +123,24 @@ pub enum ProposeError {
 /// A handle to the cluster's metadata; copies are cheap.
 #[derive(Clone)]
 pub struct Metadata {
-    inner: Arc<Inner>,
+    pub(super) inner: Arc<Inner>,
 }
 
-struct Inner {
+pub(super) struct Inner {
     raft: Raft,
     node_id: BrokerId,
     peers: Peers,
     clock: SharedClock,
     proposals: mpsc::Sender<Proposal>,
     published: watch::Receiver<Published>,
-    producer_ids: ProducerIds,
-    registration: Registration,
-    sessions: Sessions,
-    failovers: Failovers,
-    elections: Elections,
-    last_append: LastAppend,
-    failure: Failure,
-    limits: ControllerLimits,
+    pub(super) producer_ids: ProducerIds,
+    pub(super) registration: Registration,
+    pub(super) sessions: Sessions,
+    pub(super) failovers: Failovers,
+    pub(super) elections: Elections,
+    pub(super) last_append: LastAppend,
+    pub(super) failure: Failure,
+    pub(super) limits: ControllerLimits,
     tasks: TaskTracker,
     stop: CancellationToken,
     store: WeakStore,
@@ -349,38 +349,6 @@ impl Metadata {
     /// generates the runtime's code for a task only once.
     pub(super) fn spawn(&self, task: BoxFuture<'static, ()>) {
         self.inner.tasks.spawn(task);
-    }
-
-    pub(super) fn sessions(&self) -> &Sessions {
-        &self.inner.sessions
-    }
-
-    pub(super) fn failovers(&self) -> &Failovers {
-        &self.inner.failovers
-    }
-
-    pub(super) fn elections(&self) -> &Elections {
-        &self.inner.elections
-    }
-
-    pub(super) fn last_append(&self) -> &LastAppend {
-        &self.inner.last_append
-    }
-
-    pub(super) fn failure(&self) -> &Failure {
-        &self.inner.failure
-    }
-
-    pub(super) fn limits(&self) -> &ControllerLimits {
-        &self.inner.limits
-    }
-
-    pub(super) fn registration(&self) -> &Registration {
-        &self.inner.registration
-    }
-
-    pub(super) fn producer_ids(&self) -> &ProducerIds {
-        &self.inner.producer_ids
     }
 
     pub(super) fn published(&self) -> watch::Receiver<Published> {

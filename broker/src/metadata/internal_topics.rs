@@ -38,7 +38,7 @@ pub(super) fn internal_replication_factor(image: &MetadataImage) -> usize {
 
 impl Metadata {
     pub fn managed_topics(&self) -> ManagedTopics {
-        self.limits().managed_topics
+        self.inner.limits.managed_topics
     }
 
     /// Adds replicas to internal topics that have too few.

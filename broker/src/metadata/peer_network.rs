@@ -257,7 +257,5 @@ where
     F: Future<Output = Result<C::Response, E>>,
     E: std::fmt::Display,
 {
-    let request = codec::decode(body).map_err(|error| format!("the request can't be read: {error}"))?;
-    let response = answer(request).await.map_err(|error| error.to_string())?;
-    codec::encode(&response).map_err(|error| error.to_string())
+    codec::written(&answer(codec::read(body)?).await.map_err(|error| error.to_string())?)
 }

@@ -32,8 +32,8 @@ pub(super) struct Predecessor {
 impl Metadata {
     /// Returns the controller that this broker has followed since the last call, if any.
     pub(super) fn take_predecessor(&self, now: Duration) -> Option<Predecessor> {
-        let (id, heard_at) = self.last_append().0.lock().take()?;
-        let limits = self.limits();
+        let (id, heard_at) = self.inner.last_append.0.lock().take()?;
+        let limits = &self.inner.limits;
         // A controller that was deposed while it was healthy needs a moment to answer the new one.
         let expires_at =
             (heard_at + limits.broker_session_timeout).max(now + limits.broker_heartbeat_interval);

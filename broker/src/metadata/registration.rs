@@ -55,26 +55,26 @@ impl Metadata {
         let Response::BrokerRegistered { epoch } = self.propose(command).await? else {
             unreachable!("apply answers a registration with an epoch");
         };
-        self.producer_ids().registered(epoch);
-        self.registration().set(Some((endpoint, epoch)));
+        self.inner.producer_ids.registered(epoch);
+        self.inner.registration.set(Some((endpoint, epoch)));
         Ok(epoch)
     }
 
     /// Returns the current broker epoch, or `None` if this broker is not registered.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
-        self.registration().get().map(|(_, epoch)| epoch)
+        self.inner.registration.get().map(|(_, epoch)| epoch)
     }
 
     /// Sends heartbeats until the metadata stops. Registers this broker again if the controller has fenced it.
     pub(super) async fn send_heartbeats(self) {
-        let (stop, interval) = (self.stop().clone(), self.limits().broker_heartbeat_interval);
+        let (stop, interval) = (self.stop().clone(), self.inner.limits.broker_heartbeat_interval);
         while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
-            let Some((endpoint, epoch)) = self.registration().get() else { continue };
+            let Some((endpoint, epoch)) = self.inner.registration.get() else { continue };
             if stop.run_until_cancelled(self.is_fenced(epoch)).await != Some(true) {
                 continue;
             }
             // This broker may have started to stop in the meantime.
-            if self.registration().get().is_none_or(|(_, current)| current != epoch) {
+            if self.inner.registration.get().is_none_or(|(_, current)| current != epoch) {
                 continue;
             }
             tracing::warn!("the controller has fenced this broker: registering again");
@@ -91,7 +91,7 @@ impl Metadata {
                 if let Some(is_alive) = self.send_heartbeat(epoch).await {
                     return !is_alive;
                 }
-                tokio::time::sleep(self.limits().broker_heartbeat_interval).await;
+                tokio::time::sleep(self.inner.limits.broker_heartbeat_interval).await;
             }
         };
         let mut answered = std::pin::pin!(answered);
@@ -136,7 +136,7 @@ impl Metadata {
             true => self.handle_heartbeat(controller, &heartbeat),
             false => {
                 let address = self.address_of(controller)?;
-                let time_max = self.limits().broker_session_timeout;
+                let time_max = self.inner.limits.broker_session_timeout;
                 let asked = self.ask_within(&address, &heartbeat, time_max);
                 let HeartbeatAnswer(answer) = asked.await.ok()?;
                 answer
@@ -144,7 +144,7 @@ impl Metadata {
         };
         let ByController::Done(is_alive) = answer else { return None };
         if is_alive {
-            self.registration().0.lock().last_alive_at = Some(sent_at);
+            self.inner.registration.0.lock().last_alive_at = Some(sent_at);
         }
         Some(is_alive)
     }
@@ -155,14 +155,14 @@ impl Metadata {
         if self.image().brokers().count() < 2 {
             return false;
         }
-        let last_alive_at = self.registration().0.lock().last_alive_at;
-        let silence_max = 2 * self.limits().broker_session_timeout;
+        let last_alive_at = self.inner.registration.0.lock().last_alive_at;
+        let silence_max = 2 * self.inner.limits.broker_session_timeout;
         last_alive_at.is_some_and(|at| self.clock().monotonic().saturating_sub(at) > silence_max)
     }
 
     /// Moves leadership to other brokers before this one stops. When this returns, the image shows the new leaders.
     pub(crate) async fn leave(&self) {
-        if self.registration().get().is_none() {
+        if self.inner.registration.get().is_none() {
             return;
         }
         // Another broker that has just restarted may still lack the last records, which only this broker has.
@@ -171,8 +171,8 @@ impl Metadata {
         if tokio::time::timeout(LEAVE_TIME_MAX, replaceable).await.is_err() {
             tracing::warn!("partitions are offline until this broker is back: no other replica is in sync");
         }
-        let Some((_, broker_epoch)) = self.registration().get() else { return };
-        self.registration().set(None);
+        let Some((_, broker_epoch)) = self.inner.registration.get() else { return };
+        self.inner.registration.set(None);
         if self.image().alive_brokers().all(|broker| broker.id == self.node_id()) {
             return;
         }

@@ -10,7 +10,7 @@ use super::election::PreVote;
 use super::handle::{Metadata, ProposeError};
 use super::level::{AskLevel, LEVEL_MAX, LevelAnswer, LevelRefusal};
 use super::peer_network::{AddressBook as _, answer_raft, is_raft_request};
-use crate::codec::{self, Encoded};
+use crate::codec::{read, written};
 use crate::peer::{Call, Hello, Welcome};
 
 impl Metadata {
@@ -75,9 +75,9 @@ impl Metadata {
     async fn answer_raft_request(&self, peer: &Hello, api_key: i16, body: &[u8]) -> Result<Vec<u8>, String> {
         match api_key {
             VoteRequest::<u64>::API_KEY => self.end_lease_for(&read(body)?).await,
-            _ => self.last_append().set(peer.from.id, self.clock().monotonic()),
+            _ => self.inner.last_append.set(peer.from.id, self.clock().monotonic()),
         }
-        let _request = self.elections().begin_request().await;
+        let _request = self.inner.elections.begin_request().await;
         answer_raft(self.raft(), api_key, body).await
     }
 
@@ -126,12 +126,4 @@ impl Metadata {
         };
         written(&Forwarded(outcome))
     }
-}
-
-fn read<C: Encoded>(body: &[u8]) -> Result<C, String> {
-    codec::decode(body).map_err(|error| format!("the request can't be read: {error}"))
-}
-
-fn written<R: Encoded>(answer: &R) -> Result<Vec<u8>, String> {
-    codec::encode(answer).map_err(|error| error.to_string())
 }

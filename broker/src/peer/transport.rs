@@ -1,9 +1,7 @@
 //! Opens connections to other brokers, and accepts theirs. TLS and simulations have implementations of their own.
 
-use std::future::Future;
 use std::io;
 use std::net::IpAddr;
-use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -30,10 +28,7 @@ pub type BoxedStream = Box<dyn Stream>;
 /// Opens connections.
 pub trait Connect: Send + Sync + 'static {
     /// `address` is `HOST:PORT`.
-    fn connect<'a>(
-        &'a self,
-        address: &'a str,
-    ) -> Pin<Box<dyn Future<Output = io::Result<BoxedStream>> + Send + 'a>>;
+    fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxedStream>>;
 
     /// Returns without an error if something listens at `address`, whether it is able to answer or not.
     fn probe<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<()>> {
@@ -46,10 +41,7 @@ pub trait Connect: Send + Sync + 'static {
 pub struct TcpConnector;
 
 impl Connect for TcpConnector {
-    fn connect<'a>(
-        &'a self,
-        address: &'a str,
-    ) -> Pin<Box<dyn Future<Output = io::Result<BoxedStream>> + Send + 'a>> {
+    fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxedStream>> {
         Box::pin(async move { Ok(Box::new(connect_tcp(address).await?) as BoxedStream) })
     }
 }

@@ -9,7 +9,7 @@ use super::RunningBroker;
 use super::files::USER_WAIT_MAX;
 use super::peers::PeerService;
 use crate::admin::UnwritableLogDir;
-use crate::codec;
+use crate::codec::written;
 use crate::ids::BrokerId;
 use crate::peer::{Call, calls};
 
@@ -28,7 +28,7 @@ impl PeerService {
     pub(super) fn answer_unwritable(&self, api_key: i16) -> Option<Result<Vec<u8>, String>> {
         (api_key == AskUnwritable::API_KEY).then(|| {
             let answer = UnwritableAnswer(self.broker()?.unwritable_log_dirs());
-            codec::encode(&answer).map_err(|error| error.to_string())
+            written(&answer)
         })
     }
 }

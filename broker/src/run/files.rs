@@ -6,10 +6,10 @@ use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 
 use super::RunningBroker;
-use super::peers::{PeerService, read};
+use super::peers::PeerService;
 use super::queries::Query;
 use crate::blocking::blocking;
-use crate::codec;
+use crate::codec::{read, written};
 use crate::ids::BrokerId;
 use crate::peer::{Call, PeerError, calls};
 
@@ -72,13 +72,13 @@ impl PeerService {
             let answer = broker.hooks.peers.answer_query(&query, &argument);
             answer.unwrap_or_else(|| broker.hooks.peers.read_file(&name))
         });
-        codec::encode(&FileAnswer(found.await?)).map_err(|error| error.to_string())
+        written(&FileAnswer(found.await?))
     }
 
     async fn keep_file(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let (KeepFile { name, bytes }, broker) = (read(body)?, self.broker()?);
         blocking(move || broker.hooks.peers.keep_file(&name, &bytes)).await?;
-        codec::encode(&FileKept).map_err(|error| error.to_string())
+        written(&FileKept)
     }
 }
 

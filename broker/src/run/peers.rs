@@ -21,7 +21,7 @@ use crate::api::{HttpCaller, Peer};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
-use crate::codec::{self, Encoded, PeerApiKey, kinds};
+use crate::codec::{PeerApiKey, kinds, read, written};
 use crate::config::BrokerConfig;
 use crate::connection;
 use crate::ids::{BrokerId, Principal};
@@ -211,7 +211,7 @@ impl Service for PeerService {
         }
         let answered = async {
             let answer = Box::pin(seeds::answer(&self.metadata, &self.seeds, read(body)?)).await;
-            codec::encode(&answer).map_err(|error| error.to_string())
+            written(&answer)
         };
         Some(answered.await)
     }
@@ -223,11 +223,6 @@ impl Service for PeerService {
 
 fn principal_of(text: &str) -> Result<Principal, String> {
     if text.contains(':') { Ok(Principal::new(text)) } else { Err(format!("{text:?} is not a principal")) }
-}
-
-/// Decodes the body of a request.
-pub(super) fn read<C: Encoded>(body: &[u8]) -> Result<C, String> {
-    codec::decode(body).map_err(|error| format!("the request can't be read: {error}"))
 }
 
 impl RunningBroker {

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::RunningBroker;
 use super::files::{AskError, AskFile, FileAnswer, USER_WAIT_MAX};
-use super::peers::{PeerService, read};
+use super::peers::PeerService;
 use super::readings::{RANGES_QUERY, answer_ranges};
 use crate::blocking::blocking;
-use crate::codec;
+use crate::codec::{read, written};
 use crate::ids::BrokerId;
 use crate::metadata::BrokerEpoch;
 use crate::peer::{Call, calls};
@@ -67,7 +67,7 @@ impl PeerService {
             let answer = broker.hooks.peers.answer_query(&name, &argument);
             answer.unwrap_or_else(|| Err(format!("this broker does not know the query {name}")))
         });
-        codec::encode(&QueryAnswer(answer.await?)).map_err(|error| error.to_string())
+        written(&QueryAnswer(answer.await?))
     }
 }
 

@@ -22,12 +22,9 @@ use millstream_wire::consumer_group_target_assignment_member_value::{
 };
 use millstream_wire::consumer_group_target_assignment_metadata_key::ConsumerGroupTargetAssignmentMetadataKey as TargetEpochKey;
 use millstream_wire::consumer_group_target_assignment_metadata_value::ConsumerGroupTargetAssignmentMetadataValue as TargetEpochValue;
-use millstream_wire::{
-    CoordinatorKey, EncodeError, Message, decode_coordinator_key, decode_versioned, encode_coordinator_key,
-    encode_versioned,
-};
+use millstream_wire::{CoordinatorKey, EncodeError, Message, encode_coordinator_key, encode_versioned};
 
-use super::RecordError;
+use super::{RecordError, key_of, value_of};
 use crate::coordinator::LogRecord;
 use crate::group::consumer_record::HeldPartitions;
 use crate::group::{
@@ -186,16 +183,6 @@ pub(super) fn decode(record_type: i16, stored: &LogRecord) -> Result<Option<Grou
         _ => return Ok(None),
     };
     Ok(Some(GroupRecord::Consumer { group_id: GroupId::new(&group_id), record }))
-}
-
-fn key_of<'a, K: CoordinatorKey<'a>>(stored: &'a LogRecord) -> Result<K, RecordError> {
-    decode_coordinator_key(&stored.key).map_err(RecordError::Key)
-}
-
-fn value_of<'a, V: Message<'a>>(stored: &'a LogRecord, group_id: &str) -> Result<Option<V>, RecordError> {
-    let value = stored.value.as_deref().map(decode_versioned::<V>).transpose();
-    let value = value.map_err(|source| RecordError::Value { group_id: GroupId::new(group_id), source })?;
-    Ok(value.map(|(_, value)| value))
 }
 
 fn owned(names: Vec<Cow<'_, str>>) -> TopicNames {

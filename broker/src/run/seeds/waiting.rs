@@ -14,13 +14,12 @@ use super::decision::{Decision, Obstacle, decide};
 use super::known_cluster::KnownCluster;
 use super::survey::{Admission, Applicant, AskSeed, Data, InviteSeed, Reply, SeedAnswer, SeedInvited, Seeds};
 use crate::clock::SharedClock;
-use crate::codec;
+use crate::codec::{read, written};
 use crate::config::BrokerConfig;
 use crate::ids::ClusterId;
 use crate::log::IDENTITY_FILE;
 use crate::peer::{Accept, Answer, Call as _, Hello, Member, NO_CLUSTER, Service, Welcome, listen};
 use crate::run::StartError;
-use crate::run::peers::read;
 use crate::run::starting::Starting;
 
 /// The time between two surveys of the seeds.
@@ -220,7 +219,7 @@ impl Service for Waiting {
                 if self.known.hear_of(cluster_id) {
                     *self.survivor.lock() = Some(address);
                 }
-                codec::encode(&SeedInvited).map_err(|error| error.to_string())
+                written(&SeedInvited)
             }));
         }
         (api_key == AskSeed::API_KEY).then(|| {
@@ -232,7 +231,7 @@ impl Service for Waiting {
                 data,
                 admission: None,
             };
-            codec::encode(&answer).map_err(|error| error.to_string())
+            written(&answer)
         })
     }
 
