@@ -48,7 +48,7 @@ pub use self::invitations::InviteError;
 pub(crate) use self::invitations::{
     brokers_with_authority, has_authority, invite, own_authority, publish_authority,
 };
-pub use self::join::{JoinError, JoinSettings, join_with_names, join_with_token};
+pub use self::join::{JoinError, JoinSettings, join_with_names};
 pub use self::join_token::InvalidToken;
 pub(crate) use self::listener::{
     Accepted, ListenerSecurity, TokenKeysError, TokenKeysPlace, Unsecured, token_issuer_authorities,

@@ -99,9 +99,4 @@ impl RegistryError {
         let code = self.code();
         (if code < 1000 { code } else { code / 100 }) as u16
     }
-
-    /// Returns true if the same request may succeed later.
-    pub fn may_pass(&self) -> bool {
-        matches!(self, Self::Store(_) | Self::Timeout(_))
-    }
 }

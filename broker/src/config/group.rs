@@ -108,11 +108,6 @@ fn conflict(name: &'static str, value: i32, conflict: &'static str) -> ConfigErr
 }
 
 impl GroupConfig {
-    /// Returns the configuration of a group that sets nothing.
-    pub fn of_broker(broker: &BrokerConfig) -> Self {
-        Self::effective(&GroupConfigs::new(), broker)
-    }
-
     /// Returns the effective configuration. Invalid values, which another version accepted, fall back to the broker's.
     pub fn effective(own: &GroupConfigs, broker: &BrokerConfig) -> Self {
         let mut config = Self::from_texts(&|name| {
@@ -276,7 +271,10 @@ mod tests {
 
     #[test]
     fn the_table_has_the_defaults_of_the_broker() {
-        assert_eq!(GroupConfig::of_broker(&BrokerConfig::default()), GroupConfig::from_texts(&|_| None));
+        assert_eq!(
+            GroupConfig::effective(&GroupConfigs::new(), &BrokerConfig::default()),
+            GroupConfig::from_texts(&|_| None)
+        );
         for (def, key) in GROUP_CONFIGS.iter().zip(KEYS) {
             assert_eq!((def.name, def.synonyms[0].name), (key.name, key.default_key));
         }

@@ -97,18 +97,6 @@ impl GroupConfig {
 
 impl Default for GroupConfig {
     fn default() -> Self {
-        Self {
-            min_session_timeout_ms: 6_000,
-            max_session_timeout_ms: 1_800_000,
-            initial_rebalance_delay: Duration::ZERO,
-            max_size: 10_000,
-            consumer_max_size: 10_000,
-            consumer_session_timeout: Duration::from_secs(45),
-            assignors: Assignor::ALL.to_vec(),
-            migration_policy: MigrationPolicy::Bidirectional,
-            offset_metadata_max_bytes: 4_096,
-            offsets_retention: Duration::from_secs(7 * 24 * 60 * 60),
-            offsets_retention_check_interval: Duration::from_secs(10 * 60),
-        }
+        Self::new(&BrokerConfig::default())
     }
 }

@@ -32,7 +32,7 @@ use crate::log::error::with_causes;
 use crate::metadata::{ControllerLimits, Endpoint, Metadata, MetadataConfig};
 use crate::security::authority::BROKER_NAME;
 use crate::security::{
-    Authority, CertificateUsage, JoinSettings, PeerAcceptor, PeerTls, invite, join_with_token, own_authority,
+    Authority, CertificateUsage, JoinSettings, PeerAcceptor, PeerTls, invite, join_with_names, own_authority,
     publish_authority,
 };
 
@@ -310,7 +310,7 @@ async fn a_new_broker_gets_a_certificate_with_a_token_once() {
     let node = Node::start(files.broker(&authority, &[TLS, location])).await;
     let (now_ms, home) = (SystemClock::shared().wall_ms(), tempfile::tempdir().unwrap());
     let token = node.invite(now_ms).await.unwrap();
-    let settings = join_with_token(&token, home.path()).await.unwrap();
+    let settings = join_with_names(&token, home.path(), &[]).await.unwrap();
     let JoinSettings { keystore, truststore, address } = &settings;
     assert_eq!(*address, node.address);
     for path in [keystore, truststore] {
@@ -320,7 +320,7 @@ async fn a_new_broker_gets_a_certificate_with_a_token_once() {
     node.greet(connector(&configure(keystore, truststore, &[TLS]))).await.unwrap();
 
     let check = async |token: &str, expected: &str| {
-        let refused = join_with_token(token, home.path()).await.map(drop);
+        let refused = join_with_names(token, home.path(), &[]).await.map(drop);
         let refused = with_causes(&refused.unwrap_err());
         assert!(refused.contains(expected), "{refused}");
     };
@@ -343,7 +343,7 @@ async fn a_token_names_a_broker_that_can_sign() {
     let hash = own_authority(&files.broker(&authority, &[TLS, location])).unwrap();
     publish_authority(&node.metadata, hash).await.unwrap();
     let token = node.invite(now_ms).await.unwrap();
-    let refused = join_with_token(&token, home.path()).await.map(drop).unwrap_err().to_string();
+    let refused = join_with_names(&token, home.path(), &[]).await.map(drop).unwrap_err().to_string();
     assert!(refused.contains("can't sign certificates any more"), "{refused}");
     publish_authority(&node.metadata, None).await.unwrap();
     node.invite(now_ms).await.unwrap_err();
@@ -354,7 +354,7 @@ async fn a_token_names_a_broker_that_can_sign() {
     let location = ("ssl.authority.location", other.to_str().unwrap());
     let node = Node::start(files.broker(&authority, &[TLS, location])).await;
     let token = node.invite(now_ms).await.unwrap();
-    let refused = join_with_token(&token, home.path()).await.map(drop).unwrap_err().to_string();
+    let refused = join_with_names(&token, home.path(), &[]).await.map(drop).unwrap_err().to_string();
     assert!(refused.contains("is not a broker of the cluster"), "{refused}");
     fs::set_permissions(&other, fs::Permissions::from_mode(0o644)).unwrap();
     let readable = node.invite(now_ms).await.unwrap_err();

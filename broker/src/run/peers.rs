@@ -270,7 +270,7 @@ impl RunningBroker {
     }
 
     /// Makes a token with which one new broker gets a certificate within an hour: see
-    /// [`join_with_token`](crate::security::join_with_token).
+    /// [`join_with_names`](crate::security::join_with_names).
     pub fn invite(&self) -> BoxFuture<'_, Result<Zeroizing<String>, InviteError>> {
         let Broker { config, metadata, clock, .. } = &*self.broker;
         Box::pin(invite(config, metadata, clock.wall_ms()))

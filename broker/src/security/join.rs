@@ -77,15 +77,7 @@ pub enum JoinError {
 }
 
 /// Gets a certificate for a new broker, and writes it to its data directory. The certificate is valid for the names and
-/// addresses of this machine.
-pub fn join_with_token<'a>(
-    token: &'a str,
-    data_dir: &'a Path,
-) -> BoxFuture<'a, Result<JoinSettings, JoinError>> {
-    join_with_names(token, data_dir, &[])
-}
-
-/// Does the same as [`join_with_token`]. The certificate is also valid for `names`: DNS names and addresses by which
+/// addresses of this machine. It is also valid for `names`: DNS names and addresses by which
 /// clients know the broker (`advertised.listeners`).
 pub fn join_with_names<'a>(
     token: &'a str,

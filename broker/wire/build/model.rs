@@ -262,7 +262,6 @@ fn kind(text: &str, field: &str) -> Result<Kind, String> {
         "int16" => fixed("i16", "i16", 2),
         "uint16" => fixed("u16", "u16", 2),
         "int32" => fixed("i32", "i32", 4),
-        "uint32" => fixed("u32", "u32", 4),
         "int64" => fixed("i64", "i64", 8),
         "float64" => fixed("f64", "f64", 8),
         "uuid" => fixed("uuid::Uuid", "uuid", 16),

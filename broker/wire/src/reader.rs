@@ -89,11 +89,6 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    pub fn read_u32(&mut self, field: &'static str) -> Result<u32, DecodeError> {
-        Ok(u32::from_be_bytes(self.read_fixed(field)?))
-    }
-
-    #[inline]
     pub fn read_i64(&mut self, field: &'static str) -> Result<i64, DecodeError> {
         Ok(i64::from_be_bytes(self.read_fixed(field)?))
     }

@@ -119,11 +119,6 @@ impl FrameWriter {
     }
 
     #[inline]
-    pub fn write_u32(&mut self, value: u32) {
-        self.buffer.put_u32(value);
-    }
-
-    #[inline]
     pub fn write_i64(&mut self, value: i64) {
         self.buffer.put_i64(value);
     }
