@@ -55,7 +55,7 @@ pub(crate) use cpu_share::{CpuAccount, CpuAccounts};
 pub(crate) use description::describe;
 pub(crate) use expected::Expected;
 pub(crate) use host::{HostState, link_transform};
-pub(crate) use instance::HOSTCALL_BYTES_BASE;
+pub(crate) use instance::limited_store;
 pub(crate) use log::GuardedLog;
 pub(crate) use metrics::{Labels, PluginMetricFamilies, PluginMetrics};
 pub(crate) use prefixes::{PipelinePrefixes, Prefixes};
@@ -105,22 +105,15 @@ impl Plugin {
         needs: BTreeSet<Capability>,
         pre: InstancePre<StoreData>,
     ) -> wasmtime::Result<Self> {
-        let component_type = pre.component().component_type();
-        let has_state =
-            component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(STATE_INTERFACES));
-        let timers = format!("{STATE_INTERFACES}timers@");
-        let has_timers = component_type.imports(&engine.engine).any(|(name, _)| name.starts_with(&timers));
-        let reads_schemas = imports_schemas(&engine, &pre);
+        let has_state = imports(&engine, &pre, STATE_INTERFACES);
+        let has_timers = imports(&engine, &pre, &format!("{STATE_INTERFACES}timers@"));
+        let reads_schemas = imports(&engine, &pre, SCHEMA_INTERFACES);
         let pre = match (export.contract, export.interface) {
             (Contract::V0_1, interface) => ComponentPre::V0_1(v0_1::TransformPre::new(pre, interface)?),
-            (
-                Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5 | Contract::V0_6,
-                Interface::TransformBatch,
-            ) => ComponentPre::TransformBatch(bindings::BatchTransformerPre::new(pre)?),
-            (
-                Contract::V0_2 | Contract::V0_3 | Contract::V0_4 | Contract::V0_5 | Contract::V0_6,
-                Interface::Transform,
-            ) => ComponentPre::Transform(bindings::TransformerPre::new(pre)?),
+            (_, Interface::TransformBatch) => {
+                ComponentPre::TransformBatch(bindings::BatchTransformerPre::new(pre)?)
+            }
+            (_, Interface::Transform) => ComponentPre::Transform(bindings::TransformerPre::new(pre)?),
         };
         Ok(Self { engine, sha256, needs, has_state, has_timers, reads_schemas, pre: Pre::Component(pre) })
     }
@@ -132,7 +125,7 @@ impl Plugin {
         needs: BTreeSet<Capability>,
         pre: InstancePre<StoreData>,
     ) -> wasmtime::Result<Self> {
-        let reads_schemas = imports_schemas(&engine, &pre);
+        let reads_schemas = imports(&engine, &pre, SCHEMA_INTERFACES);
         let pre = Pre::Runner(bindings::RunnerPre::new(pre)?);
         Ok(Self { engine, sha256, needs, has_state: false, has_timers: false, reads_schemas, pre })
     }
@@ -154,7 +147,10 @@ impl Plugin {
         match &self.pre {
             Pre::Component(ComponentPre::TransformBatch(_)) => PluginForm::TransformBatch,
             Pre::Component(ComponentPre::Transform(_)) => PluginForm::Transform,
-            Pre::Component(ComponentPre::V0_1(pre)) => pre.interface().into(),
+            Pre::Component(ComponentPre::V0_1(pre)) => match pre.interface() {
+                Interface::TransformBatch => PluginForm::TransformBatch,
+                Interface::Transform => PluginForm::Transform,
+            },
             Pre::Runner(_) => PluginForm::Run,
             Pre::Redpanda(_) => PluginForm::RedpandaTransform,
         }
@@ -170,16 +166,10 @@ impl Plugin {
                 Some(Contract::V0_5)
             }
             Pre::Component(_) | Pre::Runner(_) if self.reads_schemas => Some(Contract::V0_5),
-            Pre::Component(ComponentPre::TransformBatch(_) | ComponentPre::Transform(_))
-                if self.has_state =>
-            {
-                Some(Contract::V0_3)
-            }
-            Pre::Runner(_) if self.needs.contains(&Capability::Directories) => Some(Contract::V0_4),
-            Pre::Component(ComponentPre::TransformBatch(_) | ComponentPre::Transform(_)) | Pre::Runner(_) => {
-                Some(Contract::V0_2)
-            }
             Pre::Component(ComponentPre::V0_1(_)) => Some(Contract::V0_1),
+            Pre::Component(_) if self.has_state => Some(Contract::V0_3),
+            Pre::Runner(_) if self.needs.contains(&Capability::Directories) => Some(Contract::V0_4),
+            Pre::Component(_) | Pre::Runner(_) => Some(Contract::V0_2),
             Pre::Redpanda(_) => None,
         }
     }
@@ -262,11 +252,8 @@ impl Plugin {
     }
 }
 
-fn imports_schemas(engine: &EngineState, pre: &InstancePre<StoreData>) -> bool {
-    pre.component()
-        .component_type()
-        .imports(&engine.engine)
-        .any(|(name, _)| name.starts_with(SCHEMA_INTERFACES))
+fn imports(engine: &EngineState, pre: &InstancePre<StoreData>, prefix: &str) -> bool {
+    pre.component().component_type().imports(&engine.engine).any(|(name, _)| name.starts_with(prefix))
 }
 
 impl std::fmt::Debug for Plugin {

@@ -29,15 +29,6 @@ pub(crate) enum Interface {
     Transform,
 }
 
-impl From<Interface> for PluginForm {
-    fn from(interface: Interface) -> Self {
-        match interface {
-            Interface::TransformBatch => Self::TransformBatch,
-            Interface::Transform => Self::Transform,
-        }
-    }
-}
-
 /// The supported versions of the contract. A component's exports show the version that it was built against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub enum Contract {

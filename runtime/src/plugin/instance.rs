@@ -25,7 +25,7 @@ use crate::outputs::{self, OutputRules, Transformed, cut};
 use crate::state::{StateCall, StateChanges, UsedFormats, check_formats};
 
 /// Bytes that a call may pass to the host besides its outputs: rejections, log lines and errors.
-pub(crate) const HOSTCALL_BYTES_BASE: usize = 1024 * 1024;
+const HOSTCALL_BYTES_BASE: usize = 1024 * 1024;
 
 /// Configuration of an instance.
 #[derive(Clone)]
@@ -235,7 +235,15 @@ async fn call_component(
 pub(super) fn store(engine: &EngineState, config: InstanceConfig, ticks: Ticks) -> Store<StoreData> {
     let limits = config.limits.clone();
     let state = HostState::new(&engine.memory, config, ticks);
-    let mut store = Store::new(&engine.engine, StoreData::Transform(Box::new(state)));
+    limited_store(engine, StoreData::Transform(Box::new(state)), &limits)
+}
+
+pub(crate) fn limited_store(
+    engine: &EngineState,
+    data: StoreData,
+    limits: &PluginLimits,
+) -> Store<StoreData> {
+    let mut store = Store::new(&engine.engine, data);
     store.limiter(|data| &mut data.host_mut().limiter);
     store.epoch_deadline_callback(|context| context.data().host().ticks.tick());
     store.set_epoch_deadline(1);

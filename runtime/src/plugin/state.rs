@@ -51,8 +51,15 @@ impl InstanceState {
     }
 
     /// Returns an answer for the plugin, or ends its call.
-    fn answer<T>(&mut self, result: Result<T, CallError>) -> Result<Result<T, stores::Error>> {
-        match result {
+    fn answer<T>(
+        &mut self,
+        work: impl FnOnce(&mut StateCall) -> Result<T, CallError>,
+    ) -> Result<Result<T, stores::Error>> {
+        let call = match self.call() {
+            Ok(call) => call,
+            Err(error) => return Ok(Err(error)),
+        };
+        match work(call) {
             Ok(value) => Ok(Ok(value)),
             Err(CallError::Invalid(reason)) => Ok(Err(stores::Error::Invalid(reason))),
             Err(CallError::Full(reason)) => Ok(Err(stores::Error::Full(reason))),
@@ -93,13 +100,9 @@ impl stores::Host for HostState {
         store: String,
         keys: Vec<Vec<u8>>,
     ) -> Result<Result<Vec<Option<stores::Value>>, stores::Error>> {
-        let found = match self.state.call() {
-            Ok(call) => self.ticks.read_state(|| call.get(&store, &keys)),
-            Err(error) => return Ok(Err(error)),
-        };
+        let found = self.state.answer(|call| self.ticks.read_state(|| call.get(&store, &keys)))?;
         let value = |entry: crate::state::Entry| stores::Value { bytes: entry.bytes, format: entry.format };
-        let found = found.map(|found| found.into_iter().map(|entry| entry.map(value)).collect());
-        self.state.answer(found)
+        Ok(found.map(|found| found.into_iter().map(|entry| entry.map(value)).collect()))
     }
 
     fn scan(
@@ -109,26 +112,20 @@ impl stores::Host for HostState {
         end: Option<Vec<u8>>,
         at_most: u32,
     ) -> Result<Result<Vec<stores::Entry>, stores::Error>> {
-        let found = match self.state.call() {
-            Ok(call) => self.ticks.read_state(|| call.scan(&store, &start, end.as_deref(), at_most)),
-            Err(error) => return Ok(Err(error)),
-        };
+        let found = self
+            .state
+            .answer(|call| self.ticks.read_state(|| call.scan(&store, &start, end.as_deref(), at_most)))?;
         let entry = |(key, entry): (Vec<u8>, crate::state::Entry)| stores::Entry {
             key,
             value: stores::Value { bytes: entry.bytes, format: entry.format },
         };
-        let found = found.map(|found| found.into_iter().map(entry).collect());
-        self.state.answer(found)
+        Ok(found.map(|found| found.into_iter().map(entry).collect()))
     }
 
     fn write(&mut self, store: String, changes: Vec<stores::Change>) -> Result<Result<(), stores::Error>> {
         let format = self.state.formats.get(&store).map_or(0, |formats| formats.current);
         let changes = changes.into_iter().map(|change| (change.key, change.value, change.lifetime_ms));
-        let written = match self.state.call() {
-            Ok(call) => call.write(&store, format, changes.collect()),
-            Err(error) => return Ok(Err(error)),
-        };
-        self.state.answer(written)
+        self.state.answer(|call| call.write(&store, format, changes.collect()))
     }
 }
 
@@ -145,19 +142,11 @@ fn timers_from(timers: Vec<timers::Timer>) -> Vec<Timer> {
 
 impl timers::Host for HostState {
     fn set(&mut self, timers: Vec<timers::Timer>) -> Result<Result<(), stores::Error>> {
-        let set = match self.state.call() {
-            Ok(call) => call.set_timers(&timers_from(timers)),
-            Err(error) => return Ok(Err(error)),
-        };
-        self.state.answer(set)
+        self.state.answer(|call| call.set_timers(&timers_from(timers)))
     }
 
     fn cancel(&mut self, timers: Vec<timers::Timer>) -> Result<Result<(), stores::Error>> {
-        let cancelled = match self.state.call() {
-            Ok(call) => call.cancel_timers(&timers_from(timers)),
-            Err(error) => return Ok(Err(error)),
-        };
-        self.state.answer(cancelled)
+        self.state.answer(|call| call.cancel_timers(&timers_from(timers)))
     }
 
     fn event_time(&mut self) -> Result<Result<Option<i64>, stores::Error>> {

@@ -31,8 +31,8 @@ use crate::limits::PluginLimits;
 use crate::outputs::cut;
 use crate::plugin::bindings::{self, RunError, Runner, RunnerPre};
 use crate::plugin::{
-    Call, HOSTCALL_BYTES_BASE, HostState, InstanceConfig, InstanceUsage, Plugin, PluginError, RunnerData,
-    StartError, StoreData, Ticks, Turn, crash, link_schemas, timed,
+    Call, HostState, InstanceConfig, InstanceUsage, Plugin, PluginError, RunnerData, StartError, StoreData,
+    Ticks, Turn, crash, limited_store, link_schemas, timed,
 };
 
 /// A turn is the work between two waits. A plugin that never waits has a turn counted at this age, so that metrics show
@@ -99,12 +99,7 @@ impl RunnerInstance {
             is_running: false,
             turn,
         };
-        let mut store = Store::new(&plugin.engine().engine, StoreData::Runner(Box::new(state)));
-        store.limiter(|data| &mut data.host_mut().limiter);
-        store.set_hostcall_fuel((limits.output_bytes_max as usize).saturating_add(HOSTCALL_BYTES_BASE));
-        store.set_max_component_handles(limits.handles_max as usize);
-        store.epoch_deadline_callback(|context| context.data().host().ticks.tick());
-        store.set_epoch_deadline(1);
+        let mut store = limited_store(plugin.engine(), StoreData::Runner(Box::new(state)), &limits);
         let budget = limits.init_timeout();
         let error = match timed(budget, &mut place, instantiate(&mut store, pre, is_only_described)).await {
             Call::Returned((instance, exports, Ok(()))) => {

@@ -86,9 +86,7 @@ pub(crate) async fn run_runner(
         undelivered: None,
     };
     port_task.serve().await;
-    if let Some(port) = port_task.port.take() {
-        let _ = tokio::time::timeout(CLOSE_WAIT_MAX, port.close()).await;
-    }
+    port_task.close().await;
     // The thread drops its sender of requests last, and `serve` returns only then, so this join does not block.
     if thread.join().is_err() {
         let reason = "the thread panicked";

@@ -39,16 +39,6 @@ pub(crate) enum SessionError {
     NotOwned(String),
 }
 
-/// The target of a plugin's seek.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SeekPlace {
-    Offset(i64),
-    Timestamp(i64),
-    Beginning,
-    End,
-    Committed,
-}
-
 type Result<T> = std::result::Result<T, SessionError>;
 
 /// The state of a source or sink beside its instance.

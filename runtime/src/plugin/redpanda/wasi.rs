@@ -84,18 +84,8 @@ pub(super) fn add_to_linker(linker: &mut Linker<State>) -> Result<()> {
         // The fields are device, inode, type, links, size and three times.
         put_status(&mut caller, file, at, [0, 0, STREAM_TYPE, 0, 0, 0, 0, 0])
     })?;
-    linker.func_wrap(
-        WASI,
-        "fd_read",
-        |caller: Caller<'_, State>, file: i32, _: u32, _: u32, read: u32| fd_read(caller, file, read),
-    )?;
-    linker.func_wrap(
-        WASI,
-        "fd_write",
-        |caller: Caller<'_, State>, file: i32, at: u32, count: u32, written: u32| {
-            fd_write(caller, file, Buffer { at, length: count }, written)
-        },
-    )?;
+    linker.func_wrap(WASI, "fd_read", fd_read)?;
+    linker.func_wrap(WASI, "fd_write", fd_write)?;
     process::add_to_linker(linker)?;
     poll::add_to_linker(linker)
 }
@@ -146,7 +136,7 @@ fn put_status<const N: usize>(
 }
 
 /// Reports the end of standard input.
-fn fd_read(mut caller: Caller<'_, State>, file: i32, read: u32) -> Result<i32> {
+fn fd_read(mut caller: Caller<'_, State>, file: i32, _buffers: u32, _count: u32, read: u32) -> Result<i32> {
     if file != 0 {
         return Ok(Errno::BadFile as i32);
     }
@@ -156,15 +146,15 @@ fn fd_read(mut caller: Caller<'_, State>, file: i32, read: u32) -> Result<i32> {
 
 /// Accepts a part of a large buffer. The guest writes the rest with further calls. An error would make Rust's
 /// `println!` panic.
-fn fd_write(mut caller: Caller<'_, State>, file: i32, buffers: Buffer, written: u32) -> Result<i32> {
+fn fd_write(mut caller: Caller<'_, State>, file: i32, at: u32, count: u32, written: u32) -> Result<i32> {
     let (mut memory, state) = parts(&mut caller);
     let stream = match file {
         1 => &state.stdout,
         2 => &state.stderr,
         _ => return Ok(Errno::BadFile as i32),
     };
-    let length = buffers.length.min(BUFFERS_MAX) * BUFFER_BYTES;
-    let (buffers, _) = memory.get(Buffer { at: buffers.at, length })?.as_chunks::<4>();
+    let length = count.min(BUFFERS_MAX) * BUFFER_BYTES;
+    let (buffers, _) = memory.get(Buffer { at, length })?.as_chunks::<4>();
     let buffers = buffers
         .chunks_exact(2)
         .map(|pair| Buffer { at: u32::from_le_bytes(pair[0]), length: u32::from_le_bytes(pair[1]) });

@@ -16,7 +16,7 @@ use crate::plugin::bindings::imports::{
 };
 use crate::plugin::{OpenFile, SecretHandle, put_body};
 use crate::runner::outgoing::Outgoing;
-use crate::runner::session::{SeekPlace, SessionError};
+use crate::runner::session::SessionError;
 use crate::stage::TopicPartition;
 
 /// Files that an instance may have open at the same time.
@@ -251,14 +251,7 @@ impl consumer::Host for RunnerState {
         to: consumer::SeekTo,
     ) -> Result<(), consumer::Error> {
         self.begin_call().await;
-        let place = match to {
-            consumer::SeekTo::Offset(offset) => SeekPlace::Offset(offset),
-            consumer::SeekTo::Timestamp(timestamp) => SeekPlace::Timestamp(timestamp),
-            consumer::SeekTo::Beginning => SeekPlace::Beginning,
-            consumer::SeekTo::End => SeekPlace::End,
-            consumer::SeekTo::Committed => SeekPlace::Committed,
-        };
-        Ok(self.session.seek(partition(&of.topic, of.partition)?, place).await?)
+        Ok(self.session.seek(partition(&of.topic, of.partition)?, to).await?)
     }
 
     async fn position(&mut self, of: consumer::TopicPartition) -> Result<Option<i64>, consumer::Error> {
@@ -342,7 +335,7 @@ impl files::Host for RunnerState {
         let opened = blocking(move || files.open(&path)).await?;
         let file = opened.map_err(|error| files::Error::Unavailable(error.without_path()))?;
         let handle = self.host.table().push(OpenFile(Arc::new(file)));
-        let handle = handle.map_err(|error| files::Error::Unavailable(error.to_string()))?;
+        let handle = handle.map_err(unavailable)?;
         self.files_open += 1;
         Ok(handle)
     }
@@ -351,8 +344,7 @@ impl files::Host for RunnerState {
 impl files::HostFile for RunnerState {
     async fn size(&mut self, file: Resource<OpenFile>) -> Result<u64, files::Error> {
         self.begin_call().await;
-        let OpenFile(file) = self.file(&file)?;
-        let file = Arc::clone(file);
+        let file = self.file(&file)?;
         let metadata = blocking(move || file.metadata()).await?;
         Ok(metadata.map_err(unavailable)?.len())
     }
@@ -364,8 +356,7 @@ impl files::HostFile for RunnerState {
         max_bytes: u32,
     ) -> Result<Vec<u8>, files::Error> {
         self.begin_call().await;
-        let OpenFile(file) = self.file(&file)?;
-        let file = Arc::clone(file);
+        let file = self.file(&file)?;
         blocking(move || read_at(&file, offset, max_bytes.min(READ_BYTES_MAX))).await?.map_err(unavailable)
     }
 
@@ -377,15 +368,15 @@ impl files::HostFile for RunnerState {
 }
 
 impl RunnerState {
-    fn file(&mut self, file: &Resource<OpenFile>) -> Result<&OpenFile, files::Error> {
-        self.host.table().get(file).map_err(|error| files::Error::Unavailable(error.to_string()))
+    fn file(&mut self, file: &Resource<OpenFile>) -> Result<Arc<File>, files::Error> {
+        Ok(Arc::clone(&self.host.table().get(file).map_err(unavailable)?.0))
     }
 }
 
 /// Runs file operations on a thread for blocking work, so that slow storage delays no other plugin.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, files::Error> {
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| files::Error::Unavailable(error.to_string()))
+    done.map_err(unavailable)
 }
 
 pub(super) fn read_at(file: &File, offset: u64, bytes_max: u32) -> io::Result<Vec<u8>> {
@@ -406,7 +397,7 @@ pub(super) fn read_at(file: &File, offset: u64, bytes_max: u32) -> io::Result<Ve
     Ok(bytes)
 }
 
-fn unavailable(error: io::Error) -> files::Error {
+fn unavailable(error: impl ToString) -> files::Error {
     files::Error::Unavailable(error.to_string())
 }
 

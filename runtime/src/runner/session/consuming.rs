@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{POLL_WAIT_MAX, Result, SeekPlace, Session, SessionError};
+use super::{POLL_WAIT_MAX, Result, Session, SessionError};
 use crate::batch::InputBatch;
 use crate::grants::RunnerKind;
+use crate::plugin::bindings::imports::consumer;
 use crate::runner::input_queue::{Resumed, Taken, Unreadable};
 use crate::runner::port_task::Request;
 use crate::stage::{FetchedPartition, Polled, SeekTo, StageFailure, TopicPartition};
@@ -206,21 +207,21 @@ impl Session {
         self.ask_committed(partitions).await
     }
 
-    pub(crate) async fn seek(&mut self, partition: TopicPartition, to: SeekPlace) -> Result<()> {
+    pub(crate) async fn seek(&mut self, partition: TopicPartition, to: consumer::SeekTo) -> Result<()> {
         self.check_running()?;
         self.check_owned(&partition)?;
         if self.input.is_revoking {
             return Err(not_owned(&partition));
         }
         let to = match to {
-            SeekPlace::Offset(offset) | SeekPlace::Timestamp(offset) if offset < 0 => {
+            consumer::SeekTo::Offset(offset) | consumer::SeekTo::Timestamp(offset) if offset < 0 => {
                 return Err(SessionError::Invalid(format!("{offset} is negative")));
             }
-            SeekPlace::Offset(offset) => SeekTo::Offset(offset),
-            SeekPlace::Timestamp(timestamp) => SeekTo::Timestamp(timestamp),
-            SeekPlace::Beginning => SeekTo::Beginning,
-            SeekPlace::End => SeekTo::End,
-            SeekPlace::Committed => {
+            consumer::SeekTo::Offset(offset) => SeekTo::Offset(offset),
+            consumer::SeekTo::Timestamp(timestamp) => SeekTo::Timestamp(timestamp),
+            consumer::SeekTo::Beginning => SeekTo::Beginning,
+            consumer::SeekTo::End => SeekTo::End,
+            consumer::SeekTo::Committed => {
                 let committed = self.ask_committed(vec![partition.clone()]).await?;
                 let offset = committed.into_iter().next().flatten();
                 self.poison.rewound(&partition, offset);

@@ -33,22 +33,14 @@ struct Subscription {
 }
 
 pub(super) fn add_to_linker(linker: &mut Linker<State>) -> Result<()> {
-    linker.func_wrap_async(
-        WASI,
-        "poll_oneoff",
-        |caller: Caller<'_, State>, (subscriptions, events, count, events_count): (u32, u32, u32, u32)| {
-            Box::new(poll_oneoff(caller, subscriptions, events, count, events_count))
-        },
-    )?;
+    linker
+        .func_wrap_async(WASI, "poll_oneoff", |caller, arguments| Box::new(poll_oneoff(caller, arguments)))?;
     Ok(())
 }
 
 async fn poll_oneoff(
     mut caller: Caller<'_, State>,
-    at: u32,
-    events_at: u32,
-    count: u32,
-    events_count_at: u32,
+    (at, events_at, count, events_count_at): (u32, u32, u32, u32),
 ) -> Result<i32> {
     if count == 0 || count > SUBSCRIPTIONS_MAX {
         return Ok(Errno::Invalid as i32);
