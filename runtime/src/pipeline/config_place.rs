@@ -29,9 +29,8 @@ pub(super) fn locate(file: &str, used: &PluginUse, config: &str, reason: &str) -
 
 fn inner<'n>(node: &'n Node, key: &str) -> Option<&'n Node> {
     match &node.value {
-        Value::Map(entries) => entries.iter().find(|(other, _)| other.name == key).map(|(_, value)| value),
         Value::List(list) => list.get(key.parse::<usize>().ok()?),
-        _ => None,
+        _ => node.get(key),
     }
 }
 

@@ -18,15 +18,12 @@ impl<'a> Fields<'a> {
     /// Returns `None` and adds a problem if `node` is not a mapping.
     pub(super) fn of(node: &'a Node, what: &str, problems: &mut Problems) -> Option<Self> {
         match &node.value {
-            Value::Map(map) => Some(Self {
+            Value::Map(_) | Value::Null => Some(Self {
                 what: what.to_owned(),
                 place: node.place,
-                rest: map.iter().collect(),
+                rest: node.entries().iter().collect(),
                 known: Vec::new(),
             }),
-            Value::Null => {
-                Some(Self { what: what.to_owned(), place: node.place, rest: Vec::new(), known: Vec::new() })
-            }
             other => {
                 problems.error(node.place, format!("{what} is {}, not a mapping", other.kind()), None);
                 None

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::node::{self, Node, Value};
+use super::node::{self, Node};
 use super::problem::Problems;
 use super::yaml::yaml_options;
 
@@ -13,10 +13,10 @@ const GRANTS_OF_PATHS: [&str; 3] = ["files", "read", "write"];
 /// if `replace` returns none.
 pub fn replace_granted_paths(text: &str, replace: impl Fn(&str) -> Option<String>) -> String {
     let root = node::parse(text, yaml_options(), &mut Problems::new(""));
-    let plugins =
-        root.iter().flat_map(|root| values(root, Some(&["plugins"]))).flat_map(|all| values(all, None));
-    let grants = plugins.flat_map(|plugin| values(plugin, Some(&["grants"])));
-    let paths = grants.flat_map(|all| values(all, Some(&GRANTS_OF_PATHS))).flat_map(|map| values(map, None));
+    let plugins = root.iter().filter_map(|root| root.get("plugins")).flat_map(Node::values);
+    let grants = plugins.filter_map(|plugin| plugin.get("grants"));
+    let paths =
+        grants.flat_map(|all| GRANTS_OF_PATHS.map(|key| all.get(key))).flatten().flat_map(Node::values);
     // An anchor and its aliases have the same place.
     let mut replacements = BTreeMap::new();
     for node in paths {
@@ -31,14 +31,6 @@ pub fn replace_granted_paths(text: &str, replace: impl Fn(&str) -> Option<String
         text.replace_range(start..end, &new);
     }
     text
-}
-
-/// Returns the values of a mapping: all, or those of these keys.
-fn values<'a>(node: &'a Node, keys: Option<&'static [&'static str]>) -> impl Iterator<Item = &'a Node> {
-    let entries = if let Value::Map(entries) = &node.value { entries.as_slice() } else { &[] };
-    let wanted =
-        entries.iter().filter(move |(key, _)| keys.is_none_or(|keys| keys.contains(&key.name.as_str())));
-    wanted.map(|(_, value)| value)
 }
 
 #[cfg(test)]

@@ -46,8 +46,7 @@ pub fn needs_of_level_2(text: &str) -> Vec<(String, Place)> {
 }
 
 fn entries(node: &Node) -> impl Iterator<Item = (&str, Place, &Node)> {
-    let entries = if let Value::Map(entries) = &node.value { entries.as_slice() } else { &[] };
-    entries.iter().map(|(key, value)| (key.name.as_str(), key.place, value))
+    node.entries().iter().map(|(key, value)| (key.name.as_str(), key.place, value))
 }
 
 /// Returns the entries of the mapping that `node` has under `key`.

@@ -123,6 +123,19 @@ impl Node {
         }
     }
 
+    /// Returns the entries of a mapping, and none for other values.
+    pub(super) fn entries(&self) -> &[(Key, Self)] {
+        if let Value::Map(entries) = &self.value { entries } else { &[] }
+    }
+
+    pub(super) fn values(&self) -> impl Iterator<Item = &Self> {
+        self.entries().iter().map(|(_, value)| value)
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+        self.entries().iter().find(|(known, _)| known.name == key).map(|(_, value)| value)
+    }
+
     /// Returns a whole number, which may have underscores between its digits.
     pub(super) fn whole_number(&self) -> Option<i128> {
         match &self.value {

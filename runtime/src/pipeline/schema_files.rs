@@ -29,14 +29,14 @@ impl SchemaFile {
 /// Returns the schema files that a pipeline's text names, in their order.
 pub fn schema_files(text: &str) -> Vec<SchemaFile> {
     let root = node::parse(text, yaml_options(), &mut Problems::new(""));
-    let topics = root.iter().filter_map(|root| value_of(root, "topics")).flat_map(values);
+    let topics = root.iter().filter_map(|root| root.get("topics")).flat_map(Node::values);
     let mut schemas: Vec<&Node> =
-        topics.flat_map(|topic| SCHEMA_KEYS.iter().filter_map(|(key, _)| value_of(topic, key))).collect();
+        topics.flat_map(|topic| SCHEMA_KEYS.iter().filter_map(|(key, _)| topic.get(key))).collect();
     // An anchor and its aliases have the same span.
     let mut files = BTreeMap::new();
     while let Some(schema) = schemas.pop() {
-        schemas.extend(value_of(schema, "references").into_iter().flat_map(values));
-        let named = value_of(schema, "file").filter(|_| value_of(schema, "text").is_none()).unwrap_or(schema);
+        schemas.extend(schema.get("references").into_iter().flat_map(Node::values));
+        let named = schema.get("file").filter(|_| schema.get("text").is_none()).unwrap_or(schema);
         let (Value::String(path), Some(written)) = (&named.value, text.get(named.span.clone())) else {
             continue;
         };
@@ -46,16 +46,6 @@ pub fn schema_files(text: &str) -> Vec<SchemaFile> {
         }
     }
     files.into_values().collect()
-}
-
-fn value_of<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
-    let Value::Map(entries) = &node.value else { return None };
-    entries.iter().find(|(known, _)| known.name == key).map(|(_, value)| value)
-}
-
-fn values(node: &Node) -> impl Iterator<Item = &Node> {
-    let entries = if let Value::Map(entries) = &node.value { entries.as_slice() } else { &[] };
-    entries.iter().map(|(_, value)| value)
 }
 
 /// Returns a YAML string of printable ASCII, in which nothing looks like a variable.

@@ -339,42 +339,30 @@ fn plugin(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Opt
 }
 
 fn limits(node: &Node, what: &str, problems: &mut Problems) -> PluginLimits {
-    let mut limits = PluginLimits::default();
+    let limits = PluginLimits::default();
     let Some(mut fields) = Fields::of(node, &format!("the limits of {what}"), problems) else {
         return limits;
     };
-    let mut take = |name, problems: &mut Problems| fields.number(name, 1, i64::MAX, problems);
-    let number = |value: Option<i64>| value.and_then(|value| u64::try_from(value).ok());
-    let narrow = |value: Option<i64>| number(value).map(|value| u32::try_from(value).unwrap_or(u32::MAX));
-    for (name, limit) in [
-        ("memory_bytes_max", &mut limits.memory_bytes_max),
-        ("call_timeout_ms", &mut limits.call_timeout_ms),
-        ("init_timeout_ms", &mut limits.init_timeout_ms),
-    ] {
-        if let Some(value) = number(take(name, problems)) {
-            *limit = value;
-        }
-    }
-    for (name, limit) in [
-        ("output_bytes_max", &mut limits.output_bytes_max),
-        ("outputs_per_record_max", &mut limits.outputs_per_record_max),
-        ("cpu_percent_max", &mut limits.cpu_percent_max),
-        ("handles_max", &mut limits.handles_max),
-        ("table_elements_max", &mut limits.table_elements_max),
-        ("log_lines_per_second_max", &mut limits.log_lines_per_second_max),
-        ("http_requests_max", &mut limits.http_requests_max),
-    ] {
-        if let Some(value) = narrow(take(name, problems)) {
-            *limit = value;
-        }
-    }
-    for (name, limit) in
-        [("state_keys_max", &mut limits.state_keys_max), ("state_bytes_max", &mut limits.state_bytes_max)]
-    {
-        if let Some(value) = number(take(name, problems)) {
-            *limit = value;
-        }
-    }
+    let mut take =
+        |name, default: u64| fields.number(name, 1, i64::MAX, problems).map_or(default, i64::unsigned_abs);
+    let narrow = |value| u32::try_from(value).unwrap_or(u32::MAX);
+    let limits = PluginLimits {
+        memory_bytes_max: take("memory_bytes_max", limits.memory_bytes_max),
+        call_timeout_ms: take("call_timeout_ms", limits.call_timeout_ms),
+        init_timeout_ms: take("init_timeout_ms", limits.init_timeout_ms),
+        output_bytes_max: narrow(take("output_bytes_max", limits.output_bytes_max.into())),
+        outputs_per_record_max: narrow(take("outputs_per_record_max", limits.outputs_per_record_max.into())),
+        cpu_percent_max: narrow(take("cpu_percent_max", limits.cpu_percent_max.into())),
+        handles_max: narrow(take("handles_max", limits.handles_max.into())),
+        table_elements_max: narrow(take("table_elements_max", limits.table_elements_max.into())),
+        log_lines_per_second_max: narrow(take(
+            "log_lines_per_second_max",
+            limits.log_lines_per_second_max.into(),
+        )),
+        http_requests_max: narrow(take("http_requests_max", limits.http_requests_max.into())),
+        state_keys_max: take("state_keys_max", limits.state_keys_max),
+        state_bytes_max: take("state_bytes_max", limits.state_bytes_max),
+    };
     fields.finish(problems);
     if let Err(error) = limits.validate() {
         problems.error(node.place, format!("the limits of {what}: {error}"), None);
