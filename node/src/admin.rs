@@ -35,13 +35,13 @@ mod owner;
 mod page;
 mod parts;
 mod pauses;
+mod permits;
 mod pipeline_access;
 mod pipeline_file;
 mod plan;
 mod records;
 mod registry;
 mod route;
-mod running_replays;
 mod server;
 mod session;
 mod stage_names;
@@ -79,7 +79,7 @@ use self::gate::{Caller, Gate, Login};
 use self::guard::Guard;
 use self::hidden_names::HiddenNames;
 use self::owner::FromOwner;
-use self::route::Routes;
+use self::route::{broker_routes, pipeline_routes, routes};
 use self::team_access::permit_check;
 use self::typed::Encoded;
 use self::viewer::Viewer;
@@ -97,53 +97,6 @@ type Node = State<AdminParts>;
 
 /// The console sends this header with each request. A browser lets no page of another origin send it.
 const SCRIPT_HEADER: &str = "x-requested-with";
-
-fn routes() -> Routes {
-    pipeline_routes().merge(broker_routes())
-}
-
-/// Returns the routes that a worker refuses.
-fn broker_routes() -> Routes {
-    cluster::routes()
-        .merge(login::routes())
-        .merge(users::routes())
-        .merge(acls::routes())
-        .merge(topics::changes::routes())
-        .merge(groups::changes::routes())
-        .merge(demo::routes())
-}
-
-fn pipeline_routes() -> Routes {
-    Routes::default()
-        .serve(route::HEALTHZ, is_alive)
-        .serve(route::READYZ, is_ready)
-        .serve(route::METRICS, metrics::metrics)
-        .serve(route::OPENAPI, openapi)
-        .serve(route::SESSION, session::session)
-        .serve(route::STATUS, status)
-        .serve(route::TOPICS, topics)
-        .serve(route::GROWTH, growth)
-        .serve(route::PIPELINES, pipelines)
-        .serve(route::APPLY, apply)
-        .serve(route::VALIDATE, validate)
-        .serve(route::CHECK_CONNECTIONS, check_connections)
-        .serve(route::REMOVE, remove)
-        .merge(topics::routes())
-        .merge(groups::routes())
-        .merge(plan::routes())
-        .merge(history::routes())
-        .merge(graph::routes())
-        .merge(pipeline_file::routes())
-        .merge(uploads::routes())
-        .merge(logs::routes())
-        .merge(tap::routes())
-        .merge(records::routes())
-        .merge(dead_letters::routes())
-        .merge(state::routes())
-        .merge(versions::routes())
-        .merge(pauses::routes())
-        .merge(limits::routes())
-}
 
 fn router(node: AdminParts, gate: Arc<Gate>, guard: Guard) -> Router {
     let routes = match node.broker {

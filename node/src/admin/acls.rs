@@ -10,23 +10,18 @@ use millstream_broker::security::acl::{AclFilter, PatternFilter, WILDCARD};
 use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::extract::JsonBody;
-use super::route::{self, Routes};
 use super::{Node, Refused, refused};
 
 /// The limit for entries and filters of one request. Each may be a change of the metadata.
 const ENTRIES_MAX: usize = 1_000;
 
-pub(super) fn routes() -> Routes {
-    Routes::default().serve(route::ACLS, list).serve(route::ADD_ACLS, add).serve(route::REMOVE_ACLS, remove)
-}
-
-async fn list(State(node): Node) -> Json<Vec<AclEntry>> {
+pub(super) async fn list(State(node): Node) -> Json<Vec<AclEntry>> {
     let mut entries: Vec<AclEntry> = node.broker().acls(&AclFilter::EVERYTHING);
     entries.sort();
     Json(entries)
 }
 
-async fn add(
+pub(super) async fn add(
     State(node): Node,
     JsonBody(request): JsonBody<Vec<AclEntry>>,
 ) -> Result<Json<AclOutcomes>, Refused> {
@@ -79,7 +74,7 @@ fn is_host_prefix(name: &str) -> bool {
     host.is_some_and(|host| !host.contains(|letter: char| letter == '/' || letter.is_ascii_uppercase()))
 }
 
-async fn remove(
+pub(super) async fn remove(
     State(node): Node,
     JsonBody(request): JsonBody<Vec<AclSelection>>,
 ) -> Result<Json<AclOutcomes>, Refused> {

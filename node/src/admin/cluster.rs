@@ -14,22 +14,7 @@ use millstream_broker::metadata::{Load, MoveGoal, PlannedMove};
 use millstream_broker::security::InviteError;
 
 use super::extract::{JsonBody, Path, Query};
-use super::route::{self, Routes};
 use super::{Node, Refused, refused};
-
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::CLUSTER, super::health::health)
-        .serve(route::START_MOVES, start)
-        .serve(route::CANCEL_MOVES, cancel)
-        .serve(route::PLAN_MOVES, plan)
-        .serve(route::LIFT_THROTTLE, lift_throttle)
-        .serve(route::ELECT, elect)
-        .serve(route::REMOVE_BROKER, remove)
-        .serve(route::CONTROLLERS, controllers)
-        .serve(route::CHOOSE_CONTROLLERS, choose_controllers)
-        .serve(route::INVITE, invite)
-}
 
 fn record(outcomes: &mut Outcomes, (topic, partition): (String, i32), result: Result<(), AdminError>) {
     match result {
@@ -40,7 +25,7 @@ fn record(outcomes: &mut Outcomes, (topic, partition): (String, i32), result: Re
 
 type Answer<T> = Result<Json<T>, Refused>;
 
-async fn plan(State(node): Node, JsonBody(goal): JsonBody<Goal>) -> Answer<Plan> {
+pub(super) async fn plan(State(node): Node, JsonBody(goal): JsonBody<Goal>) -> Answer<Plan> {
     let ids = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect();
     let named = |partitions: Vec<Partitions>| {
         let named = |named: Partitions| (named.topic, named.partition.map(PartitionIndex));
@@ -78,7 +63,7 @@ async fn plan(State(node): Node, JsonBody(goal): JsonBody<Goal>) -> Answer<Plan>
     }))
 }
 
-async fn start(
+pub(super) async fn start(
     State(node): Node,
     JsonBody(StartRequest { moves, throttle }): JsonBody<StartRequest>,
 ) -> Answer<Outcomes> {
@@ -108,7 +93,7 @@ async fn start(
     Ok(Json(outcomes))
 }
 
-async fn cancel(State(node): Node) -> Json<Outcomes> {
+pub(super) async fn cancel(State(node): Node) -> Json<Outcomes> {
     let image = node.broker().metadata().image();
     let named = image.reassignments().filter_map(|(id, _)| {
         Some((image.topic_by_id(id.topic_id)?.name.as_str().to_owned(), id.partition.0))
@@ -126,12 +111,12 @@ async fn cancel(State(node): Node) -> Json<Outcomes> {
     Json(outcomes)
 }
 
-async fn lift_throttle(State(node): Node) -> Result<StatusCode, Refused> {
+pub(super) async fn lift_throttle(State(node): Node) -> Result<StatusCode, Refused> {
     let lifted = node.broker().lift_throttle().await;
     lifted.map(|()| StatusCode::NO_CONTENT).map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))
 }
 
-async fn elect(
+pub(super) async fn elect(
     State(node): Node,
     JsonBody(ElectRequest { partitions, unclean }): JsonBody<ElectRequest>,
 ) -> Answer<Outcomes> {
@@ -158,7 +143,7 @@ async fn elect(
     Ok(Json(outcomes))
 }
 
-async fn remove(
+pub(super) async fn remove(
     State(node): Node,
     Path(id): Path<i32>,
     Query(query): Query<RemoveBrokerParameters>,
@@ -174,14 +159,14 @@ async fn remove(
     })
 }
 
-async fn controllers(State(node): Node) -> Json<Controllers> {
+pub(super) async fn controllers(State(node): Node) -> Json<Controllers> {
     let metadata = node.broker().metadata();
     let voters = metadata.voters().into_iter().map(|id| id.0).collect();
     let chosen = metadata.image().chosen_voters().map(|ids| ids.into_iter().map(|id| id.0).collect());
     Json(Controllers { voters, chosen })
 }
 
-async fn choose_controllers(
+pub(super) async fn choose_controllers(
     State(node): Node,
     JsonBody(ChooseRequest { controllers: chosen }): JsonBody<ChooseRequest>,
 ) -> Answer<Controllers> {
@@ -199,7 +184,7 @@ async fn choose_controllers(
     Ok(controllers(State(node)).await)
 }
 
-async fn invite(State(node): Node) -> Answer<Invitation> {
+pub(super) async fn invite(State(node): Node) -> Answer<Invitation> {
     let invited = node.broker().invite().await;
     let token = invited.map_err(|error| {
         let status = match error {

@@ -6,8 +6,8 @@ mod delivery;
 mod inputs;
 mod letters;
 mod replay;
-mod requests;
-mod summary;
+pub(super) mod requests;
+pub(super) mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use millstream_runtime::pipeline::OnErrorSpec;
 use self::letters::{Listed, ReplayGroup, Wanted};
 pub(crate) use self::requests::replay_for_kafka_client;
 pub use self::requests::replay_without_node;
-use self::summary::{Summaries, summary};
+use self::summary::summary;
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::page::Page;
@@ -36,25 +36,14 @@ use super::records::page::page;
 use super::records::schemas::RecordSchemas;
 use super::records::shown::Shown;
 use super::records::{open, page_limit, reader};
-use super::route::{self, Routes};
 use super::{Node, Refused};
 
 /// The topics of a page. The letters of each are counted.
 const PAGE_TOPICS: usize = 20;
 
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::REPLAY, requests::replay)
-        .serve(route::LETTER_TOPICS, list_topics)
-        .serve(route::LETTER_TOPIC, describe_topic)
-        .with(&Arc::new(Summaries::default()))
-        .serve(route::LETTERS, list_letters)
-}
-
-async fn list_topics(
+pub(super) async fn list_topics(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    Extension(summaries): Extension<Arc<Summaries>>,
     Query(LetterTopicsParameters { search, offset }): Query<LetterTopicsParameters>,
 ) -> Result<Json<LetterTopics>, Refused> {
     let wanted = Page::new(search.as_deref(), Some(offset), Some(PAGE_TOPICS))?;
@@ -66,9 +55,9 @@ async fn list_topics(
     });
     let (total, mut counts) = (all.len(), Vec::new());
     for (topic, stages) in wanted.of(all.into_iter().collect::<Vec<_>>()) {
-        let (node, caller, summaries) = (&node, &caller, &summaries);
+        let (node, caller) = (&node, &caller);
         counts.push(async move {
-            let counted = summary(node, caller, summaries, &topic).await;
+            let counted = summary(node, caller, &topic).await;
             let counted =
                 counted.unwrap_or_else(|why| LetterTopic { problem: Some(why.1), ..Default::default() });
             LetterTopic { topic, stages, ..counted }
@@ -77,18 +66,17 @@ async fn list_topics(
     Ok(Json(LetterTopics { topics: join_all(counts).await, total }))
 }
 
-async fn describe_topic(
+pub(super) async fn describe_topic(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    Extension(summaries): Extension<Arc<Summaries>>,
     Path(name): Path<String>,
 ) -> Result<Json<LetterTopic>, Refused> {
-    let counted = summary(&node, &caller, &summaries, &name).await?;
+    let counted = summary(&node, &caller, &name).await?;
     let stages = letter_topics(&node, &caller).remove(&name).unwrap_or_default();
     Ok(Json(LetterTopic { topic: name, stages, ..counted }))
 }
 
-async fn list_letters(
+pub(super) async fn list_letters(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,

@@ -20,7 +20,6 @@ use super::extract::Path;
 use super::gate::Caller;
 use super::hidden_names::HiddenNames;
 use super::pipeline_access::used_by;
-use super::route::{self, Routes};
 use super::team_access::permit_file;
 use super::typed::Encoded;
 use super::{AdminParts, Node, Refused, failed, pipeline_failed, refused};
@@ -32,10 +31,6 @@ const TEXT: &str = include_str!("demo.yaml");
 const NAME: &str = "demo";
 /// Most names that are tried.
 const NAMES_MAX: usize = 20;
-
-pub(super) fn routes() -> Routes {
-    Routes::default().serve(route::START_DEMO, start).serve(route::REMOVE_DEMO, remove)
-}
 
 pub(super) fn is_demo(spec: &PipelineSpec) -> bool {
     spec.file == FILE
@@ -59,7 +54,10 @@ fn is_free(node: &AdminParts, name: &str) -> bool {
         && !snapshot.views().iter().any(|view| is_taken(view.name))
 }
 
-async fn start(State(node): Node, Extension(caller): Extension<Caller>) -> Result<Encoded<Demo>, Refused> {
+pub(super) async fn start(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+) -> Result<Encoded<Demo>, Refused> {
     // This comes first, so that a client without the permission learns nothing about names that are taken.
     caller.require_named(&node.broker, &[(Operation::Alter, Resource::Pipeline(NAME))])?;
     let names =
@@ -85,7 +83,7 @@ async fn start(State(node): Node, Extension(caller): Extension<Caller>) -> Resul
     Ok(HiddenNames::hide_in_answer(hidden, demo.map_err(pipeline_failed)).await)
 }
 
-async fn remove(
+pub(super) async fn remove(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,

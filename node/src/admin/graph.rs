@@ -12,14 +12,9 @@ use super::demo::is_demo;
 use super::extract::Path;
 use super::gate::Caller;
 use super::history::traffic_of;
-use super::route::{self, Routes};
 use super::{Node, Refused, refused};
 
-pub(super) fn routes() -> Routes {
-    Routes::default().serve(route::GRAPH, graph)
-}
-
-async fn graph(
+pub(super) async fn graph(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,

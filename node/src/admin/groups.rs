@@ -16,7 +16,6 @@ use super::extract::Query;
 use super::gate::Caller;
 use super::page::Page;
 use super::parts::Host;
-use super::route::{self, Routes};
 use super::stage_names::StageNames;
 use super::survey::Survey;
 use super::{Node, Refused, refused};
@@ -27,12 +26,7 @@ const EXAMINED_MAX: usize = 2_000;
 const DEAD: &str = "Dead";
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// Returns the routes that only read. A worker serves them too.
-pub(super) fn routes() -> Routes {
-    Routes::default().serve(route::GROUPS, list).serve(route::GROUP, describe)
-}
-
-async fn list(
+pub(super) async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(parameters): Query<GroupListParameters>,
@@ -102,7 +96,7 @@ fn dead_coordinators(host: &Host) -> Vec<i32> {
     without_leader.flat_map(|partition| partition.isr.iter().map(|id| id.0)).collect()
 }
 
-async fn describe(
+pub(super) async fn describe(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(GroupParameters { name }): Query<GroupParameters>,

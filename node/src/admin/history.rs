@@ -16,7 +16,6 @@ use millstream_pipelines::history::{
 
 use super::extract::Query;
 use super::gate::Caller;
-use super::route::{self, Routes};
 use super::{AdminParts, Node, Refused, refused};
 use crate::sampler::TRAFFIC;
 
@@ -31,11 +30,7 @@ const GROUPS_LEFT_OUT: &str = "Some lag is not known: a broker follows only 1,00
                                groups with members first. `millstream group describe` shows the present lag.";
 const SERIES_LEFT_OUT: &str = "Some lag is not known: the history of a broker has reached its 8,000 series.";
 
-pub(super) fn routes() -> Routes {
-    Routes::default().serve(route::HISTORY, history).serve(route::TRAFFIC, traffic)
-}
-
-async fn history(
+pub(super) async fn history(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(parameters): Query<HistoryParameters>,
@@ -66,7 +61,7 @@ async fn history(
     }))
 }
 
-async fn traffic(
+pub(super) async fn traffic(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(parameters): Query<TrafficParameters>,

@@ -12,18 +12,10 @@ use millstream_pipelines::PrefixLimitsError;
 
 use super::extract::{JsonBody, Path};
 use super::gate::Caller;
-use super::route::{self, Routes};
 use super::{Node, Refused, refused};
 
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::LIMITS, list)
-        .serve(route::SET_LIMITS, set)
-        .serve(route::DELETE_LIMITS, delete)
-}
-
 /// Returns the limits that concern pipelines which the client may describe or change.
-async fn list(
+pub(super) async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
 ) -> Json<BTreeMap<String, PrefixLimits>> {
@@ -38,7 +30,7 @@ async fn list(
     Json(all)
 }
 
-async fn set(
+pub(super) async fn set(
     State(node): Node,
     Path(prefix): Path<String>,
     JsonBody(request): JsonBody<PrefixLimits>,
@@ -47,7 +39,7 @@ async fn set(
     Ok(Json(request))
 }
 
-async fn delete(State(node): Node, Path(prefix): Path<String>) -> Result<StatusCode, Refused> {
+pub(super) async fn delete(State(node): Node, Path(prefix): Path<String>) -> Result<StatusCode, Refused> {
     node.limits.delete(&prefix).await.map_err(limits_failed)?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -14,7 +14,6 @@ use millstream_broker::security::acl::Operation;
 use super::extract::Path;
 use super::gate::{Caller, Login};
 use super::parts::AdminParts;
-use super::route::{self, Routes};
 use super::tokens::{self, KnownToken, TokenError};
 use super::{Node, Refused, refused};
 
@@ -27,15 +26,7 @@ impl From<KnownToken> for ListedToken {
     }
 }
 
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::LOG_IN, log_in)
-        .serve(route::LOG_OUT, log_out)
-        .serve(route::TOKENS, list)
-        .serve(route::REVOKE_TOKEN, revoke)
-}
-
-async fn log_in(
+pub(super) async fn log_in(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     body: Bytes,
@@ -79,7 +70,10 @@ fn lifetime(request: &LoginRequest) -> Result<i64, &'static str> {
     }
 }
 
-async fn log_out(State(node): Node, Extension(caller): Extension<Caller>) -> Result<StatusCode, Refused> {
+pub(super) async fn log_out(
+    State(node): Node,
+    Extension(caller): Extension<Caller>,
+) -> Result<StatusCode, Refused> {
     let Login::Token { id, .. } = &caller.login else {
         return Err(refused(StatusCode::CONFLICT, "this request has no token that could be revoked"));
     };
@@ -87,7 +81,7 @@ async fn log_out(State(node): Node, Extension(caller): Extension<Caller>) -> Res
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Vec<ListedToken>> {
+pub(super) async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Vec<ListedToken>> {
     Json(visible(&node, &caller))
 }
 
@@ -101,7 +95,7 @@ fn visible(node: &AdminParts, caller: &Caller) -> Vec<ListedToken> {
     tokens.into_iter().map(ListedToken::from).collect()
 }
 
-async fn revoke(
+pub(super) async fn revoke(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(id): Path<String>,

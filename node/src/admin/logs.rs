@@ -1,7 +1,6 @@
 //! `GET /v1/logs`: returns the lines that plugins have logged, on all brokers.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -11,30 +10,21 @@ use axum::{Extension, Json};
 use millstream_api::logs::{LogLine, Logs, LogsParameters, LogsPosition};
 use millstream_pipelines::LogsQuery;
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
-use tokio::sync::Semaphore;
 
 use super::extract::Query;
 use super::gate::Caller;
 use super::parts::AdminParts;
-use super::route::{self, Routes};
+use super::permits::WAITERS_MAX;
 use super::viewer::Viewer;
 use super::{Node, failed};
 
-/// The limit for requests that wait for lines. Each occupies one of the requests that the listener answers at a time.
-const WAITERS_MAX: usize = 16;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often the brokers are queried for a request that waits.
 const POLL: Duration = Duration::from_millis(250);
 const NEWEST: usize = 100;
 
-pub(super) fn routes() -> Routes {
-    let waiters = Arc::new(Semaphore::new(WAITERS_MAX));
-    Routes::default().serve(route::LOGS, logs).with(&waiters)
-}
-
-async fn logs(
+pub(super) async fn logs(
     State(node): Node,
-    Extension(waiters): Extension<Arc<Semaphore>>,
     Extension(caller): Extension<Caller>,
     Query(parameters): Query<LogsParameters>,
 ) -> Result<Json<Logs>, Response> {
@@ -56,7 +46,7 @@ async fn logs(
     if wait_ms == 0 || !answer.lines.is_empty() {
         return Ok(Json(answer));
     }
-    let Ok(_permit) = waiters.try_acquire() else {
+    let Ok(_permit) = node.permits.log_waiters.try_acquire() else {
         let message =
             format!("{WAITERS_MAX} requests wait for lines already: try again later, or without wait_ms");
         return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));

@@ -12,8 +12,8 @@ use millstream_pipelines::{
 use millstream_registry::Registry;
 use millstream_runtime::schemas::SchemaSource;
 
-use super::records::RecordPermits;
-use super::running_replays::RunningReplays;
+use super::dead_letters::summary::Summaries;
+use super::permits::Permits;
 use crate::broker_backend::snapshot_of;
 use crate::metrics::NodeMetrics;
 
@@ -75,8 +75,8 @@ pub struct AdminParts {
     pub queries: Arc<ClusterQueries>,
     pub(crate) limits: Arc<Limits>,
     pub(super) sandbox: Arc<Sandbox>,
-    pub(super) records: Arc<RecordPermits>,
-    pub(super) replays: Arc<RunningReplays>,
+    pub(super) permits: Arc<Permits>,
+    pub(super) summaries: Arc<Summaries>,
     pub(crate) metrics: Arc<NodeMetrics>,
     pub registry: Arc<Registry>,
     /// The registry that a worker uses in place of the topic `_schemas`.
@@ -99,8 +99,8 @@ impl AdminParts {
             queries,
             limits,
             sandbox,
-            records: Arc::default(),
-            replays: Arc::default(),
+            permits: Arc::default(),
+            summaries: Arc::default(),
             metrics,
             registry,
             named_registry: None,

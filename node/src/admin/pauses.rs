@@ -11,32 +11,19 @@ use serde::Deserialize;
 use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::owner::FromOwner;
-use super::route::{self, Routes};
 use super::team_access::permit_topics;
 use super::viewer::{NEEDS_INPUTS, NOW, Viewer};
 use super::{Node, pipeline_failed};
 
 /// The pipeline or the stage that a path names.
 #[derive(Debug, Deserialize)]
-struct Part {
+pub(super) struct Part {
     pipeline: String,
     /// None stands for the whole pipeline.
     stage: Option<String>,
 }
 
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::PAUSE, pause)
-        .serve(route::RESUME, resume)
-        .serve(route::RESET, reset)
-        .serve(route::FLUSH, flush)
-        .serve(route::PAUSE_STAGE, pause)
-        .serve(route::RESUME_STAGE, resume)
-        .serve(route::FLUSH_STAGE, flush)
-        .serve(route::RESET_STAGE, reset)
-}
-
-async fn pause(
+pub(super) async fn pause(
     State(node): Node,
     owner: Option<Extension<FromOwner>>,
     named: Path<Part>,
@@ -44,7 +31,7 @@ async fn pause(
     set_paused(State(node), owner.is_some(), named, true).await
 }
 
-async fn resume(
+pub(super) async fn resume(
     State(node): Node,
     owner: Option<Extension<FromOwner>>,
     named: Path<Part>,
@@ -66,7 +53,7 @@ async fn set_paused(
     outcome.map(Json).map_err(pipeline_failed)
 }
 
-async fn flush(
+pub(super) async fn flush(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(Part { pipeline, stage }): Path<Part>,
@@ -87,7 +74,7 @@ async fn flush(
     flushed.map(Json).map_err(pipeline_failed)
 }
 
-async fn reset(
+pub(super) async fn reset(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(Part { pipeline, stage }): Path<Part>,

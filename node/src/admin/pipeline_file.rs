@@ -12,29 +12,21 @@ use serde_json::Value;
 use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::hidden_names::HiddenNames;
-use super::route::{self, Routes};
 use super::team_access::permit_check;
 use super::typed::Encoded;
 use super::{Node, Refused, pipeline_failed, refused};
 
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::PIPELINE_FILE, file)
-        .serve(route::PIPELINE_SCHEMA, schema)
-        .serve(route::TRY_STAGE, try_stage)
-}
-
-async fn file(State(node): Node, Path(name): Path<String>) -> Result<Json<AppliedFile>, Response> {
+pub(super) async fn file(State(node): Node, Path(name): Path<String>) -> Result<Json<AppliedFile>, Response> {
     node.pipelines.applied_file(&name).map(Json).map_err(pipeline_failed)
 }
 
-async fn schema() -> Result<Json<Value>, Refused> {
+pub(super) async fn schema() -> Result<Json<Value>, Refused> {
     // This reads the sections of all built-in components, which may not be in memory yet.
     let schema = tokio::task::spawn_blocking(|| PluginSchemas::of_builtins().into_schema()).await;
     schema.map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
-async fn try_stage(
+pub(super) async fn try_stage(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     JsonBody(request): JsonBody<TrialRequest>,

@@ -14,7 +14,6 @@ use super::extract::{JsonBody, Query};
 use super::gate::Caller;
 use super::hidden_names::HiddenNames;
 use super::pipeline_access::subjects_declared_by;
-use super::route::{self, Routes};
 use super::team_access::permit_file;
 use super::typed::Encoded;
 use super::{AdminParts, Node, Refused, pipeline_failed, refused};
@@ -22,11 +21,7 @@ use super::{AdminParts, Node, Refused, pipeline_failed, refused};
 /// Most bytes of the files that come before the planned one.
 const EARLIER_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-pub(super) fn routes() -> Routes {
-    Routes::default().serve(route::PLAN, plan)
-}
-
-async fn plan(
+pub(super) async fn plan(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(parameters): Query<ApplyParameters>,

@@ -9,11 +9,11 @@
 
 mod body;
 mod conditions;
-mod follow;
+pub(super) mod follow;
 pub(super) mod lane;
 pub(super) mod page;
 pub(super) mod schemas;
-mod search;
+pub(super) mod search;
 pub(super) mod select;
 pub(super) mod send;
 pub(super) mod shown;
@@ -33,8 +33,6 @@ use millstream_broker::clock::SystemClock;
 use millstream_client::TopicClient;
 use millstream_record::Compression;
 use serde::Serialize;
-use tokio::sync::Semaphore;
-use tokio_util::task::TaskTracker;
 
 pub(super) use self::body::record_bytes;
 use self::lane::{Lane, lanes};
@@ -45,50 +43,11 @@ use self::shown::Shown;
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
-use super::route::{self, Routes};
 use super::{Node, Refused, refused};
 
 /// The records of a page, by default and at most.
 const PAGE_RECORDS: usize = 50;
 const PAGE_RECORDS_MAX: usize = 500;
-/// The limit for searches and exports at a time.
-const SCANS_MAX: usize = 4;
-/// The limit for topics that are followed. Each occupies one of the requests that the listener answers at a time.
-const FOLLOWS_MAX: usize = 16;
-
-/// The permits that all requests for records share.
-pub(super) struct RecordPermits {
-    scans: Arc<Semaphore>,
-    scan_tasks: TaskTracker,
-    follows: Arc<Semaphore>,
-    /// All searches and exports together decode on one thread at a time.
-    scan_threads: Arc<Semaphore>,
-    /// All other requests decode on two.
-    page_threads: Arc<Semaphore>,
-}
-
-impl Default for RecordPermits {
-    fn default() -> Self {
-        let permits = |count| Arc::new(Semaphore::new(count));
-        Self {
-            scans: permits(SCANS_MAX),
-            scan_tasks: TaskTracker::new(),
-            follows: permits(FOLLOWS_MAX),
-            scan_threads: permits(1),
-            page_threads: permits(2),
-        }
-    }
-}
-
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::READ_RECORDS, read_page)
-        .serve(route::READ_RECORD, read_one)
-        .serve(route::SEND_RECORDS, send_records)
-        .serve(route::FOLLOW, follow::follow)
-        .serve(route::SEARCH, search::search)
-        .serve(route::EXPORT, search::export)
-}
 
 /// Opens a topic as the caller.
 pub(super) async fn open(node: &AdminParts, caller: &Caller, name: &str) -> Result<TopicClient, Refused> {
@@ -98,10 +57,10 @@ pub(super) async fn open(node: &AdminParts, caller: &Caller, name: &str) -> Resu
 
 /// Returns a reader for pages.
 pub(super) fn reader(node: &AdminParts, topic: TopicClient) -> Reader {
-    Reader::for_pages(topic, Arc::clone(&node.records.page_threads))
+    Reader::for_pages(topic, Arc::clone(&node.permits.page_threads))
 }
 
-async fn read_page(
+pub(super) async fn read_page(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
@@ -117,7 +76,7 @@ async fn read_page(
     Ok(Json(RecordPage { records: page.items, older, newer, is_newest }))
 }
 
-async fn read_one(
+pub(super) async fn read_one(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path((name, partition, offset)): Path<(String, i32, i64)>,
@@ -129,7 +88,7 @@ async fn read_one(
     page.items.pop().map(Json).ok_or_else(|| no_record(partition, offset))
 }
 
-async fn send_records(
+pub(super) async fn send_records(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,

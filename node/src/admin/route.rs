@@ -2,147 +2,147 @@
 //! this table, and each route has its path and its types in `millstream_api::route`.
 //! The [`Gate`] checks each request before its body is read.
 
-use std::marker::PhantomData;
 use std::sync::Arc;
 
 use axum::handler::Handler;
 use axum::http::StatusCode;
 use axum::routing::{MethodFilter, MethodRouter, on};
-use axum::{Extension, Router, middleware};
+use axum::{Router, middleware};
 use millstream_api::openapi::{self, Description};
 use millstream_api::route::{self as api, Endpoint, Method};
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 
-use super::body;
 use super::gate::{self, Gate};
 use super::parts::AdminParts;
 use super::typed::Handles;
+use super::{
+    acls, body, cluster, dead_letters, demo, graph, groups, health, history, limits, login, logs, metrics,
+    pauses, pipeline_file, plan, records, session, state, tap, topics, uploads, users, versions,
+};
 
-pub(super) const HEALTHZ: Guarded<api::Healthz> = needs(Needs::Nothing);
-pub(super) const READYZ: Guarded<api::Readyz> = needs(Needs::Nothing);
-pub(super) const METRICS: Guarded<api::Metrics> = needs(DESCRIBE);
-pub(super) const OPENAPI: Guarded<api::GetOpenApi> = needs(Needs::Login);
-pub(super) const STATUS: Guarded<api::GetStatus> = needs(WATCH);
-/// The handlers require DESCRIBE on the selected things, and leave out the others.
-pub(super) const HISTORY: Guarded<api::GetHistory> = needs(Needs::Login);
-pub(super) const TRAFFIC: Guarded<api::GetTraffic> = needs(Needs::Login);
-pub(super) const GRAPH: Guarded<api::GetGraph> = needs(Needs::Pipeline(Operation::Describe));
-/// The handler also requires the permissions for everything that the demo uses.
-pub(super) const START_DEMO: Guarded<api::StartDemo> = needs(AUTHOR);
-/// The handler also requires DELETE on the demo's topics.
-pub(super) const REMOVE_DEMO: Guarded<api::RemoveDemo> = needs(Needs::Pipeline(Operation::Delete));
-pub(super) const LOGS: Guarded<api::GetLogs> = needs(WATCH);
-/// The handler also requires READ on the topics whose records it shows.
-pub(super) const TAP: Guarded<api::Tap> = needs(WATCH);
-pub(super) const STATE: Guarded<api::ListState> = needs(WATCH);
-/// The handler also requires READ on the topics that the stage reads.
-pub(super) const STORE: Guarded<api::ReadStore> = needs(WATCH);
-pub(super) const TOPICS: Guarded<api::ListTopics> = needs(DESCRIBE);
-pub(super) const GROWTH: Guarded<api::CheckGrowth> = needs(WATCH);
+pub(super) fn routes() -> Routes {
+    pipeline_routes().merge(broker_routes())
+}
 
-/// The handler leaves out the topics that the client may not describe.
-pub(super) const TOPIC_LIST: Guarded<api::SearchTopics> = needs(Needs::Login);
-/// The handler requires CREATE on the topic in the body.
-pub(super) const CREATE_TOPIC: Guarded<api::CreateTopic> = needs(Needs::Login);
-pub(super) const TOPIC: Guarded<api::GetTopic> = needs(Needs::Topic(Operation::Describe));
-pub(super) const DELETE_TOPIC: Guarded<api::DeleteTopic> = needs(Needs::Topic(Operation::Delete));
-pub(super) const TOPIC_SETTINGS: Guarded<api::GetTopicSettings> =
-    needs(Needs::Topic(Operation::DescribeConfigs));
-pub(super) const CHANGE_TOPIC_SETTINGS: Guarded<api::ChangeTopicSettings> =
-    needs(Needs::Topic(Operation::AlterConfigs));
-pub(super) const ADD_PARTITIONS: Guarded<api::AddPartitions> = needs(Needs::Topic(Operation::Alter));
+/// Returns the routes that a worker serves, too.
+pub(super) fn pipeline_routes() -> Routes {
+    Routes::default()
+        .serve(api::Healthz, Needs::Nothing, super::is_alive)
+        .serve(api::Readyz, Needs::Nothing, super::is_ready)
+        .serve(api::Metrics, DESCRIBE, metrics::metrics)
+        .serve(api::GetOpenApi, Needs::Login, super::openapi)
+        .serve(api::GetStatus, WATCH, super::status)
+        // The handlers require DESCRIBE on the selected things, and leave out the others.
+        .serve(api::GetHistory, Needs::Login, history::history)
+        .serve(api::GetTraffic, Needs::Login, history::traffic)
+        .serve(api::GetGraph, Needs::Pipeline(Operation::Describe), graph::graph)
+        .serve(api::GetLogs, WATCH, logs::logs)
+        // The handler also requires READ on the topics whose records it shows.
+        .serve(api::Tap, WATCH, tap::tap)
+        .serve(api::ListState, WATCH, state::list)
+        // The handler also requires READ on the topics that the stage reads.
+        .serve(api::ReadStore, WATCH, state::entries)
+        .serve(api::ListTopics, DESCRIBE, super::topics)
+        .serve(api::CheckGrowth, WATCH, super::growth)
+        // The handler leaves out the topics that the client may not describe.
+        .serve(api::SearchTopics, Needs::Login, topics::list)
+        .serve(api::GetTopic, Needs::Topic(Operation::Describe), topics::describe)
+        .serve(api::GetTopicSettings, Needs::Topic(Operation::DescribeConfigs), topics::settings::describe)
+        // The brokers leave out the groups that the client may not list.
+        .serve(api::ListGroups, Needs::Login, groups::list)
+        .serve(api::GetGroup, Needs::Group(Operation::Describe), groups::describe)
+        .serve(api::ReadRecords, CONSUME, records::read_page)
+        .serve(api::ReadRecord, CONSUME, records::read_one)
+        .serve(api::FollowTopic, CONSUME, records::follow::follow)
+        .serve(api::SearchTopic, CONSUME, records::search::search)
+        .serve(api::ExportTopic, CONSUME, records::search::export)
+        .serve_large(api::SendRecords, PRODUCE, Body::Records, records::send_records)
+        // The handler leaves out the topics that the client may not read.
+        .serve(api::ListLetterTopics, Needs::Login, dead_letters::list_topics)
+        .serve(api::GetLetterTopic, CONSUME, dead_letters::describe_topic)
+        .serve(api::ListLetters, CONSUME, dead_letters::list_letters)
+        // The brokers also require READ on the group that remembers replays, and WRITE on the topics of the records.
+        .serve_large(api::ReplayLetters, CONSUME, Body::Records, dead_letters::requests::replay)
+        .serve(api::ListUploads, DESCRIBE, uploads::list)
+        .serve_large(api::Upload, AUTHOR, Body::Component, uploads::upload)
+        .serve_large(api::AddUpload, AUTHOR, Body::Component, uploads::add)
+        .serve(api::InspectUpload, AUTHOR, uploads::inspect)
+        .serve(api::GetPipelineSchema, Needs::Login, pipeline_file::schema)
+        // The file has the configurations of plugins, and the values of variables.
+        .serve(api::GetPipelineFile, Needs::Pipeline(Operation::Read), pipeline_file::file)
+        .serve(api::ListPipelines, WATCH, super::pipelines)
+        // The handler also requires the permissions for everything that the pipeline in the body uses.
+        .serve(api::Apply, AUTHOR, super::apply)
+        .serve(api::Validate, AUTHOR, super::validate)
+        .serve(api::CheckConnections, AUTHOR, super::check_connections)
+        .serve(api::TryStage, AUTHOR, pipeline_file::try_stage)
+        .serve_large(api::PlanPipeline, AUTHOR, Body::WithComponents, plan::plan)
+        .serve(api::DeletePipeline, Needs::Pipeline(Operation::Delete), super::remove)
+        .serve(api::Pause, CHANGE, pauses::pause)
+        .serve(api::Resume, CHANGE, pauses::resume)
+        .serve(api::Flush, Needs::PipelineAndTopics, pauses::flush)
+        .serve(api::Reset, Needs::PipelineAndTopics, pauses::reset)
+        .serve(api::PauseStage, CHANGE, pauses::pause)
+        .serve(api::FlushStage, Needs::PipelineAndTopics, pauses::flush)
+        .serve(api::ResumeStage, CHANGE, pauses::resume)
+        .serve(api::ResetStage, Needs::PipelineAndTopics, pauses::reset)
+        .serve(api::ListVersions, WATCH, versions::list)
+        .serve(api::Deploy, Needs::PipelineAndTopics, versions::deploy)
+        .serve(api::RollBack, Needs::PipelineAndTopics, versions::roll_back)
+        .serve(api::Promote, Needs::PipelineAndTopics, versions::promote)
+        .serve(api::Approve, Needs::PipelineAndTopics, versions::approve)
+        .serve(api::Reject, CHANGE, versions::reject)
+        // The handler leaves out what the client may not see. `limits set` reads this first, and its refusal must name ALTER.
+        .serve(api::ListLimits, Needs::Login, limits::list)
+        .serve(api::SetLimits, ALTER, limits::set)
+        .serve(api::DeleteLimits, ALTER, limits::delete)
+        .serve(api::GetSession, Needs::OptionalLogin, session::session)
+}
 
-/// The brokers leave out the groups that the client may not list.
-pub(super) const GROUPS: Guarded<api::ListGroups> = needs(Needs::Login);
-pub(super) const GROUP: Guarded<api::GetGroup> = needs(Needs::Group(Operation::Describe));
-pub(super) const DELETE_GROUP: Guarded<api::DeleteGroup> = needs(Needs::Group(Operation::Delete));
-/// The handler also requires READ on the topics.
-pub(super) const RESET_GROUP: Guarded<api::ResetGroup> = needs(Needs::Group(Operation::Read));
-
-pub(super) const READ_RECORDS: Guarded<api::ReadRecords> = needs(CONSUME);
-pub(super) const READ_RECORD: Guarded<api::ReadRecord> = needs(CONSUME);
-pub(super) const FOLLOW: Guarded<api::FollowTopic> = needs(CONSUME);
-pub(super) const SEARCH: Guarded<api::SearchTopic> = needs(CONSUME);
-pub(super) const EXPORT: Guarded<api::ExportTopic> = needs(CONSUME);
-pub(super) const SEND_RECORDS: Guarded<api::SendRecords> =
-    Guarded { body: Some(Body::Records), ..needs(PRODUCE) };
-
-/// The handler leaves out the topics that the client may not read.
-pub(super) const LETTER_TOPICS: Guarded<api::ListLetterTopics> = needs(Needs::Login);
-pub(super) const LETTER_TOPIC: Guarded<api::GetLetterTopic> = needs(CONSUME);
-pub(super) const LETTERS: Guarded<api::ListLetters> = needs(CONSUME);
-/// The brokers also require READ on the group that remembers replays, and WRITE on the topics of the records.
-pub(super) const REPLAY: Guarded<api::ReplayLetters> =
-    Guarded { body: Some(Body::Records), ..needs(CONSUME) };
-
-pub(super) const PLUGINS: Guarded<api::ListUploads> = needs(DESCRIBE);
-pub(super) const UPLOAD: Guarded<api::Upload> = Guarded { body: Some(Body::Component), ..needs(AUTHOR) };
-pub(super) const ADD_UPLOAD: Guarded<api::AddUpload> =
-    Guarded { body: Some(Body::Component), ..needs(AUTHOR) };
-pub(super) const INSPECT: Guarded<api::InspectUpload> = needs(AUTHOR);
-
-pub(super) const PIPELINE_SCHEMA: Guarded<api::GetPipelineSchema> = needs(Needs::Login);
-/// The file has the configurations of plugins, and the values of variables.
-pub(super) const PIPELINE_FILE: Guarded<api::GetPipelineFile> = needs(Needs::Pipeline(Operation::Read));
-pub(super) const PIPELINES: Guarded<api::ListPipelines> = needs(WATCH);
-/// The handler also requires the permissions for everything that the pipeline in the body uses.
-pub(super) const APPLY: Guarded<api::Apply> = needs(AUTHOR);
-pub(super) const VALIDATE: Guarded<api::Validate> = needs(AUTHOR);
-pub(super) const CHECK_CONNECTIONS: Guarded<api::CheckConnections> = needs(AUTHOR);
-pub(super) const TRY_STAGE: Guarded<api::TryStage> = needs(AUTHOR);
-pub(super) const PLAN: Guarded<api::PlanPipeline> =
-    Guarded { body: Some(Body::WithComponents), ..needs(AUTHOR) };
-pub(super) const REMOVE: Guarded<api::DeletePipeline> = needs(Needs::Pipeline(Operation::Delete));
-
-pub(super) const PAUSE: Guarded<api::Pause> = needs(CHANGE);
-pub(super) const RESUME: Guarded<api::Resume> = needs(CHANGE);
-pub(super) const FLUSH: Guarded<api::Flush> = needs(Needs::PipelineAndTopics);
-pub(super) const RESET: Guarded<api::Reset> = needs(Needs::PipelineAndTopics);
-pub(super) const PAUSE_STAGE: Guarded<api::PauseStage> = needs(CHANGE);
-pub(super) const FLUSH_STAGE: Guarded<api::FlushStage> = needs(Needs::PipelineAndTopics);
-pub(super) const RESUME_STAGE: Guarded<api::ResumeStage> = needs(CHANGE);
-pub(super) const RESET_STAGE: Guarded<api::ResetStage> = needs(Needs::PipelineAndTopics);
-
-pub(super) const VERSIONS: Guarded<api::ListVersions> = needs(WATCH);
-pub(super) const DEPLOY: Guarded<api::Deploy> = needs(Needs::PipelineAndTopics);
-pub(super) const ROLL_BACK: Guarded<api::RollBack> = needs(Needs::PipelineAndTopics);
-pub(super) const PROMOTE: Guarded<api::Promote> = needs(Needs::PipelineAndTopics);
-pub(super) const APPROVE: Guarded<api::Approve> = needs(Needs::PipelineAndTopics);
-pub(super) const REJECT: Guarded<api::Reject> = needs(CHANGE);
-
-/// The handler leaves out what the client may not see. `limits set` reads this first, and its refusal must name ALTER.
-pub(super) const LIMITS: Guarded<api::ListLimits> = needs(Needs::Login);
-pub(super) const SET_LIMITS: Guarded<api::SetLimits> = needs(ALTER);
-pub(super) const DELETE_LIMITS: Guarded<api::DeleteLimits> = needs(ALTER);
-
-pub(super) const CLUSTER: Guarded<api::GetCluster> = needs(DESCRIBE);
-pub(super) const START_MOVES: Guarded<api::StartMoves> = needs(ALTER);
-pub(super) const CANCEL_MOVES: Guarded<api::CancelMoves> = needs(ALTER);
-pub(super) const PLAN_MOVES: Guarded<api::PlanMoves> = needs(DESCRIBE);
-pub(super) const LIFT_THROTTLE: Guarded<api::LiftThrottle> = needs(ALTER);
-pub(super) const ELECT: Guarded<api::Elect> = needs(ALTER);
-pub(super) const REMOVE_BROKER: Guarded<api::RemoveBroker> = needs(ALTER);
-pub(super) const CONTROLLERS: Guarded<api::GetControllers> = needs(DESCRIBE);
-pub(super) const CHOOSE_CONTROLLERS: Guarded<api::ChooseControllers> = needs(ALTER);
-/// An invitation lets a new broker join, and a broker can read and change everything. So ALTER is not enough.
-pub(super) const INVITE: Guarded<api::Invite> = needs(Needs::Cluster(Operation::ClusterAction));
-
-pub(super) const SESSION: Guarded<api::GetSession> = needs(Needs::OptionalLogin);
-pub(super) const LOG_IN: Guarded<api::LogIn> = needs(Needs::Login);
-pub(super) const LOG_OUT: Guarded<api::LogOut> = needs(Needs::Login);
-/// For tokens of other users, the handlers also require ALTER on the cluster.
-pub(super) const TOKENS: Guarded<api::ListTokens> = needs(Needs::Login);
-pub(super) const REVOKE_TOKEN: Guarded<api::RevokeToken> = needs(Needs::Login);
-
-pub(super) const USERS: Guarded<api::ListUsers> = needs(DESCRIBE);
-pub(super) const CREATE_USER: Guarded<api::CreateUser> = needs(ALTER);
-pub(super) const SET_PASSWORD: Guarded<api::SetPassword> = needs(ALTER);
-pub(super) const DELETE_USER: Guarded<api::DeleteUser> = needs(ALTER);
-
-pub(super) const ACLS: Guarded<api::ListAcls> = needs(DESCRIBE);
-pub(super) const ADD_ACLS: Guarded<api::AddAcls> = needs(ALTER);
-pub(super) const REMOVE_ACLS: Guarded<api::RemoveAcls> = needs(ALTER);
+/// Returns the routes that a worker refuses.
+pub(super) fn broker_routes() -> Routes {
+    Routes::default()
+        // The handler also requires the permissions for everything that the demo uses.
+        .serve(api::StartDemo, AUTHOR, demo::start)
+        // The handler also requires DELETE on the demo's topics.
+        .serve(api::RemoveDemo, Needs::Pipeline(Operation::Delete), demo::remove)
+        // The handler requires CREATE on the topic in the body.
+        .serve(api::CreateTopic, Needs::Login, topics::changes::create)
+        .serve(api::DeleteTopic, Needs::Topic(Operation::Delete), topics::changes::delete)
+        .serve(
+            api::ChangeTopicSettings,
+            Needs::Topic(Operation::AlterConfigs),
+            topics::changes::change_settings,
+        )
+        .serve(api::AddPartitions, Needs::Topic(Operation::Alter), topics::changes::add_partitions)
+        .serve(api::DeleteGroup, Needs::Group(Operation::Delete), groups::changes::delete)
+        // The handler also requires READ on the topics.
+        .serve(api::ResetGroup, Needs::Group(Operation::Read), groups::changes::reset)
+        .serve(api::GetCluster, DESCRIBE, health::health)
+        .serve(api::StartMoves, ALTER, cluster::start)
+        .serve(api::CancelMoves, ALTER, cluster::cancel)
+        .serve(api::PlanMoves, DESCRIBE, cluster::plan)
+        .serve(api::LiftThrottle, ALTER, cluster::lift_throttle)
+        .serve(api::Elect, ALTER, cluster::elect)
+        .serve(api::RemoveBroker, ALTER, cluster::remove)
+        .serve(api::GetControllers, DESCRIBE, cluster::controllers)
+        .serve(api::ChooseControllers, ALTER, cluster::choose_controllers)
+        // An invitation lets a new broker join, and a broker can read and change everything. So ALTER is not enough.
+        .serve(api::Invite, Needs::Cluster(Operation::ClusterAction), cluster::invite)
+        .serve(api::LogIn, Needs::Login, login::log_in)
+        .serve(api::LogOut, Needs::Login, login::log_out)
+        // For tokens of other users, the handlers also require ALTER on the cluster.
+        .serve(api::ListTokens, Needs::Login, login::list)
+        .serve(api::RevokeToken, Needs::Login, login::revoke)
+        .serve(api::ListUsers, DESCRIBE, users::list)
+        .serve(api::CreateUser, ALTER, users::create)
+        .serve(api::SetPassword, ALTER, users::set_password)
+        .serve(api::DeleteUser, ALTER, users::delete)
+        .serve(api::ListAcls, DESCRIBE, acls::list)
+        .serve(api::AddAcls, ALTER, acls::add)
+        .serve(api::RemoveAcls, ALTER, acls::remove)
+}
 
 /// The permission to read the state of the cluster.
 const DESCRIBE: Needs = Needs::Cluster(Operation::Describe);
@@ -225,18 +225,6 @@ enum Body {
     WithComponents,
 }
 
-/// The route `E`, with the permission that requests need.
-pub(super) struct Guarded<E> {
-    needs: Needs,
-    /// None if the method decides.
-    body: Option<Body>,
-    endpoint: PhantomData<E>,
-}
-
-const fn needs<E>(needs: Needs) -> Guarded<E> {
-    Guarded { needs, body: None, endpoint: PhantomData }
-}
-
 /// A route that is served.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Route {
@@ -258,29 +246,33 @@ impl Route {
 pub(super) struct Routes(Vec<(Route, MethodRouter<AdminParts>)>);
 
 impl Routes {
-    pub(super) fn serve<E: Endpoint, H, T, Args>(mut self, route: Guarded<E>, handler: H) -> Self
+    fn serve<E: Endpoint, H, T: 'static, Args>(self, route: E, needs: Needs, handler: H) -> Self
     where
         H: Handler<T, AdminParts> + Handles<E, Args>,
-        T: 'static,
     {
-        let method = filter_of(E::METHOD);
         let body = if matches!(E::METHOD, Method::Post | Method::Put) { Body::Json } else { Body::Unread };
-        let body = route.body.unwrap_or(body);
-        self.0.push((Route { description: E::description(), needs: route.needs, body }, on(method, handler)));
+        self.serve_large(route, needs, body, handler)
+    }
+
+    /// Adds a route whose body has other limits than JSON has.
+    fn serve_large<E: Endpoint, H, T: 'static, Args>(
+        mut self,
+        _: E,
+        needs: Needs,
+        body: Body,
+        handler: H,
+    ) -> Self
+    where
+        H: Handler<T, AdminParts> + Handles<E, Args>,
+    {
+        self.0
+            .push((Route { description: E::description(), needs, body }, on(filter_of(E::METHOD), handler)));
         self
     }
 
     /// Returns the OpenAPI document of these routes.
     pub(super) fn openapi(&self) -> serde_json::Value {
         openapi::document(self.0.iter().map(|(route, _)| (route.description, route.needs.text())).collect())
-    }
-
-    /// Passes a value to all handlers that were added before.
-    pub(super) fn with<E: Clone + Send + Sync + 'static>(self, shared: &E) -> Self {
-        let pass = |(route, handler): (Route, MethodRouter<AdminParts>)| {
-            (route, handler.route_layer(Extension(shared.clone())))
-        };
-        Self(self.0.into_iter().map(pass).collect())
     }
 
     /// Replaces each handler by a refusal.
@@ -338,12 +330,12 @@ mod tests {
     use super::*;
 
     fn all() -> Vec<Route> {
-        super::super::routes().0.into_iter().map(|(route, _)| route).collect()
+        routes().0.into_iter().map(|(route, _)| route).collect()
     }
 
     #[test]
     fn the_openapi_document_has_each_route_and_no_other() {
-        let document = super::super::routes().openapi();
+        let document = routes().openapi();
         for Route { description: Description { id, method, path, .. }, .. } in all() {
             let method = format!("{method:?}").to_lowercase();
             assert_eq!(document["paths"][path][&method]["operationId"], id, "{method} {path}");

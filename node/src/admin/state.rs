@@ -1,7 +1,5 @@
 //! Routes that read the state of stages, from all brokers.
 
-use std::sync::Arc;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -17,24 +15,20 @@ use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{StateEntries, StateScan, StoreId};
 use millstream_runtime::state::StateEntry;
 use serde::Deserialize;
-use tokio::sync::Semaphore;
 
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
-use super::route::{self, Routes};
 use super::viewer::NOW;
 use super::{Node, Refused, refused};
 
-/// The number of reads that are answered at a time. Others wait, because each needs memory for its entries.
-const READS_MAX: usize = 8;
 /// Most entries of an answer.
 const ENTRIES_MAX: usize = 1000;
 const ENTRIES: usize = 100;
 const STORE_NAME_BYTES_MAX: usize = 100;
 
 #[derive(Debug, Deserialize)]
-struct StorePath {
+pub(super) struct StorePath {
     pipeline: String,
     stage: String,
     store: String,
@@ -47,12 +41,7 @@ enum Wanted {
     Entries { prefix: Vec<u8>, after: Option<EntryPosition>, at_most: usize },
 }
 
-pub(super) fn routes() -> Routes {
-    let reads = Arc::new(Semaphore::new(READS_MAX));
-    Routes::default().serve(route::STATE, list).serve(route::STORE, entries).with(&reads)
-}
-
-async fn list(
+pub(super) async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(selection): Query<StateParameters>,
@@ -84,17 +73,16 @@ fn stages_of(
     Ok(stages)
 }
 
-async fn entries(
+pub(super) async fn entries(
     State(node): Node,
     Extension(caller): Extension<Caller>,
-    Extension(reads): Extension<Arc<Semaphore>>,
     Path(StorePath { pipeline, stage, store }): Path<StorePath>,
     Query(parameters): Query<StoreParameters>,
 ) -> Result<Json<StorePage>, Response> {
     let store = StoreId { of: StageId { pipeline, stage }, store };
     permit(&node, &caller, &store)?;
     let wanted = Wanted::new(parameters)?;
-    let _turn = reads.acquire().await.expect("the semaphore is never closed");
+    let _turn = node.permits.state_reads.acquire().await.expect("the semaphore is never closed");
     let read = match wanted {
         Wanted::Key(key) => {
             let read = node.queries.state_get(store, key).await;

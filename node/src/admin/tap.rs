@@ -14,37 +14,29 @@ use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{ClusterQueries, ClusterTap, TapUpdate};
 use millstream_runtime::stage::{TapError, TapFilter, TapSide};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::extract::Query;
 use super::gate::{Caller, Login};
 use super::parts::AdminParts;
+use super::permits::TAPS_MAX;
 use super::pipeline_access::shown_by;
 use super::records::schemas::RecordSchemas;
-use super::route::{self, Routes};
 use super::{Node, Refused, failed, refused};
 
-/// The limit for open taps. Each tap occupies one of the requests that the listener answers at a time.
-const TAPS_MAX: usize = 16;
 /// The limits for the decoded JSON of a key or a value, and of an update. Further records are only shown as bytes.
 const JSON_BYTES_MAX: usize = 64 << 10;
 const UPDATE_BYTES_MAX: usize = 16 << 20;
 
-pub(super) fn routes() -> Routes {
-    let permits = Arc::new(Semaphore::new(TAPS_MAX));
-    Routes::default().serve(route::TAP, tap).with(&permits)
-}
-
-async fn tap(
+pub(super) async fn tap(
     State(node): Node,
-    Extension(permits): Extension<Arc<Semaphore>>,
     Extension(caller): Extension<Caller>,
     Query(parameters): Query<TapParameters>,
 ) -> Result<Response, Response> {
     let schemas = RecordSchemas::new(&node, &caller);
     let reader = Reader::new(node.clone(), caller, &parameters)?;
     let TapParameters { pipeline, stage, side, partition, key, value_contains, fate } = parameters;
-    let Ok(permit) = permits.try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(&node.permits.taps).try_acquire_owned() else {
         let message = format!("{TAPS_MAX} taps are open already: close one");
         return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));
     };

@@ -16,7 +16,6 @@ use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::page::Page;
 use super::parts::Host;
-use super::route::{self, Routes};
 use super::stage_names::StageNames;
 use super::survey::{Partitions, Survey};
 use super::{Node, Refused, refused};
@@ -24,15 +23,7 @@ use super::{Node, Refused, refused};
 /// The beginning of the names of internal topics, and of those with the state of pipelines.
 const INTERNAL_PREFIX: &str = "__";
 
-/// Returns the routes that only read. A worker serves them too.
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::TOPIC_LIST, list)
-        .serve(route::TOPIC, describe)
-        .serve(route::TOPIC_SETTINGS, settings::describe)
-}
-
-async fn list(
+pub(super) async fn list(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(parameters): Query<TopicListParameters>,
@@ -67,7 +58,7 @@ async fn list(
     Ok(Json(TopicList { topics: topics.collect(), total, internal_left_out: found - total, silent_brokers }))
 }
 
-async fn describe(
+pub(super) async fn describe(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,

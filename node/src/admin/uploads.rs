@@ -10,22 +10,13 @@ use millstream_api::plugins::{InspectedPlugin, SIGNATURE_HEADER, StoredPlugin, p
 use millstream_pipelines::PluginStoreError;
 
 use super::extract::Path;
-use super::route::{self, Routes};
 use super::{AdminParts, Node, Refused, check_failed, refused};
 
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::PLUGINS, list)
-        .serve(route::UPLOAD, upload)
-        .serve(route::ADD_UPLOAD, add)
-        .serve(route::INSPECT, inspect)
-}
-
-async fn list(State(node): Node) -> Result<Json<Vec<StoredPlugin>>, Refused> {
+pub(super) async fn list(State(node): Node) -> Result<Json<Vec<StoredPlugin>>, Refused> {
     node.uploads.list().map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
-async fn upload(
+pub(super) async fn upload(
     State(node): Node,
     Path(sha256): Path<String>,
     headers: HeaderMap,
@@ -35,7 +26,11 @@ async fn upload(
 }
 
 /// For clients that can't compute a sha-256, such as browsers on a page without TLS.
-async fn add(State(node): Node, headers: HeaderMap, body: Bytes) -> Result<Json<StoredPlugin>, Refused> {
+pub(super) async fn add(
+    State(node): Node,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<StoredPlugin>, Refused> {
     store(node, None, &headers, body).await.map(Json)
 }
 
@@ -58,7 +53,10 @@ async fn store(
     stored.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?.map_err(store_failed)
 }
 
-async fn inspect(State(node): Node, Path(sha256): Path<String>) -> Result<Json<InspectedPlugin>, Refused> {
+pub(super) async fn inspect(
+    State(node): Node,
+    Path(sha256): Path<String>,
+) -> Result<Json<InspectedPlugin>, Refused> {
     let inspected = node.pipelines.inspect(sha256).await;
     inspected.map_err(|error| refused(check_failed(&error), error))?.map(Json).map_err(store_failed)
 }

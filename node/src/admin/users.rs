@@ -11,18 +11,9 @@ use zeroize::Zeroizing;
 
 use super::extract::{JsonBody, Path};
 use super::parts::AdminParts;
-use super::route::{self, Routes};
 use super::{Node, Refused, refused};
 
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::USERS, list)
-        .serve(route::CREATE_USER, create)
-        .serve(route::SET_PASSWORD, set_password)
-        .serve(route::DELETE_USER, delete)
-}
-
-async fn list(State(node): Node) -> Json<Vec<ListedUser>> {
+pub(super) async fn list(State(node): Node) -> Json<Vec<ListedUser>> {
     Json(listed(&node))
 }
 
@@ -41,7 +32,7 @@ fn find(node: &AdminParts, user: &str) -> Result<ListedUser, Refused> {
     })
 }
 
-async fn create(
+pub(super) async fn create(
     State(node): Node,
     JsonBody(CreateUserRequest { user, password }): JsonBody<CreateUserRequest>,
 ) -> Result<(StatusCode, Json<ListedUser>), Refused> {
@@ -57,7 +48,7 @@ async fn create(
     Ok((StatusCode::CREATED, Json(find(&node, &user)?)))
 }
 
-async fn set_password(
+pub(super) async fn set_password(
     State(node): Node,
     Path(user): Path<String>,
     JsonBody(PasswordRequest { password }): JsonBody<PasswordRequest>,
@@ -68,7 +59,7 @@ async fn set_password(
     find(&node, &user).map(Json)
 }
 
-async fn delete(State(node): Node, Path(user): Path<String>) -> Result<StatusCode, Refused> {
+pub(super) async fn delete(State(node): Node, Path(user): Path<String>) -> Result<StatusCode, Refused> {
     find(&node, &user)?;
     node.broker().delete_user(&user).await.map_err(access_failed)?;
     Ok(StatusCode::NO_CONTENT)

@@ -16,25 +16,13 @@ use millstream_runtime::stage::plugin_principal;
 use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::parts::AdminParts;
-use super::route::{self, Routes};
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
 use super::{Node, Refused, pipeline_failed, refused};
 
 type Answer = (StatusCode, Json<DeployOutcome>);
 
-/// Returns the routes. Those that change versions take a body, which may be empty.
-pub(super) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::DEPLOY, deploy)
-        .serve(route::ROLL_BACK, roll_back)
-        .serve(route::PROMOTE, promote)
-        .serve(route::APPROVE, approve)
-        .serve(route::REJECT, reject)
-        .serve(route::VERSIONS, list)
-}
-
-async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ListedPlugins> {
+pub(super) async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ListedPlugins> {
     let viewer = Viewer::new(&node, &caller);
     let listed = |pipeline: &str, (plugin, mut versions): (String, Versions)| {
         viewer.restrict_versions(pipeline, &plugin, &mut versions);
@@ -50,7 +38,7 @@ async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<L
     Json(all.collect())
 }
 
-async fn deploy(
+pub(super) async fn deploy(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path((pipeline, plugin)): Path<(String, String)>,
@@ -64,7 +52,7 @@ async fn deploy(
         .map_err(pipeline_failed)
 }
 
-async fn roll_back(
+pub(super) async fn roll_back(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path((pipeline, plugin)): Path<(String, String)>,
@@ -78,7 +66,7 @@ async fn roll_back(
         .map_err(pipeline_failed)
 }
 
-async fn approve(
+pub(super) async fn approve(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path((pipeline, plugin)): Path<(String, String)>,
@@ -94,7 +82,7 @@ async fn approve(
         .map_err(pipeline_failed)
 }
 
-async fn reject(
+pub(super) async fn reject(
     State(node): Node,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<RejectRequest>,
@@ -102,7 +90,7 @@ async fn reject(
     node.deployments.reject(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
 }
 
-async fn promote(
+pub(super) async fn promote(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path((pipeline, plugin)): Path<(String, String)>,

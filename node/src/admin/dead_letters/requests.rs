@@ -3,7 +3,7 @@
 //!
 //! | task | owner | ends when |
 //! | --- | --- | --- |
-//! | one for each replay, so that it commits even if its client leaves | the node's `RunningReplays` | its chunk is committed, and its time is over, its client has left, or no letter waits |
+//! | one for each replay, so that it commits even if its client leaves | the node's `Permits` | its chunk is committed, and its time is over, its client has left, or no letter waits |
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use crate::admin::{Node, Refused, refused};
 /// The status and the outcome of a replay that has begun.
 type Replied = Result<(StatusCode, ReplayOutcome), Refused>;
 
-pub(super) async fn replay(
+pub(in crate::admin) async fn replay(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
@@ -88,14 +88,14 @@ fn replay_on_node<'a>(
 ) -> BoxFuture<'a, Replied> {
     Box::pin(async move {
         caller.require_named(&node.broker, &[(Operation::Read, Resource::Topic(topic))])?;
-        let _place = node.replays.places.acquire().await.expect("the semaphore is never closed");
+        let _place = node.permits.replays.acquire().await.expect("the semaphore is never closed");
         let correction = correction_of(&request, RecordSchemas::new(node, caller)).await?;
         let access = Access::of_caller(node, caller, topic).await?;
         let name = topic.to_owned();
         let client_left = CancellationToken::new();
         let _unless_dropped = client_left.clone().drop_guard();
         let task = node
-            .replays
+            .permits
             .tasks
             .spawn(async move { Replay::run(access, &name, request, correction, client_left).await });
         task.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?

@@ -35,7 +35,7 @@ const COSTLY_RECORDS: u64 = 1000;
 /// The last counts. A caller gets one only if it may read the topic, and has itself read the offsets and the replays
 /// that the count is based on.
 #[derive(Default)]
-pub(super) struct Summaries(Mutex<BTreeMap<Key, Kept>>);
+pub(in crate::admin) struct Summaries(Mutex<BTreeMap<Key, Kept>>);
 
 /// A topic's name and id, and true if the caller may not see its replays.
 type Key = (String, Option<Uuid>, bool);
@@ -78,12 +78,7 @@ impl Summaries {
 }
 
 /// Returns the counts of a topic that the caller may read, without its name and its stages.
-pub(super) async fn summary(
-    node: &AdminParts,
-    caller: &Caller,
-    summaries: &Summaries,
-    name: &str,
-) -> Result<LetterTopic, Refused> {
+pub(super) async fn summary(node: &AdminParts, caller: &Caller, name: &str) -> Result<LetterTopic, Refused> {
     let reader = reader(node, open(node, caller, name).await?);
     let mut lanes = whole_lanes(&reader.topic, None).await?;
     if lanes.iter().all(|lane| lane.unread.is_empty()) {
@@ -93,7 +88,7 @@ pub(super) async fn summary(
         ReplayGroup::new(caller.kafka(&node.broker), name).read_if_allowed(&reader.topic).await?;
     let id = node.broker.snapshot().topic(name).map(|topic| topic.id);
     let key = (name.to_owned(), id, problem.is_some());
-    if let Some(counted) = summaries.get(&key, &lanes, &replayed) {
+    if let Some(counted) = node.summaries.get(&key, &lanes, &replayed) {
         return Ok(LetterTopic { problem, ..counted });
     }
     for lane in &mut lanes {
@@ -125,7 +120,7 @@ pub(super) async fn summary(
     let grown_until = now + Duration::from_millis(if records < COSTLY_RECORDS { 0 } else { records });
     // A count that has run out of time may get further the next time.
     let until = if uncounted > 0 && records < COUNTED_MAX { grown_until } else { now + KEPT_TIME_MAX };
-    summaries.keep(key, Kept { lanes, replayed, counted: counted.clone(), until, grown_until });
+    node.summaries.keep(key, Kept { lanes, replayed, counted: counted.clone(), until, grown_until });
     Ok(LetterTopic { problem, ..counted })
 }
 

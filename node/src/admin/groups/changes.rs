@@ -21,7 +21,6 @@ use crate::admin::extract::{JsonBody, Query};
 use crate::admin::gate::Caller;
 use crate::admin::kafka::{CLIENT_ID, check, incomplete};
 use crate::admin::parts::AdminParts;
-use crate::admin::route::{self, Routes};
 use crate::admin::stage_names::StageNames;
 use crate::admin::survey::Survey;
 use crate::admin::topics::unknown_topic;
@@ -31,11 +30,7 @@ const DELETE_GROUPS_VERSION: i16 = 2;
 /// How long a commit is retried while its coordinator moves or loads.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 
-pub(in crate::admin) fn routes() -> Routes {
-    Routes::default().serve(route::RESET_GROUP, reset).serve(route::DELETE_GROUP, delete)
-}
-
-async fn reset(
+pub(in crate::admin) async fn reset(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(ResetGroupParameters { name, dry_run }): Query<ResetGroupParameters>,
@@ -109,7 +104,7 @@ async fn commit(survey: &Survey, group: &str, offsets: &[ResetOffset]) -> Result
     Ok(retry(RETRY_TIME_MAX, || client.commit_to_empty_group(&offsets)).await?)
 }
 
-async fn delete(
+pub(in crate::admin) async fn delete(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Query(GroupParameters { name }): Query<GroupParameters>,

@@ -18,10 +18,11 @@ use super::page::page;
 use super::schemas::RecordSchemas;
 use super::select::Reader;
 use super::shown::Shown;
-use super::{FOLLOWS_MAX, next_step, open, push_line, reader, refuse_conditions, streamed};
+use super::{next_step, open, push_line, reader, refuse_conditions, streamed};
 use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
+use crate::admin::permits::FOLLOWS_MAX;
 use crate::admin::{Node, Refused, refused};
 
 /// The pause between two rounds, and after a round that has skipped records.
@@ -33,14 +34,14 @@ const ROUND_OFFSETS_MAX: u64 = 200;
 const SAMPLE_PARTITIONS: usize = 4;
 const SAMPLE_OFFSETS: i64 = 25;
 
-pub(super) async fn follow(
+pub(in crate::admin) async fn follow(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     Query(mut parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {
     refuse_conditions(&parameters)?;
-    let Ok(permit) = Arc::clone(&node.records.follows).try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(&node.permits.follows).try_acquire_owned() else {
         let why = format!("{FOLLOWS_MAX} clients follow topics already: close one");
         return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
     };

@@ -2,7 +2,7 @@
 //!
 //! | task | owner | ends when |
 //! | --- | --- | --- |
-//! | one for each scan, because nothing polls a response whose client does not read | `RecordPermits` | the scan ends, or its client has left or takes nothing |
+//! | one for each scan, because nothing polls a response whose client does not read | `Permits` | the scan ends, or its client has left or takes nothing |
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,10 +26,11 @@ use super::lane::{Lane, cursor_of, lanes};
 use super::schemas::RecordSchemas;
 use super::select::{Reader, Room};
 use super::shown::Shown;
-use super::{SCANS_MAX, next_step, open, page_limit, push_line, streamed};
+use super::{next_step, open, page_limit, push_line, streamed};
 use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
+use crate::admin::permits::SCANS_MAX;
 use crate::admin::{Node, Refused, refused};
 
 /// One request of a search ends after this many bytes, or this time. Its cursor continues it.
@@ -45,7 +46,7 @@ const QUOTA_WAIT_MAX: Duration = Duration::from_secs(60);
 const STALL_TIME_MAX: Duration = Duration::from_secs(30);
 const PIECE_BYTES: usize = 64 << 10;
 
-pub(super) async fn search(
+pub(in crate::admin) async fn search(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
@@ -55,7 +56,7 @@ pub(super) async fn search(
     let shown = Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller));
     let scan = Scan::open(node, caller, &name, &parameters, shown, limit).await?;
     let until = Instant::now() + SEARCH_TIME_MAX;
-    let tasks = scan.node.records.scan_tasks.clone();
+    let tasks = scan.node.permits.tasks.clone();
     Ok(streamed_by_task(
         &tasks,
         stream::unfold(Some(scan), move |scan| async move {
@@ -66,7 +67,7 @@ pub(super) async fn search(
     ))
 }
 
-pub(super) async fn export(
+pub(in crate::admin) async fn export(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
@@ -77,7 +78,7 @@ pub(super) async fn export(
     }
     let limit = parameters.limit.unwrap_or(usize::MAX);
     let scan = Scan::open(node, caller, &name, &parameters, Shown::whole(&name), limit).await?;
-    let tasks = scan.node.records.scan_tasks.clone();
+    let tasks = scan.node.permits.tasks.clone();
     Ok(streamed_by_task(
         &tasks,
         stream::try_unfold(scan, |mut scan| async move {
@@ -164,7 +165,7 @@ impl Scan {
         shown: Shown,
         limit: usize,
     ) -> Result<Self, Refused> {
-        let Ok(permit) = Arc::clone(&node.records.scans).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&node.permits.scans).try_acquire_owned() else {
             let why = format!("{SCANS_MAX} searches or exports are running already: try again later");
             return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
         };
@@ -172,7 +173,7 @@ impl Scan {
         let schemas = RecordSchemas::new(&node, &caller);
         let conditions = Arc::new(Conditions::new(&node.sandbox, name, parameters, shown, schemas).await?);
         let (direction, lanes) = lanes(&topic, parameters).await?;
-        let reader = Reader::for_scans(topic, Arc::clone(&node.records.scan_threads));
+        let reader = Reader::for_scans(topic, Arc::clone(&node.permits.scan_threads));
         let (times, progress) = (vec![None; lanes.len()], SearchProgress::default());
         let matches_left = limit;
         Ok(Self {

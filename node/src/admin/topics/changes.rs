@@ -22,7 +22,6 @@ use crate::admin::extract::{JsonBody, Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::hidden_names::HiddenNames;
 use crate::admin::kafka::{check, incomplete};
-use crate::admin::route::{self, Routes};
 use crate::admin::{Node, Refused, refused};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
@@ -38,15 +37,7 @@ const DEFAULT: i16 = -1;
 const SET: i8 = 0;
 const RESET: i8 = 1;
 
-pub(in crate::admin) fn routes() -> Routes {
-    Routes::default()
-        .serve(route::CREATE_TOPIC, create)
-        .serve(route::CHANGE_TOPIC_SETTINGS, change_settings)
-        .serve(route::ADD_PARTITIONS, add_partitions)
-        .serve(route::DELETE_TOPIC, delete)
-}
-
-async fn create(
+pub(in crate::admin) async fn create(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     JsonBody(CreateTopicRequest { name, partitions, replication_factor, settings }): JsonBody<
@@ -76,7 +67,7 @@ async fn create(
     Ok((StatusCode::CREATED, Json(CreatedTopic { name })))
 }
 
-async fn change_settings(
+pub(in crate::admin) async fn change_settings(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
@@ -100,7 +91,7 @@ async fn change_settings(
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn add_partitions(
+pub(in crate::admin) async fn add_partitions(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
@@ -130,7 +121,7 @@ async fn add_partitions(
     }
 }
 
-async fn delete(
+pub(in crate::admin) async fn delete(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,

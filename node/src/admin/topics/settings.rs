@@ -18,7 +18,7 @@ pub(super) const RESOURCE_TOPIC: i8 = 2;
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const SET_BY_TOPIC: i8 = ConfigSource::DynamicTopic as i8;
 
-pub(super) async fn describe(
+pub(in crate::admin) async fn describe(
     State(node): Node,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
