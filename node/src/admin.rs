@@ -60,7 +60,7 @@ mod viewer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router, middleware};
@@ -73,6 +73,7 @@ use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{CheckError, PipelineError, VersionError, to_api};
 use serde_json::Value;
+use tokio::task::JoinError;
 
 use self::extract::{JsonBody, Path, Query};
 use self::gate::{Caller, Gate, Login};
@@ -93,7 +94,7 @@ pub use self::owner::Owner;
 pub use self::parts::AdminParts;
 pub(crate) use self::parts::Host;
 
-type Node = State<AdminParts>;
+type Answer<T> = Result<Json<T>, Refused>;
 
 /// The console sends this header with each request. A browser lets no page of another origin send it.
 const SCRIPT_HEADER: &str = "x-requested-with";
@@ -129,8 +130,8 @@ async fn is_alive() -> &'static str {
 /// Reports an error if all log dirs are full or have failed, because the node then accepts no records. If only some
 /// have, the node is ready, and the answer names them. Clients that are not logged in don't get the names.
 async fn is_ready(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(ReadyParameters { in_sync }): Query<ReadyParameters>,
 ) -> Response {
     let Some(broker) = node.broker.own() else { return "ready\n".into_response() };
@@ -153,7 +154,7 @@ async fn openapi() -> Json<Value> {
     Json(routes().openapi())
 }
 
-async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Status> {
+async fn status(node: AdminParts, caller: Caller) -> Json<Status> {
     let ((stages, silent_brokers), not_running, problems) = tokio::join!(
         node.queries.stages_and_silent_brokers(),
         node.queries.not_running_everywhere(),
@@ -173,60 +174,54 @@ async fn status(State(node): Node, Extension(caller): Extension<Caller>) -> Json
     Json(status)
 }
 
-async fn topics(State(node): Node) -> Json<BTreeMap<String, i32>> {
+async fn topics(node: AdminParts) -> Json<BTreeMap<String, i32>> {
     let snapshot = node.broker.snapshot();
     Json(snapshot.topics().iter().map(|topic| (topic.name.to_owned(), topic.partitions)).collect())
 }
 
-async fn growth(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
-    Path(name): Path<String>,
-) -> Result<Json<Growth>, Refused> {
+async fn growth(node: AdminParts, caller: Caller, Path(name): Path<String>) -> Answer<Growth> {
     let mut answer = Growth {
         warnings: node.pipelines.growth_warnings(&name),
         refusal: node.pipelines.growth_refusal(&name).await,
     };
     if let Some(hidden) = HiddenNames::of(&node, &caller, &name) {
-        caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(&name))])?;
+        caller.require_named(&[(Operation::Describe, Resource::Topic(&name))])?;
         answer.warnings.iter_mut().chain(&mut answer.refusal).for_each(|text| *text = hidden.hide(text));
     }
     Ok(Json(answer))
 }
 
-async fn pipelines(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Vec<String>> {
+async fn pipelines(node: AdminParts, caller: Caller) -> Json<Vec<String>> {
     let mut names = node.pipelines.names();
-    names.retain(|name| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name)));
+    names.retain(|name| caller.sees(Resource::Pipeline(name)));
     Json(names)
 }
 
 async fn validate(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<Vec<FileProblem>>, Refused> {
     permit_check(&node, &caller, &request)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
-    let problems = node.pipelines.validate(request).await;
-    let problems = problems.map_err(|error| refused(check_failed(&error), error))?;
+    let problems = node.pipelines.validate(request).await?;
     Ok(HiddenNames::hide_in_answer(hidden, Json(to_api::problems(problems))).await)
 }
 
 async fn check_connections(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<ConnectionChecks>, Refused> {
     permit_check(&node, &caller, &request)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
-    let checks = node.pipelines.check_connections(request).await;
-    let checks = checks.map_err(|error| refused(check_failed(&error), error))?;
+    let checks = node.pipelines.check_connections(request).await?;
     Ok(HiddenNames::hide_in_answer(hidden, Json(checks)).await)
 }
 
 async fn apply(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     owner: Option<Extension<FromOwner>>,
     Query(parameters): Query<ApplyParameters>,
     JsonBody(request): JsonBody<ApplyRequest>,
@@ -251,7 +246,7 @@ async fn apply(
     Ok(HiddenNames::hide_in_answer(hidden, applied.map(Json).map_err(pipeline_failed)).await)
 }
 
-async fn remove(State(node): Node, Path(name): Path<String>) -> Result<Json<RemoveOutcome>, Response> {
+async fn remove(node: AdminParts, Path(name): Path<String>) -> Result<Json<RemoveOutcome>, Response> {
     node.pipelines.remove(name).await.map(Json).map_err(pipeline_failed)
 }
 
@@ -284,6 +279,19 @@ fn pipeline_failed(error: PipelineError) -> Response {
     };
     let problems = if let PipelineError::Problems(problems) = error { problems } else { Vec::new() };
     (status, Json(ErrorBody { error: text, problems: to_api::problems(problems) })).into_response()
+}
+
+impl From<CheckError> for Refused {
+    fn from(error: CheckError) -> Self {
+        refused(check_failed(&error), error)
+    }
+}
+
+/// A task has panicked, or the node stops.
+impl From<JoinError> for Refused {
+    fn from(error: JoinError) -> Self {
+        refused(StatusCode::INTERNAL_SERVER_ERROR, error)
+    }
 }
 
 fn check_failed(error: &CheckError) -> StatusCode {

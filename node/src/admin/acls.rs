@@ -1,7 +1,6 @@
 //! Routes for access control entries.
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use millstream_api::acls::{
     AclEntry, AclOutcomes, AclSelection, PatternType, ResourcePattern, ResourceType, SelectedPatterns,
@@ -10,21 +9,18 @@ use millstream_broker::security::acl::{AclFilter, PatternFilter, WILDCARD};
 use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::extract::JsonBody;
-use super::{Node, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused};
 
 /// The limit for entries and filters of one request. Each may be a change of the metadata.
 const ENTRIES_MAX: usize = 1_000;
 
-pub(super) async fn list(State(node): Node) -> Json<Vec<AclEntry>> {
+pub(super) async fn list(node: AdminParts) -> Json<Vec<AclEntry>> {
     let mut entries: Vec<AclEntry> = node.broker().acls(&AclFilter::EVERYTHING);
     entries.sort();
     Json(entries)
 }
 
-pub(super) async fn add(
-    State(node): Node,
-    JsonBody(request): JsonBody<Vec<AclEntry>>,
-) -> Result<Json<AclOutcomes>, Refused> {
+pub(super) async fn add(node: AdminParts, JsonBody(request): JsonBody<Vec<AclEntry>>) -> Answer<AclOutcomes> {
     let mut outcomes = AclOutcomes { enforced: node.broker().has_authorizer(), ..AclOutcomes::default() };
     let mut entries = Vec::new();
     for entry in few(request)? {
@@ -75,9 +71,9 @@ fn is_host_prefix(name: &str) -> bool {
 }
 
 pub(super) async fn remove(
-    State(node): Node,
+    node: AdminParts,
     JsonBody(request): JsonBody<Vec<AclSelection>>,
-) -> Result<Json<AclOutcomes>, Refused> {
+) -> Answer<AclOutcomes> {
     let selections = few(request)?;
     if selections.iter().any(AclSelection::is_everything) {
         let why = "this selects every entry: name at least a resource, a principal, a host or an operation";

@@ -24,7 +24,6 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct CallerSchemas {
     registry: Arc<Registry>,
-    host: Host,
     caller: Caller,
 }
 
@@ -36,8 +35,8 @@ impl CallerSchemas {
         address: IpAddr,
     ) -> Self {
         // The Kafka listener has checked the login, which lasts for this one query.
-        let caller = Caller { login: Login::Certificate(client), address };
-        Self { registry, host: Host::Broker(broker), caller }
+        let caller = Caller { host: Host::Broker(broker), login: Login::Certificate(client), address };
+        Self { registry, caller }
     }
 
     pub(crate) async fn schema(&self, id: SchemaId) -> Result<Option<SchemaTexts>, String> {
@@ -52,12 +51,12 @@ impl CallerSchemas {
     pub(crate) async fn latest(&self, subject: &str) -> Result<Option<u32>, String> {
         let topic = subject.rsplit_once('-').map_or(subject, |(topic, _)| topic);
         // A producer must learn of a schema that it may not read: it would send plain JSON otherwise.
-        if !self.caller.may(&self.host, Operation::Describe, Resource::Subject(subject))
-            && !self.caller.may(&self.host, Operation::Write, Resource::Topic(topic))
+        if !self.caller.sees(Resource::Subject(subject))
+            && !self.caller.may(Operation::Write, Resource::Topic(topic))
         {
             return Ok(None);
         }
-        let image = || self.host.own().map(|broker| broker.metadata().image());
+        let image = || self.caller.host.own().map(|broker| broker.metadata().image());
         let is_unused = |image: &MetadataImage| {
             !used_subjects::may_have(image, subject) && self.registry.state().latest(subject).is_none()
         };
@@ -77,8 +76,7 @@ impl CallerSchemas {
     }
 
     fn find(&self, state: &State, id: SchemaId) -> Result<Option<SchemaTexts>, String> {
-        let may_read =
-            |subject: &String| self.caller.may(&self.host, Operation::Read, Resource::Subject(subject));
+        let may_read = |subject: &String| self.caller.may(Operation::Read, Resource::Subject(subject));
         let Some(mut texts) = SchemaTexts::find(state, id)? else { return Ok(None) };
         texts.subjects.retain(may_read);
         Ok(Some(texts).filter(|texts| !texts.subjects.is_empty()))
@@ -105,7 +103,7 @@ pub(super) fn lookup(node: &AdminParts, caller: &Caller) -> Box<dyn SchemaLookup
         return Box::new(NamedLookup { source, runtime });
     }
     let registry = Arc::clone(&node.registry);
-    let schemas = CallerSchemas { registry, host: node.broker.clone(), caller: caller.clone() };
+    let schemas = CallerSchemas { registry, caller: caller.clone() };
     Box::new(OwnLookup { schemas, runtime })
 }
 

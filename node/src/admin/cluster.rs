@@ -2,7 +2,6 @@
 //! of brokers.
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use millstream_api::cluster::{
     BrokerShare, ChooseRequest, Controllers, ElectRequest, Goal, Invitation, Move, Outcomes, Partitions,
@@ -14,7 +13,7 @@ use millstream_broker::metadata::{Load, MoveGoal, PlannedMove};
 use millstream_broker::security::InviteError;
 
 use super::extract::{JsonBody, Path, Query};
-use super::{Node, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused};
 
 fn record(outcomes: &mut Outcomes, (topic, partition): (String, i32), result: Result<(), AdminError>) {
     match result {
@@ -23,9 +22,7 @@ fn record(outcomes: &mut Outcomes, (topic, partition): (String, i32), result: Re
     }
 }
 
-type Answer<T> = Result<Json<T>, Refused>;
-
-pub(super) async fn plan(State(node): Node, JsonBody(goal): JsonBody<Goal>) -> Answer<Plan> {
+pub(super) async fn plan(node: AdminParts, JsonBody(goal): JsonBody<Goal>) -> Answer<Plan> {
     let ids = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect();
     let named = |partitions: Vec<Partitions>| {
         let named = |named: Partitions| (named.topic, named.partition.map(PartitionIndex));
@@ -40,8 +37,7 @@ pub(super) async fn plan(State(node): Node, JsonBody(goal): JsonBody<Goal>) -> A
         Goal::Replicas { partitions, count } => MoveGoal::Replicas { partitions: named(partitions), count },
     };
     // Planning for a hundred thousand partitions takes a while.
-    let planned = tokio::task::spawn_blocking(move || node.broker().plan_moves(&goal)).await;
-    let planned = planned.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?;
+    let planned = tokio::task::spawn_blocking(move || node.broker().plan_moves(&goal)).await?;
     let planned = planned.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, error))?;
     let copies = planned.moves.iter().map(|planned| planned.adding().count()).sum();
     let numbers = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
@@ -64,7 +60,7 @@ pub(super) async fn plan(State(node): Node, JsonBody(goal): JsonBody<Goal>) -> A
 }
 
 pub(super) async fn start(
-    State(node): Node,
+    node: AdminParts,
     JsonBody(StartRequest { moves, throttle }): JsonBody<StartRequest>,
 ) -> Answer<Outcomes> {
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
@@ -93,7 +89,7 @@ pub(super) async fn start(
     Ok(Json(outcomes))
 }
 
-pub(super) async fn cancel(State(node): Node) -> Json<Outcomes> {
+pub(super) async fn cancel(node: AdminParts) -> Json<Outcomes> {
     let image = node.broker().metadata().image();
     let named = image.reassignments().filter_map(|(id, _)| {
         Some((image.topic_by_id(id.topic_id)?.name.as_str().to_owned(), id.partition.0))
@@ -111,13 +107,13 @@ pub(super) async fn cancel(State(node): Node) -> Json<Outcomes> {
     Json(outcomes)
 }
 
-pub(super) async fn lift_throttle(State(node): Node) -> Result<StatusCode, Refused> {
+pub(super) async fn lift_throttle(node: AdminParts) -> Result<StatusCode, Refused> {
     let lifted = node.broker().lift_throttle().await;
     lifted.map(|()| StatusCode::NO_CONTENT).map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))
 }
 
 pub(super) async fn elect(
-    State(node): Node,
+    node: AdminParts,
     JsonBody(ElectRequest { partitions, unclean }): JsonBody<ElectRequest>,
 ) -> Answer<Outcomes> {
     if unclean && partitions.as_ref().is_none_or(|named| named.iter().any(|named| named.partition.is_none()))
@@ -144,7 +140,7 @@ pub(super) async fn elect(
 }
 
 pub(super) async fn remove(
-    State(node): Node,
+    node: AdminParts,
     Path(id): Path<i32>,
     Query(query): Query<RemoveBrokerParameters>,
 ) -> Result<StatusCode, Refused> {
@@ -159,7 +155,7 @@ pub(super) async fn remove(
     })
 }
 
-pub(super) async fn controllers(State(node): Node) -> Json<Controllers> {
+pub(super) async fn controllers(node: AdminParts) -> Json<Controllers> {
     let metadata = node.broker().metadata();
     let voters = metadata.voters().into_iter().map(|id| id.0).collect();
     let chosen = metadata.image().chosen_voters().map(|ids| ids.into_iter().map(|id| id.0).collect());
@@ -167,7 +163,7 @@ pub(super) async fn controllers(State(node): Node) -> Json<Controllers> {
 }
 
 pub(super) async fn choose_controllers(
-    State(node): Node,
+    node: AdminParts,
     JsonBody(ChooseRequest { controllers: chosen }): JsonBody<ChooseRequest>,
 ) -> Answer<Controllers> {
     let chosen = chosen.into_iter().map(BrokerId).collect();
@@ -181,10 +177,10 @@ pub(super) async fn choose_controllers(
         };
         refused(status, error)
     })?;
-    Ok(controllers(State(node)).await)
+    Ok(controllers(node).await)
 }
 
-pub(super) async fn invite(State(node): Node) -> Answer<Invitation> {
+pub(super) async fn invite(node: AdminParts) -> Answer<Invitation> {
     let invited = node.broker().invite().await;
     let token = invited.map_err(|error| {
         let status = match error {

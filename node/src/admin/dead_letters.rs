@@ -12,8 +12,7 @@ pub(super) mod summary;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use futures_util::future::join_all;
 use millstream_api::dead_letters::{
     LetterPage, LetterStage, LetterTopic, LetterTopics, LetterTopicsParameters, LettersParameters,
@@ -27,6 +26,7 @@ use self::letters::{Listed, ReplayGroup, Wanted};
 pub(crate) use self::requests::replay_for_kafka_client;
 pub use self::requests::replay_without_node;
 use self::summary::summary;
+use super::Answer;
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::page::Page;
@@ -36,21 +36,20 @@ use super::records::page::page;
 use super::records::schemas::RecordSchemas;
 use super::records::shown::Shown;
 use super::records::{open, page_limit, reader};
-use super::{Node, Refused};
 
 /// The topics of a page. The letters of each are counted.
 const PAGE_TOPICS: usize = 20;
 
 pub(super) async fn list_topics(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(LetterTopicsParameters { search, offset }): Query<LetterTopicsParameters>,
-) -> Result<Json<LetterTopics>, Refused> {
+) -> Answer<LetterTopics> {
     let wanted = Page::new(search.as_deref(), Some(offset), Some(PAGE_TOPICS))?;
     let matches = |name: &str| wanted.matches(name);
     let mut all = letter_topics(&node, &caller);
     all.retain(|topic, stages| {
-        caller.may(&node.broker, Operation::Read, Resource::Topic(topic))
+        caller.may(Operation::Read, Resource::Topic(topic))
             && (matches(topic) || stages.iter().any(|of| matches(&format!("{}.{}", of.pipeline, of.stage))))
     });
     let (total, mut counts) = (all.len(), Vec::new());
@@ -67,27 +66,26 @@ pub(super) async fn list_topics(
 }
 
 pub(super) async fn describe_topic(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
-) -> Result<Json<LetterTopic>, Refused> {
+) -> Answer<LetterTopic> {
     let counted = summary(&node, &caller, &name).await?;
     let stages = letter_topics(&node, &caller).remove(&name).unwrap_or_default();
     Ok(Json(LetterTopic { topic: name, stages, ..counted }))
 }
 
 pub(super) async fn list_letters(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     Query(LettersParameters { cause, done, cursor, limit }): Query<LettersParameters>,
-) -> Result<Json<LetterPage>, Refused> {
+) -> Answer<LetterPage> {
     let limit = page_limit(limit)?;
     let reader = reader(&node, open(&node, &caller, &name).await?);
     let (direction, mut lanes) =
         lanes(&reader.topic, &ReadParameters { cursor, ..Default::default() }).await?;
-    let (replayed, _) =
-        ReplayGroup::new(caller.kafka(&node.broker), &name).read_if_allowed(&reader.topic).await?;
+    let (replayed, _) = ReplayGroup::new(caller.kafka(), &name).read_if_allowed(&reader.topic).await?;
     for lane in lanes.iter_mut().filter(|_| !done) {
         lane.skip_to(Direction::Newer, replayed.get(&lane.partition).map_or(0, |of| of.offset()));
         lane.held.start = lane.unread.start;
@@ -103,7 +101,7 @@ fn letter_topics(node: &AdminParts, caller: &Caller) -> BTreeMap<String, Vec<Let
     let mut topics = BTreeMap::<String, Vec<LetterStage>>::new();
     for spec in node.pipelines.specs().iter() {
         let pipeline = &spec.name;
-        if !caller.may(&node.broker, Operation::Describe, Resource::Pipeline(pipeline)) {
+        if !caller.sees(Resource::Pipeline(pipeline)) {
             continue;
         }
         for stage in &spec.stages {

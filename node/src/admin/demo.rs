@@ -4,10 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::{Extension, Json};
 use millstream_api::demo::Demo;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::ApplyParameters;
@@ -22,7 +21,7 @@ use super::hidden_names::HiddenNames;
 use super::pipeline_access::used_by;
 use super::team_access::permit_file;
 use super::typed::Encoded;
-use super::{AdminParts, Node, Refused, failed, pipeline_failed, refused};
+use super::{AdminParts, Refused, failed, pipeline_failed, refused};
 
 /// The name of the demo's file, by which a pipeline is known to be a demo.
 const FILE: &str = "millstream-demo.yaml";
@@ -54,15 +53,12 @@ fn is_free(node: &AdminParts, name: &str) -> bool {
         && !snapshot.views().iter().any(|view| is_taken(view.name))
 }
 
-pub(super) async fn start(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
-) -> Result<Encoded<Demo>, Refused> {
+pub(super) async fn start(node: AdminParts, caller: Caller) -> Result<Encoded<Demo>, Refused> {
     // This comes first, so that a client without the permission learns nothing about names that are taken.
-    caller.require_named(&node.broker, &[(Operation::Alter, Resource::Pipeline(NAME))])?;
+    caller.require_named(&[(Operation::Alter, Resource::Pipeline(NAME))])?;
     let names =
         || [NAME.to_owned()].into_iter().chain((2..=NAMES_MAX).map(|number| format!("{NAME}-{number}")));
-    let sees = |name: &String| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name));
+    let sees = |name: &String| caller.sees(Resource::Pipeline(name));
     let runs = |name: &String| node.pipelines.spec(name).is_some_and(|spec| is_demo(&spec));
     if let Some(pipeline) = names().filter(sees).find(runs) {
         return Ok(Encoded::new(Json(Demo { pipeline, ..Demo::default() })));
@@ -84,8 +80,8 @@ pub(super) async fn start(
 }
 
 pub(super) async fn remove(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<Demo>, Response> {
     if !node.pipelines.spec(&name).is_some_and(|spec| is_demo(&spec)) {
@@ -97,7 +93,7 @@ pub(super) async fn remove(
     let (_, spec) = file_of(&node, &name)?;
     let needed: Vec<_> =
         spec.topics.iter().map(|of| (Operation::Delete, Resource::Topic(&of.name))).collect();
-    caller.require_named(&node.broker, &needed)?;
+    caller.require_named(&needed)?;
     node.pipelines.remove(name.clone()).await.map_err(pipeline_failed)?;
 
     let others: Vec<PipelineSpec> =

@@ -4,7 +4,8 @@ use axum::extract::{self, FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 
-use super::Refused;
+use super::gate::Caller;
+use super::{AdminParts, Refused};
 
 pub(super) struct Path<T>(pub(super) T);
 
@@ -36,5 +37,21 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     async fn from_request(request: Request, state: &S) -> Result<Self, Refused> {
         let read = extract::Json::<T>::from_request(request, state).await;
         read.map(|read| Self(read.0)).map_err(|error| Refused(error.status(), error.body_text()))
+    }
+}
+
+impl FromRequestParts<AdminParts> for AdminParts {
+    type Rejection = Refused;
+
+    async fn from_request_parts(_: &mut Parts, node: &Self) -> Result<Self, Refused> {
+        Ok(node.clone())
+    }
+}
+
+impl FromRequestParts<AdminParts> for Caller {
+    type Rejection = Refused;
+
+    async fn from_request_parts(parts: &mut Parts, _: &AdminParts) -> Result<Self, Refused> {
+        Ok(parts.extensions.remove().expect("the gate adds the caller to each request"))
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::extract::rejection::RawPathParamsRejection;
 use axum::extract::{Query, RawPathParams, Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use millstream_broker::clock::{SharedClock, SystemClock};
@@ -77,13 +77,19 @@ impl Login {
 }
 
 /// The client of a request that the gate has let in. Handlers get it as an extension of the request.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(super) struct Caller {
+    pub(super) host: Host,
     pub(super) login: Login,
     pub(super) address: IpAddr,
 }
 
 impl Caller {
+    pub(super) fn audited(&self, method: Method, path: String, is_change: bool) -> AuditedRequest {
+        let principal = self.kafka_principal().to_string();
+        AuditedRequest { principal, address: self.address, method, path, is_change, status: None }
+    }
+
     /// Returns None if the listener has no security, and for probes.
     pub(super) fn principal(&self) -> Option<&Principal> {
         match &self.login {
@@ -94,10 +100,10 @@ impl Caller {
         }
     }
 
-    pub(super) fn may(&self, broker: &Host, operation: Operation, resource: Resource<'_>) -> bool {
+    pub(super) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let Some(principal) = self.principal() else { return self.login == Login::Open };
         let allows = |operation: Operation, resource: Resource<'_>| {
-            broker.own().is_some_and(|broker| broker.allows(principal, self.address, operation, resource))
+            self.host.own().is_some_and(|broker| broker.allows(principal, self.address, operation, resource))
         };
         allows(operation, resource)
             || match (operation, resource) {
@@ -105,7 +111,7 @@ impl Caller {
                 (Operation::Create, _)
                 | (Operation::Delete, Resource::Topic(_))
                 | (Operation::Describe, Resource::Pipeline(_)) => allows(operation, Resource::Cluster),
-                (Operation::Read, Resource::Pipeline(_)) => self.may(broker, Operation::Alter, resource),
+                (Operation::Read, Resource::Pipeline(_)) => self.may(Operation::Alter, resource),
                 (
                     _,
                     Resource::Pipeline(_)
@@ -113,47 +119,46 @@ impl Caller {
                     | Resource::File(_)
                     | Resource::Host(_)
                     | Resource::Subject(_),
-                ) => self.is_administrator(broker),
+                ) => self.is_administrator(),
                 _ => false,
             }
     }
 
+    pub(super) fn sees(&self, resource: Resource<'_>) -> bool {
+        self.may(Operation::Describe, resource)
+    }
+
     /// Returns the names of the operations that the client may do on a topic or a group.
-    pub(super) fn operations(&self, broker: &Host, resource: Resource<'_>) -> Vec<String> {
+    pub(super) fn operations(&self, resource: Resource<'_>) -> Vec<String> {
         let kind =
             if matches!(resource, Resource::Group(_)) { ResourceType::Group } else { ResourceType::Topic };
-        let allowed = Operation::of(kind).iter().filter(|operation| self.may(broker, **operation, resource));
+        let allowed = Operation::of(kind).iter().filter(|operation| self.may(**operation, resource));
         allowed.map(ToString::to_string).collect()
     }
 
     /// Returns true if the client has ALTER on the cluster.
-    pub(super) fn is_administrator(&self, broker: &Host) -> bool {
-        self.may(broker, Operation::Alter, Resource::Cluster)
+    pub(super) fn is_administrator(&self) -> bool {
+        self.may(Operation::Alter, Resource::Cluster)
     }
 
     /// Returns an error if the client lacks any of the permissions in `needed`. The error names only the resources that
     /// the client may describe.
-    pub(super) fn require(&self, broker: &Host, needed: &[(Operation, Resource<'_>)]) -> Result<(), Refused> {
-        self.require_naming(broker, needed, &|resource| self.may(broker, Operation::Describe, resource))
+    pub(super) fn require(&self, needed: &[(Operation, Resource<'_>)]) -> Result<(), Refused> {
+        self.require_naming(needed, &|resource| self.sees(resource))
     }
 
     /// The same for resources whose names the client has sent, or may read. The error names all that it lacks.
-    pub(super) fn require_named(
-        &self,
-        broker: &Host,
-        needed: &[(Operation, Resource<'_>)],
-    ) -> Result<(), Refused> {
-        self.require_naming(broker, needed, &|_| true)
+    pub(super) fn require_named(&self, needed: &[(Operation, Resource<'_>)]) -> Result<(), Refused> {
+        self.require_naming(needed, &|_| true)
     }
 
     fn require_naming(
         &self,
-        broker: &Host,
         needed: &[(Operation, Resource<'_>)],
         is_named: &dyn Fn(Resource<'_>) -> bool,
     ) -> Result<(), Refused> {
         let mut lacking: Vec<String> = Vec::new();
-        for &(operation, resource) in needed.iter().filter(|needed| !self.may(broker, needed.0, needed.1)) {
+        for &(operation, resource) in needed.iter().filter(|needed| !self.may(needed.0, needed.1)) {
             let text = format!("{operation} on {}", resource_text(resource, is_named(resource)));
             if !lacking.contains(&text) {
                 lacking.push(text);
@@ -163,15 +168,15 @@ impl Caller {
     }
 
     /// Returns true if the client may do this on the cluster, or on at least one resource of this type.
-    pub(super) fn may_on_any(&self, broker: &Host, operation: Operation, of_type: ResourceType) -> bool {
+    pub(super) fn may_on_any(&self, operation: Operation, of_type: ResourceType) -> bool {
         let has_one = |principal: &Principal| {
-            broker.own().is_some_and(|own| own.allows_any(principal, self.address, operation, of_type))
+            self.host.own().is_some_and(|own| own.allows_any(principal, self.address, operation, of_type))
         };
-        self.may(broker, operation, Resource::Cluster) || self.principal().is_some_and(has_one)
+        self.may(operation, Resource::Cluster) || self.principal().is_some_and(has_one)
     }
 
-    fn require_on_any_pipeline(&self, broker: &Host, operation: Operation) -> Result<(), Refused> {
-        if self.may_on_any(broker, operation, ResourceType::Pipeline) {
+    fn require_on_any_pipeline(&self, operation: Operation) -> Result<(), Refused> {
+        if self.may_on_any(operation, ResourceType::Pipeline) {
             return Ok(());
         }
         Err(self.refusal(&format!("{operation} on the cluster or on a pipeline")))
@@ -228,6 +233,18 @@ impl Gate {
     pub(super) fn new(node: AdminParts, security: Arc<AdminSecurity>, audit: Arc<Audit>) -> Self {
         let password_checks = Semaphore::new(PASSWORD_CHECKS_MAX);
         Self { node, security, audit, clock: SystemClock::shared(), password_checks }
+    }
+
+    /// Logs the client in, and adds it to its request.
+    async fn admit(&self, needs: Needs, request: &mut Request) -> Result<Caller, Response> {
+        let peer = request.extensions().get::<Peer>().cloned().expect("the server adds it to each request");
+        // No handler needs the password.
+        let authorization = request.headers_mut().remove(header::AUTHORIZATION);
+        let login = self.log_in(needs, &peer, authorization).await;
+        let login = login.map_err(|error| self.refuse(&peer, request, &error))?;
+        let caller = Caller { host: self.node.broker.clone(), login, address: peer.address };
+        request.extensions_mut().insert(caller.clone());
+        Ok(caller)
     }
 
     async fn log_in(
@@ -295,16 +312,13 @@ impl Gate {
     /// Returns an error if the client may not send requests to this route. `name` is the pipeline, the topic or the
     /// group that the request names.
     fn permit(&self, caller: &Caller, needs: Needs, name: &str) -> Result<(), Refused> {
-        let broker = &self.node.broker;
         match needs {
             Needs::Nothing | Needs::OptionalLogin | Needs::Login => Ok(()),
-            Needs::Cluster(operation) => caller.require(broker, &[(operation, Resource::Cluster)]),
-            Needs::AnyPipeline(operation) => caller.require_on_any_pipeline(broker, operation),
-            Needs::Pipeline(operation) => {
-                caller.require_named(broker, &[(operation, Resource::Pipeline(name))])
-            }
-            Needs::Topic(operation) => caller.require_named(broker, &[(operation, Resource::Topic(name))]),
-            Needs::Group(operation) => caller.require_named(broker, &[(operation, Resource::Group(name))]),
+            Needs::Cluster(operation) => caller.require(&[(operation, Resource::Cluster)]),
+            Needs::AnyPipeline(operation) => caller.require_on_any_pipeline(operation),
+            Needs::Pipeline(operation) => caller.require_named(&[(operation, Resource::Pipeline(name))]),
+            Needs::Topic(operation) => caller.require_named(&[(operation, Resource::Topic(name))]),
+            Needs::Group(operation) => caller.require_named(&[(operation, Resource::Group(name))]),
             Needs::PipelineAndTopics => {
                 self.permit(caller, Needs::Pipeline(Operation::Alter), name)?;
                 permit_topics(&self.node, caller, name)
@@ -315,14 +329,9 @@ impl Gate {
 
 /// Passes a request on if its client is logged in. The handler checks the permissions, and writes the audit log.
 pub(super) async fn log_in_only(State(gate): State<Arc<Gate>>, mut request: Request, next: Next) -> Response {
-    let peer = request.extensions().get::<Peer>().cloned().expect("the server adds it to each request");
-    let authorization = request.headers_mut().remove(header::AUTHORIZATION);
-    match gate.log_in(Needs::Login, &peer, authorization).await {
-        Ok(login) => {
-            request.extensions_mut().insert(Caller { login, address: peer.address });
-            next.run(request).await
-        }
-        Err(error) => gate.refuse(&peer, &request, &error),
+    match gate.admit(Needs::Login, &mut request).await {
+        Ok(_) => next.run(request).await,
+        Err(refusal) => refusal,
     }
 }
 
@@ -333,22 +342,12 @@ pub(super) async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let peer = request.extensions().get::<Peer>().cloned().expect("the server adds it to each request");
-    // No handler needs the password.
-    let authorization = request.headers_mut().remove(header::AUTHORIZATION);
-    let login = match gate.log_in(route.needs, &peer, authorization).await {
-        Ok(login) => login,
-        Err(error) => return gate.refuse(&peer, &request, &error),
+    let caller = match gate.admit(route.needs, &mut request).await {
+        Ok(caller) => caller,
+        Err(refusal) => return refusal,
     };
-    let caller = Caller { login, address: peer.address };
-    let mut audited = AuditedRequest {
-        principal: caller.principal().cloned().unwrap_or_else(Principal::anonymous).to_string(),
-        address: peer.address,
-        method: request.method().clone(),
-        path: request.uri().path().to_owned(),
-        is_change: route.is_change(),
-        status: None,
-    };
+    let mut audited =
+        caller.audited(request.method().clone(), request.uri().path().to_owned(), route.is_change());
     let in_path = |key: &str| parameters.iter().flatten().find(|(of, _)| *of == key).map(|(_, name)| name);
     let pipeline = in_path("pipeline");
     let group;
@@ -366,7 +365,6 @@ pub(super) async fn check(
     let response = match gate.permit(&caller, route.needs, name.unwrap_or_default()) {
         Ok(()) => {
             let hidden = pipeline.and_then(|_| HiddenNames::of(&gate.node, &caller, ""));
-            request.extensions_mut().insert(caller);
             HiddenNames::hide_in_response(hidden, next.run(request).await).await
         }
         Err(refused) => refused.into_response(),

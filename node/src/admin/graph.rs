@@ -1,8 +1,7 @@
 //! The route of a pipeline's graph.
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use millstream_api::graph::{Graph, NodeKind};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
@@ -12,13 +11,9 @@ use super::demo::is_demo;
 use super::extract::Path;
 use super::gate::Caller;
 use super::history::traffic_of;
-use super::{Node, Refused, refused};
+use super::{AdminParts, Answer, refused};
 
-pub(super) async fn graph(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
-    Path(name): Path<String>,
-) -> Result<Json<Graph>, Refused> {
+pub(super) async fn graph(node: AdminParts, caller: Caller, Path(name): Path<String>) -> Answer<Graph> {
     let Some(spec) = node.pipelines.spec(&name) else {
         return Err(refused(StatusCode::NOT_FOUND, PipelineError::Unknown(name)));
     };
@@ -27,11 +22,11 @@ pub(super) async fn graph(
     let topics: Vec<&str> = topics.map(|of| of.name.as_str()).collect();
     let traffic = traffic_of(&node, &caller, &topics).await;
     let snapshot = node.broker.snapshot();
-    let reads_file = caller.may(&node.broker, Operation::Read, Resource::Pipeline(&name));
+    let reads_file = caller.may(Operation::Read, Resource::Pipeline(&name));
     for of in &mut graph.nodes {
         of.by = of.by.take().filter(|_| reads_file);
         if of.kind == NodeKind::Topic {
-            let is_shown = caller.may(&node.broker, Operation::Describe, Resource::Topic(&of.name));
+            let is_shown = caller.sees(Resource::Topic(&of.name));
             of.partitions = snapshot.partition_count(&of.name).filter(|_| is_shown);
             of.records_per_s = traffic.get(&of.name).map(|traffic| traffic.records_in);
         }

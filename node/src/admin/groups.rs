@@ -4,9 +4,8 @@ pub(super) mod changes;
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use millstream_api::groups::{Group, GroupList, GroupListParameters, GroupParameters, ListedGroup};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
@@ -18,7 +17,7 @@ use super::page::Page;
 use super::parts::Host;
 use super::stage_names::StageNames;
 use super::survey::Survey;
-use super::{Node, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused};
 
 /// Most groups that are examined to find those of a topic.
 const EXAMINED_MAX: usize = 2_000;
@@ -27,15 +26,15 @@ const DEAD: &str = "Dead";
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 pub(super) async fn list(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(parameters): Query<GroupListParameters>,
-) -> Result<Json<GroupList>, Refused> {
+) -> Answer<GroupList> {
     let page = Page::new(parameters.search.as_deref(), parameters.offset, parameters.limit)?;
     if let Some(topic) = &parameters.topic {
-        caller.require_named(&node.broker, &[(Operation::Describe, Resource::Topic(topic))])?;
+        caller.require_named(&[(Operation::Describe, Resource::Topic(topic))])?;
     }
-    let survey = Survey::new(&node.broker, &caller).await?;
+    let survey = Survey::new(&caller).await?;
     let mut found = survey.list_groups().await;
     found.retain(|group| page.matches(&group.name));
     let mut list = GroupList { total: found.len(), ..GroupList::default() };
@@ -97,16 +96,16 @@ fn dead_coordinators(host: &Host) -> Vec<i32> {
 }
 
 pub(super) async fn describe(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(GroupParameters { name }): Query<GroupParameters>,
-) -> Result<Json<Group>, Refused> {
-    let survey = Survey::new(&node.broker, &caller).await?;
+) -> Answer<Group> {
+    let survey = Survey::new(&caller).await?;
     let mut group = find(&node.broker, &survey, &name).await?.ok_or_else(|| unknown_group(&name))?;
     survey.add_lag(std::slice::from_mut(&mut group)).await?;
     Ok(Json(Group {
         stage: StageNames::new(&node, &caller).of_group(&name),
-        allowed: caller.operations(&node.broker, Resource::Group(&name)),
+        allowed: caller.operations(Resource::Group(&name)),
         silent_brokers: survey.silent_brokers(),
         ..group
     }))

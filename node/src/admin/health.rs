@@ -1,17 +1,16 @@
 //! `GET /v1/cluster`: the brokers, the partitions that lack replicas, and the problems of the cluster.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use millstream_api::cluster::{ALIVE, ClusterHealth};
 use millstream_api::error::ClusterProblem;
 use millstream_api::status::NotRunning;
 use millstream_broker::ids::BrokerId;
 
-use super::Node;
+use super::AdminParts;
 use super::gate::Caller;
 use super::viewer::Viewer;
 
-pub(super) async fn health(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ClusterHealth> {
+pub(super) async fn health(node: AdminParts, caller: Caller) -> Json<ClusterHealth> {
     let (mut health, of_brokers, mut not_running, silent) = tokio::join!(
         node.broker().cluster_health(),
         node.queries.problems_everywhere(),

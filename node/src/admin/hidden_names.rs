@@ -11,7 +11,6 @@ use axum::response::Response;
 use millstream_api::error::FileProblem;
 use millstream_api::stage::Stage;
 use millstream_broker::security::Resource;
-use millstream_broker::security::acl::Operation;
 use serde_json::Value;
 
 use super::failed;
@@ -43,15 +42,14 @@ pub(super) struct HiddenNames {
 impl HiddenNames {
     /// Returns None if the client may see all names. `request` is a text that the client has sent.
     pub(super) fn of(node: &AdminParts, caller: &Caller, request: &str) -> Option<Self> {
-        let may_describe = |resource: Resource<'_>| caller.may(&node.broker, Operation::Describe, resource);
-        if may_describe(Resource::Cluster) {
+        if caller.sees(Resource::Cluster) {
             return None;
         }
         let (image, lineage) = (node.broker().metadata().image(), node.pipelines.lineage());
         let mut hidden = Self::default();
         let mut known: HashSet<String> = request.split(is_separator).map(str::to_owned).collect();
         for names in lineage.names() {
-            if may_describe(Resource::Pipeline(names.pipeline)) {
+            if caller.sees(Resource::Pipeline(names.pipeline)) {
                 known.extend(names.resources);
                 known.insert(names.part.to_owned());
             } else {
@@ -61,8 +59,8 @@ impl HiddenNames {
             }
         }
         hidden.resources.extend(image.topics().map(|topic| topic.name.as_str().to_owned()));
-        hidden.resources.retain(|name| !known.contains(name) && !may_describe(Resource::Topic(name)));
-        hidden.parts.retain(|name| !known.contains(name) && !may_describe(Resource::Topic(name)));
+        hidden.resources.retain(|name| !known.contains(name) && !caller.sees(Resource::Topic(name)));
+        hidden.parts.retain(|name| !known.contains(name) && !caller.sees(Resource::Topic(name)));
         Some(hidden)
     }
 

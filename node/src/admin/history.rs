@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use millstream_api::history::{History, HistoryParameters, Traffic, TrafficParameters};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
@@ -16,7 +15,7 @@ use millstream_pipelines::history::{
 
 use super::extract::Query;
 use super::gate::Caller;
-use super::{AdminParts, Node, Refused, refused};
+use super::{AdminParts, Answer, refused};
 use crate::sampler::TRAFFIC;
 
 /// Most topics of one request for their traffic.
@@ -31,10 +30,10 @@ const GROUPS_LEFT_OUT: &str = "Some lag is not known: a broker follows only 1,00
 const SERIES_LEFT_OUT: &str = "Some lag is not known: the history of a broker has reached its 8,000 series.";
 
 pub(super) async fn history(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(parameters): Query<HistoryParameters>,
-) -> Result<Json<History>, Refused> {
+) -> Answer<History> {
     let HistoryParameters { topic, group, pipeline, stage, partial } = parameters;
     let named = [
         topic.as_deref().map(Resource::Topic),
@@ -43,7 +42,7 @@ pub(super) async fn history(
     ];
     let needed: Vec<_> =
         named.into_iter().flatten().map(|resource| (Operation::Describe, resource)).collect();
-    caller.require_named(&node.broker, &needed)?;
+    caller.require_named(&needed)?;
     // The empty name is that of the totals.
     if [&topic, &group, &pipeline].iter().any(|name| name.as_deref() == Some("")) {
         return Err(refused(StatusCode::BAD_REQUEST, "a name is empty: leave the parameter out"));
@@ -62,10 +61,10 @@ pub(super) async fn history(
 }
 
 pub(super) async fn traffic(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(parameters): Query<TrafficParameters>,
-) -> Result<Json<BTreeMap<String, Traffic>>, Refused> {
+) -> Answer<BTreeMap<String, Traffic>> {
     let topics: Vec<&str> = parameters.topics.split(',').take(TOPICS_MAX + 1).collect();
     if topics.len() > TOPICS_MAX {
         return Err(refused(
@@ -87,7 +86,7 @@ pub(super) async fn traffic_of(
     shown.retain(|topic| {
         node.broker.own().is_some()
             && snapshot.partition_count(topic).is_some()
-            && caller.may(&node.broker, Operation::Describe, Resource::Topic(topic))
+            && caller.sees(Resource::Topic(topic))
     });
     if shown.is_empty() {
         return BTreeMap::new();
@@ -118,10 +117,6 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn sees(&self, resource: Resource<'_>) -> bool {
-        self.caller.may(&self.node.broker, Operation::Describe, resource)
-    }
-
     /// Returns the parts of all brokers, and an answer without curves.
     async fn query(&self, selections: Vec<Selection>) -> (ClusterHistory, History) {
         let query = HistoryQuery { slots: last_slots(SLOTS), selections };
@@ -144,7 +139,7 @@ impl Reader<'_> {
     }
 
     async fn cluster(&self) -> History {
-        if !self.sees(Resource::Cluster) {
+        if !self.caller.sees(Resource::Cluster) {
             return self.visible_part().await;
         }
         let metrics = [Metric::StageLag, Metric::OtherGroupsLag, Metric::DiskSize, Metric::DiskUsed];
@@ -164,9 +159,9 @@ impl Reader<'_> {
     async fn visible_part(&self) -> History {
         let mut topics: Vec<String> =
             self.node.broker.snapshot().topics().iter().map(|topic| topic.name.to_owned()).collect();
-        topics.retain(|topic| self.sees(Resource::Topic(topic)));
+        topics.retain(|topic| self.caller.sees(Resource::Topic(topic)));
         let mut pipelines = self.node.pipelines.names();
-        pipelines.retain(|pipeline| self.sees(Resource::Pipeline(pipeline)));
+        pipelines.retain(|pipeline| self.caller.sees(Resource::Pipeline(pipeline)));
         let lag = Selection::of(&[Metric::StageLag], pipelines, Split::Nothing);
         let (parts, mut history) =
             self.query(vec![Selection::of(&TRAFFIC, topics, Split::Nothing), lag]).await;
@@ -187,7 +182,7 @@ impl Reader<'_> {
     async fn group(&self, group: String, topic: Option<String>) -> History {
         let selection = Selection { part: topic, ..Selection::of(&[Metric::GroupLag], [group], Split::Part) };
         let (parts, mut history) = self.query(vec![selection]).await;
-        history.lag = parts.group_lag(|topic| self.sees(Resource::Topic(topic)));
+        history.lag = parts.group_lag(|topic| self.caller.sees(Resource::Topic(topic)));
         let is_left_out = parts.has_left_out("groups", |at| history.lag[at].is_none());
         history.left_out = is_left_out.then(|| GROUPS_LEFT_OUT.to_owned());
         history

@@ -20,12 +20,12 @@ pub(super) const CLIENT_ID: &str = "millstream-http";
 impl Caller {
     /// Returns a client for one HTTP request. It connects with its first call, and disconnects when it is dropped. On a
     /// worker it has the worker's own settings and login.
-    pub(super) fn kafka(&self, host: &Host) -> Arc<Cluster> {
-        Arc::new(Cluster::new(self.connector(host), CLIENT_ID, self.kafka_principal().as_str()))
+    pub(super) fn kafka(&self) -> Arc<Cluster> {
+        Arc::new(Cluster::new(self.connector(), CLIENT_ID, self.kafka_principal().as_str()))
     }
 
-    pub(super) fn connector(&self, host: &Host) -> Arc<dyn Connector> {
-        match host {
+    pub(super) fn connector(&self) -> Arc<dyn Connector> {
+        match &self.host {
             Host::Worker { connector, .. } => Arc::clone(connector),
             Host::Broker(broker) => {
                 let (principal, is_trusted) = (self.kafka_principal(), self.login == Login::Open);

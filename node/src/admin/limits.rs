@@ -2,27 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use millstream_api::limits::PrefixLimits;
 use millstream_broker::security::Resource;
-use millstream_broker::security::acl::Operation;
 use millstream_pipelines::PrefixLimitsError;
 
 use super::extract::{JsonBody, Path};
 use super::gate::Caller;
-use super::{Node, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused};
 
 /// Returns the limits that concern pipelines which the client may describe or change.
-pub(super) async fn list(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
-) -> Json<BTreeMap<String, PrefixLimits>> {
-    let sees = |name: &str| {
-        caller.is_administrator(&node.broker)
-            || caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name))
-    };
+pub(super) async fn list(node: AdminParts, caller: Caller) -> Json<BTreeMap<String, PrefixLimits>> {
+    let sees = |name: &str| caller.is_administrator() || caller.sees(Resource::Pipeline(name));
     let (mut all, pipelines) = (node.limits.all(), node.pipelines.names());
     all.retain(|prefix, _| {
         sees(prefix) || pipelines.iter().any(|name| name.starts_with(prefix.as_str()) && sees(name))
@@ -31,15 +23,15 @@ pub(super) async fn list(
 }
 
 pub(super) async fn set(
-    State(node): Node,
+    node: AdminParts,
     Path(prefix): Path<String>,
     JsonBody(request): JsonBody<PrefixLimits>,
-) -> Result<Json<PrefixLimits>, Refused> {
+) -> Answer<PrefixLimits> {
     node.limits.set(&prefix, request).await.map_err(limits_failed)?;
     Ok(Json(request))
 }
 
-pub(super) async fn delete(State(node): Node, Path(prefix): Path<String>) -> Result<StatusCode, Refused> {
+pub(super) async fn delete(node: AdminParts, Path(prefix): Path<String>) -> Result<StatusCode, Refused> {
     node.limits.delete(&prefix).await.map_err(limits_failed)?;
     Ok(StatusCode::NO_CONTENT)
 }

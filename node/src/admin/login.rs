@@ -1,9 +1,8 @@
 //! Routes for tokens: a client gets one for its user and password, lists its own, and revokes them.
 
+use axum::Json;
 use axum::body::Bytes;
-use axum::extract::State;
 use axum::http::{HeaderName, StatusCode, header};
-use axum::{Extension, Json};
 use millstream_api::users::{ListedToken, LoginRequest, NewLogin};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::ids::Principal;
@@ -15,7 +14,7 @@ use super::extract::Path;
 use super::gate::{Caller, Login};
 use super::parts::AdminParts;
 use super::tokens::{self, KnownToken, TokenError};
-use super::{Node, Refused, refused};
+use super::{Refused, refused};
 
 /// How long a token is valid, unless the request asks for less.
 const TOKEN_TIME_MAX_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -27,8 +26,8 @@ impl From<KnownToken> for ListedToken {
 }
 
 pub(super) async fn log_in(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     body: Bytes,
 ) -> Result<([(HeaderName, &'static str); 1], Json<NewLogin>), Refused> {
     let (principal, user_version) = match &caller.login {
@@ -70,10 +69,7 @@ fn lifetime(request: &LoginRequest) -> Result<i64, &'static str> {
     }
 }
 
-pub(super) async fn log_out(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
-) -> Result<StatusCode, Refused> {
+pub(super) async fn log_out(node: AdminParts, caller: Caller) -> Result<StatusCode, Refused> {
     let Login::Token { id, .. } = &caller.login else {
         return Err(refused(StatusCode::CONFLICT, "this request has no token that could be revoked"));
     };
@@ -81,14 +77,14 @@ pub(super) async fn log_out(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Vec<ListedToken>> {
+pub(super) async fn list(node: AdminParts, caller: Caller) -> Json<Vec<ListedToken>> {
     Json(visible(&node, &caller))
 }
 
 /// Returns the tokens that a client may see and revoke: its own, or all tokens if it may change users.
 fn visible(node: &AdminParts, caller: &Caller) -> Vec<ListedToken> {
     let mut tokens = tokens::valid(&node.broker().metadata().image(), SystemClock::shared().wall_ms());
-    if !caller.may(&node.broker, Operation::Alter, Resource::Cluster) {
+    if !caller.may(Operation::Alter, Resource::Cluster) {
         let own = caller.principal().map(Principal::name);
         tokens.retain(|known| own == Some(known.token.user.as_str()));
     }
@@ -96,8 +92,8 @@ fn visible(node: &AdminParts, caller: &Caller) -> Vec<ListedToken> {
 }
 
 pub(super) async fn revoke(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> Result<StatusCode, Refused> {
     // The error is the same for the tokens of other users, so it does not reveal that they exist.

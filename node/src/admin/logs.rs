@@ -3,20 +3,19 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::{Extension, Json};
 use millstream_api::logs::{LogLine, Logs, LogsParameters, LogsPosition};
 use millstream_pipelines::LogsQuery;
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
 
 use super::extract::Query;
+use super::failed;
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::permits::WAITERS_MAX;
 use super::viewer::Viewer;
-use super::{Node, failed};
 
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often the brokers are queried for a request that waits.
@@ -24,8 +23,8 @@ const POLL: Duration = Duration::from_millis(250);
 const NEWEST: usize = 100;
 
 pub(super) async fn logs(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(parameters): Query<LogsParameters>,
 ) -> Result<Json<Logs>, Response> {
     let LogsParameters { pipeline, stage, plugin, after, newest, wait_ms } = parameters;

@@ -9,16 +9,15 @@ mod promlint;
 #[cfg(all(test, target_os = "linux"))]
 mod reference;
 
-use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::{Node, failed};
+use super::{AdminParts, failed};
 
 const OPENMETRICS: &str = "application/openmetrics-text";
 const TEXT: &str = "text/plain";
 
-pub(super) async fn metrics(State(node): Node, headers: HeaderMap) -> Response {
+pub(super) async fn metrics(node: AdminParts, headers: HeaderMap) -> Response {
     let text = match node.metrics.text().await {
         Ok(text) => text,
         Err(error) => return failed(StatusCode::INTERNAL_SERVER_ERROR, error),

@@ -1,6 +1,5 @@
 //! Routes that pause, resume and reset a stage, a source or a sink, or all of a pipeline, and the one that flushes a pipeline.
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
@@ -13,7 +12,7 @@ use super::gate::Caller;
 use super::owner::FromOwner;
 use super::team_access::permit_topics;
 use super::viewer::{NEEDS_INPUTS, NOW, Viewer};
-use super::{Node, pipeline_failed};
+use super::{AdminParts, pipeline_failed};
 
 /// The pipeline or the stage that a path names.
 #[derive(Debug, Deserialize)]
@@ -24,23 +23,23 @@ pub(super) struct Part {
 }
 
 pub(super) async fn pause(
-    State(node): Node,
+    node: AdminParts,
     owner: Option<Extension<FromOwner>>,
     named: Path<Part>,
 ) -> Result<Json<PauseOutcome>, Response> {
-    set_paused(State(node), owner.is_some(), named, true).await
+    set_paused(node, owner.is_some(), named, true).await
 }
 
 pub(super) async fn resume(
-    State(node): Node,
+    node: AdminParts,
     owner: Option<Extension<FromOwner>>,
     named: Path<Part>,
 ) -> Result<Json<PauseOutcome>, Response> {
-    set_paused(State(node), owner.is_some(), named, false).await
+    set_paused(node, owner.is_some(), named, false).await
 }
 
 async fn set_paused(
-    State(node): Node,
+    node: AdminParts,
     is_owner: bool,
     Path(Part { pipeline, stage }): Path<Part>,
     is_paused: bool,
@@ -54,8 +53,8 @@ async fn set_paused(
 }
 
 pub(super) async fn flush(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(Part { pipeline, stage }): Path<Part>,
 ) -> Result<Json<FlushOutcome>, Response> {
     // The pipeline may have changed while the body of the request arrived.
@@ -75,8 +74,8 @@ pub(super) async fn flush(
 }
 
 pub(super) async fn reset(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(Part { pipeline, stage }): Path<Part>,
     JsonBody(request): JsonBody<ResetRequest>,
 ) -> Result<Json<ResetOutcome>, Response> {

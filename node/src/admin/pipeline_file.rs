@@ -1,9 +1,7 @@
 //! Routes for editors of pipeline files: the applied file, the schema of all files, and the trial of a stage.
 
-use axum::extract::State;
-use axum::http::StatusCode;
+use axum::Json;
 use axum::response::Response;
-use axum::{Extension, Json};
 use millstream_api::pipelines::{AppliedFile, ApplyRequest};
 use millstream_api::trial::{TrialOutcome, TrialRequest};
 use millstream_pipelines::PluginSchemas;
@@ -14,21 +12,20 @@ use super::gate::Caller;
 use super::hidden_names::HiddenNames;
 use super::team_access::permit_check;
 use super::typed::Encoded;
-use super::{Node, Refused, pipeline_failed, refused};
+use super::{AdminParts, Answer, Refused, pipeline_failed};
 
-pub(super) async fn file(State(node): Node, Path(name): Path<String>) -> Result<Json<AppliedFile>, Response> {
+pub(super) async fn file(node: AdminParts, Path(name): Path<String>) -> Result<Json<AppliedFile>, Response> {
     node.pipelines.applied_file(&name).map(Json).map_err(pipeline_failed)
 }
 
-pub(super) async fn schema() -> Result<Json<Value>, Refused> {
+pub(super) async fn schema() -> Answer<Value> {
     // This reads the sections of all built-in components, which may not be in memory yet.
-    let schema = tokio::task::spawn_blocking(|| PluginSchemas::of_builtins().into_schema()).await;
-    schema.map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
+    Ok(Json(tokio::task::spawn_blocking(|| PluginSchemas::of_builtins().into_schema()).await?))
 }
 
 pub(super) async fn try_stage(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     JsonBody(request): JsonBody<TrialRequest>,
 ) -> Result<Encoded<TrialOutcome>, Refused> {
     let TrialRequest { file, text, plugins, .. } = &request;

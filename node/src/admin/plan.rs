@@ -1,7 +1,6 @@
 //! The route that plans the change of a pipeline, and the permissions for changes of existing topics.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use millstream_api::error::{FileProblem, Severity};
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanAction, PlanRequest, ValueChange};
@@ -16,14 +15,14 @@ use super::hidden_names::HiddenNames;
 use super::pipeline_access::subjects_declared_by;
 use super::team_access::permit_file;
 use super::typed::Encoded;
-use super::{AdminParts, Node, Refused, pipeline_failed, refused};
+use super::{AdminParts, Refused, pipeline_failed, refused};
 
 /// Most bytes of the files that come before the planned one.
 const EARLIER_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub(super) async fn plan(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(parameters): Query<ApplyParameters>,
     JsonBody(request): JsonBody<PlanRequest>,
 ) -> Result<Encoded<PipelinePlan>, Refused> {
@@ -41,16 +40,16 @@ pub(super) async fn plan(
     let mut refusal = None;
     if let Some(spec) = node.pipelines.spec_of(&file) {
         // As in `validate`, the check starts the plugins with their grants, and its problems tell about topics.
-        if !caller.is_administrator(&node.broker) {
+        if !caller.is_administrator() {
             permit_file(&node, &caller, &spec)?;
-            permit_earlier_schemas(&node, &caller, &spec, &request.after)?;
+            permit_earlier_schemas(&caller, &spec, &request.after)?;
         }
         lacking = permit_apply(&node, &caller, &spec, parameters).err().map(|Refused(_, why)| why);
         refusal = spec.stdio_problem();
     }
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let planned = node.pipelines.plan(request, parameters).await.map(|mut plan| {
-        restrict(&mut plan, |operation, resource| caller.may(&node.broker, operation, resource));
+        restrict(&mut plan, |operation, resource| caller.may(operation, resource));
         plan.problems.extend(to_api::problems(Vec::from_iter(refusal)));
         plan.problems.extend(lacking.map(|why| FileProblem {
             severity: Severity::Warning,
@@ -64,19 +63,14 @@ pub(super) async fn plan(
 }
 
 /// A schema may refer to those of the earlier files, and messages about its compatibility show their fields.
-fn permit_earlier_schemas(
-    node: &AdminParts,
-    caller: &Caller,
-    spec: &PipelineSpec,
-    earlier: &[String],
-) -> Result<(), Refused> {
+fn permit_earlier_schemas(caller: &Caller, spec: &PipelineSpec, earlier: &[String]) -> Result<(), Refused> {
     if spec.schemas.iter().all(|schema| schema.references.is_empty()) {
         return Ok(());
     }
     earlier.iter().filter_map(|text| parse("an earlier file", text).ok()).try_for_each(|earlier| {
         let mut needed = subjects_declared_by(&earlier);
         needed.retain(|(operation, _)| *operation == Operation::Read);
-        caller.require_named(&node.broker, &needed)
+        caller.require_named(&needed)
     })
 }
 
@@ -97,7 +91,7 @@ pub(super) fn permit_apply(
             (!topic.config.is_empty()).then_some((Operation::AlterConfigs, Resource::Topic(&topic.name))),
         );
     }
-    caller.require_named(&node.broker, &needed)
+    caller.require_named(&needed)
 }
 
 /// Removes the values and offsets that the client may not see.

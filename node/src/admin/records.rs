@@ -20,11 +20,10 @@ pub(super) mod shown;
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Json};
 use futures_util::{Stream, StreamExt as _};
 use millstream_api::records::{
     Direction, ReadParameters, RecordPage, SendOutcome, SendParameters, TopicRecord,
@@ -43,7 +42,7 @@ use self::shown::Shown;
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
-use super::{Node, Refused, refused};
+use super::{Answer, Refused, refused};
 
 /// The records of a page, by default and at most.
 const PAGE_RECORDS: usize = 50;
@@ -51,7 +50,7 @@ const PAGE_RECORDS_MAX: usize = 500;
 
 /// Opens a topic as the caller.
 pub(super) async fn open(node: &AdminParts, caller: &Caller, name: &str) -> Result<TopicClient, Refused> {
-    let topic = TopicClient::open(caller.kafka(&node.broker), name).await?;
+    let topic = TopicClient::open(caller.kafka(), name).await?;
     topic.ok_or_else(|| refused(StatusCode::NOT_FOUND, format!("there is no topic {name}: create it first")))
 }
 
@@ -61,11 +60,11 @@ pub(super) fn reader(node: &AdminParts, topic: TopicClient) -> Reader {
 }
 
 pub(super) async fn read_page(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     Query(parameters): Query<ReadParameters>,
-) -> Result<Json<RecordPage>, Refused> {
+) -> Answer<RecordPage> {
     refuse_conditions(&parameters)?;
     let limit = page_limit(parameters.limit)?;
     let reader = reader(&node, open(&node, &caller, &name).await?);
@@ -77,10 +76,10 @@ pub(super) async fn read_page(
 }
 
 pub(super) async fn read_one(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path((name, partition, offset)): Path<(String, i32, i64)>,
-) -> Result<Json<TopicRecord>, Refused> {
+) -> Answer<TopicRecord> {
     let reader = reader(&node, open(&node, &caller, &name).await?);
     let lane = Lane::of_record(&reader.topic, partition, offset).await?;
     let shown = Shown::whole(&name).decoded_with(RecordSchemas::new(&node, &caller));
@@ -89,8 +88,8 @@ pub(super) async fn read_one(
 }
 
 pub(super) async fn send_records(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     Query(parameters): Query<SendParameters>,
     bytes: Bytes,
@@ -101,7 +100,7 @@ pub(super) async fn send_records(
         let mut records = body::parse(&bytes, &parameters)?;
         schemas.encode(Some(&name), &mut records).map(|()| records)
     });
-    let records = parsed.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))??;
+    let records = parsed.await??;
     let sent = send::send(&topic, &records, Compression::None).await?;
     let (status, outcome) = sent.into_outcome();
     Ok((status, Json(outcome)))

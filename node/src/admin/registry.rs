@@ -4,19 +4,18 @@
 use std::sync::Arc;
 
 use axum::body::{Bytes, to_bytes};
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Router, middleware};
+use axum::{Router, middleware};
 use millstream_broker::ids::Principal;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_registry::{CONTENT_TYPE, ErrorBody, Request, Rights};
 
-use super::audit::AuditedRequest;
 use super::body;
 use super::gate::{self, Caller, Gate};
-use super::parts::{AdminParts, Host};
+use super::parts::AdminParts;
 
 /// The path of the registry on the admin listener.
 pub(super) const ROOT: &str = "/registry";
@@ -37,26 +36,12 @@ pub(super) fn router(node: AdminParts, gate: Arc<Gate>) -> Router {
         .with_state(node)
 }
 
-async fn answer(
-    State(node): State<AdminParts>,
-    Extension(caller): Extension<Caller>,
-    method: Method,
-    uri: Uri,
-    body: Bytes,
-) -> Response {
+async fn answer(node: AdminParts, caller: Caller, method: Method, uri: Uri, body: Bytes) -> Response {
     let target = uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
     let request = Request { method: method.to_string(), target, body };
-    let mut audited = AuditedRequest {
-        principal: caller.principal().cloned().unwrap_or_else(Principal::anonymous).to_string(),
-        address: caller.address,
-        method,
-        path: format!("{ROOT}{}", uri.path()),
-        is_change: request.is_change(),
-        status: None,
-    };
+    let mut audited = caller.audited(method, format!("{ROOT}{}", uri.path()), request.is_change());
     let is_large = request.body.len() >= LARGE_BODY_BYTES;
-    let answer =
-        node.registry.answer(request, Arc::new(CallerRights { caller, host: node.broker.clone() })).await;
+    let answer = node.registry.answer(request, Arc::new(caller)).await;
     if is_large {
         drop(tokio::task::spawn_blocking(millstream_pipelines::return_free_memory).await);
     }
@@ -88,21 +73,15 @@ pub(super) async fn with_error_code(response: Response) -> Response {
     Response::from_parts(head, body.into())
 }
 
-struct CallerRights {
-    caller: Caller,
-    host: Host,
-}
-
-impl Rights for CallerRights {
+impl Rights for Caller {
     fn may(&self, operation: Operation, subject: Option<&str>) -> bool {
-        let Self { caller, host } = self;
         match subject {
-            Some(subject) => caller.may(host, operation, Resource::Subject(subject)),
-            None => caller.may(host, operation, Resource::Cluster) || caller.is_administrator(host),
+            Some(subject) => Caller::may(self, operation, Resource::Subject(subject)),
+            None => Caller::may(self, operation, Resource::Cluster) || self.is_administrator(),
         }
     }
 
     fn client(&self) -> String {
-        self.caller.principal().map_or("this client", Principal::as_str).to_owned()
+        self.principal().map_or("this client", Principal::as_str).to_owned()
     }
 }

@@ -1,17 +1,16 @@
 //! The route that tells a client who it is and what it may do, so that the console offers only that.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use millstream_api::session::{LoginKind, Permissions, Session};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{Operation, ResourceType};
 use millstream_pipelines::backend::Peers as _;
 
-use super::Node;
+use super::AdminParts;
 use super::gate::{Caller, Login};
 use super::parts::Host;
 
-pub(super) async fn session(State(node): Node, Extension(caller): Extension<Caller>) -> Json<Session> {
+pub(super) async fn session(node: AdminParts, caller: Caller) -> Json<Session> {
     let login = match caller.login {
         Login::Nobody => return Json(Session { login: LoginKind::Password, ..Session::default() }),
         Login::Open => LoginKind::None,
@@ -20,11 +19,11 @@ pub(super) async fn session(State(node): Node, Extension(caller): Extension<Call
     };
     let host = &node.broker;
     let may = Permissions {
-        describe_cluster: caller.may(host, Operation::Describe, Resource::Cluster),
-        alter_cluster: caller.is_administrator(host),
-        describe_pipelines: caller.may_on_any(host, Operation::Describe, ResourceType::Pipeline),
-        alter_pipelines: caller.may_on_any(host, Operation::Alter, ResourceType::Pipeline),
-        create_topics: caller.may_on_any(host, Operation::Create, ResourceType::Topic),
+        describe_cluster: caller.sees(Resource::Cluster),
+        alter_cluster: caller.is_administrator(),
+        describe_pipelines: caller.may_on_any(Operation::Describe, ResourceType::Pipeline),
+        alter_pipelines: caller.may_on_any(Operation::Alter, ResourceType::Pipeline),
+        create_topics: caller.may_on_any(Operation::Create, ResourceType::Topic),
     };
     let (node_id, cluster_id) = match host {
         Host::Broker(broker) => {

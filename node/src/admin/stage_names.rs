@@ -6,7 +6,6 @@ use std::sync::Arc;
 use millstream_api::groups::GroupStage;
 use millstream_api::topics::{TopicRole, TopicUse};
 use millstream_broker::security::Resource;
-use millstream_broker::security::acl::Operation;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, StageDefinition};
@@ -25,9 +24,7 @@ pub(super) struct StageNames {
 impl StageNames {
     pub(super) fn new(node: &AdminParts, caller: &Caller) -> Self {
         let specs = node.pipelines.specs();
-        let sees = |spec: &PipelineSpec| {
-            caller.may(&node.broker, Operation::Describe, Resource::Pipeline(&spec.name))
-        };
+        let sees = |spec: &PipelineSpec| caller.sees(Resource::Pipeline(&spec.name));
         Self { is_visible: specs.iter().map(sees).collect(), specs }
     }
 

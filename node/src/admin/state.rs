@@ -1,9 +1,8 @@
 //! Routes that read the state of stages, from all brokers.
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_api::record_json::{RecordKey, RecordValue};
@@ -20,7 +19,7 @@ use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::viewer::NOW;
-use super::{Node, Refused, refused};
+use super::{Refused, refused};
 
 /// Most entries of an answer.
 const ENTRIES_MAX: usize = 1000;
@@ -42,8 +41,8 @@ enum Wanted {
 }
 
 pub(super) async fn list(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(selection): Query<StateParameters>,
 ) -> Result<Json<StatePlaces>, Response> {
     let stages = stages_of(&node, &caller, &selection)?;
@@ -58,7 +57,7 @@ fn stages_of(
 ) -> Result<Vec<StageId>, Refused> {
     let StateParameters { pipeline, stage } = selection;
     let mut pipelines = pipeline.as_ref().map_or_else(|| node.pipelines.names(), |name| vec![name.clone()]);
-    pipelines.retain(|name| caller.may(&node.broker, Operation::Describe, Resource::Pipeline(name)));
+    pipelines.retain(|name| caller.sees(Resource::Pipeline(name)));
     let specs = pipelines.iter().filter_map(|name| Some((name, node.pipelines.spec(name)?)));
     let names = specs.flat_map(|(pipeline, spec)| {
         let stages = spec.stages.into_iter();
@@ -74,8 +73,8 @@ fn stages_of(
 }
 
 pub(super) async fn entries(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(StorePath { pipeline, stage, store }): Path<StorePath>,
     Query(parameters): Query<StoreParameters>,
 ) -> Result<Json<StorePage>, Response> {
@@ -100,7 +99,7 @@ pub(super) async fn entries(
 fn permit(node: &AdminParts, caller: &Caller, store: &StoreId) -> Result<(), Refused> {
     let StoreId { of, store } = store;
     let StageId { pipeline, stage } = of;
-    caller.require_named(&node.broker, &[(Operation::Describe, Resource::Pipeline(pipeline))])?;
+    caller.require_named(&[(Operation::Describe, Resource::Pipeline(pipeline))])?;
     let Some(quoted) = node.pipelines.lineage().quoted(pipeline, stage, NOW) else {
         let why =
             format!("pipeline {pipeline:?} has no stage {stage:?}: `millstream status` lists the stages");
@@ -108,7 +107,7 @@ fn permit(node: &AdminParts, caller: &Caller, store: &StoreId) -> Result<(), Ref
     };
     let needed: Vec<_> =
         quoted.inputs.iter().map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
-    caller.require(&node.broker, &needed)?;
+    caller.require(&needed)?;
     if !is_store_name(store) {
         let why = format!(
             "a store's name has 1 to {STORE_NAME_BYTES_MAX} letters, digits, `_`, `-` and `.`, not {store:?}"

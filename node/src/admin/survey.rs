@@ -18,7 +18,6 @@ use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 
 use super::Refused;
 use super::gate::Caller;
-use super::parts::Host;
 
 /// How long another broker of the cluster may take to answer.
 const PEER_WAIT_MAX: Duration = Duration::from_millis(1500);
@@ -47,11 +46,11 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) async fn new(host: &Host, caller: &Caller) -> Result<Self, Refused> {
-        let cluster = caller.kafka(host);
+    pub(super) async fn new(caller: &Caller) -> Result<Self, Refused> {
+        let cluster = caller.kafka();
         // This also tells a worker's client the addresses of the brokers.
         let brokers = cluster.brokers().await?;
-        let own_id = host.own().map(|broker| broker.metadata().node_id().0);
+        let own_id = caller.host.own().map(|broker| broker.metadata().node_id().0);
         Ok(Self { cluster, brokers, own_id, silent: Mutex::default() })
     }
 

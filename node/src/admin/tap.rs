@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
@@ -22,15 +20,15 @@ use super::parts::AdminParts;
 use super::permits::TAPS_MAX;
 use super::pipeline_access::shown_by;
 use super::records::schemas::RecordSchemas;
-use super::{Node, Refused, failed, refused};
+use super::{Refused, failed, refused};
 
 /// The limits for the decoded JSON of a key or a value, and of an update. Further records are only shown as bytes.
 const JSON_BYTES_MAX: usize = 64 << 10;
 const UPDATE_BYTES_MAX: usize = 16 << 20;
 
 pub(super) async fn tap(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(parameters): Query<TapParameters>,
 ) -> Result<Response, Response> {
     let schemas = RecordSchemas::new(&node, &caller);
@@ -75,14 +73,14 @@ impl Reader {
             return Ok(reader);
         }
         let described = [(Operation::Describe, Resource::Pipeline(&reader.pipeline))];
-        reader.caller.require_named(&reader.node.broker, &described)?;
+        reader.caller.require_named(&described)?;
         if !reader.read_topics() {
             let Self { pipeline, stage, .. } = reader;
             return Err(refused(StatusCode::NOT_FOUND, TapError::NoStage { pipeline, stage }));
         }
         let read = reader.topics.iter().map(|topic| (Operation::Read, Resource::Topic(topic)));
         let needed: Vec<_> = read.collect();
-        reader.caller.require(&reader.node.broker, &needed)?;
+        reader.caller.require(&needed)?;
         Ok(reader)
     }
 
@@ -111,10 +109,8 @@ impl Reader {
         if !is_current && !self.read_topics() {
             return false;
         }
-        let may =
-            |topic: &String| self.caller.may(&self.node.broker, Operation::Read, Resource::Topic(topic));
-        self.topics.iter().all(may)
-            && self.caller.may(&self.node.broker, Operation::Describe, Resource::Pipeline(&self.pipeline))
+        let may = |topic: &String| self.caller.may(Operation::Read, Resource::Topic(topic));
+        self.topics.iter().all(may) && self.caller.sees(Resource::Pipeline(&self.pipeline))
     }
 }
 

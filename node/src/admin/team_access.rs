@@ -20,26 +20,26 @@ pub(super) fn permit_check(
     caller: &Caller,
     request: &ApplyRequest,
 ) -> Result<(), Refused> {
-    let spec = (!caller.is_administrator(&node.broker)).then(|| node.pipelines.spec_of(request)).flatten();
+    let spec = (!caller.is_administrator()).then(|| node.pipelines.spec_of(request)).flatten();
     spec.map_or(Ok(()), |spec| permit_file(node, caller, &spec))
 }
 
 /// Returns the refusal if the client may not apply the file of this pipeline.
 pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpec) -> Result<(), Refused> {
     let broker = &node.broker;
-    caller.require_named(broker, &[(Operation::Alter, Resource::Pipeline(&spec.name))])?;
+    caller.require_named(&[(Operation::Alter, Resource::Pipeline(&spec.name))])?;
     // These come first: the groups of a renamed stage have the name of the pipeline that it comes from.
     let inherited = node.pipelines.lineage().inheritance(spec);
     let owners = inherited.pipelines.iter().map(|name| (Operation::Alter, Resource::Pipeline(name)));
-    caller.require(broker, &owners.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
+    caller.require(&owners.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
 
-    let (snapshot, is_administrator) = (broker.snapshot(), caller.is_administrator(broker));
+    let (snapshot, is_administrator) = (broker.snapshot(), caller.is_administrator());
     // The check of a file tells whether a topic exists, and the values of the keys that the file sets.
     let may_know = |topic: &str| {
         let has_config =
             spec.topics.iter().any(|defined| defined.name == topic && !defined.config.is_empty());
-        caller.may(broker, Operation::Describe, Resource::Topic(topic))
-            && (!has_config || caller.may(broker, Operation::DescribeConfigs, Resource::Topic(topic)))
+        caller.sees(Resource::Topic(topic))
+            && (!has_config || caller.may(Operation::DescribeConfigs, Resource::Topic(topic)))
     };
     let mut needed = used_by(spec, |topic| {
         snapshot.partition_count(topic).is_some() && (is_administrator || may_know(topic))
@@ -47,8 +47,8 @@ pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpe
     if !is_administrator {
         needed.extend(inlines_of(spec));
     }
-    caller.require_named(broker, &needed)?;
-    caller.require_named(broker, &subjects_declared_by(spec))?;
+    caller.require_named(&needed)?;
+    caller.require_named(&subjects_declared_by(spec))?;
     permit_subjects(node, caller, subjects_read_by(spec))?;
     let mut grants = spec.plugins.iter().map(|plugin| &plugin.grants);
     grants.try_for_each(|grants| permit_grants(node, caller, grants))?;
@@ -56,10 +56,10 @@ pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpe
     let former = inherited.former_inputs.iter().filter(|_| !is_administrator);
     let origins =
         inherited.topics.iter().chain(former).map(|topic| (Operation::Read, Resource::Topic(topic)));
-    caller.require(broker, &origins.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
+    caller.require(&origins.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
     let orphans = inherited.orphans.iter().filter(|_| !is_administrator);
     let orphans: Vec<_> = orphans.map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
-    caller.require_named(broker, &orphans).map_err(because_of_inheritance)
+    caller.require_named(&orphans).map_err(because_of_inheritance)
 }
 
 /// Returns the refusal if the client lacks a permission that an applied pipeline uses. The handler reports it if there
@@ -70,14 +70,14 @@ pub(super) fn permit_topics(node: &AdminParts, caller: &Caller, pipeline: &str) 
     let snapshot = broker.snapshot();
     let former = lineage.inheritance(spec).former_inputs;
     let mut needed = used_by(spec, |topic| snapshot.partition_count(topic).is_some());
-    if !caller.is_administrator(broker) {
+    if !caller.is_administrator() {
         needed.extend(inlines_of(spec));
         needed.extend(former.iter().map(|topic| (Operation::Read, Resource::Topic(topic))));
     }
-    caller.require(broker, &needed)?;
+    caller.require(&needed)?;
     let subjects: Vec<String> = subjects_read_by(spec).collect();
     let needed: Vec<_> = subjects.iter().map(|name| (Operation::Read, Resource::Subject(name))).collect();
-    caller.require(broker, &needed)
+    caller.require(&needed)
 }
 
 /// Returns the refusal if the client may not let a plugin use these secrets, files, directories and hosts.
@@ -100,7 +100,7 @@ pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants)
             needed.push((Operation::Write, Resource::File(name)));
         }
     }
-    caller.require_named(&node.broker, &needed)?;
+    caller.require_named(&needed)?;
     permit_subjects(node, caller, grants.subjects.iter().cloned())
 }
 
@@ -126,9 +126,9 @@ fn permit_subjects(
         names.push(name);
     }
     let needed: Vec<_> = names.iter().map(|name| (Operation::Read, Resource::Subject(name))).collect();
-    caller.require_named(&node.broker, &needed)?;
+    caller.require_named(&needed)?;
     let needed: Vec<_> = covered.iter().map(|name| (Operation::Read, Resource::Subject(name))).collect();
-    caller.require(&node.broker, &needed)
+    caller.require(&needed)
 }
 
 /// Returns the name of each granted directory, and the names below it that an entry denies to somebody: a directory

@@ -3,38 +3,33 @@
 pub(super) mod changes;
 pub(super) mod settings;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use millstream_api::topics::{ListedTopic, Partition, Topic, TopicKind, TopicList, TopicListParameters};
 use millstream_broker::security::Resource;
-use millstream_broker::security::acl::Operation;
 use millstream_pipelines::backend::Snapshot;
 use millstream_pipelines::is_node_topic;
 
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::page::Page;
-use super::parts::Host;
 use super::stage_names::StageNames;
 use super::survey::{Partitions, Survey};
-use super::{Node, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused};
 
 /// The beginning of the names of internal topics, and of those with the state of pipelines.
 const INTERNAL_PREFIX: &str = "__";
 
 pub(super) async fn list(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(parameters): Query<TopicListParameters>,
-) -> Result<Json<TopicList>, Refused> {
+) -> Answer<TopicList> {
     let page = Page::new(parameters.search.as_deref(), parameters.offset, parameters.limit)?;
     let snapshot = node.broker.snapshot();
     let topics = snapshot.topics().into_iter().map(|topic| topic.name);
     let mut names: Vec<&str> = topics.chain(snapshot.views().into_iter().map(|view| view.name)).collect();
-    names.retain(|name| {
-        page.matches(name) && caller.may(&node.broker, Operation::Describe, Resource::Topic(name))
-    });
+    names.retain(|name| page.matches(name) && caller.sees(Resource::Topic(name)));
     let found = names.len();
     if parameters.internal != Some(true) {
         names.retain(|name| !name.starts_with(INTERNAL_PREFIX));
@@ -42,7 +37,7 @@ pub(super) async fn list(
     names.sort_unstable();
     let total = names.len();
     let names: Vec<String> = page.of(names).into_iter().map(str::to_owned).collect();
-    let (topics, silent_brokers) = measure(&node.broker, &caller, &names).await?;
+    let (topics, silent_brokers) = measure(&caller, &names).await?;
     let stages = StageNames::new(&node, &caller);
     let topics = topics.into_iter().map(|(name, partitions)| ListedTopic {
         kind: kind_of(&snapshot, &name),
@@ -58,15 +53,11 @@ pub(super) async fn list(
     Ok(Json(TopicList { topics: topics.collect(), total, internal_left_out: found - total, silent_brokers }))
 }
 
-pub(super) async fn describe(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
-    Path(name): Path<String>,
-) -> Result<Json<Topic>, Refused> {
-    let (mut topics, silent_brokers) = measure(&node.broker, &caller, std::slice::from_ref(&name)).await?;
+pub(super) async fn describe(node: AdminParts, caller: Caller, Path(name): Path<String>) -> Answer<Topic> {
+    let (mut topics, silent_brokers) = measure(&caller, std::slice::from_ref(&name)).await?;
     let partitions = topics.remove(&name).ok_or_else(|| unknown_topic(&name))?;
     let snapshot = node.broker.snapshot();
-    let may_describe = |name: &String| caller.may(&node.broker, Operation::Describe, Resource::Topic(name));
+    let may_describe = |name: &String| caller.sees(Resource::Topic(name));
     Ok(Json(Topic {
         kind: kind_of(&snapshot, &name),
         source: source_of(&snapshot, &name).filter(may_describe),
@@ -74,18 +65,18 @@ pub(super) async fn describe(
         size_bytes: size_bytes(&partitions),
         partitions,
         stages: StageNames::new(&node, &caller).of_topic(&name),
-        allowed: caller.operations(&node.broker, Resource::Topic(&name)),
+        allowed: caller.operations(Resource::Topic(&name)),
         silent_brokers,
         name,
     }))
 }
 
 /// Returns the partitions of topics with their offsets and sizes, and the brokers that have not answered.
-async fn measure(host: &Host, caller: &Caller, names: &[String]) -> Result<(Partitions, Vec<i32>), Refused> {
-    let survey = Survey::new(host, caller).await?;
+async fn measure(caller: &Caller, names: &[String]) -> Result<(Partitions, Vec<i32>), Refused> {
+    let survey = Survey::new(caller).await?;
     let mut topics = survey.partitions(names).await?;
     survey.add_offsets(&mut topics).await;
-    if caller.may(host, Operation::Describe, Resource::Cluster) {
+    if caller.sees(Resource::Cluster) {
         survey.add_sizes(&mut topics).await;
     }
     Ok((topics, survey.silent_brokers()))

@@ -4,7 +4,6 @@
 use std::marker::PhantomData;
 
 use axum::body::Bytes;
-use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
@@ -14,6 +13,7 @@ use millstream_api::route::Endpoint;
 use millstream_api::users::LoginRequest;
 
 use super::extract::{JsonBody, Path, Query};
+use super::{AdminParts, Caller};
 
 /// A handler, with the arguments `Args`, that has the types of the route `E`.
 #[diagnostic::on_unimplemented(message = "this handler does not have the types of the route `{E}`")]
@@ -41,8 +41,8 @@ handles!(A1, A2, A3, A4, A5);
 /// An argument of a handler whose route has the query `Q` and the body `B`.
 pub(super) trait Reads<Q, B> {}
 
-impl<Q, B, T> Reads<Q, B> for State<T> {}
-impl<Q, B, T> Reads<Q, B> for Extension<T> {}
+impl<Q, B> Reads<Q, B> for AdminParts {}
+impl<Q, B> Reads<Q, B> for Caller {}
 impl<Q, B, T> Reads<Q, B> for Option<Extension<T>> {}
 impl<Q, B, T> Reads<Q, B> for Path<T> {}
 impl<Q, B> Reads<Q, B> for HeaderMap {}

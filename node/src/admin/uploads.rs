@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -10,14 +9,14 @@ use millstream_api::plugins::{InspectedPlugin, SIGNATURE_HEADER, StoredPlugin, p
 use millstream_pipelines::PluginStoreError;
 
 use super::extract::Path;
-use super::{AdminParts, Node, Refused, check_failed, refused};
+use super::{AdminParts, Answer, Refused, refused};
 
-pub(super) async fn list(State(node): Node) -> Result<Json<Vec<StoredPlugin>>, Refused> {
+pub(super) async fn list(node: AdminParts) -> Answer<Vec<StoredPlugin>> {
     node.uploads.list().map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
 pub(super) async fn upload(
-    State(node): Node,
+    node: AdminParts,
     Path(sha256): Path<String>,
     headers: HeaderMap,
     body: Bytes,
@@ -26,11 +25,7 @@ pub(super) async fn upload(
 }
 
 /// For clients that can't compute a sha-256, such as browsers on a page without TLS.
-pub(super) async fn add(
-    State(node): Node,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Json<StoredPlugin>, Refused> {
+pub(super) async fn add(node: AdminParts, headers: HeaderMap, body: Bytes) -> Answer<StoredPlugin> {
     store(node, None, &headers, body).await.map(Json)
 }
 
@@ -49,16 +44,11 @@ async fn store(
         let stored = node.uploads.put(&sha256, &body, signature.as_deref());
         stored.map(|()| StoredPlugin { sha256, bytes: body.len() as u64 })
     };
-    let stored = tokio::task::spawn_blocking(put).await;
-    stored.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?.map_err(store_failed)
+    tokio::task::spawn_blocking(put).await?.map_err(store_failed)
 }
 
-pub(super) async fn inspect(
-    State(node): Node,
-    Path(sha256): Path<String>,
-) -> Result<Json<InspectedPlugin>, Refused> {
-    let inspected = node.pipelines.inspect(sha256).await;
-    inspected.map_err(|error| refused(check_failed(&error), error))?.map(Json).map_err(store_failed)
+pub(super) async fn inspect(node: AdminParts, Path(sha256): Path<String>) -> Answer<InspectedPlugin> {
+    node.pipelines.inspect(sha256).await?.map(Json).map_err(store_failed)
 }
 
 fn store_failed(error: PluginStoreError) -> Refused {

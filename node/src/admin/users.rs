@@ -1,7 +1,6 @@
 //! Routes for users, who log in with passwords: at this listener, and at Kafka listeners with SASL.
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use millstream_api::users::{CreateUserRequest, ListedUser, PasswordRequest};
 use millstream_broker::admin::AccessError;
@@ -11,9 +10,9 @@ use zeroize::Zeroizing;
 
 use super::extract::{JsonBody, Path};
 use super::parts::AdminParts;
-use super::{Node, Refused, refused};
+use super::{Answer, Refused, refused};
 
-pub(super) async fn list(State(node): Node) -> Json<Vec<ListedUser>> {
+pub(super) async fn list(node: AdminParts) -> Json<Vec<ListedUser>> {
     Json(listed(&node))
 }
 
@@ -33,7 +32,7 @@ fn find(node: &AdminParts, user: &str) -> Result<ListedUser, Refused> {
 }
 
 pub(super) async fn create(
-    State(node): Node,
+    node: AdminParts,
     JsonBody(CreateUserRequest { user, password }): JsonBody<CreateUserRequest>,
 ) -> Result<(StatusCode, Json<ListedUser>), Refused> {
     let password = Zeroizing::new(password);
@@ -49,17 +48,17 @@ pub(super) async fn create(
 }
 
 pub(super) async fn set_password(
-    State(node): Node,
+    node: AdminParts,
     Path(user): Path<String>,
     JsonBody(PasswordRequest { password }): JsonBody<PasswordRequest>,
-) -> Result<Json<ListedUser>, Refused> {
+) -> Answer<ListedUser> {
     let password = Zeroizing::new(password);
     find(&node, &user)?;
     node.broker().set_password(&user, &password).await.map_err(access_failed)?;
     find(&node, &user).map(Json)
 }
 
-pub(super) async fn delete(State(node): Node, Path(user): Path<String>) -> Result<StatusCode, Refused> {
+pub(super) async fn delete(node: AdminParts, Path(user): Path<String>) -> Result<StatusCode, Refused> {
     find(&node, &user)?;
     node.broker().delete_user(&user).await.map_err(access_failed)?;
     Ok(StatusCode::NO_CONTENT)

@@ -1,9 +1,8 @@
 //! Routes that list, deploy, promote, roll back, approve and reject versions of plugins.
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::{Extension, Json};
 use millstream_api::name_of;
 use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
@@ -18,11 +17,11 @@ use super::gate::Caller;
 use super::parts::AdminParts;
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
-use super::{Node, Refused, pipeline_failed, refused};
+use super::{Refused, pipeline_failed, refused};
 
 type Answer = (StatusCode, Json<DeployOutcome>);
 
-pub(super) async fn list(State(node): Node, Extension(caller): Extension<Caller>) -> Json<ListedPlugins> {
+pub(super) async fn list(node: AdminParts, caller: Caller) -> Json<ListedPlugins> {
     let viewer = Viewer::new(&node, &caller);
     let listed = |pipeline: &str, (plugin, mut versions): (String, Versions)| {
         viewer.restrict_versions(pipeline, &plugin, &mut versions);
@@ -39,8 +38,8 @@ pub(super) async fn list(State(node): Node, Extension(caller): Extension<Caller>
 }
 
 pub(super) async fn deploy(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<DeployRequest>,
 ) -> Result<Answer, Response> {
@@ -53,8 +52,8 @@ pub(super) async fn deploy(
 }
 
 pub(super) async fn roll_back(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<RollbackRequest>,
 ) -> Result<Answer, Response> {
@@ -67,8 +66,8 @@ pub(super) async fn roll_back(
 }
 
 pub(super) async fn approve(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(ApproveRequest { version, grants }): JsonBody<ApproveRequest>,
 ) -> Result<Answer, Response> {
@@ -83,7 +82,7 @@ pub(super) async fn approve(
 }
 
 pub(super) async fn reject(
-    State(node): Node,
+    node: AdminParts,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<RejectRequest>,
 ) -> Result<Answer, Response> {
@@ -91,8 +90,8 @@ pub(super) async fn reject(
 }
 
 pub(super) async fn promote(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
 ) -> Result<Answer, Response> {
     let permit = || permit(&node, &caller, &pipeline, &plugin);

@@ -37,7 +37,7 @@ impl<'a> Viewer<'a> {
     }
 
     pub(super) fn sees(&self, pipeline: &str) -> bool {
-        self.may(Operation::Describe, Resource::Pipeline(pipeline))
+        self.caller.sees(Resource::Pipeline(pipeline))
     }
 
     /// Returns true if the client may read what a stage has said at this time.
@@ -48,14 +48,13 @@ impl<'a> Viewer<'a> {
         self.sees(pipeline)
             && match self.lineage.quoted(pipeline, stage, time_ms) {
                 Some(quoted) => self.require_quoted(pipeline, &quoted).is_ok(),
-                None => self.caller.is_administrator(&self.node.broker),
+                None => self.caller.is_administrator(),
             }
     }
 
     /// Returns the refusal if the client may read the messages of none of the selected stages.
     pub(super) fn require_any(&self, pipeline: &str, stage: Option<&str>) -> Result<(), Refused> {
-        self.caller
-            .require_named(&self.node.broker, &[(Operation::Describe, Resource::Pipeline(pipeline))])?;
+        self.caller.require_named(&[(Operation::Describe, Resource::Pipeline(pipeline))])?;
         let stages = self.lineage.spec(pipeline).into_iter().flat_map(|spec| &spec.stages);
         let selected = stages.filter(|of| stage.is_none_or(|stage| stage == of.name));
         let quoted = selected.filter_map(|of| self.lineage.quoted(pipeline, &of.name, NOW));
@@ -64,11 +63,13 @@ impl<'a> Viewer<'a> {
 
     fn require_quoted(&self, pipeline: &str, quoted: &Quoted) -> Result<(), Refused> {
         // The author of a source decides what it writes, and often may not read the topic.
-        let outputs =
-            quoted.outputs.iter().filter(|_| !self.may(Operation::Alter, Resource::Pipeline(pipeline)));
+        let outputs = quoted
+            .outputs
+            .iter()
+            .filter(|_| !self.caller.may(Operation::Alter, Resource::Pipeline(pipeline)));
         let topics = quoted.inputs.iter().chain(outputs);
         let needed: Vec<_> = topics.map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
-        self.caller.require(&self.node.broker, &needed)
+        self.caller.require(&needed)
     }
 
     /// Removes from the status what the client may not see.
@@ -78,7 +79,7 @@ impl<'a> Viewer<'a> {
         status.stages.retain(|stage| self.sees(&stage.pipeline));
         status.stages.iter_mut().for_each(|stage| self.restrict_stage(stage));
         self.restrict_not_running(&mut status.not_running);
-        if !self.caller.is_administrator(&self.node.broker) {
+        if !self.caller.is_administrator() {
             status.not_deployed.iter_mut().for_each(|file| NEEDS_CLUSTER.clone_into(&mut file.error));
         }
         let Some(hidden) = HiddenNames::of(self.node, self.caller, "") else { return };
@@ -89,8 +90,7 @@ impl<'a> Viewer<'a> {
         status.not_deployed.clear();
         status.problems.clear();
         let image = self.node.broker().metadata().image();
-        let topics =
-            image.topics().filter(|of| self.may(Operation::Describe, Resource::Topic(of.name.as_str())));
+        let topics = image.topics().filter(|of| self.caller.sees(Resource::Topic(of.name.as_str())));
         let partitions: Vec<usize> =
             topics.map(|of| usize::try_from(of.partition_count()).unwrap_or(0)).collect();
         status.topics = partitions.len();
@@ -104,7 +104,7 @@ impl<'a> Viewer<'a> {
         if let Some(failure) = &mut stage.failure {
             failure.backtrace.clear();
         }
-        if !self.may(Operation::Read, Resource::Pipeline(&stage.pipeline)) {
+        if !self.caller.may(Operation::Read, Resource::Pipeline(&stage.pipeline)) {
             let of_plugins = stage.warnings.iter_mut().filter(|warning| warning.starts_with(OF_PLUGIN));
             of_plugins.for_each(|warning| NEEDS_PIPELINE.clone_into(warning));
         }
@@ -121,7 +121,7 @@ impl<'a> Viewer<'a> {
     pub(super) fn restrict_not_running(&self, not_running: &mut Vec<NotRunning>) {
         not_running.retain(|entry| self.sees(&entry.pipeline));
         for entry in not_running {
-            if self.may(Operation::Read, Resource::Pipeline(&entry.pipeline)) {
+            if self.caller.may(Operation::Read, Resource::Pipeline(&entry.pipeline)) {
                 continue;
             }
             for problem in &mut entry.problems {
@@ -141,7 +141,7 @@ impl<'a> Viewer<'a> {
                 NEEDS_INPUTS.clone_into(&mut rollback.reason);
             }
         }
-        if self.may(Operation::Read, Resource::Pipeline(pipeline)) {
+        if self.caller.may(Operation::Read, Resource::Pipeline(pipeline)) {
             return;
         }
         versions.granted = Some(Grants::default());
@@ -150,9 +150,5 @@ impl<'a> Viewer<'a> {
             version.config = NEEDS_PIPELINE.into();
             version.grants = Grants::default();
         }
-    }
-
-    fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.caller.may(&self.node.broker, operation, resource)
     }
 }

@@ -44,7 +44,7 @@ pub(super) struct Access {
 
 impl Access {
     pub(super) async fn of_caller(node: &AdminParts, caller: &Caller, topic: &str) -> Result<Self, Refused> {
-        let connector = caller.connector(&node.broker);
+        let connector = caller.connector();
         let mut access = match node.broker.own() {
             Some(broker) => Self::of_workers(connector, topic).await?.on_broker(node, broker, caller, topic),
             None => Self::of_other_kafka(connector, topic).await?,
@@ -96,28 +96,26 @@ impl Access {
         caller: &Caller,
         topic: &str,
     ) -> Self {
-        let host = &node.broker;
         let specs = node.pipelines.specs();
-        let authors = authors(node, broker, caller, topic);
+        let authors = authors(broker, caller, topic);
         let of_workers = std::mem::take(&mut self.inputs).into_iter().map(|input| (input, false));
         for (mut input, is_applied) in
             inputs_of(&specs, topic).into_iter().map(|input| (input, true)).chain(of_workers)
         {
-            let may_alter =
-                |user: &Caller| user.may(host, Operation::Alter, Resource::Pipeline(&input.pipeline));
+            let may_alter = |user: &Caller| user.may(Operation::Alter, Resource::Pipeline(&input.pipeline));
             let writer = |user: &Caller| {
                 // Such a user could as well deploy a plugin that writes these records.
                 let is_private = is_applied && !input.sources.is_empty();
                 if is_private && may_alter(user) && permit_topics(node, user, &input.pipeline).is_ok() {
                     return Some(Writer::Node);
                 }
-                user.may(host, Operation::Write, Resource::Topic(&input.topic)).then_some(Writer::Caller)
+                user.may(Operation::Write, Resource::Topic(&input.topic)).then_some(Writer::Caller)
             };
             input.writer = writer(caller);
             input.is_own = if is_applied { may_alter(caller) } else { input.writer.is_some() };
             let may_read = |user: &Caller| {
                 let mut topics = input.sources.iter().chain([&input.topic]);
-                topics.any(|topic| user.may(host, Operation::Read, Resource::Topic(topic)))
+                topics.any(|topic| user.may(Operation::Read, Resource::Topic(topic)))
             };
             let trust = |author: &Caller| match writer(author) {
                 Some(_) => Trust::Full,
@@ -127,8 +125,7 @@ impl Access {
             input.trust = authors.iter().map(trust).min().unwrap_or(Trust::Full);
             self.inputs.push(input);
         }
-        let is_visible =
-            |spec: &&PipelineSpec| caller.may(host, Operation::Describe, Resource::Pipeline(&spec.name));
+        let is_visible = |spec: &&PipelineSpec| caller.sees(Resource::Pipeline(&spec.name));
         self.specs.extend(specs.iter().filter(is_visible).cloned());
         let trusted =
             HttpCaller { principal: caller.kafka_principal(), host: caller.address, is_trusted: true };
@@ -153,7 +150,7 @@ fn client(connector: Arc<dyn Connector>) -> Arc<Cluster> {
 }
 
 /// Returns the users other than administrators who may write to a topic. `User:*` stands for those without an entry.
-fn authors(node: &AdminParts, broker: &RunningBroker, caller: &Caller, topic: &str) -> Vec<Caller> {
+fn authors(broker: &RunningBroker, caller: &Caller, topic: &str) -> Vec<Caller> {
     let mut named = BTreeSet::from([("User:*".to_owned(), caller.address)]);
     for acl in broker.acls(&AclFilter::EVERYTHING) {
         // The host is an address, a network, or `*`.
@@ -164,8 +161,12 @@ fn authors(node: &AdminParts, broker: &RunningBroker, caller: &Caller, topic: &s
     named
         .into_iter()
         .filter(|(principal, _)| principal.contains(':'))
-        .map(|(principal, address)| Caller { login: Login::Certificate(Principal::new(&principal)), address })
-        .filter(|user| user.may(&node.broker, Operation::Write, Resource::Topic(topic)))
-        .filter(|user| !user.is_administrator(&node.broker))
+        .map(|(principal, address)| Caller {
+            login: Login::Certificate(Principal::new(&principal)),
+            address,
+            ..caller.clone()
+        })
+        .filter(|user| user.may(Operation::Write, Resource::Topic(topic)))
+        .filter(|user| !user.is_administrator())
         .collect()
 }

@@ -8,9 +8,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use futures_util::future::BoxFuture;
 use millstream_api::dead_letters::{ReplayOutcome, ReplayRequest};
 use millstream_broker::ids::Principal;
@@ -27,14 +26,14 @@ use crate::admin::parts::AdminParts;
 use crate::admin::records::record_bytes;
 use crate::admin::records::schemas::RecordSchemas;
 use crate::admin::records::send::RecordBytes;
-use crate::admin::{Node, Refused, refused};
+use crate::admin::{Refused, refused};
 
 /// The status and the outcome of a replay that has begun.
 type Replied = Result<(StatusCode, ReplayOutcome), Refused>;
 
 pub(in crate::admin) async fn replay(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     JsonBody(request): JsonBody<ReplayRequest>,
 ) -> Result<(StatusCode, Json<ReplayOutcome>), Refused> {
@@ -51,7 +50,7 @@ pub(crate) async fn replay_for_kafka_client(
 ) -> ReplayOutcome {
     let is_change = !request.dry_run;
     // The Kafka listener has checked the login, which lasts for this one request.
-    let caller = Caller { login: Login::Certificate(client.clone()), address };
+    let caller = Caller { host: node.broker.clone(), login: Login::Certificate(client.clone()), address };
     let outcome = outcome_of(replay_on_node(node, &caller, topic, request).await);
     if is_change && (!outcome.to.is_empty() || outcome.dismissed > 0) {
         let ReplayOutcome { to, dismissed, .. } = &outcome;
@@ -87,7 +86,7 @@ fn replay_on_node<'a>(
     request: ReplayRequest,
 ) -> BoxFuture<'a, Replied> {
     Box::pin(async move {
-        caller.require_named(&node.broker, &[(Operation::Read, Resource::Topic(topic))])?;
+        caller.require_named(&[(Operation::Read, Resource::Topic(topic))])?;
         let _place = node.permits.replays.acquire().await.expect("the semaphore is never closed");
         let correction = correction_of(&request, RecordSchemas::new(node, caller)).await?;
         let access = Access::of_caller(node, caller, topic).await?;
@@ -98,7 +97,7 @@ fn replay_on_node<'a>(
             .permits
             .tasks
             .spawn(async move { Replay::run(access, &name, request, correction, client_left).await });
-        task.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?
+        task.await?
     })
 }
 
@@ -113,5 +112,5 @@ async fn correction_of(
     let encoded = tokio::task::spawn_blocking(move || {
         schemas.encode(None, std::slice::from_mut(&mut record)).map(|()| Some(record))
     });
-    encoded.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))?
+    encoded.await?
 }

@@ -84,8 +84,7 @@ pub(super) async fn summary(node: &AdminParts, caller: &Caller, name: &str) -> R
     if lanes.iter().all(|lane| lane.unread.is_empty()) {
         return Ok(LetterTopic::default());
     }
-    let (replayed, problem) =
-        ReplayGroup::new(caller.kafka(&node.broker), name).read_if_allowed(&reader.topic).await?;
+    let (replayed, problem) = ReplayGroup::new(caller.kafka(), name).read_if_allowed(&reader.topic).await?;
     let id = node.broker.snapshot().topic(name).map(|topic| topic.id);
     let key = (name.to_owned(), id, problem.is_some());
     if let Some(counted) = node.summaries.get(&key, &lanes, &replayed) {

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use millstream_api::groups::{Group, GroupParameters, GroupReset, GroupStage, ResetGroupParameters};
 use millstream_api::pipelines::{ResetOffset, ResetRequest};
 use millstream_broker::security::Resource;
@@ -24,19 +23,19 @@ use crate::admin::parts::AdminParts;
 use crate::admin::stage_names::StageNames;
 use crate::admin::survey::Survey;
 use crate::admin::topics::unknown_topic;
-use crate::admin::{Node, Refused, refused};
+use crate::admin::{Answer, Refused, refused};
 
 const DELETE_GROUPS_VERSION: i16 = 2;
 /// How long a commit is retried while its coordinator moves or loads.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 
 pub(in crate::admin) async fn reset(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(ResetGroupParameters { name, dry_run }): Query<ResetGroupParameters>,
     JsonBody(request): JsonBody<ResetRequest>,
-) -> Result<Json<GroupReset>, Refused> {
-    let survey = Survey::new(&node.broker, &caller).await?;
+) -> Answer<GroupReset> {
+    let survey = Survey::new(&caller).await?;
     let group = find_unused(&node, &caller, &survey, &name).await?;
     let committed = group.map(|group| group.partitions).unwrap_or_default();
     let mut topics: BTreeSet<String> = request.topics.iter().cloned().collect();
@@ -49,7 +48,7 @@ pub(in crate::admin) async fn reset(
     }
     let topics = Vec::from_iter(topics);
     let needed: Vec<_> = topics.iter().map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
-    caller.require_named(&node.broker, &needed)?;
+    caller.require_named(&needed)?;
     let partitions = select(&survey, &topics, &request.partitions).await?;
     let targets = reset_targets(&survey.cluster, &partitions, request.to).await?;
     let mut offsets = Vec::new();
@@ -105,11 +104,11 @@ async fn commit(survey: &Survey, group: &str, offsets: &[ResetOffset]) -> Result
 }
 
 pub(in crate::admin) async fn delete(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Query(GroupParameters { name }): Query<GroupParameters>,
 ) -> Result<StatusCode, Refused> {
-    let survey = Survey::new(&node.broker, &caller).await?;
+    let survey = Survey::new(&caller).await?;
     let group = find_unused(&node, &caller, &survey, &name).await?.ok_or_else(|| unknown_group(&name))?;
     let request = DeleteGroupsRequest { groups_names: vec![name.into()] };
     let to = Target::Broker(group.coordinator);

@@ -4,8 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::stream;
@@ -23,7 +21,7 @@ use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::permits::FOLLOWS_MAX;
-use crate::admin::{Node, Refused, refused};
+use crate::admin::{Refused, refused};
 
 /// The pause between two rounds, and after a round that has skipped records.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -35,8 +33,8 @@ const SAMPLE_PARTITIONS: usize = 4;
 const SAMPLE_OFFSETS: i64 = 25;
 
 pub(in crate::admin) async fn follow(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     Query(mut parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {

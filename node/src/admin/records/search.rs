@@ -8,8 +8,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::{Stream, StreamExt as _, stream};
@@ -31,7 +29,7 @@ use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::permits::SCANS_MAX;
-use crate::admin::{Node, Refused, refused};
+use crate::admin::{Refused, refused};
 
 /// One request of a search ends after this many bytes, or this time. Its cursor continues it.
 const SEARCH_BYTES_MAX: u64 = 1 << 30;
@@ -47,8 +45,8 @@ const STALL_TIME_MAX: Duration = Duration::from_secs(30);
 const PIECE_BYTES: usize = 64 << 10;
 
 pub(in crate::admin) async fn search(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     Query(parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {
@@ -68,8 +66,8 @@ pub(in crate::admin) async fn search(
 }
 
 pub(in crate::admin) async fn export(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     Query(mut parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {

@@ -107,8 +107,7 @@ impl Reader {
             let until = Instant::now() + TURN_TIME;
             Turn { chunk: &chunk, direction, selector: &*selector, room, until }.select()
         });
-        let selection =
-            selected.await.map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))??;
+        let selection = selected.await??;
         lane.skip_to(direction, selection.position);
         Ok(selection)
     }

@@ -1,8 +1,7 @@
 //! The routes that create, change and delete topics. They send Kafka's requests, so they have the same refusals.
 
-use axum::extract::State;
+use axum::Json;
 use axum::http::StatusCode;
-use axum::{Extension, Json};
 use millstream_api::pipelines::Growth;
 use millstream_api::topics::{
     AddPartitionsRequest, ChangeSettingsRequest, CreateTopicRequest, CreatedTopic, DryRunParameters,
@@ -22,7 +21,7 @@ use crate::admin::extract::{JsonBody, Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::hidden_names::HiddenNames;
 use crate::admin::kafka::{check, incomplete};
-use crate::admin::{Node, Refused, refused};
+use crate::admin::{AdminParts, Answer, Refused, refused};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 const CREATE_PARTITIONS_VERSION: i16 = 3;
@@ -38,13 +37,13 @@ const SET: i8 = 0;
 const RESET: i8 = 1;
 
 pub(in crate::admin) async fn create(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     JsonBody(CreateTopicRequest { name, partitions, replication_factor, settings }): JsonBody<
         CreateTopicRequest,
     >,
 ) -> Result<(StatusCode, Json<CreatedTopic>), Refused> {
-    caller.require_named(&node.broker, &[(Operation::Create, Resource::Topic(&name))])?;
+    caller.require_named(&[(Operation::Create, Resource::Topic(&name))])?;
     let mut configs = Vec::new();
     for (key, value) in settings {
         configs
@@ -58,7 +57,7 @@ pub(in crate::admin) async fn create(
         configs,
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-    let cluster = caller.kafka(&node.broker);
+    let cluster = caller.kafka();
     let answer = cluster.call_in_version(Target::Any, CREATE_TOPICS_VERSION, &request, |response, _| {
         let result = response.topics.first().ok_or_else(incomplete)?;
         check(result.error_code, result.error_message.as_deref())
@@ -68,8 +67,8 @@ pub(in crate::admin) async fn create(
 }
 
 pub(in crate::admin) async fn change_settings(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     JsonBody(request): JsonBody<ChangeSettingsRequest>,
 ) -> Result<StatusCode, Refused> {
@@ -82,7 +81,7 @@ pub(in crate::admin) async fn change_settings(
     let resource =
         AlterConfigsResource { resource_type: RESOURCE_TOPIC, resource_name: name.into(), configs };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let cluster = caller.kafka(&node.broker);
+    let cluster = caller.kafka();
     let answer = cluster.call_in_version(Target::Any, ALTER_CONFIGS_VERSION, &request, |response, _| {
         let result = response.responses.first().ok_or_else(incomplete)?;
         check(result.error_code, result.error_message.as_deref())
@@ -92,12 +91,12 @@ pub(in crate::admin) async fn change_settings(
 }
 
 pub(in crate::admin) async fn add_partitions(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
     Query(parameters): Query<DryRunParameters>,
     JsonBody(request): JsonBody<AddPartitionsRequest>,
-) -> Result<Json<Growth>, Refused> {
+) -> Answer<Growth> {
     let is_dry = parameters.dry_run == Some(true);
     let count = request.partitions;
     let mut warnings = node.pipelines.growth_warnings(&name);
@@ -109,7 +108,7 @@ pub(in crate::admin) async fn add_partitions(
     }
     let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
     let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only };
-    let cluster = caller.kafka(&node.broker);
+    let cluster = caller.kafka();
     let answer = cluster.call_in_version(Target::Any, CREATE_PARTITIONS_VERSION, &request, |response, _| {
         let result = response.results.first().ok_or_else(incomplete)?;
         check(result.error_code, result.error_message.as_deref())
@@ -122,13 +121,13 @@ pub(in crate::admin) async fn add_partitions(
 }
 
 pub(in crate::admin) async fn delete(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refused> {
     let request =
         DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: TIMEOUT_MS, ..Default::default() };
-    let cluster = caller.kafka(&node.broker);
+    let cluster = caller.kafka();
     let answer = cluster.call_in_version(Target::Any, DELETE_TOPICS_VERSION, &request, |response, _| {
         let result = response.responses.first().ok_or_else(incomplete)?;
         check(result.error_code, result.error_message.as_deref())

@@ -1,7 +1,6 @@
 //! The route that describes the settings of a topic.
 
-use axum::extract::State;
-use axum::{Extension, Json};
+use axum::Json;
 use millstream_api::topics::TopicSetting;
 use millstream_broker::config::{ConfigSource, ConfigType, Effect, Valid, topic_config};
 use millstream_client::Target;
@@ -11,7 +10,7 @@ use millstream_wire::describe_configs_response::{DescribeConfigsResourceResult, 
 use crate::admin::extract::Path;
 use crate::admin::gate::Caller;
 use crate::admin::kafka::{check, incomplete};
-use crate::admin::{Node, Refused};
+use crate::admin::{AdminParts, Answer, Refused};
 
 /// Kafka's `ConfigResource.Type` of topics.
 pub(super) const RESOURCE_TOPIC: i8 = 2;
@@ -19,10 +18,10 @@ const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 const SET_BY_TOPIC: i8 = ConfigSource::DynamicTopic as i8;
 
 pub(in crate::admin) async fn describe(
-    State(node): Node,
-    Extension(caller): Extension<Caller>,
+    node: AdminParts,
+    caller: Caller,
     Path(name): Path<String>,
-) -> Result<Json<Vec<TopicSetting>>, Refused> {
+) -> Answer<Vec<TopicSetting>> {
     let resource = DescribeConfigsResource {
         resource_type: RESOURCE_TOPIC,
         resource_name: name.into(),
@@ -34,7 +33,7 @@ pub(in crate::admin) async fn describe(
         include_documentation: true,
     };
     let is_own = node.broker.own().is_some();
-    let cluster = caller.kafka(&node.broker);
+    let cluster = caller.kafka();
     let answer = cluster.call_in_version(Target::Any, DESCRIBE_CONFIGS_VERSION, &request, |response, _| {
         let result = response.results.first().ok_or_else(incomplete)?;
         check(result.error_code, result.error_message.as_deref())?;
