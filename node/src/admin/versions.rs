@@ -3,12 +3,11 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
-use millstream_api::name_of;
 use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest,
 };
-use millstream_pipelines::{Version, Versions, WaitingVersion, to_api};
+use millstream_pipelines::{PipelineError, Versions};
 use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
 
@@ -19,7 +18,7 @@ use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
 use super::{Refused, pipeline_failed, refused};
 
-type Answer = (StatusCode, Json<DeployOutcome>);
+type Deployed = Result<(StatusCode, Json<DeployOutcome>), Response>;
 
 pub(super) async fn list(node: AdminParts, caller: Caller) -> Json<ListedPlugins> {
     let viewer = Viewer::new(&node, &caller);
@@ -42,13 +41,9 @@ pub(super) async fn deploy(
     caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<DeployRequest>,
-) -> Result<Answer, Response> {
+) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments
-        .deploy(&pipeline, &plugin, request.into(), Box::new(permit))
-        .await
-        .map(answer)
-        .map_err(pipeline_failed)
+    answer(node.deployments.deploy(&pipeline, &plugin, request.into(), Box::new(permit)).await)
 }
 
 pub(super) async fn roll_back(
@@ -56,13 +51,9 @@ pub(super) async fn roll_back(
     caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<RollbackRequest>,
-) -> Result<Answer, Response> {
+) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments
-        .roll_back(&pipeline, &plugin, request, Box::new(permit))
-        .await
-        .map(answer)
-        .map_err(pipeline_failed)
+    answer(node.deployments.roll_back(&pipeline, &plugin, request, Box::new(permit)).await)
 }
 
 pub(super) async fn approve(
@@ -70,83 +61,34 @@ pub(super) async fn approve(
     caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(ApproveRequest { version, grants }): JsonBody<ApproveRequest>,
-) -> Result<Answer, Response> {
+) -> Deployed {
     let grants = parse_grants(grants)?;
     permit_grants(&node, &caller, &grants)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments
-        .approve(&pipeline, &plugin, version, grants, Box::new(permit))
-        .await
-        .map(answer)
-        .map_err(pipeline_failed)
+    answer(node.deployments.approve(&pipeline, &plugin, version, grants, Box::new(permit)).await)
 }
 
 pub(super) async fn reject(
     node: AdminParts,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<RejectRequest>,
-) -> Result<Answer, Response> {
-    node.deployments.reject(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+) -> Deployed {
+    answer(node.deployments.reject(&pipeline, &plugin, request).await)
 }
 
 pub(super) async fn promote(
     node: AdminParts,
     caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
-) -> Result<Answer, Response> {
+) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await.map(answer).map_err(pipeline_failed)
+    answer(node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await)
 }
 
 fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {
-    let Versions {
-        versions,
-        active,
-        active_since_ms,
-        previous,
-        canary,
-        granted,
-        waiting,
-        rejections,
-        watched_by,
-        watched,
-        shipped,
-        numbered,
-    } = all;
-    let waiting = waiting.map(|WaitingVersion { version, needs, partitions }| plugins::WaitingVersion {
-        version: listed_version(version),
-        needs: needs.into_iter().map(name_of).collect(),
-        partitions,
-    });
-    ListedPlugin {
-        principal,
-        versions: versions.into_iter().map(listed_version).collect(),
-        active,
-        active_since_ms,
-        previous,
-        canary: canary.map(|of| plugins::CanaryVersion { version: of.version, partitions: of.partitions }),
-        granted: granted.map(to_api::grants),
-        waiting,
-        rejections: rejections.into(),
-        watched_by,
-        watched,
-        shipped,
-        numbered,
-    }
-}
-
-fn listed_version(version: Version) -> plugins::Version {
-    let Version { number, sha256, config, limits, grants, deployed_ms, taken_back } = version;
-    let limits = serde_json::to_value(limits).and_then(serde_json::from_value);
-    plugins::Version {
-        number,
-        sha256,
-        config,
-        limits: limits.expect("limits are an object of numbers"),
-        grants: to_api::grants(grants),
-        deployed_ms,
-        taken_back: taken_back.map(|of| plugins::Rollback { at_ms: of.at_ms, reason: of.reason }),
-    }
+    // The stored form has the same JSON, with stricter types.
+    let listed = serde_json::to_value(all).and_then(serde_json::from_value);
+    ListedPlugin { principal, ..listed.expect("the stored versions have the fields of the listed ones") }
 }
 
 fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
@@ -168,7 +110,8 @@ fn permit(node: &AdminParts, caller: &Caller, pipeline: &str, plugin: &str) -> R
         .map_err(|refused| refused.1)
 }
 
-fn answer(outcome: DeployOutcome) -> Answer {
+fn answer(outcome: Result<DeployOutcome, PipelineError>) -> Deployed {
+    let outcome = outcome.map_err(pipeline_failed)?;
     let status = if outcome.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    (status, Json(outcome))
+    Ok((status, Json(outcome)))
 }
