@@ -1,6 +1,6 @@
 //! Merges the parts that brokers report into one status for each stage.
 //!
-//! The patterns in the `add` functions have no `..`, so a new field does not compile until it has a rule.
+//! The patterns and the new values in the `add` functions have no `..`, so a new field does not compile until it has a rule.
 
 use super::{
     BrokerPart, Plugin, PluginPart, PluginReport, PluginRetry, Stage, StageFailure, StageState, Usage,
@@ -67,81 +67,58 @@ impl Stage {
             std::mem::swap(&mut self.state_partitions, &mut other.state_partitions);
             std::mem::swap(&mut self.tables, &mut other.tables);
         }
-        self.add(other);
+        *self = std::mem::take(self).add(other);
     }
 
     /// Adds up the counters, joins the lists, and fills in the values that this part lacks.
-    fn add(&mut self, other: Self) {
-        let Self {
-            pipeline: _,
-            stage: _,
-            position: _,
-            runner: _,
-            group: _,
-            from: _,
-            to: _,
-            dead_letter,
-            plugins,
-            parallelism: _,
-            state: _,
-            reason: _,
-            failure,
-            since_ms: _,
-            records_in,
-            records_out,
-            records_rejected,
-            records_late,
-            records_waiting,
-            bytes_in,
-            bytes_out,
-            batches_in,
-            commits,
-            errors,
-            lag,
-            polled_offsets,
-            records_uncommitted,
-            event_time_ms,
-            held_back_by,
-            last_rejection,
-            last_rollback,
-            last_failure,
-            reports,
-            last_retry,
-            warnings,
-            refuted_warnings,
-            brokers,
-            state_partitions,
-            tables,
-        } = other;
-        self.records_in = self.records_in.saturating_add(records_in);
-        self.records_out = self.records_out.saturating_add(records_out);
-        self.records_rejected = self.records_rejected.saturating_add(records_rejected);
-        self.records_late = self.records_late.saturating_add(records_late);
-        self.records_waiting = self.records_waiting.saturating_add(records_waiting);
-        self.bytes_in = self.bytes_in.saturating_add(bytes_in);
-        self.bytes_out = self.bytes_out.saturating_add(bytes_out);
-        self.batches_in = self.batches_in.saturating_add(batches_in);
-        self.commits = self.commits.saturating_add(commits);
-        self.errors = self.errors.saturating_add(errors);
-        self.lag = self.lag.saturating_add(lag);
-        for (partition, offset) in polled_offsets {
+    fn add(mut self, other: Self) -> Self {
+        for (partition, offset) in other.polled_offsets {
             let known = self.polled_offsets.entry(partition).or_default();
             *known = offset.max(*known);
         }
-        self.records_uncommitted = self.records_uncommitted.saturating_add(records_uncommitted);
-        fill(&mut self.dead_letter, dead_letter);
-        fill(&mut self.event_time_ms, event_time_ms);
-        fill(&mut self.held_back_by, held_back_by);
-        fill(&mut self.last_rejection, last_rejection);
-        fill(&mut self.last_rollback, last_rollback);
-        fill(&mut self.last_failure, last_failure);
-        self.add_reports(reports, last_retry);
-        self.warnings.extend(warnings);
-        self.refuted_warnings.extend(refuted_warnings);
-        self.brokers.extend(brokers);
-        self.state_partitions.extend(state_partitions);
-        self.tables.extend(tables);
-        self.add_details(failure, plugins);
+        self.add_reports(other.reports, other.last_retry);
+        self.add_details(other.failure, other.plugins);
+        Self {
+            pipeline: self.pipeline,
+            stage: self.stage,
+            position: self.position,
+            runner: self.runner,
+            group: self.group,
+            from: self.from,
+            to: self.to,
+            dead_letter: self.dead_letter.or(other.dead_letter),
+            plugins: self.plugins,
+            parallelism: self.parallelism,
+            state: self.state,
+            reason: self.reason,
+            failure: self.failure,
+            since_ms: self.since_ms,
+            records_in: self.records_in.saturating_add(other.records_in),
+            records_out: self.records_out.saturating_add(other.records_out),
+            records_rejected: self.records_rejected.saturating_add(other.records_rejected),
+            records_late: self.records_late.saturating_add(other.records_late),
+            records_waiting: self.records_waiting.saturating_add(other.records_waiting),
+            bytes_in: self.bytes_in.saturating_add(other.bytes_in),
+            bytes_out: self.bytes_out.saturating_add(other.bytes_out),
+            batches_in: self.batches_in.saturating_add(other.batches_in),
+            commits: self.commits.saturating_add(other.commits),
+            errors: self.errors.saturating_add(other.errors),
+            lag: self.lag.saturating_add(other.lag),
+            polled_offsets: self.polled_offsets,
+            records_uncommitted: self.records_uncommitted.saturating_add(other.records_uncommitted),
+            event_time_ms: self.event_time_ms.or(other.event_time_ms),
+            held_back_by: self.held_back_by.or(other.held_back_by),
+            last_rejection: self.last_rejection.or(other.last_rejection),
+            last_rollback: self.last_rollback.or(other.last_rollback),
+            last_failure: self.last_failure.or(other.last_failure),
+            reports: self.reports,
+            last_retry: self.last_retry,
+            warnings: [self.warnings, other.warnings].concat(),
+            refuted_warnings: [self.refuted_warnings, other.refuted_warnings].concat(),
+            brokers: [self.brokers, other.brokers].concat(),
+            state_partitions: [self.state_partitions, other.state_partitions].concat(),
+            tables: [self.tables, other.tables].concat(),
+        }
     }
 
     /// Adds the reports that this part lacks, and keeps the later retry.
@@ -201,52 +178,34 @@ impl Plugin {
 
 impl VersionUsage {
     fn add(&mut self, other: Self) {
-        let Self {
-            calls,
-            failed_calls,
-            records_in,
-            records_out,
-            records_rejected,
-            cpu_us,
-            call_us_p50,
-            call_us_p99,
-        } = other;
-        self.calls = self.calls.saturating_add(calls);
-        self.failed_calls = self.failed_calls.saturating_add(failed_calls);
-        self.records_in = self.records_in.saturating_add(records_in);
-        self.records_out = self.records_out.saturating_add(records_out);
-        self.records_rejected = self.records_rejected.saturating_add(records_rejected);
-        self.cpu_us = self.cpu_us.saturating_add(cpu_us);
-        self.call_us_p50 = self.call_us_p50.max(call_us_p50);
-        self.call_us_p99 = self.call_us_p99.max(call_us_p99);
+        *self = Self {
+            calls: self.calls.saturating_add(other.calls),
+            failed_calls: self.failed_calls.saturating_add(other.failed_calls),
+            records_in: self.records_in.saturating_add(other.records_in),
+            records_out: self.records_out.saturating_add(other.records_out),
+            records_rejected: self.records_rejected.saturating_add(other.records_rejected),
+            cpu_us: self.cpu_us.saturating_add(other.cpu_us),
+            call_us_p50: self.call_us_p50.max(other.call_us_p50),
+            call_us_p99: self.call_us_p99.max(other.call_us_p99),
+        };
     }
 }
 
 impl Usage {
     fn add(&mut self, other: Self) {
-        let Self {
-            calls,
-            failed_calls,
-            records_in,
-            records_out,
-            cpu_us,
-            throttled_us,
-            instances,
-            memory_bytes,
-            call_us_p50,
-            call_us_p99,
-        } = other;
-        self.calls = self.calls.saturating_add(calls);
-        self.failed_calls = self.failed_calls.saturating_add(failed_calls);
-        self.records_in = self.records_in.saturating_add(records_in);
-        self.records_out = self.records_out.saturating_add(records_out);
-        self.cpu_us = self.cpu_us.saturating_add(cpu_us);
-        self.throttled_us = self.throttled_us.saturating_add(throttled_us);
-        self.instances = self.instances.saturating_add(instances);
-        self.memory_bytes = self.memory_bytes.saturating_add(memory_bytes);
-        // The percentiles are those of the slowest broker.
-        self.call_us_p50 = self.call_us_p50.max(call_us_p50);
-        self.call_us_p99 = self.call_us_p99.max(call_us_p99);
+        *self = Self {
+            calls: self.calls.saturating_add(other.calls),
+            failed_calls: self.failed_calls.saturating_add(other.failed_calls),
+            records_in: self.records_in.saturating_add(other.records_in),
+            records_out: self.records_out.saturating_add(other.records_out),
+            cpu_us: self.cpu_us.saturating_add(other.cpu_us),
+            throttled_us: self.throttled_us.saturating_add(other.throttled_us),
+            instances: self.instances.saturating_add(other.instances),
+            memory_bytes: self.memory_bytes.saturating_add(other.memory_bytes),
+            // The percentiles are those of the slowest broker.
+            call_us_p50: self.call_us_p50.max(other.call_us_p50),
+            call_us_p99: self.call_us_p99.max(other.call_us_p99),
+        };
     }
 }
 
