@@ -16,21 +16,11 @@ use super::failed;
 
 const BODY_TIME_MAX: Duration = Duration::from_secs(30);
 /// Uploads that are received and stored at the same time.
-const UPLOADS_MAX: usize = 2;
+pub(super) const UPLOADS_MAX: usize = 2;
 /// Requests with records that are received and written at the same time.
-const RECORD_UPLOADS_MAX: usize = 16;
+pub(super) const RECORD_UPLOADS_MAX: usize = 16;
 /// How long an upload waits for other uploads to end.
 const PERMIT_WAIT_MAX: Duration = Duration::from_secs(60);
-
-/// Returns the permits for uploads.
-pub(super) fn upload_permits() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(UPLOADS_MAX))
-}
-
-/// Returns the permits for requests with records.
-pub(super) fn records_permits() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(RECORD_UPLOADS_MAX))
-}
 
 /// Waits for a permit, then passes the upload on. Before that, nothing of its body is read.
 pub(super) async fn limit_uploads(

@@ -13,7 +13,6 @@ use axum::response::{IntoResponse as _, Response};
 use millstream_broker::clock::{SharedClock, SystemClock};
 use millstream_broker::config::SecurityProtocol;
 use millstream_broker::ids::Principal;
-use millstream_broker::metadata::MetadataImage;
 use millstream_broker::run::AdminSecurity;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{Operation, ResourceType};
@@ -62,20 +61,6 @@ pub(super) enum Login {
     },
 }
 
-impl Login {
-    /// Returns false if the user was deleted or got another password after the login, or if the token has expired or
-    /// was revoked. A login with a certificate is valid as long as the connection.
-    pub(super) fn is_valid(&self, image: &MetadataImage, now_ms: i64) -> bool {
-        match self {
-            Self::Open | Self::Nobody | Self::Certificate(_) => true,
-            Self::Password { principal, user_version } => {
-                tokens::user_version(image, principal.name()) == Some(*user_version)
-            }
-            Self::Token { id, .. } => tokens::find_id(image, id, now_ms).is_some(),
-        }
-    }
-}
-
 /// The client of a request that the gate has let in. Handlers get it as an extension of the request.
 #[derive(Clone)]
 pub(super) struct Caller {
@@ -85,6 +70,19 @@ pub(super) struct Caller {
 }
 
 impl Caller {
+    /// Returns false if the user was deleted or got another password after the login, or if the token has expired or
+    /// was revoked. A login with a certificate is valid as long as the connection.
+    pub(super) fn is_logged_in(&self) -> bool {
+        let Some(image) = self.host.own().map(|broker| broker.metadata().image()) else { return true };
+        match &self.login {
+            Login::Open | Login::Nobody | Login::Certificate(_) => true,
+            Login::Password { principal, user_version } => {
+                tokens::user_version(&image, principal.name()) == Some(*user_version)
+            }
+            Login::Token { id, .. } => tokens::find_id(&image, id, SystemClock::shared().wall_ms()).is_some(),
+        }
+    }
+
     pub(super) fn audited(&self, method: Method, path: String, is_change: bool) -> AuditedRequest {
         let principal = self.kafka_principal().to_string();
         AuditedRequest { principal, address: self.address, method, path, is_change, status: None }

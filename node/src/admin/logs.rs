@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::http::StatusCode;
-use axum::response::Response;
 use millstream_api::logs::{LogLine, Logs, LogsParameters, LogsPosition};
 use millstream_pipelines::LogsQuery;
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
 
+use super::Answer;
 use super::extract::Query;
-use super::failed;
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::permits::WAITERS_MAX;
@@ -26,11 +25,11 @@ pub(super) async fn logs(
     node: AdminParts,
     caller: Caller,
     Query(parameters): Query<LogsParameters>,
-) -> Result<Json<Logs>, Response> {
+) -> Answer<Logs> {
     let LogsParameters { pipeline, stage, plugin, after, newest, wait_ms } = parameters;
     let after = after.map_or(Ok(Vec::new()), |after| serde_json::from_str::<Vec<LogsPosition>>(&after));
     let after = after.map_err(|error| {
-        failed(
+        refused(
             StatusCode::BAD_REQUEST,
             format!("after is not the `after` value of an earlier answer: {error}"),
         )
@@ -48,7 +47,7 @@ pub(super) async fn logs(
     let Ok(_permit) = node.permits.log_waiters.try_acquire() else {
         let message =
             format!("{WAITERS_MAX} requests wait for lines already: try again later, or without wait_ms");
-        return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));
+        return Err(refused(StatusCode::SERVICE_UNAVAILABLE, message));
     };
     let waited = tokio::time::sleep(Duration::from_millis(wait_ms).min(WAIT_MAX));
     let mut waited = std::pin::pin!(waited);

@@ -28,7 +28,6 @@ use futures_util::{Stream, StreamExt as _};
 use millstream_api::records::{
     Direction, ReadParameters, RecordPage, SendOutcome, SendParameters, TopicRecord,
 };
-use millstream_broker::clock::SystemClock;
 use millstream_client::TopicClient;
 use millstream_record::Compression;
 use serde::Serialize;
@@ -145,8 +144,7 @@ async fn next_step<T>(
         () = node.queries.stopping() => Err(refused(StatusCode::GONE, "the node stops")),
         result = step => result,
     };
-    let now_ms = SystemClock::shared().wall_ms();
-    match node.broker.own().is_none_or(|broker| caller.login.is_valid(&broker.metadata().image(), now_ms)) {
+    match caller.is_logged_in() {
         true => result,
         false => Err(refused(StatusCode::UNAUTHORIZED, "your login has ended")),
     }
@@ -158,7 +156,7 @@ fn push_line(lines: &mut Vec<u8>, line: &impl Serialize) {
 }
 
 /// Returns a response of JSON lines. After an error it breaks off, so that its client can't take it for complete.
-fn streamed(chunks: impl Stream<Item = Result<Vec<u8>, Refused>> + Send + 'static) -> Response {
+pub(super) fn streamed(chunks: impl Stream<Item = Result<Vec<u8>, Refused>> + Send + 'static) -> Response {
     let chunks = chunks.map(|chunk| chunk.map_err(|refused| std::io::Error::other(refused.1)));
     let headers = [("content-type", "application/x-ndjson")];
     (headers, Body::from_stream(chunks)).into_response()

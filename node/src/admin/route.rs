@@ -12,6 +12,7 @@ use millstream_api::openapi::{self, Description};
 use millstream_api::route::{self as api, Endpoint, Method};
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
+use tokio::sync::Semaphore;
 
 use super::gate::{self, Gate};
 use super::parts::AdminParts;
@@ -291,23 +292,21 @@ impl Routes {
 
     /// Returns the router, in which the gate checks each request first.
     pub(super) fn behind(self, gate: &Arc<Gate>) -> Router<AdminParts> {
-        let json = middleware::from_fn_with_state(JSON_BYTES_MAX, body::read_whole);
-        let component = middleware::from_fn_with_state(COMPONENT_BYTES_MAX, body::read_whole);
-        let few_uploads = middleware::from_fn_with_state(body::upload_permits(), body::limit_uploads);
-        let with_components = middleware::from_fn_with_state(PLAN_BYTES_MAX, body::read_whole);
-        let few_plans = middleware::from_fn_with_state(body::upload_permits(), body::limit_uploads);
-        let records = middleware::from_fn_with_state(RECORDS_BYTES_MAX, body::read_whole);
-        let few_records = middleware::from_fn_with_state(body::records_permits(), body::limit_uploads);
+        let whole = |bytes_max: usize| middleware::from_fn_with_state(bytes_max, body::read_whole);
+        let few =
+            |count| middleware::from_fn_with_state(Arc::new(Semaphore::new(count)), body::limit_uploads);
+        let [uploads, plans, records] =
+            [body::UPLOADS_MAX, body::UPLOADS_MAX, body::RECORD_UPLOADS_MAX].map(few);
         let mut router = Router::new();
         for (route, handler) in self.0 {
             let handler = match route.body {
                 Body::Unread => handler,
-                Body::Json => handler.route_layer(json.clone()),
-                Body::Records => handler.route_layer(records.clone()).route_layer(few_records.clone()),
-                Body::Component => handler.route_layer(component.clone()).route_layer(few_uploads.clone()),
-                Body::WithComponents => {
-                    handler.route_layer(with_components.clone()).route_layer(few_plans.clone())
+                Body::Json => handler.route_layer(whole(JSON_BYTES_MAX)),
+                Body::Records => handler.route_layer(whole(RECORDS_BYTES_MAX)).route_layer(records.clone()),
+                Body::Component => {
+                    handler.route_layer(whole(COMPONENT_BYTES_MAX)).route_layer(uploads.clone())
                 }
+                Body::WithComponents => handler.route_layer(whole(PLAN_BYTES_MAX)).route_layer(plans.clone()),
             };
             let check = middleware::from_fn_with_state((Arc::clone(gate), route), gate::check);
             router = router.route(route.description.path, handler.route_layer(check));

@@ -2,13 +2,13 @@
 
 use axum::Json;
 use millstream_api::session::{LoginKind, Permissions, Session};
+use millstream_api::status::Status;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{Operation, ResourceType};
 use millstream_pipelines::backend::Peers as _;
 
 use super::AdminParts;
 use super::gate::{Caller, Login};
-use super::parts::Host;
 
 pub(super) async fn session(node: AdminParts, caller: Caller) -> Json<Session> {
     let login = match caller.login {
@@ -25,12 +25,7 @@ pub(super) async fn session(node: AdminParts, caller: Caller) -> Json<Session> {
         alter_pipelines: caller.may_on_any(Operation::Alter, ResourceType::Pipeline),
         create_topics: caller.may_on_any(Operation::Create, ResourceType::Topic),
     };
-    let (node_id, cluster_id) = match host {
-        Host::Broker(broker) => {
-            (broker.metadata().node_id().0, broker.metadata().image().cluster_id().to_string())
-        }
-        Host::Worker { backend, .. } => (backend.own_id().0, backend.cluster_id()),
-    };
+    let Status { node_id, cluster_id, version, .. } = host.status();
     Json(Session {
         login,
         user: caller.principal().map(|principal| principal.name().to_owned()),
@@ -38,7 +33,7 @@ pub(super) async fn session(node: AdminParts, caller: Caller) -> Json<Session> {
         worker: host.own().is_none(),
         node_id,
         cluster_id,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version,
         acls_enforced: host.own().is_some_and(|broker| broker.has_authorizer()),
     })
 }

@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::http::StatusCode;
-use axum::response::Response;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_api::record_json::{RecordKey, RecordValue};
@@ -13,25 +12,17 @@ use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{StateEntries, StateScan, StoreId};
 use millstream_runtime::state::StateEntry;
-use serde::Deserialize;
 
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::viewer::NOW;
-use super::{Refused, refused};
+use super::{Answer, Refused, refused};
 
 /// Most entries of an answer.
 const ENTRIES_MAX: usize = 1000;
 const ENTRIES: usize = 100;
 const STORE_NAME_BYTES_MAX: usize = 100;
-
-#[derive(Debug, Deserialize)]
-pub(super) struct StorePath {
-    pipeline: String,
-    stage: String,
-    store: String,
-}
 
 /// The part of the state that a request reads.
 #[derive(Debug, PartialEq)]
@@ -44,7 +35,7 @@ pub(super) async fn list(
     node: AdminParts,
     caller: Caller,
     Query(selection): Query<StateParameters>,
-) -> Result<Json<StatePlaces>, Response> {
+) -> Answer<StatePlaces> {
     let stages = stages_of(&node, &caller, &selection)?;
     Ok(Json(node.queries.state_places(stages).await))
 }
@@ -75,9 +66,9 @@ fn stages_of(
 pub(super) async fn entries(
     node: AdminParts,
     caller: Caller,
-    Path(StorePath { pipeline, stage, store }): Path<StorePath>,
+    Path((pipeline, stage, store)): Path<(String, String, String)>,
     Query(parameters): Query<StoreParameters>,
-) -> Result<Json<StorePage>, Response> {
+) -> Answer<StorePage> {
     let store = StoreId { of: StageId { pipeline, stage }, store };
     permit(&node, &caller, &store)?;
     let wanted = Wanted::new(parameters)?;

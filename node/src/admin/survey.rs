@@ -123,10 +123,7 @@ impl Survey {
     /// Sets the sizes of the partitions whose leaders answer. The caller needs DESCRIBE on the cluster.
     pub(super) async fn add_sizes(&self, topics: &mut Partitions) {
         let leaders = by_leader(topics);
-        let mut calls = Vec::new();
-        for (&leader, led) in &leaders {
-            calls.push(self.sizes(leader, led));
-        }
+        let calls: Vec<_> = leaders.iter().map(|(leader, led)| self.sizes(*leader, led)).collect();
         for sizes in join_all(calls).await {
             fill(topics, sizes, |partition| &mut partition.size_bytes);
         }

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use axum::body::{Body, Bytes};
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use millstream_api::tap::{TapContent, TapLine, TapParameters};
-use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_pipelines::{ClusterQueries, ClusterTap, TapUpdate};
+use millstream_pipelines::{ClusterTap, TapUpdate};
 use millstream_runtime::stage::{TapError, TapFilter, TapSide};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -20,6 +18,7 @@ use super::parts::AdminParts;
 use super::permits::TAPS_MAX;
 use super::pipeline_access::shown_by;
 use super::records::schemas::RecordSchemas;
+use super::records::streamed;
 use super::{Refused, failed, refused};
 
 /// The limits for the decoded JSON of a key or a value, and of an update. Further records are only shown as bytes.
@@ -45,10 +44,9 @@ pub(super) async fn tap(
         TapError::NoStage { .. } => failed(StatusCode::NOT_FOUND, error),
         TapError::TooMany => failed(StatusCode::SERVICE_UNAVAILABLE, error),
     })?;
-    let open = OpenTap { reader, queries: node.queries, tap, schemas, content, _permit: permit };
+    let open = OpenTap { reader, tap, schemas, content, _permit: permit };
     let lines = stream::unfold(Some(open), |open| async { Some(open?.next().await) });
-    let body = Body::from_stream(lines);
-    Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], body).into_response())
+    Ok(streamed(lines))
 }
 
 /// The client of a tap, who must have READ on the topics whose records it sees, as long as the tap is open.
@@ -101,8 +99,7 @@ impl Reader {
         if self.caller.login == Login::Open {
             return true;
         }
-        let (image, now_ms) = (self.node.broker().metadata().image(), SystemClock::shared().wall_ms());
-        if !self.caller.login.is_valid(&image, now_ms) {
+        if !self.caller.is_logged_in() {
             return false;
         }
         let is_current = self.node.pipelines.version(&self.pipeline) == self.version;
@@ -117,7 +114,6 @@ impl Reader {
 /// An open tap of a connected client. It is dropped with the connection.
 struct OpenTap {
     reader: Reader,
-    queries: Arc<ClusterQueries>,
     tap: ClusterTap,
     schemas: RecordSchemas,
     content: TapContent,
@@ -126,10 +122,10 @@ struct OpenTap {
 
 impl OpenTap {
     /// Returns the next lines, and the tap unless it has ended.
-    async fn next(mut self) -> (Result<Bytes, std::convert::Infallible>, Option<Self>) {
+    async fn next(mut self) -> (Result<Vec<u8>, Refused>, Option<Self>) {
         let update = tokio::select! {
             biased;
-            () = self.queries.stopping() => None,
+            () = self.reader.node.queries.stopping() => None,
             update = self.tap.next_update() => Some(update),
         };
         let Some(update) = update else {

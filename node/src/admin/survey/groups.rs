@@ -22,10 +22,7 @@ const GROUPS_PER_REQUEST_MAX: usize = 200;
 impl Survey {
     /// Returns the groups of all brokers that answer, sorted by name.
     pub(in crate::admin) async fn list_groups(&self) -> Vec<GroupListing> {
-        let mut calls = Vec::new();
-        for &broker in &self.brokers {
-            calls.push(self.groups_of(broker));
-        }
+        let calls: Vec<_> = self.brokers.iter().map(|broker| self.groups_of(*broker)).collect();
         let mut groups: Vec<GroupListing> = join_all(calls).await.into_iter().flatten().collect();
         groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         // A group that moves may be listed by two brokers.
@@ -72,10 +69,8 @@ impl Survey {
         for group in groups {
             names.entry(group.coordinator).or_default().push(group.name.clone());
         }
-        let mut calls = Vec::new();
-        for (coordinator, names) in names {
-            calls.push(self.describe_at(coordinator, names));
-        }
+        let calls: Vec<_> =
+            names.into_iter().map(|(broker, names)| self.describe_at(broker, names)).collect();
         join_all(calls).await.into_iter().flatten().collect()
     }
 
