@@ -114,7 +114,7 @@ impl LoadArgs {
     }
 
     fn shape(&self) -> payload::Shape {
-        payload::Shape::of(self.json_values)
+        if self.json_values { payload::Shape::Json } else { payload::Shape::Text }
     }
 
     /// Fails if the value is too small for the members that each JSON object has.

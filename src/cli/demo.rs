@@ -16,11 +16,12 @@ use millstream_broker::config::BrokerConfig;
 use millstream_node::{Node, SECURITY_DIR};
 use millstream_runtime::stage::StageStatus;
 
-use self::feed::{ErrorRecord, Follower, HourRecord, MinuteRecord, Sent, send_lines};
+use self::feed::{Sent, arrived, follow, send_lines};
 use self::report::Report;
 use super::up::{chain, runtime};
 use crate::admin::client::DEFAULT_ADMIN;
 use crate::admin::console::console_url;
+use crate::kafka::connection::Connection;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -147,25 +148,28 @@ fn show(
         output.line("")?;
         output.flush()?;
     }
+    let connection = Connection::plain(&address);
     let watch = Stopwatch::start();
-    let mut errors = Follower::<ErrorRecord>::start(&address, OUTPUT_TOPIC)?;
-    let mut minutes = Follower::<MinuteRecord>::start(&address, MINUTES_TOPIC)?;
-    let mut hours = Follower::<HourRecord>::start(&address, HOURS_TOPIC)?;
+    let errors = follow(&connection, OUTPUT_TOPIC)?;
+    let minutes = follow(&connection, MINUTES_TOPIC)?;
+    let hours = follow(&connection, HOURS_TOPIC)?;
     // The followers see all results that come after this.
     let before = counts(&parts.queries.stages());
-    let sent = send_lines(&address, INPUT_TOPIC, args.input.as_deref(), SAMPLE, interrupt)?;
+    let sent = send_lines(&connection, INPUT_TOPIC, args.input.as_deref(), SAMPLE, interrupt)?;
     let mut report = Report::new(output.json());
-    let (mut progress, mut seconds) = (Progress::default(), None);
+    let mut seconds = None;
+    let mut last = Counts::default();
+    let mut unchanged = Stopwatch::start();
     loop {
-        errors.take(|error| report.show(error, output))?;
-        minutes.take(|minute| {
+        while let Some(error) = arrived(&errors)? {
+            report.show(error, output)?;
+        }
+        while let Some(minute) = arrived(&minutes)? {
             report.count(minute);
-            Ok(())
-        })?;
-        hours.take(|hour| {
+        }
+        while let Some(hour) = arrived(&hours)? {
             report.add(hour);
-            Ok(())
-        })?;
+        }
         let stages = parts.queries.stages();
         if let Some(failed) = stages.iter().find_map(failure) {
             return Err(Failure::Incomplete(failed));
@@ -180,9 +184,11 @@ fn show(
             // The log has ended, so no later line closes its last hour.
             let flushed = runtime.block_on(parts.pipelines.flush(PIPELINE_NAME));
             flushed.map_err(|error| Failure::Node(chain(&error)))?;
-            progress.at_seconds = watch.seconds();
+            unchanged = Stopwatch::start();
         }
-        if progress.stalled(&now, &watch) {
+        if std::mem::replace(&mut last, now) != now {
+            unchanged = Stopwatch::start();
+        } else if unchanged.seconds() > STALL_MAX.as_secs_f64() {
             return Err(Failure::Incomplete(format!("the pipeline made no progress for {STALL_MAX:?}")));
         }
         std::thread::sleep(LOOK_INTERVAL);
@@ -261,21 +267,6 @@ impl Counts {
             && now.grouped >= now.kept
             && now.windowed >= now.parsed
             && complete >= now.kept
-    }
-}
-
-#[derive(Debug, Default)]
-struct Progress {
-    last: Counts,
-    at_seconds: f64,
-}
-
-impl Progress {
-    fn stalled(&mut self, now: &Counts, watch: &Stopwatch) -> bool {
-        if *now != self.last {
-            (self.last, self.at_seconds) = (*now, watch.seconds());
-        }
-        watch.seconds() - self.at_seconds > STALL_MAX.as_secs_f64()
     }
 }
 

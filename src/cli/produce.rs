@@ -11,7 +11,6 @@ mod refusal;
 mod summary;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
@@ -29,11 +28,11 @@ use self::summary::{Deliveries, SentLine, Summary};
 use super::record_schemas::SchemaOptions;
 use crate::input::lines::{Format, Line, LineSource, has_csv_extension};
 use crate::input::units::name_and_value;
-use crate::kafka::connection::Connection;
-use crate::kafka::delivery::DeliveryContext;
+use crate::kafka::connection::{Connection, LogToTracing};
+use crate::kafka::delivery::{enqueue, fatal_reason};
 use crate::kafka::queries::Cluster;
 use crate::terminal::clock::Stopwatch;
-use crate::terminal::failure::{Failure, explain};
+use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::Output;
 
@@ -165,8 +164,8 @@ fn input_format(args: &ProduceArgs) -> Format {
 pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let lines = LineSource::open(args.file.as_deref(), args.key_separator.as_deref(), input_format(args))?;
-    let deliveries = Arc::new(Deliveries::default());
-    let producer = connect(args, Arc::clone(&deliveries))?;
+    let producer = connect(args)?;
+    let deliveries = &producer.context().0;
     check_partition(args)?;
     let codecs = args.schemas.codecs(&args.connection)?;
     let encoding =
@@ -176,7 +175,7 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     let mut sending = Sending {
         args,
         producer: &producer,
-        deliveries: &deliveries,
+        deliveries,
         headers: headers(args),
         interrupt: &interrupt,
         encoding,
@@ -190,7 +189,7 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     deliver_rest(&producer, &args.topic, &interrupt, || sending.has_full_disk())?;
     sending.explain_refusal();
     let known_full_disk = sending.full_disk.take();
-    let mut summary = Summary::new(&args.topic, &deliveries, watch.seconds());
+    let mut summary = Summary::new(&args.topic, deliveries, watch.seconds());
     summary.value_schema_id = sending.encoding.value_schema_id();
     // With acks=0, brokers acknowledge nothing: the records are sent, but may not have arrived.
     if args.delivery.acks == Acks::None {
@@ -223,10 +222,7 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     }
 }
 
-fn connect(
-    args: &ProduceArgs,
-    deliveries: Arc<Deliveries>,
-) -> Result<BaseProducer<DeliveryContext<Deliveries>>, Failure> {
+fn connect(args: &ProduceArgs) -> Result<BaseProducer<LogToTracing<Deliveries>>, Failure> {
     // With acks=all, the producer is idempotent: retries neither duplicate nor reorder records.
     let idempotent = if args.delivery.acks == Acks::All { "true" } else { "false" };
     let settings = [
@@ -235,7 +231,7 @@ fn connect(
         ("enable.idempotence", idempotent),
         ("message.max.bytes", MESSAGE_BYTES_MAX),
     ];
-    producer(&args.connection, &settings, DeliveryContext(deliveries))
+    producer(&args.connection, &settings, LogToTracing::default())
 }
 
 /// Creates a producer with `settings`, and the settings of all commands that send records.
@@ -252,25 +248,6 @@ pub(super) fn producer<C: ProducerContext>(
         ("partitioner", "murmur2_random"),
     ];
     connection.producer(&[settings, &common].concat(), context)
-}
-
-/// Returns the reason why the producer sends nothing more; none if it still does. The reports of the records that it
-/// gave up do not have it. An idempotent producer ends like this if the user may not write.
-pub(super) fn fatal_reason<C: ProducerContext>(producer: &BaseProducer<C>) -> Option<String> {
-    producer.client().fatal_error().map(|(code, _)| explain(code))
-}
-
-/// Returns the failure of sending a record to `topic`.
-pub(super) fn not_sent<C: ProducerContext>(
-    producer: &BaseProducer<C>,
-    topic: &str,
-    error: &KafkaError,
-) -> Failure {
-    let action = format!("produce to {topic}");
-    match fatal_reason(producer) {
-        Some(reason) => Failure::Client { action, reason },
-        None => Failure::kafka(action, error),
-    }
 }
 
 /// Returns an error if the given partition does not exist. Otherwise records for it would wait until they time out.
@@ -294,7 +271,7 @@ fn headers(args: &ProduceArgs) -> Option<OwnedHeaders> {
 
 struct Sending<'a> {
     args: &'a ProduceArgs,
-    producer: &'a BaseProducer<DeliveryContext<Deliveries>>,
+    producer: &'a BaseProducer<LogToTracing<Deliveries>>,
     deliveries: &'a Deliveries,
     headers: Option<OwnedHeaders>,
     interrupt: &'a Interrupt,
@@ -373,23 +350,12 @@ impl Sending<'_> {
             let headers = record.headers.take().unwrap_or_default();
             record.headers = Some(headers.insert(Header { key, value: Some(value) }));
         }
-        loop {
-            match self.producer.send(record) {
-                Ok(()) => {
-                    self.sent += 1;
-                    return Ok(());
-                }
-                Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), again)) => {
-                    if self.interrupt.requested() {
-                        return Ok(());
-                    }
-                    self.check_cluster()?;
-                    record = again;
-                    self.producer.poll(POLL);
-                }
-                Err((error, _)) => return Err(not_sent(self.producer, &self.args.topic, &error)),
-            }
-        }
+        let is_queued = enqueue(self.producer, record, POLL, || match self.interrupt.requested() {
+            true => Ok(false),
+            false => self.check_cluster().map(|()| true),
+        })?;
+        self.sent += u64::from(is_queued);
+        Ok(())
     }
 }
 

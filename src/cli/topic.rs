@@ -54,26 +54,6 @@ pub(crate) fn admin_options() -> AdminOptions {
 
 /// Blocks until an admin operation is complete. The client's own thread completes it.
 pub(crate) fn wait<T>(operation: impl Future<Output = T>) -> T {
-    use std::sync::Arc;
-    use std::task::{Context, Poll, Wake, Waker};
-    use std::thread::{self, Thread};
-
-    struct Unpark(Thread);
-
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let mut context = Context::from_waker(&waker);
-    let mut operation = std::pin::pin!(operation);
-    loop {
-        match operation.as_mut().poll(&mut context) {
-            Poll::Ready(value) => return value,
-            // If the wake-up comes between the poll and this call, `park` returns at once.
-            Poll::Pending => thread::park(),
-        }
-    }
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    runtime.expect("a runtime without drivers needs nothing of the system").block_on(operation)
 }

@@ -46,7 +46,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The options that all Kafka clients of the command line share.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Connection {
     /// Address of a broker of the cluster; separate several addresses with commas [default: that in the file of
     /// --client-config, or 127.0.0.1:9092]
@@ -104,6 +104,11 @@ fn client_setting(text: &str) -> Result<Setting, &'static str> {
 }
 
 impl Connection {
+    /// Connects to `address` without settings, whatever the environment has.
+    pub(crate) fn plain(address: &str) -> Self {
+        Self { bootstrap: Some(address.to_owned()), ..Self::default() }
+    }
+
     /// Returns the addresses of brokers, as the user has written them.
     pub(crate) fn bootstrap(&self) -> &str {
         self.settings().map_or(DEFAULT_BOOTSTRAP, |settings| settings.bootstrap.as_str())
@@ -169,7 +174,7 @@ impl Connection {
     }
 
     pub(crate) fn admin(&self) -> Result<AdminClient<LogToTracing>, Failure> {
-        self.client_config(&[])?.create_with_context(LogToTracing).map_err(|error| self.refused(&error))
+        self.client_config(&[])?.create_with_context(LogToTracing(())).map_err(|error| self.refused(&error))
     }
 
     pub(crate) fn consumer<C: ConsumerContext>(
@@ -204,39 +209,35 @@ fn addresses(bootstrap: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Sends librdkafka's log lines to `tracing`. By default, librdkafka writes them to stderr.
-#[derive(Clone, Debug)]
-pub(crate) struct LogToTracing;
+/// `T` is the state of a client that receives further events.
+#[derive(Default)]
+pub(crate) struct LogToTracing<T = ()>(pub(crate) T);
 
-impl ClientContext for LogToTracing {
+impl<T: Send + Sync> ClientContext for LogToTracing<T> {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
         log_to_tracing(level, facility, line);
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        log_error(&error, reason);
+        use RDKafkaErrorCode as Code;
+        match error.rdkafka_error_code() {
+            // The log has the reason already.
+            Some(
+                Code::BrokerTransportFailure
+                | Code::AllBrokersDown
+                | Code::Resolve
+                | Code::SSL
+                | Code::Authentication,
+            ) => tracing::trace!(target: "librdkafka", %error, "{reason}"),
+            _ => tracing::warn!(target: "librdkafka", %error, "{reason}"),
+        }
     }
 }
 
 impl ConsumerContext for LogToTracing {}
 
-/// Logs an error that librdkafka reports apart from its log. Other client contexts use this, too.
-pub(crate) fn log_error(error: &KafkaError, reason: &str) {
-    use RDKafkaErrorCode as Code;
-    match error.rdkafka_error_code() {
-        // The log has the reason already.
-        Some(
-            Code::BrokerTransportFailure
-            | Code::AllBrokersDown
-            | Code::Resolve
-            | Code::SSL
-            | Code::Authentication,
-        ) => tracing::trace!(target: "librdkafka", %error, "{reason}"),
-        _ => tracing::warn!(target: "librdkafka", %error, "{reason}"),
-    }
-}
-
 /// Logs a line as [`LogToTracing`] does. Other client contexts use this, too.
-pub(crate) fn log_to_tracing(level: RDKafkaLogLevel, facility: &str, line: &str) {
+fn log_to_tracing(level: RDKafkaLogLevel, facility: &str, line: &str) {
     match level {
         RDKafkaLogLevel::Emerg
         | RDKafkaLogLevel::Alert

@@ -1,40 +1,38 @@
-//! Receives the delivery reports of a command's producer.
+//! Passes the records of a command to its producer.
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use rdkafka::ClientContext;
-use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::error::KafkaError;
-use rdkafka::producer::{DeliveryResult, ProducerContext};
-use rdkafka::util::IntoOpaque;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 
-use crate::kafka::connection::{log_error, log_to_tracing};
+use crate::terminal::failure::{Failure, explain};
 
-/// Receives the outcome of each record that was sent.
-pub(crate) trait Deliveries: Send + Sync + 'static {
-    /// Data about a record that is kept until its delivery report arrives.
-    type Sent: IntoOpaque;
-
-    fn report(&self, result: &DeliveryResult<'_>, sent: Self::Sent);
+/// Queues a record. While the queue is full, it asks `keeps_waiting` after each `poll`. Returns false if it gives up.
+pub(crate) fn enqueue<C: ProducerContext>(
+    producer: &BaseProducer<C>,
+    mut record: BaseRecord<'_, [u8], [u8], C::DeliveryOpaque>,
+    poll: Duration,
+    mut keeps_waiting: impl FnMut() -> Result<bool, Failure>,
+) -> Result<bool, Failure> {
+    while let Err((error, again)) = producer.send(record) {
+        if error != KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull) {
+            let action = format!("produce to {}", again.topic);
+            return Err(match fatal_reason(producer) {
+                Some(reason) => Failure::Client { action, reason },
+                None => Failure::kafka(action, &error),
+            });
+        }
+        if !keeps_waiting()? {
+            return Ok(false);
+        }
+        record = again;
+        producer.poll(poll);
+    }
+    Ok(true)
 }
 
-/// A producer's context that forwards delivery reports to `D`.
-pub(crate) struct DeliveryContext<D>(pub(crate) Arc<D>);
-
-impl<D: Send + Sync + 'static> ClientContext for DeliveryContext<D> {
-    fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
-        log_to_tracing(level, facility, line);
-    }
-
-    fn error(&self, error: KafkaError, reason: &str) {
-        log_error(&error, reason);
-    }
-}
-
-impl<D: Deliveries> ProducerContext for DeliveryContext<D> {
-    type DeliveryOpaque = D::Sent;
-
-    fn delivery(&self, result: &DeliveryResult<'_>, sent: D::Sent) {
-        self.0.report(result, sent);
-    }
+/// Returns the reason why the producer sends nothing more; none if it still does. The reports of the records that it
+/// gave up do not have it. An idempotent producer ends like this if the user may not write.
+pub(crate) fn fatal_reason<C: ProducerContext>(producer: &BaseProducer<C>) -> Option<String> {
+    producer.client().fatal_error().map(|(code, _)| explain(code))
 }

@@ -8,7 +8,7 @@ use millstream_wire::ErrorCode;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{IsError, RDKafkaErrorCode};
 use rdkafka::groups::GroupInfo;
-use rdkafka::metadata::MetadataTopic;
+use rdkafka::metadata::{Metadata, MetadataTopic};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::kafka::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
@@ -84,7 +84,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn connect(connection: &Connection) -> Result<Self, Failure> {
-        Ok(Self { consumer: connection.consumer(&[], LogToTracing)?, group: String::new() })
+        Ok(Self { consumer: connection.consumer(&[], LogToTracing(()))?, group: String::new() })
     }
 
     /// Connects a client that can read and commit the offsets of `group` without joining it. It does not wait for open
@@ -92,15 +92,16 @@ impl Cluster {
     pub(crate) fn connect_for_group(connection: &Connection, group: &str) -> Result<Self, Failure> {
         let settings =
             [("group.id", group), ("enable.auto.commit", "false"), ("isolation.level", "read_uncommitted")];
-        Ok(Self { consumer: connection.consumer(&settings, LogToTracing)?, group: group.to_owned() })
+        Ok(Self { consumer: connection.consumer(&settings, LogToTracing(()))?, group: group.to_owned() })
+    }
+
+    fn metadata(&self, topic: Option<&str>, action: &str) -> Result<Metadata, Failure> {
+        self.consumer.fetch_metadata(topic, REQUEST_TIMEOUT).map_err(|error| Failure::kafka(action, &error))
     }
 
     /// Returns all topics, sorted by name.
     pub(crate) fn topics(&self) -> Result<Vec<Topic>, Failure> {
-        let metadata = self
-            .consumer
-            .fetch_metadata(None, REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka("list the topics", &error))?;
+        let metadata = self.metadata(None, "list the topics")?;
         let mut topics: Vec<Topic> = metadata.topics().iter().map(topic_of).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
@@ -108,10 +109,7 @@ impl Cluster {
 
     /// Returns the id of a broker that runs.
     pub(crate) fn any_broker(&self) -> Result<i32, Failure> {
-        let metadata = self
-            .consumer
-            .fetch_metadata(None, REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka("list the brokers", &error))?;
+        let metadata = self.metadata(None, "list the brokers")?;
         // librdkafka knows no id for a bootstrap address.
         let first = metadata.brokers().first().map_or(-1, |broker| broker.id());
         Ok(Some(metadata.orig_broker_id()).filter(|id| *id >= 0).unwrap_or(first))
@@ -120,10 +118,7 @@ impl Cluster {
     /// Returns the topic; none if it does not exist. The query does not create it.
     pub(crate) fn find_topic(&self, name: &str) -> Result<Option<Topic>, Failure> {
         let action = || format!("look up topic {name}");
-        let metadata = self
-            .consumer
-            .fetch_metadata(Some(name), REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka(action(), &error))?;
+        let metadata = self.metadata(Some(name), &action())?;
         let Some(topic) = metadata.topics().iter().find(|topic| topic.name() == name) else {
             return Ok(None);
         };
@@ -158,10 +153,7 @@ impl Cluster {
 
     /// Returns the addresses of the brokers by their ids. The query names a topic, or it would return all of them.
     pub(crate) fn addresses(&self, topic: &str) -> Result<BTreeMap<i32, String>, Failure> {
-        let metadata = self
-            .consumer
-            .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
-            .map_err(|error| Failure::kafka("list the brokers", &error))?;
+        let metadata = self.metadata(Some(topic), "list the brokers")?;
         let brokers = metadata.brokers().iter();
         Ok(brokers.map(|broker| (broker.id(), format!("{}:{}", broker.host(), broker.port()))).collect())
     }
@@ -298,13 +290,7 @@ impl Cluster {
 
     /// Commits offsets for the group of [`Cluster::connect_for_group`], which must have no members.
     pub(crate) fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
-        let mut list = TopicPartitionList::with_capacity(offsets.len());
-        for ((topic, partition), offset) in offsets {
-            let mut element = list.add_partition(topic, *partition);
-            element
-                .set_offset(Offset::Offset(*offset))
-                .map_err(|error| Failure::kafka(format!("commit offset {offset}"), &error))?;
-        }
+        let list = offset_list(offsets)?;
         retrying(|| {
             self.consumer
                 .commit(&list, CommitMode::Sync)
@@ -370,6 +356,15 @@ fn group_of(info: &GroupInfo) -> GroupDescription {
         group.add_classic_member(named, member.assignment().unwrap_or_default());
     }
     group
+}
+
+pub(crate) fn offset_list(offsets: &BTreeMap<TopicPartition, i64>) -> Result<TopicPartitionList, Failure> {
+    let mut list = TopicPartitionList::with_capacity(offsets.len());
+    for ((topic, partition), offset) in offsets {
+        list.add_partition_offset(topic, *partition, Offset::Offset(*offset))
+            .map_err(|error| Failure::kafka(format!("use offset {offset}"), &error))?;
+    }
+    Ok(list)
 }
 
 #[cfg(test)]

@@ -2,8 +2,7 @@
 //!
 //! Partitions are assigned by hand, so that the bench measures fetching without a rebalance.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -12,16 +11,13 @@ use clap::Args;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
-use rdkafka::{Offset, TopicPartitionList};
 
-use super::load::{Deliveries, Load, producer};
-use super::payload::Payload;
-use super::produce::{millis, seconds_between};
-use super::report::Report;
+use super::load::Load;
+use super::report::{Report, millis, seconds_between};
 use super::topic::{BenchTopic, with_topic};
 use super::{LoadArgs, TopicArgs};
 use crate::kafka::connection::LogToTracing;
-use crate::kafka::queries::TopicPartition;
+use crate::kafka::queries::{TopicPartition, offset_list};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -75,22 +71,9 @@ pub(super) fn run(args: &ConsumeArgs, output: &mut Output) -> Result<(), Failure
 }
 
 fn fill(args: &ConsumeArgs, topic: &BenchTopic, interrupt: &Interrupt) -> Result<(), Failure> {
-    let watch = Stopwatch::start();
-    let deliveries = Arc::new(Deliveries::new(watch, 0));
-    let producer = producer(&args.topic, &args.load, Arc::clone(&deliveries))?;
-    let payload = Payload::new(args.load.size, args.load.shape());
-    let load = Load {
-        producer: &producer,
-        topic: &topic.name,
-        args: &args.load,
-        payload: &payload,
-        rate: None,
-        stamp: None,
-        watch,
-        interrupt,
-    };
+    let load = Load::new(&args.topic, &topic.name, &args.load, 0, interrupt)?;
     load.send_all(&progress::bar("filling", args.load.records))?;
-    match &deliveries.counts().first_error {
+    match &load.counts().first_error {
         None => Ok(()),
         Some(error) => Err(Failure::Incomplete(format!("the topic could not be filled: {error}"))),
     }
@@ -127,14 +110,12 @@ fn read_all(
     wanted: u64,
     interrupt: &Interrupt,
 ) -> Result<Read, Failure> {
-    let full: BTreeMap<TopicPartition, i64> = starts
-        .iter()
-        .filter(|&(key, start)| ends.get(key).is_some_and(|end| start < end))
-        .map(|(key, start)| (key.clone(), *start))
-        .collect();
+    let mut full = starts.clone();
+    full.retain(|key, start| ends.get(key).is_some_and(|end| *start < *end));
     let mut readers = Vec::new();
     for share in split_evenly(&full, args.consumers) {
-        readers.push(Reader::new(args, &share, ends)?);
+        let unread = share.keys().map(|key| (key.1, ends[key])).collect();
+        readers.push(Reader { consumer: assigned_consumer(&args.topic, &share, "true")?, unread });
     }
     let bar = progress::bar("consuming", wanted);
     let progress =
@@ -163,23 +144,11 @@ struct Progress<'a> {
 
 struct Reader {
     consumer: BaseConsumer<LogToTracing>,
-    /// Partitions that have not been read to their end in `ends`.
-    unread: BTreeSet<i32>,
-    ends: BTreeMap<i32, i64>,
+    /// The end offset of each partition that is not read up to it yet.
+    unread: BTreeMap<i32, i64>,
 }
 
 impl Reader {
-    fn new(
-        args: &ConsumeArgs,
-        share: &[(TopicPartition, i64)],
-        ends: &BTreeMap<TopicPartition, i64>,
-    ) -> Result<Self, Failure> {
-        let consumer = assigned_consumer(&args.topic, share, "true")?;
-        let unread = share.iter().map(|((_, partition), _)| *partition).collect();
-        let ends = share.iter().map(|(key, _)| (key.1, ends[key])).collect();
-        Ok(Self { consumer, unread, ends })
-    }
-
     fn read(mut self, progress: &Progress<'_>) -> Result<Read, Failure> {
         let mut read = Read::default();
         let mut unreported = 0;
@@ -195,7 +164,7 @@ impl Reader {
                     unreported += 1;
                     let (partition, next) = (message.partition(), message.offset() + 1);
                     drop(message);
-                    if self.ends.get(&partition).is_some_and(|&end| next >= end) {
+                    if self.unread.get(&partition).is_some_and(|&end| next >= end) {
                         self.unread.remove(&partition);
                     }
                     if unreported == RECORDS_PER_STEP {
@@ -230,7 +199,7 @@ impl Reader {
 /// Returns a consumer that reads the partitions of `share` from their offsets on.
 pub(super) fn assigned_consumer(
     topic: &TopicArgs,
-    share: &[(TopicPartition, i64)],
+    share: &BTreeMap<TopicPartition, i64>,
     partition_eof: &str,
 ) -> Result<BaseConsumer<LogToTracing>, Failure> {
     let settings = [
@@ -241,12 +210,8 @@ pub(super) fn assigned_consumer(
         ("auto.offset.reset", "error"),
         ("queued.max.messages.kbytes", "262144"),
     ];
-    let consumer = topic.connection.consumer(&settings, LogToTracing)?;
-    let mut list = TopicPartitionList::with_capacity(share.len());
-    for ((name, partition), offset) in share {
-        list.add_partition_offset(name, *partition, Offset::Offset(*offset))
-            .map_err(|error| Failure::kafka(format!("consume {name}"), &error))?;
-    }
+    let consumer = topic.connection.consumer(&settings, LogToTracing(()))?;
+    let list = offset_list(share)?;
     consumer.assign(&list).map_err(|error| Failure::kafka("assign the bench's partitions", &error))?;
     Ok(consumer)
 }
@@ -255,11 +220,11 @@ pub(super) fn assigned_consumer(
 pub(super) fn split_evenly(
     offsets: &BTreeMap<TopicPartition, i64>,
     consumers: u16,
-) -> Vec<Vec<(TopicPartition, i64)>> {
-    let mut shares = vec![Vec::new(); usize::from(consumers).min(offsets.len())];
+) -> Vec<BTreeMap<TopicPartition, i64>> {
+    let mut shares = vec![BTreeMap::new(); usize::from(consumers).min(offsets.len())];
     for (index, (key, offset)) in offsets.iter().enumerate() {
         let share = index % shares.len();
-        shares[share].push((key.clone(), *offset));
+        shares[share].insert(key.clone(), *offset);
     }
     shares
 }

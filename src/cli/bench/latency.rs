@@ -4,7 +4,6 @@
 //! run, by which the consumers recognise it among other records of the topic.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -14,11 +13,10 @@ use rdkafka::consumer::BaseConsumer;
 use rdkafka::message::Message;
 
 use super::consume::{assigned_consumer, split_evenly};
-use super::load::{Deliveries, Load, nanos_until, producer, rate};
-use super::payload::{Payload, Shape};
+use super::load::{Load, nanos_until, rate};
+use super::payload::Shape;
 use super::percentiles::Latencies;
-use super::produce::{millis, seconds_between};
-use super::report::Report;
+use super::report::{Report, seconds_between};
 use super::topic::{BenchTopic, with_topic};
 use super::{LoadArgs, TopicArgs};
 use crate::kafka::connection::LogToTracing;
@@ -105,40 +103,29 @@ fn measure(
     for share in split_evenly(&ends, args.consumers) {
         consumers.push(assigned_consumer(&args.topic, &share, "false")?);
     }
-    let payload = Payload::new(args.load.size, args.load.shape());
-    let watch = Stopwatch::start();
     // A share of the records at a rate takes as long as all of them at the rate divided by the share.
     let counted_from_nanos = nanos_until(args.load.records, args.rate / WARM_UP);
-    let deliveries = Arc::new(Deliveries::new(watch, counted_from_nanos));
-    let producer = producer(&args.topic, &args.load, Arc::clone(&deliveries))?;
+    let mut load = Load::new(&args.topic, &topic.name, &args.load, counted_from_nanos, interrupt)?;
     let shared = Shared {
-        watch,
+        watch: load.watch,
         mark: RandomState::new().build_hasher().finish(),
-        shape: payload.shape(),
+        shape: args.load.shape(),
         counted_from_nanos,
         received: AtomicU64::new(0),
         expected: AtomicU64::new(u64::MAX),
         stop: AtomicBool::new(false),
         interrupt,
     };
-    let load = Load {
-        producer: &producer,
-        topic: &topic.name,
-        args: &args.load,
-        payload: &payload,
-        rate: Some(args.rate),
-        stamp: Some(shared.mark),
-        watch,
-        interrupt,
-    };
-    let mut latencies = Latencies::new();
+    load.rate = Some(args.rate);
+    load.stamp = Some(shared.mark);
+    let mut latencies = Latencies::default();
     let mut last_nanos = 0;
     let sent = thread::scope(|scope| {
         let receivers: Vec<_> =
             consumers.iter().map(|consumer| scope.spawn(|| receive(consumer, &shared))).collect();
         let sent = load.send_all(&progress::bar("measuring", args.load.records));
         match &sent {
-            Ok(_) => shared.expected.store(deliveries.counts().delivered, Ordering::Relaxed),
+            Ok(_) => shared.expected.store(load.counts().delivered, Ordering::Relaxed),
             Err(_) => shared.stop.store(true, Ordering::Relaxed),
         }
         for receiver in receivers {
@@ -149,27 +136,22 @@ fn measure(
         sent
     })?;
 
-    let counts = deliveries.counts();
+    let counts = load.counts();
     let received = shared.received.load(Ordering::Relaxed);
     let seconds = seconds_between(sent.started_nanos, last_nanos);
     let bytes = received * args.load.size as u64;
     let mut report = Report::new("latency", &args.topic, topic, (received, bytes, seconds));
-    report.add_load(&args.load, Some(args.rate), &sent);
+    report.add_load(&load, &sent, &counts);
     report.consumers = Some(consumers.len());
-    report.failed = counts.failed;
-    report.delivery_ms = counts.latencies.percentiles();
     report.end_to_end_ms = latencies.percentiles();
-    report.sender_late_ms_max = Some(millis(sent.late_nanos_max));
-    if let Some(error) = &counts.first_error {
-        report.error = Some(format!("{} record(s) were not delivered: {error}", counts.failed));
-    } else if received != sent.records && !interrupt.requested() {
+    if report.error.is_none() && received != sent.records && !interrupt.requested() {
         report.error = Some(format!("{} records were sent and {received} received", sent.records));
     }
     report.print(output)
 }
 
 fn receive(consumer: &BaseConsumer<LogToTracing>, shared: &Shared<'_>) -> Received {
-    let mut received = Received { latencies: Latencies::new(), last_nanos: 0 };
+    let mut received = Received { latencies: Latencies::default(), last_nanos: 0 };
     let mut quiet = Stopwatch::start();
     loop {
         match consumer.poll(POLL) {

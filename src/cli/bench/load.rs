@@ -2,21 +2,21 @@
 
 mod transactions;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer};
+use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext};
 
 use self::transactions::Transactions;
-use super::payload::{Key, Payload, Stamp};
-use super::percentiles::{Latencies, Percentiles};
+use super::payload::{Payload, Stamp};
+use super::percentiles::Latencies;
 use super::topic::unique_name;
 use super::{LoadArgs, TopicArgs};
-use crate::cli::produce::{Acks, not_sent};
-use crate::kafka::delivery::{self, DeliveryContext};
+use crate::cli::produce::Acks;
+use crate::kafka::connection::LogToTracing;
+use crate::kafka::delivery::enqueue;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::{Failure, explain};
 use crate::terminal::interrupt::Interrupt;
@@ -43,6 +43,7 @@ pub(super) struct Deliveries {
     counts: Mutex<Counts>,
 }
 
+#[derive(Default)]
 pub(super) struct Counts {
     pub(super) delivered: u64,
     pub(super) failed: u64,
@@ -52,30 +53,24 @@ pub(super) struct Counts {
 }
 
 impl Deliveries {
-    pub(super) fn new(watch: Stopwatch, counted_from_nanos: u64) -> Self {
-        let counts =
-            Counts { delivered: 0, failed: 0, first_error: None, last_nanos: 0, latencies: Latencies::new() };
-        Self { watch, counted_from_nanos, counts: Mutex::new(counts) }
-    }
-
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl delivery::Deliveries for Deliveries {
+impl ProducerContext for LogToTracing<Deliveries> {
     /// The record's due time, in nanoseconds on the bench's stopwatch.
-    type Sent = usize;
+    type DeliveryOpaque = usize;
 
-    fn report(&self, result: &DeliveryResult<'_>, due_nanos: usize) {
-        let now = self.watch.nanos();
+    fn delivery(&self, result: &DeliveryResult<'_>, due_nanos: usize) {
+        let now = self.0.watch.nanos();
         let due_nanos = due_nanos as u64;
-        let mut counts = self.counts();
+        let mut counts = self.0.counts();
         counts.last_nanos = now;
         match result {
             Ok(_) => {
                 counts.delivered += 1;
-                if due_nanos >= self.counted_from_nanos {
+                if due_nanos >= self.0.counted_from_nanos {
                     counts.latencies.record_nanos(now.saturating_sub(due_nanos));
                 }
             }
@@ -90,11 +85,11 @@ impl delivery::Deliveries for Deliveries {
 }
 
 /// Creates the producer for `load`.
-pub(super) fn producer(
+fn producer(
     topic: &TopicArgs,
     load: &LoadArgs,
-    deliveries: Arc<Deliveries>,
-) -> Result<BaseProducer<DeliveryContext<Deliveries>>, Failure> {
+    deliveries: Deliveries,
+) -> Result<BaseProducer<LogToTracing<Deliveries>>, Failure> {
     if load.is_idempotent() && load.delivery.acks != Acks::All {
         let option = if load.idempotent { "--idempotent" } else { "--transaction-ms" };
         return Err(Failure::Usage(format!("{option} needs --acks all")));
@@ -119,15 +114,15 @@ pub(super) fn producer(
     ];
     let of_transactions = transactional_id.as_deref().map(|id| ("transactional.id", id));
     let settings: Vec<_> = settings.into_iter().chain(of_transactions).collect();
-    topic.connection.producer(&settings, DeliveryContext(deliveries))
+    topic.connection.producer(&settings, LogToTracing(deliveries))
 }
 
 /// A load that is about to be sent.
 pub(super) struct Load<'a> {
-    pub(super) producer: &'a BaseProducer<DeliveryContext<Deliveries>>,
+    producer: BaseProducer<LogToTracing<Deliveries>>,
     pub(super) topic: &'a str,
     pub(super) args: &'a LoadArgs,
-    pub(super) payload: &'a Payload,
+    payload: Payload,
     /// Records per second. None sends as fast as possible.
     pub(super) rate: Option<f64>,
     /// If set, each value carries its due time and this mark.
@@ -148,21 +143,34 @@ pub(super) struct Sent {
 /// The commits of a load's transactions.
 pub(super) struct Commits {
     /// How long each commit took, with the delivery of the records that it waited for.
-    latencies: Latencies,
+    pub(super) latencies: Latencies,
     pub(super) last_nanos: u64,
 }
 
-impl Sent {
-    pub(super) fn commit_ms(&self) -> Option<Percentiles> {
-        self.commits.as_ref().and_then(|commits| commits.latencies.percentiles())
+impl<'a> Load<'a> {
+    /// Makes the values, starts the clock, and connects. Latencies count from `counted_from_nanos` on.
+    pub(super) fn new(
+        target: &TopicArgs,
+        topic: &'a str,
+        args: &'a LoadArgs,
+        counted_from_nanos: u64,
+        interrupt: &'a Interrupt,
+    ) -> Result<Self, Failure> {
+        let payload = Payload::new(args.size, args.shape());
+        let watch = Stopwatch::start();
+        let producer =
+            producer(target, args, Deliveries { watch, counted_from_nanos, counts: Mutex::default() })?;
+        Ok(Self { producer, topic, args, payload, rate: None, stamp: None, watch, interrupt })
     }
-}
 
-impl Load<'_> {
+    pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.producer.context().0.counts()
+    }
+
     /// Sends all records and waits for the delivery reports. An interrupt ends it earlier, with fewer records sent.
     pub(super) fn send_all(&self, bar: &ProgressBar) -> Result<Sent, Failure> {
         let transactions =
-            self.args.transaction_ms.map(|ms| Transactions::new(self.producer, self.watch, ms));
+            self.args.transaction_ms.map(|ms| Transactions::new(&self.producer, self.watch, ms));
         let mut transactions = transactions.transpose()?;
         let started_nanos = self.watch.nanos();
         let mut sent = Sent { records: 0, started_nanos, late_nanos_max: 0, commits: None };
@@ -191,7 +199,7 @@ impl Load<'_> {
                 None => self.payload.value(sequence),
                 Some(mark) => {
                     stamped.copy_from_slice(self.payload.value(sequence));
-                    self.payload.shape().put_stamp(&mut stamped, Stamp { due_nanos, mark });
+                    self.args.shape().put_stamp(&mut stamped, Stamp { due_nanos, mark });
                     &stamped
                 }
             };
@@ -213,25 +221,14 @@ impl Load<'_> {
 
     /// Sends one record. Returns false if the user has interrupted.
     fn send(&self, sequence: u64, value: &[u8], due_nanos: u64) -> Result<bool, Failure> {
-        let key = Key::new(self.args.keys.map_or(sequence, |keys| sequence % keys));
+        let mut digits = itoa::Buffer::new();
+        let key = digits.format(self.args.keys.map_or(sequence, |keys| sequence % keys));
         let due = usize::try_from(due_nanos).unwrap_or(usize::MAX);
         let mut record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(self.topic, due).payload(value);
         if !self.args.no_key {
-            record = record.key(key.bytes());
+            record = record.key(key.as_bytes());
         }
-        loop {
-            match self.producer.send(record) {
-                Ok(()) => return Ok(true),
-                Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), again)) => {
-                    if self.interrupt.requested() {
-                        return Ok(false);
-                    }
-                    record = again;
-                    self.producer.poll(POLL);
-                }
-                Err((error, _)) => return Err(not_sent(self.producer, self.topic, &error)),
-            }
-        }
+        enqueue(&self.producer, record, POLL, || Ok(!self.interrupt.requested()))
     }
 
     /// Handles delivery reports until `due_nanos`. Returns by how many nanoseconds it is late.

@@ -1,4 +1,4 @@
-//! Values and keys of a bench. Creating them allocates no memory for each record.
+//! Values of a bench. Creating them allocates no memory for each record.
 
 /// Size of the text that values are taken from. It is so large that a codec never finds the same record twice in a
 /// batch.
@@ -32,10 +32,6 @@ const JSON_STAMP_DIGITS: usize = 2 * STAMP_BYTES;
 const JSON_BYTES_MIN: usize = JSON_HEAD.len() + JSON_STAMP_DIGITS + JSON_MIDDLE.len() + JSON_TAIL.len();
 
 impl Shape {
-    pub(super) fn of(is_json: bool) -> Self {
-        if is_json { Self::Json } else { Self::Text }
-    }
-
     /// Returns the size of the shortest value.
     pub(super) fn bytes_min(self) -> usize {
         match self {
@@ -121,10 +117,6 @@ impl Payload {
         Self { shape, pool, size }
     }
 
-    pub(super) fn shape(&self) -> Shape {
-        self.shape
-    }
-
     /// Returns the value of record number `sequence`.
     #[expect(clippy::cast_possible_truncation, reason = "taken modulo the pool's size anyway")]
     pub(super) fn value(&self, sequence: u64) -> &[u8] {
@@ -136,44 +128,11 @@ impl Payload {
     }
 }
 
-/// A decimal number as a record's key. Keys spread the records over the partitions.
-pub(super) struct Key {
-    digits: [u8; 20],
-    start: usize,
-}
-
-impl Key {
-    pub(super) fn new(number: u64) -> Self {
-        let mut digits = [0; 20];
-        let mut start = digits.len();
-        let mut rest = number;
-        loop {
-            start -= 1;
-            digits[start] = b'0' + (rest % 10) as u8;
-            rest /= 10;
-            if rest == 0 {
-                return Self { digits, start };
-            }
-        }
-    }
-
-    pub(super) fn bytes(&self) -> &[u8] {
-        &self.digits[self.start..]
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
 
     use super::*;
-
-    #[test]
-    fn keys_are_decimal_numbers() {
-        for number in [0, 7, 10, 12_345, u64::MAX] {
-            assert_eq!(Key::new(number).bytes(), number.to_string().as_bytes());
-        }
-    }
 
     #[test]
     fn values_have_the_size_and_differ() {

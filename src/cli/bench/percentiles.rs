@@ -23,12 +23,14 @@ pub(super) struct Percentiles {
     pub(super) max: f64,
 }
 
-impl Latencies {
-    pub(super) fn new() -> Self {
+impl Default for Latencies {
+    fn default() -> Self {
         let micros = Histogram::new_with_bounds(1, LATENCY_MAX_US, SIGNIFICANT_DIGITS);
         Self { micros: micros.expect("the bounds are valid") }
     }
+}
 
+impl Latencies {
     pub(super) fn record_nanos(&mut self, nanos: u64) {
         self.micros.saturating_record(nanos / 1000);
     }
@@ -72,12 +74,12 @@ mod tests {
 
     #[test]
     fn percentiles_are_in_milliseconds() {
-        let mut latencies = Latencies::new();
+        let mut latencies = Latencies::default();
         assert_eq!(latencies.percentiles(), None);
         for ms in 1..=1000 {
             latencies.record_nanos(ms * 1_000_000);
         }
-        let mut merged = Latencies::new();
+        let mut merged = Latencies::default();
         merged.merge(&latencies);
         let percentiles = merged.percentiles().unwrap();
         assert_eq!(percentiles.count, 1000);

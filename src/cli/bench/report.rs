@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 
-use super::load::Sent;
+use super::TopicArgs;
+use super::load::{Counts, Load, Sent};
 use super::percentiles::Percentiles;
-use super::{LoadArgs, TopicArgs};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, human_bytes};
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct Report<'a> {
     pub(super) bench: &'static str,
     bootstrap: &'a str,
@@ -60,23 +60,6 @@ struct LoadSettings {
     transaction_ms: Option<u64>,
 }
 
-impl LoadSettings {
-    fn new(load: &LoadArgs, rate: Option<f64>) -> Self {
-        Self {
-            records: load.records,
-            size: load.size,
-            rate,
-            acks: load.delivery.acks.setting(),
-            compression: load.delivery.compression.setting(),
-            linger_ms: load.linger_ms,
-            batch_bytes: load.batch_bytes,
-            keys: !load.no_key,
-            idempotent: load.is_idempotent(),
-            transaction_ms: load.transaction_ms,
-        }
-    }
-}
-
 impl<'a> Report<'a> {
     /// Creates a report of `records` records, whose values have `bytes` bytes in total.
     #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
@@ -92,27 +75,36 @@ impl<'a> Report<'a> {
             bootstrap: args.connection.bootstrap(),
             topic: &topic.name,
             partitions: topic.partitions.len(),
-            load: None,
-            consumers: None,
             records,
             bytes,
-            failed: 0,
             seconds,
             records_per_second: per_second(records),
             megabytes_per_second: per_second(bytes) / 1e6,
-            first_record_ms: None,
-            delivery_ms: None,
-            commit_ms: None,
-            end_to_end_ms: None,
-            sender_late_ms_max: None,
-            error: None,
+            ..Self::default()
         }
     }
 
     /// Adds the load that was sent, and the commits of its transactions.
-    pub(super) fn add_load(&mut self, load: &LoadArgs, rate: Option<f64>, sent: &Sent) {
-        self.load = Some(LoadSettings::new(load, rate));
-        self.commit_ms = sent.commit_ms();
+    pub(super) fn add_load(&mut self, load: &Load<'_>, sent: &Sent, counts: &Counts) {
+        let Load { args, rate, .. } = *load;
+        self.load = Some(LoadSettings {
+            records: args.records,
+            size: args.size,
+            rate,
+            acks: args.delivery.acks.setting(),
+            compression: args.delivery.compression.setting(),
+            linger_ms: args.linger_ms,
+            batch_bytes: args.batch_bytes,
+            keys: !args.no_key,
+            idempotent: args.is_idempotent(),
+            transaction_ms: args.transaction_ms,
+        });
+        self.commit_ms = sent.commits.as_ref().and_then(|commits| commits.latencies.percentiles());
+        self.failed = counts.failed;
+        self.delivery_ms = counts.latencies.percentiles();
+        self.sender_late_ms_max = rate.map(|_| millis(sent.late_nanos_max));
+        let undelivered = |error| format!("{} record(s) were not delivered: {error}", counts.failed);
+        self.error = counts.first_error.as_ref().map(undelivered);
     }
 
     /// Prints the report. Fails if the report has an error.
@@ -158,4 +150,14 @@ impl<'a> Report<'a> {
         }
         Ok(())
     }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "shown with few digits")]
+pub(super) fn seconds_between(start_nanos: u64, end_nanos: u64) -> f64 {
+    end_nanos.saturating_sub(start_nanos) as f64 / 1e9
+}
+
+#[expect(clippy::cast_precision_loss, reason = "shown with few digits")]
+pub(super) fn millis(nanos: u64) -> f64 {
+    nanos as f64 / 1e6
 }

@@ -5,16 +5,14 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rdkafka::ClientContext;
-use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::Offset;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::BorrowedMessage;
-use rdkafka::{Offset, TopicPartitionList};
 
 use super::{ConsumeArgs, POLL, is_transient};
-use crate::kafka::connection::{Connection, REQUEST_TIMEOUT, log_error, log_to_tracing};
-use crate::kafka::queries::{Cluster, Topic, TopicPartition};
+use crate::kafka::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
+use crate::kafka::queries::{Cluster, Topic, TopicPartition, offset_list};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use millstream_api::position::Position;
@@ -23,7 +21,7 @@ use millstream_api::position::Position;
 const SKIP_SECONDS_MAX: f64 = 3.0;
 
 pub(crate) struct Source {
-    consumer: BaseConsumer<Membership>,
+    consumer: BaseConsumer<LogToTracing<Membership>>,
     /// True if the consumer is a member of a group. Then the offsets of printed records are committed.
     in_group: bool,
     /// Partitions that still have records to read, with their end offsets at the start (exclusive). None if there is no
@@ -41,20 +39,10 @@ struct Membership {
     assigned: AtomicBool,
 }
 
-impl ClientContext for Membership {
-    fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
-        log_to_tracing(level, facility, line);
-    }
-
-    fn error(&self, error: KafkaError, reason: &str) {
-        log_error(&error, reason);
-    }
-}
-
-impl ConsumerContext for Membership {
+impl ConsumerContext for LogToTracing<Membership> {
     fn post_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         if let Rebalance::Assign(_) = rebalance {
-            self.assigned.store(true, Ordering::Relaxed);
+            self.0.assigned.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -98,7 +86,7 @@ impl Source {
             ("enable.partition.eof", "true"),
             ("fetch.wait.max.ms", "200"),
         ];
-        let consumer = args.connection.consumer(&settings, Membership::default())?;
+        let consumer = args.connection.consumer(&settings, LogToTracing::default())?;
         let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
         consumer
             .subscribe(&topics)
@@ -135,7 +123,7 @@ impl Source {
         Self::of_partitions(connection, &starts, Some(unread))
     }
 
-    fn of_partitions(
+    pub(crate) fn of_partitions(
         connection: &Connection,
         starts: &BTreeMap<TopicPartition, i64>,
         unread: Option<BTreeMap<i32, i64>>,
@@ -148,17 +136,12 @@ impl Source {
             // An offset that is out of range is an error. Otherwise the consumer would jump to another one.
             ("auto.offset.reset", "error"),
         ];
-        let consumer = connection.consumer(&settings, Membership::default())?;
+        let consumer = connection.consumer(&settings, LogToTracing::default())?;
         let action = || {
             let topics: BTreeSet<&str> = starts.keys().map(|(topic, _)| topic.as_str()).collect();
             format!("consume {}", topics.into_iter().collect::<Vec<_>>().join(", "))
         };
-        let mut list = TopicPartitionList::with_capacity(starts.len());
-        for ((topic, partition), offset) in starts {
-            list.add_partition_offset(topic, *partition, Offset::Offset(*offset))
-                .map_err(|error| Failure::kafka(action(), &error))?;
-        }
-        consumer.assign(&list).map_err(|error| Failure::kafka(action(), &error))?;
+        consumer.assign(&offset_list(starts)?).map_err(|error| Failure::kafka(action(), &error))?;
         Ok(Self {
             consumer,
             in_group: false,
@@ -185,7 +168,7 @@ impl Source {
 
     /// Returns true if records can arrive. A member of a group first waits for its partitions.
     pub(super) fn is_assigned(&self) -> bool {
-        !self.in_group || self.consumer.context().assigned.load(Ordering::Relaxed)
+        !self.in_group || self.consumer.context().0.assigned.load(Ordering::Relaxed)
     }
 
     /// Stores the offset after `message`, where the group continues next time.

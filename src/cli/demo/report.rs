@@ -36,6 +36,7 @@ fn listed(by_status: &BTreeMap<u16, u64>) -> String {
     by_status.iter().map(|(status, count)| format!("{count} x {status}")).collect::<Vec<_>>().join(", ")
 }
 
+#[derive(Default)]
 pub(super) struct Report {
     json: bool,
     shown: u64,
@@ -52,16 +53,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(json: bool) -> Self {
-        Self {
-            json,
-            shown: 0,
-            by_status: BTreeMap::new(),
-            by_path: BTreeMap::new(),
-            grouped: 0,
-            by_minute: BTreeMap::new(),
-            by_hour: BTreeMap::new(),
-            in_windows: 0,
-        }
+        Self { json, ..Self::default() }
     }
 
     /// Returns the number of errors that have been received, and whose minute has been, too.

@@ -4,11 +4,11 @@ use std::sync::{Mutex, PoisonError};
 
 use rdkafka::Message as _;
 use rdkafka::error::RDKafkaErrorCode;
-use rdkafka::producer::DeliveryResult;
+use rdkafka::producer::{DeliveryResult, ProducerContext};
 use serde::Serialize;
 
 use super::refusal::RefusedBatch;
-use crate::kafka::delivery;
+use crate::kafka::connection::LogToTracing;
 use crate::terminal::failure::{Failure, explain};
 use crate::terminal::output::{Output, human_bytes};
 
@@ -72,12 +72,12 @@ impl Deliveries {
     }
 }
 
-impl delivery::Deliveries for Deliveries {
-    type Sent = Box<SentLine>;
+impl ProducerContext for LogToTracing<Deliveries> {
+    type DeliveryOpaque = Box<SentLine>;
 
-    fn report(&self, result: &DeliveryResult<'_>, sent: Box<SentLine>) {
+    fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<SentLine>) {
         let line = sent.number;
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
         match result {
             Ok(record) => {
                 counts.records += 1;

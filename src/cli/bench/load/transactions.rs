@@ -8,16 +8,15 @@ use rdkafka::producer::{BaseProducer, Producer};
 
 use super::{Commits, Deliveries, NAP};
 use crate::cli::bench::percentiles::Latencies;
-use crate::cli::produce::fatal_reason;
-use crate::kafka::connection::REQUEST_TIMEOUT;
-use crate::kafka::delivery::DeliveryContext;
+use crate::kafka::connection::{LogToTracing, REQUEST_TIMEOUT};
+use crate::kafka::delivery::fatal_reason;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 
 const NANOS_PER_MS: u64 = 1_000_000;
 
 pub(super) struct Transactions<'a> {
-    producer: &'a BaseProducer<DeliveryContext<Deliveries>>,
+    producer: &'a BaseProducer<LogToTracing<Deliveries>>,
     watch: Stopwatch,
     /// How long a transaction takes records before it is committed.
     open_nanos: u64,
@@ -29,14 +28,14 @@ pub(super) struct Transactions<'a> {
 impl<'a> Transactions<'a> {
     /// Prepares the producer. That takes a while if the cluster has had no transactions yet.
     pub(super) fn new(
-        producer: &'a BaseProducer<DeliveryContext<Deliveries>>,
+        producer: &'a BaseProducer<LogToTracing<Deliveries>>,
         watch: Stopwatch,
         open_ms: u64,
     ) -> Result<Self, Failure> {
         producer
             .init_transactions(REQUEST_TIMEOUT)
             .map_err(|error| Failure::kafka("prepare transactions", &error))?;
-        let commits = Commits { latencies: Latencies::new(), last_nanos: 0 };
+        let commits = Commits { latencies: Latencies::default(), last_nanos: 0 };
         Ok(Self { producer, watch, open_nanos: open_ms * NANOS_PER_MS, begun_nanos: None, commits })
     }
 
