@@ -4,7 +4,7 @@ mod options;
 
 use clap::{Args, Subcommand};
 
-use millstream_api::acls::{AclEntry, AclOutcomes};
+use millstream_api::acls::{AclEntry, AclOutcomes, AclRule, ResourcePattern};
 use millstream_api::route;
 
 use self::options::{EntryArgs, ResourceArgs};
@@ -93,15 +93,9 @@ fn list(args: &AclListArgs, output: &mut Output) -> Result<(), Failure> {
     let mut table =
         Table::new(["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "PATTERN", "NAME", "HOST"]);
     for AclEntry { pattern, rule } in entries {
-        table.row([
-            rule.principal,
-            rule.permission.to_string(),
-            rule.operation.to_string(),
-            pattern.resource_type.to_string(),
-            pattern.pattern_type.to_string(),
-            pattern.name,
-            rule.host,
-        ]);
+        let AclRule { principal, host, operation, permission } = rule;
+        let ResourcePattern { resource_type, pattern_type, name } = pattern;
+        table.row([&principal, &permission, &operation, &resource_type, &pattern_type, &name, &host]);
     }
     output.table(&table)
 }

@@ -19,7 +19,7 @@ use super::up::authorities_of;
 use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, remark};
+use crate::terminal::output::{Output, joined, remark};
 
 /// How long to wait until the new brokers vote. A new voter first catches up, and then the voters are changed in two
 /// steps.
@@ -199,10 +199,9 @@ fn controllers(args: &ControllersArgs, output: &mut Output) -> Result<(), Failur
     if output.json() {
         return output.document(&found);
     }
-    let names: Vec<String> = found.voters.iter().map(ToString::to_string).collect();
     let by = match found.chosen {
         Some(_) => "as chosen; `--automatic` leaves it to the cluster again",
         None => "chosen by the cluster itself",
     };
-    output.line(format_args!("{} vote on the metadata, {by}", names.join(", ")))
+    output.line(format_args!("{} vote on the metadata, {by}", joined(&found.voters, ", ")))
 }

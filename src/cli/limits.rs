@@ -118,10 +118,10 @@ fn show(all: &BTreeMap<String, PrefixLimits>, output: &mut Output) -> Result<(),
     let cell = |limit: Option<String>| limit.unwrap_or_else(|| NONE.to_owned());
     for (prefix, limits) in all {
         table.row([
-            format!("{prefix}*"),
-            cell(limits.cpu_percent_max.map(|percent| format!("{percent} %"))),
-            cell(limits.memory_bytes_max.map(size_text)),
-            cell(limits.state_bytes_max.map(size_text)),
+            &format!("{prefix}*"),
+            &cell(limits.cpu_percent_max.map(|percent| format!("{percent} %"))),
+            &cell(limits.memory_bytes_max.map(size_text)),
+            &cell(limits.state_bytes_max.map(size_text)),
         ]);
     }
     output.table(&table)

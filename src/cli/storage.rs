@@ -84,8 +84,7 @@ fn dump(dir: &Path, output: &mut Output) -> Result<(), Failure> {
             for log in &segment.logs {
                 let partition = log.partition.map(|id| id.to_string()).unwrap_or_default();
                 let offsets = format!("{} to {}", log.first_offset, log.end_offset);
-                let (batches, bytes) = (log.batches.to_string(), human_bytes(log.bytes));
-                table.row([log.log.0.to_string(), partition, offsets, batches, bytes]);
+                table.row([&log.log.0, &partition, &offsets, &log.batches, &human_bytes(log.bytes)]);
             }
             output.table(&table)?;
         }

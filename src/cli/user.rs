@@ -101,7 +101,7 @@ fn list(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     }
     let mut table = Table::new(["USER", "MECHANISMS"]);
     for ListedUser { user, mechanisms } in users {
-        table.row([user, mechanisms.join(", ")]);
+        table.row([&user, &mechanisms.join(", ")]);
     }
     output.table(&table)
 }
@@ -113,7 +113,7 @@ fn tokens(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     }
     let mut table = Table::new(["ID", "USER", "CREATED", "EXPIRES"]);
     for ListedToken { id, user, created_ms, expires_ms } in tokens {
-        table.row([id, user, timestamp::format(created_ms), timestamp::format(expires_ms)]);
+        table.row([&id, &user, &timestamp::format(created_ms), &timestamp::format(expires_ms)]);
     }
     output.table(&table)
 }

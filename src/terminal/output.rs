@@ -78,10 +78,10 @@ impl Table {
         Self { header: header.iter().map(|&name| name.to_owned()).collect(), rows: Vec::new() }
     }
 
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub(crate) fn row<const N: usize>(&mut self, cells: [&dyn Display; N]) {
         assert_eq!(cells.len(), self.header.len(), "a row has a cell for each column");
         // Clients choose names of groups, users and others, which must not control the terminal.
-        self.rows.push(cells.map(|cell| printable(&cell, LINE_BYTES_MAX)).into());
+        self.rows.push(cells.map(|cell| printable(&cell.to_string(), LINE_BYTES_MAX)).into());
     }
 
     /// Removes a column, if the table has it.
@@ -191,6 +191,15 @@ pub(crate) fn human_bytes(bytes: u64) -> String {
     format!("{amount:.1} {}", UNITS[unit])
 }
 
+/// Formats a value that may be missing, for a table.
+pub(crate) fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+pub(crate) fn joined(items: impl IntoIterator<Item: Display>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
@@ -230,8 +239,8 @@ mod tests {
         let shared = Shared::default();
         let mut output = Output::to(false, Box::new(shared.clone()));
         let mut table = Table::new(["TOPIC", "PARTITIONS", "NOTE"]);
-        table.row(["access-log".into(), "6".into(), String::new()]);
-        table.row(["ä".into(), "12".into(), "\x1bx".into()]);
+        table.row([&"access-log", &"6", &""]);
+        table.row([&"ä", &"12", &"\x1bx"]);
         output.table(&table).unwrap();
         output.flush().unwrap();
         assert_eq!(
@@ -245,8 +254,8 @@ mod tests {
     #[test]
     fn long_names_are_shortened_if_the_table_is_too_wide() {
         let mut table = Table::new(["STAGE", "LAG"]);
-        table.row(["orders/enrichment".into(), "7".into()]);
-        table.row(["a/b".into(), "12345".into()]);
+        table.row([&"orders/enrichment", &"7"]);
+        table.row([&"a/b", &"12345"]);
         assert_eq!(table.width(), 24);
         let cut = table.clone().with_names_cut(16);
         assert_eq!(cut.lines(), ["STAGE      LAG", "orde\u{2026}ment  7", "a/b        12345"]);

@@ -14,7 +14,7 @@ use super::partitions::PartitionsOf;
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::input::units;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table, remark};
+use crate::terminal::output::{Output, Table, joined, remark};
 
 /// Most moves that are started with one request.
 const MOVES_PER_REQUEST: usize = 5_000;
@@ -131,10 +131,9 @@ fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
     if plan.moves.is_empty() {
         return output.line("nothing has to move");
     }
-    let join = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO"]);
     for Move { topic, partition, from, to } in plan.moves.iter().take(SHOWN_MAX) {
-        table.row([topic.clone(), partition.to_string(), join(from), join(to)]);
+        table.row([&topic, &partition, &joined(from, ","), &joined(to, ",")]);
     }
     output.table(&table)?;
     if plan.moves.len() > SHOWN_MAX {
@@ -147,7 +146,7 @@ fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
         false => format!("{before} -> {after}"),
     };
     for broker in &plan.brokers {
-        table.row([broker.id.to_string(), change(broker.replicas), change(broker.leaders)]);
+        table.row([&broker.id, &change(broker.replicas), &change(broker.leaders)]);
     }
     output.table(&table)?;
     output.line(format_args!("\n{} partitions change, {} replicas are copied", plan.moves.len(), plan.copies))

@@ -7,7 +7,7 @@ use millstream_api::route;
 
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table};
+use crate::terminal::output::{Output, Table, joined, or_dash};
 
 /// Most partitions that the text output lists for each problem.
 const SHOWN_MAX: usize = 10;
@@ -92,7 +92,6 @@ pub(in crate::cli) fn print_problems(
 fn brokers(health: &ClusterHealth) -> Table {
     let mut table = Table::new(["BROKER", "ADDRESS", "RACK", "STATE", "METADATA", "LEADS", "REPLICAS"]);
     for broker in &health.brokers {
-        let text = |text: &Option<String>| text.as_deref().unwrap_or("-").to_owned();
         let role = match (broker.is_controller, broker.is_voter) {
             (true, _) => "controller",
             (false, true) => "voter",
@@ -104,13 +103,13 @@ fn brokers(health: &ClusterHealth) -> Table {
             state => state,
         };
         table.row([
-            broker.id.to_string(),
-            text(&broker.address),
-            text(&broker.rack),
-            state.to_owned(),
-            role.to_owned(),
-            broker.leads.to_string(),
-            broker.replicas.to_string(),
+            &broker.id,
+            &or_dash(broker.address.as_ref()),
+            &or_dash(broker.rack.as_ref()),
+            &state,
+            &role,
+            &broker.leads,
+            &broker.replicas,
         ]);
     }
     table
@@ -124,14 +123,14 @@ fn partitions(lacking: &Affected, what: &str, output: &mut Output) -> Result<(),
     output.line(format_args!("\n{count} partitions {what}"))?;
     let mut table = Table::new(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC", "TO"]);
     for partition in lacking.partitions.iter().take(SHOWN_MAX) {
-        let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let ids = |ids: &[i32]| joined(ids, ",");
         table.row([
-            partition.topic.clone(),
-            partition.partition.to_string(),
-            partition.leader.map_or("none".to_owned(), |id| id.to_string()),
-            ids(&partition.replicas),
-            ids(&partition.in_sync),
-            ids(partition.to.as_deref().unwrap_or_default()),
+            &partition.topic,
+            &partition.partition,
+            &partition.leader.map_or("none".to_owned(), |id| id.to_string()),
+            &ids(&partition.replicas),
+            &ids(&partition.in_sync),
+            &ids(partition.to.as_deref().unwrap_or_default()),
         ]);
     }
     output.table(&table)?;

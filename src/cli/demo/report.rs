@@ -112,7 +112,7 @@ impl Report {
         let mut top: Vec<_> = self.by_path.iter().collect();
         top.sort_by_key(|&((status, path), count)| (std::cmp::Reverse(*count), *status, path.clone()));
         for ((status, path), count) in top.into_iter().take(TOP_ROWS) {
-            table.row([status.to_string(), path.clone(), count.to_string()]);
+            table.row([&status, &path, &count]);
         }
         output.table(&table)?;
         output.line("")?;
@@ -144,7 +144,7 @@ impl Report {
     fn last_hours(&self) -> Table {
         let mut table = Table::new(["LAST HOURS", "REQUESTS"]);
         for (hour, by_status) in self.by_hour.iter().skip(self.by_hour.len().saturating_sub(MINUTE_ROWS)) {
-            table.row([hour.clone(), listed(by_status)]);
+            table.row([&hour, &listed(by_status)]);
         }
         table
     }
@@ -154,7 +154,7 @@ impl Report {
         let mut worst: Vec<_> = self.by_minute.iter().collect();
         worst.sort_by_key(|&(minute, errors)| (std::cmp::Reverse(*errors), minute));
         for (minute, errors) in worst.into_iter().take(MINUTE_ROWS) {
-            table.row([minute.clone(), errors.to_string()]);
+            table.row([&minute, &errors]);
         }
         table
     }

@@ -14,7 +14,7 @@ use crate::kafka::connection::Connection;
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
-use crate::terminal::output::{Output, Table, remark};
+use crate::terminal::output::{Output, Table, or_dash, remark};
 use millstream_api::timestamp;
 use millstream_pipelines::dead_letters::{Error, Letter};
 
@@ -192,15 +192,9 @@ fn print(topics: &[Topic], output: &mut Output) -> Result<(), Failure> {
     let time = |ms: Option<i64>| ms.map_or_else(|| "-".to_owned(), timestamp::format);
     let mut table = Table::new(["TOPIC", "PARTITION", "LETTERS", "OLDEST", "NEWEST", "STAGES"]);
     for topic in topics {
-        for partition in &topic.partitions {
-            table.row([
-                topic.topic.clone(),
-                partition.partition.to_string(),
-                partition.letters.to_string(),
-                time(partition.oldest_ms),
-                time(partition.newest_ms),
-                topic.stages.join(", "),
-            ]);
+        let stages = topic.stages.join(", ");
+        for &Partition { partition, letters, oldest_ms, newest_ms, .. } in &topic.partitions {
+            table.row([&topic.topic, &partition, &letters, &time(oldest_ms), &time(newest_ms), &stages]);
         }
     }
     output.table(&table)?;
@@ -209,8 +203,7 @@ fn print(topics: &[Topic], output: &mut Output) -> Result<(), Failure> {
         output.line(format_args!("\n{}: why, of the newest {}{of}", topic.topic, topic.scanned))?;
         let mut table = Table::new(["LETTERS", "STAGE", "PLUGIN", "REASON"]);
         for Count { cause, letters } in topic.causes.iter().take(CAUSES_SHOWN) {
-            let plugin = cause.plugin.clone().unwrap_or_else(|| "-".to_owned());
-            table.row([letters.to_string(), cause.stage.clone(), plugin, cause.reason.clone()]);
+            table.row([&letters, &cause.stage, &or_dash(cause.plugin.as_ref()), &cause.reason]);
         }
         output.table(&table)?;
         if topic.causes.len() > CAUSES_SHOWN {

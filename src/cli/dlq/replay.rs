@@ -23,7 +23,7 @@ use crate::kafka::connection::Connection;
 use crate::kafka::queries::{Cluster, TopicPartition};
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
-use crate::terminal::output::{Output, remark};
+use crate::terminal::output::{Output, joined, remark};
 
 /// The pause after the user's quota was used up.
 const QUOTA_WAIT: Duration = Duration::from_secs(1);
@@ -133,11 +133,10 @@ fn replayed(
 }
 
 fn first_replay_remark(partitions: &[i32]) -> String {
-    let partitions: Vec<String> = partitions.iter().map(i32::to_string).collect();
     format!(
         "begins with the first letter of partition {}: no replay is remembered there (it is forgotten when nobody \
          replays for the cluster's offsets.retention.minutes)",
-        partitions.join(", ")
+        joined(partitions, ", ")
     )
 }
 

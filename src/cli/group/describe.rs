@@ -11,7 +11,7 @@ use crate::kafka::connection::Connection;
 use crate::kafka::groups::find_group;
 use crate::kafka::queries::{Cluster, TopicPartition};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table};
+use crate::terminal::output::{Output, Table, joined, or_dash};
 use millstream_api::position::Position;
 
 #[derive(Debug, Args)]
@@ -175,15 +175,14 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
         return Ok(());
     }
     let mut partitions = Table::new(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"]);
-    let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     for row in &description.partitions {
         partitions.row([
-            row.topic.clone(),
-            row.partition.to_string(),
-            number(row.committed_offset),
-            number(row.log_end_offset),
-            number(row.lag),
-            row.member_id.clone().unwrap_or_else(|| "-".to_owned()),
+            &row.topic,
+            &row.partition,
+            &or_dash(row.committed_offset),
+            &or_dash(row.log_end_offset),
+            &or_dash(row.lag),
+            &or_dash(row.member_id.as_ref()),
         ]);
     }
     output.table(&partitions)
@@ -200,35 +199,28 @@ fn protocol_line(description: &Description) -> String {
 }
 
 fn print_members(description: &Description, output: &mut Output) -> Result<(), Failure> {
-    let listed = |partitions: &[Assigned]| {
-        partitions.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect::<Vec<_>>().join(" ")
-    };
-    if description.group_epoch.is_none() {
-        let mut table = Table::new(["MEMBER", "CLIENT", "HOST", "PARTITIONS"]);
-        for of in &description.members {
-            table.row([
-                of.member_id.clone(),
-                of.client_id.clone(),
-                of.client_host.clone(),
-                listed(&of.assignment),
-            ]);
-        }
-        return output.table(&table);
-    }
+    let listed =
+        |all: &[Assigned]| joined(all.iter().map(|at| format!("{}-{}", at.topic, at.partition)), " ");
+    let is_classic = description.group_epoch.is_none();
     let mut table = Table::new(["MEMBER", "CLIENT", "HOST", "PROTOCOL", "EPOCH", "PARTITIONS", "TARGET"]);
-    let or_none =
-        |partitions: &[Assigned]| if partitions.is_empty() { "none".to_owned() } else { listed(partitions) };
+    let or_none = |partitions: &[Assigned]| {
+        if partitions.is_empty() && !is_classic { "none".to_owned() } else { listed(partitions) }
+    };
     for of in &description.members {
         let differing = of.target_assignment.as_deref().filter(|target| **target != *of.assignment);
         table.row([
-            of.member_id.clone(),
-            of.client_id.clone(),
-            of.client_host.clone(),
-            of.member_type.unwrap_or("-").to_owned(),
-            of.member_epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string()),
-            or_none(&of.assignment),
-            differing.map_or_else(|| "the same".to_owned(), or_none),
+            &of.member_id,
+            &of.client_id,
+            &of.client_host,
+            &of.member_type.unwrap_or("-"),
+            &or_dash(of.member_epoch),
+            &or_none(&of.assignment),
+            &differing.map_or_else(|| "the same".to_owned(), or_none),
         ]);
     }
-    output.table(&table)
+    output.table(&if is_classic {
+        table.without("PROTOCOL").without("EPOCH").without("TARGET")
+    } else {
+        table
+    })
 }

@@ -7,7 +7,7 @@ use crate::kafka::connection::Connection;
 use crate::kafka::groups::groups;
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table};
+use crate::terminal::output::{Output, Table, or_dash};
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -40,8 +40,7 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     }
     let mut table = Table::new(["GROUP", "STATE", "TYPE", "MEMBERS", "PROTOCOL"]);
     for row in rows {
-        let members = row.members.map_or_else(|| "-".to_owned(), |count| count.to_string());
-        table.row([row.group, row.state, row.protocol_type, members, row.group_type]);
+        table.row([&row.group, &row.state, &row.protocol_type, &or_dash(row.members), &row.group_type]);
     }
     output.table(&table)
 }

@@ -9,7 +9,7 @@ use crate::kafka::connection::Connection;
 use crate::kafka::groups::groups;
 use crate::kafka::queries::{Cluster, Committed, TopicPartition};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table, remark};
+use crate::terminal::output::{Output, Table, or_dash, remark};
 use millstream_api::position::Position;
 
 #[derive(Debug, Args)]
@@ -113,8 +113,7 @@ fn print(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
     }
     let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO"]);
     for row in &plan.partitions {
-        let from = row.from.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
-        table.row([row.topic.clone(), row.partition.to_string(), from, row.to.to_string()]);
+        table.row([&row.topic, &row.partition, &or_dash(row.from), &row.to]);
     }
     output.table(&table)?;
     if !plan.executed {

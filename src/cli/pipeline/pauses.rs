@@ -9,7 +9,7 @@ use millstream_api::stage::StageState;
 
 use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{self, Output, Table};
+use crate::terminal::output::{self, Output, Table, or_dash};
 
 /// The name of a pipeline, or of one of its stages, sources or sinks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,13 +148,11 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
         if stage.partitions.is_empty() {
             // A source has its own position instead of offsets. Topics that do not exist yet will be read from their
             // beginning.
-            let nothing = || "-".to_owned();
-            table.row([name, nothing(), nothing(), nothing(), "beginning".to_owned()]);
+            table.row([&name, &"-", &"-", &"-", &"beginning"]);
             continue;
         }
         for ResetOffset { topic, partition, from, to } in &stage.partitions {
-            let from = from.map_or_else(|| "-".to_owned(), |from| from.to_string());
-            table.row([name.clone(), topic.clone(), partition.to_string(), from, to.to_string()]);
+            table.row([&name, &topic, &partition, &or_dash(from), &to]);
         }
     }
     output.table(&table)?;

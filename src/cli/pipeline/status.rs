@@ -11,7 +11,7 @@ use crate::admin::client::{AdminClient, NodeAddressArgs};
 use crate::cli::cluster::print_problems;
 use crate::cli::state::size_in_status;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{self, Output, Table};
+use crate::terminal::output::{self, Output, Table, joined};
 
 pub(in crate::cli) fn status(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     let status = AdminClient::new(&args.connection).call(&route::GetStatus::request().with_json())?;
@@ -61,16 +61,16 @@ fn stage_table(stages: &[Stage], output: &mut Output) -> Result<(), Failure> {
     ]);
     for stage in stages {
         table.row([
-            stage.pipeline.clone(),
-            stage.stage.clone(),
-            stage.runner.as_ref().unwrap_or(&stage.position).clone(),
-            stage.state.to_string(),
-            places(stage.brokers.iter().map(|part| (part.broker, &part.state))),
-            stage.records_in.to_string(),
-            stage.records_out.to_string(),
-            stage.records_rejected.to_string(),
-            stage.records_late.to_string(),
-            stage.lag.to_string(),
+            &stage.pipeline,
+            &stage.stage,
+            &stage.runner.as_ref().unwrap_or(&stage.position),
+            &stage.state,
+            &places(stage.brokers.iter().map(|part| (part.broker, &part.state))),
+            &stage.records_in,
+            &stage.records_out,
+            &stage.records_rejected,
+            &stage.records_late,
+            &stage.lag,
         ]);
     }
     if stages.iter().all(|stage| stage.records_late == 0) {
@@ -157,12 +157,11 @@ fn stage_remarks(stage: &Stage, output: &mut Output) -> Result<(), Failure> {
     }
     for plugin in &stage.plugins {
         if let Some(canary) = &plugin.canary {
-            let partitions: Vec<String> = canary.partitions.iter().map(ToString::to_string).collect();
             output.line(format_args!(
                 "{name}: plugin {}: version {} is tried on partitions {}",
                 plugin.name,
                 canary.number,
-                partitions.join(", ")
+                joined(&canary.partitions, ", ")
             ))?;
         }
     }

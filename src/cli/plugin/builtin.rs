@@ -35,8 +35,8 @@ pub(super) fn list(output: &mut Output) -> Result<(), Failure> {
     let mut table = Table::new(["PLUGIN", "ROLE", "DESCRIPTION"]);
     for Described { plugin, settings } in &plugins {
         let settings: Vec<&str> = settings.iter().map(|setting| setting.name.as_str()).collect();
-        table.row([plugin.reference(), plugin.role.to_owned(), plugin.description.to_owned()]);
-        table.row([String::new(), String::new(), format!("config: {}", settings.join(", "))]);
+        table.row([&plugin.reference(), &plugin.role, &plugin.description]);
+        table.row([&"", &"", &format!("config: {}", settings.join(", "))]);
     }
     output.table(&table)?;
     output.line("`millstream plugin inspect builtin:NAME` describes each setting")

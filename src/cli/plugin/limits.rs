@@ -63,7 +63,7 @@ pub(super) fn run(args: &PluginLimitsArgs, output: &mut Output) -> Result<(), Fa
     let mut table = Table::new(["LIMIT", "VALUE", "DEFAULT"]);
     for (name, value) in limits {
         let default = defaults.get(&name).map(Value::to_string).unwrap_or_default();
-        table.row([name, value.to_string(), default]);
+        table.row([&name, &value, &default]);
     }
     output.table(&table)
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use millstream_api::plugins::{
-    DeployOutcome, DeployRequest, Grants, ListedPlugin, RollbackRequest, Version, Waiting,
+    CanaryVersion, DeployOutcome, DeployRequest, Grants, ListedPlugin, RollbackRequest, Version, Waiting,
 };
 use millstream_api::request::WithJson;
 use millstream_api::route;
@@ -19,7 +19,7 @@ use crate::input::text::read_text;
 use crate::input::units;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table, remark};
+use crate::terminal::output::{Output, Table, joined, or_dash, remark};
 use millstream_api::timestamp;
 
 /// Number of characters of a hash in the text output.
@@ -124,19 +124,15 @@ pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Fai
     let mut table = Table::new(["PLUGIN", "VERSION", "SHA-256", "SINCE", "PREVIOUS", "TRIED", "WAITS"]);
     for (pipeline, plugins) in &all {
         for (plugin, versions) in plugins {
-            let number = |number: Option<u32>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
-            let tried = versions.canary.as_ref().map_or_else(
-                || "-".to_owned(),
-                |canary| format!("{} on {}", canary.version, partitions(&canary.partitions)),
-            );
+            let tried = |of: &CanaryVersion| format!("{} on {}", of.version, partitions(&of.partitions));
             table.row([
-                format!("{pipeline}/{plugin}"),
-                versions.active.to_string(),
-                versions.active().map_or_else(String::new, |active| short(&active.sha256)),
-                timestamp::format(versions.active_since_ms),
-                number(versions.previous),
-                tried,
-                number(versions.waiting.as_ref().map(|waiting| waiting.version.number)),
+                &format!("{pipeline}/{plugin}"),
+                &versions.active,
+                &versions.active().map_or_else(String::new, |active| short(&active.sha256)),
+                &timestamp::format(versions.active_since_ms),
+                &or_dash(versions.previous),
+                &or_dash(versions.canary.as_ref().map(tried)),
+                &or_dash(versions.waiting.as_ref().map(|waiting| waiting.version.number)),
             ]);
         }
     }
@@ -152,12 +148,12 @@ pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result
     let mut row = |version: &Version, state: String| {
         let grants = grant_texts(&version.grants).join(", ");
         table.row([
-            version.number.to_string(),
-            short(&version.sha256),
-            timestamp::format(version.deployed_ms),
-            version.config.to_string(),
-            if grants.is_empty() { "-".to_owned() } else { grants },
-            state,
+            &version.number,
+            &short(&version.sha256),
+            &timestamp::format(version.deployed_ms),
+            &version.config,
+            &if grants.is_empty() { "-".to_owned() } else { grants },
+            &state,
         ]);
     };
     for version in &versions.versions {
@@ -287,6 +283,5 @@ fn short(sha256: &str) -> String {
 }
 
 fn partitions<'a>(partitions: impl IntoIterator<Item = &'a i32>) -> String {
-    let partitions: Vec<String> = partitions.into_iter().map(i32::to_string).collect();
-    format!("partitions {}", partitions.join(","))
+    format!("partitions {}", joined(partitions, ","))
 }

@@ -10,7 +10,7 @@ use super::dead_letters::{self, DeadLetter};
 use super::offsets::Kafka;
 use super::parts::{Kind, Part, Parts};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Table, remark};
+use crate::terminal::output::{Table, or_dash, remark};
 
 /// The most bytes of a dead letter's value on a terminal.
 const VALUE_BYTES_MAX: usize = 300;
@@ -113,13 +113,15 @@ impl Summary {
     pub(super) fn print_table(&self) {
         let mut table = Table::new(["PART", "IN", "OUT", "REJECTED", "LATE"]);
         for row in &self.parts {
-            let [read, written, rejected, late] =
-                [row.records_in, row.records_out, row.records_rejected, row.records_late]
-                    .map(|n| n.to_string());
-            let read = if matches!(row.kind, Kind::Source) { "-".to_owned() } else { read };
-            let written =
-                if matches!(row.kind, Kind::Sink) && row.records_out == 0 { "-".to_owned() } else { written };
-            table.row([row.label(), read, written, rejected, late]);
+            let read = (row.kind != Kind::Source).then_some(row.records_in);
+            let written = (row.kind != Kind::Sink || row.records_out > 0).then_some(row.records_out);
+            table.row([
+                &row.label(),
+                &or_dash(read),
+                &or_dash(written),
+                &row.records_rejected,
+                &row.records_late,
+            ]);
         }
         table.lines().iter().for_each(remark);
     }

@@ -58,14 +58,14 @@ pub(super) fn list(args: &ListArgs, output: &mut Output) -> Result<(), Failure> 
     }
     let mut table = Table::new(["SUBJECT", "VERSION", "ID", "FORMAT", "COMPATIBILITY", "DELETED"]);
     for row in &rows {
-        table.row(["subject", "version", "id", "format", "compatibility", "deleted"].map(|name| match &row
-            [name]
-        {
-            Value::String(text) => text.clone(),
-            Value::Bool(true) => "yes".to_owned(),
-            Value::Bool(false) | Value::Null => "-".to_owned(),
-            number => number.to_string(),
-        }));
+        let cells =
+            ["subject", "version", "id", "format", "compatibility", "deleted"].map(|name| match &row[name] {
+                Value::String(text) => text.clone(),
+                Value::Bool(true) => "yes".to_owned(),
+                Value::Bool(false) | Value::Null => "-".to_owned(),
+                number => number.to_string(),
+            });
+        table.row(cells.each_ref().map(|cell| cell as _));
     }
     output.table(&if args.deleted { table } else { table.without("DELETED") })
 }

@@ -9,7 +9,7 @@ use crate::admin::client::{AdminClient, AdminConnection};
 use crate::admin::following::SilentBrokers;
 use crate::cli::pipeline::StageName;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table, human_bytes, remark};
+use crate::terminal::output::{Output, Table, human_bytes, or_dash, remark};
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -52,7 +52,6 @@ fn request(of: Option<&StageName>) -> Request<Empty, Empty, StatePlaces> {
 fn table(rows: Vec<StatePlace>) -> Table {
     let mut table =
         Table::new(["PIPELINE", "STAGE", "PARTITION", "BROKER", "KEYS", "SIZE", "STANDBYS", "STATE"]);
-    let some = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     for row in rows {
         let state = match (row.broker, row.restoring) {
             (None, _) => "not open".to_owned(),
@@ -65,14 +64,14 @@ fn table(rows: Vec<StatePlace>) -> Table {
         };
         let standbys: Vec<String> = row.standbys.iter().map(standby).collect();
         table.row([
-            row.of.pipeline,
-            row.of.stage,
-            row.partition.to_string(),
-            some(row.broker.map(|broker| broker.to_string())),
-            some(row.keys.map(|keys| keys.to_string())),
-            some(row.bytes.map(human_bytes)),
-            some((!standbys.is_empty()).then(|| standbys.join(", "))),
-            state,
+            &row.of.pipeline,
+            &row.of.stage,
+            &row.partition,
+            &or_dash(row.broker),
+            &or_dash(row.keys),
+            &or_dash(row.bytes.map(human_bytes)),
+            &or_dash((!standbys.is_empty()).then(|| standbys.join(", "))),
+            &state,
         ]);
     }
     table

@@ -74,7 +74,7 @@ fn table(entries: &[StoreEntry]) -> Table {
     let expires = |entry: &StoreEntry| entry.expires_ms.map(timestamp::format);
     for entry in entries {
         let [key, value] = [entry.key.to_string(), entry.value.to_string()].map(|text| short(&text));
-        table.row([entry.partition.to_string(), key, expires(entry).unwrap_or_default(), value]);
+        table.row([&entry.partition, &key, &expires(entry).unwrap_or_default(), &value]);
     }
     let is_shown = entries.iter().any(|entry| expires(entry).is_some());
     if is_shown { table } else { table.without("EXPIRES") }

@@ -138,8 +138,13 @@ impl Report<'_> {
                     format!("the outcome of producer {}'s transaction, which counts as aborted", producer.0)
                 }
             };
-            let [first, last] = [offsets.start, offsets.end - 1].map(|offset| offset.to_string());
-            table.row([self.topic(partition), partition.partition.to_string(), first, last, lost]);
+            table.row([
+                &self.topic(partition),
+                &partition.partition,
+                &offsets.start,
+                &(offsets.end - 1),
+                &lost,
+            ]);
         }
         if !losses.is_empty() {
             output.table(&table)?;

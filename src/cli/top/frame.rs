@@ -4,7 +4,7 @@ use millstream_api::state::{StateSize, restoring};
 
 use super::rows::{Row, Rows};
 use crate::cli::pipeline::{event_time, silent};
-use crate::terminal::output::{Table, human_bytes};
+use crate::terminal::output::{Table, human_bytes, or_dash};
 
 /// The contents of the screen.
 #[derive(Debug, PartialEq)]
@@ -29,8 +29,6 @@ pub(super) enum Style {
     Waiting,
     Bad,
 }
-
-const NOTHING: &str = "-";
 
 impl Frame {
     pub(super) fn new(rows: &Rows) -> Self {
@@ -57,7 +55,7 @@ impl Frame {
             "P50",
             "P99",
         ]);
-        rows.rows.iter().for_each(|row| table.row(cells(row)));
+        rows.rows.iter().for_each(|row| table.row(cells(row).each_ref().map(|cell| cell as _)));
         if rows.rows.iter().all(|row| row.brokers.is_none()) {
             table = table.without("BROKERS");
         }
@@ -122,30 +120,29 @@ fn style(row: &Row) -> Style {
 }
 
 fn cells(row: &Row) -> [String; 15] {
-    let some = |text: Option<String>| text.unwrap_or_else(|| NOTHING.to_owned());
     let (name, state) = match (&row.plugin, &row.state) {
         // A plugin has the state of its stage.
         (Some(plugin), _) => (format!("  {plugin}"), String::new()),
         (None, state) => {
             let place = if row.position == "stream" { String::new() } else { format!(" ({})", row.position) };
-            (format!("{}/{}{place}", row.pipeline, row.stage), some(state.clone()))
+            (format!("{}/{}{place}", row.pipeline, row.stage), or_dash(state.clone()))
         }
     };
-    let of_stage = |text: Option<String>| if row.plugin.is_some() { String::new() } else { some(text) };
+    let of_stage = |text: Option<String>| if row.plugin.is_some() { String::new() } else { or_dash(text) };
     let of_plugin =
-        |us: Option<u64>| if row.plugin.is_some() { some(us.map(duration)) } else { String::new() };
+        |us: Option<u64>| if row.plugin.is_some() { or_dash(us.map(duration)) } else { String::new() };
     [
         name,
         state,
         row.brokers.clone().unwrap_or_default(),
-        some(row.records_in_per_s.map(rate)),
-        some(row.records_out_per_s.map(rate)),
+        or_dash(row.records_in_per_s.map(rate)),
+        or_dash(row.records_out_per_s.map(rate)),
         of_stage(row.bytes_in_per_s.map(|bytes| human_bytes(bytes.round() as u64))),
         of_stage(row.rejected.map(|count| count.to_string())),
         row.late.map(|late| late.to_string()).unwrap_or_default(),
         row.errors.to_string(),
         of_stage(row.lag.map(|lag| lag.to_string())),
-        some(row.cpu_share.map(|share| {
+        or_dash(row.cpu_share.map(|share| {
             let throttled = if row.is_throttled { " throttled" } else { "" };
             format!("{:.1}%{throttled}", share * 100.0)
         })),

@@ -18,7 +18,7 @@ use crate::input::units;
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table};
+use crate::terminal::output::{Output, Table, or_dash};
 
 /// Kafka's `ConfigResource.Type` of brokers. Without a name, it stands for all of them.
 const BROKER_RESOURCE: i8 = 4;
@@ -87,8 +87,7 @@ fn show(connection: &Connection, broker: i32, output: &mut Output) -> Result<(),
     }
     let mut table = Table::new(["DEFAULT", "VALUE", "SET BY", "SETTING OF A TOPIC"]);
     for DefaultRow { name, value, source, topic_setting } in rows {
-        table
-            .row([name, &value.unwrap_or_default(), source, topic_setting.unwrap_or("-")].map(str::to_owned));
+        table.row([&name, &value.unwrap_or_default(), &source, &or_dash(topic_setting)]);
     }
     output.table(&table)
 }

@@ -11,7 +11,7 @@ use super::{admin_options, wait};
 use crate::kafka::connection::{Connection, LogToTracing};
 use crate::kafka::queries::{Cluster, Partition, TopicPartition};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table};
+use crate::terminal::output::{Output, Table, joined};
 use millstream_api::position::Position;
 
 #[derive(Debug, Args)]
@@ -161,15 +161,9 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
         description.partitions.len()
     ))?;
     let mut partitions = Table::new(["PARTITION", "LEADER", "REPLICAS", "ISR", "START", "END"]);
-    for row in &description.partitions {
-        partitions.row([
-            row.partition.index.to_string(),
-            row.partition.leader.to_string(),
-            ids(&row.partition.replicas),
-            ids(&row.partition.isr),
-            row.log_start_offset.to_string(),
-            row.log_end_offset.to_string(),
-        ]);
+    for PartitionRow { partition, log_start_offset: start, log_end_offset: end } in &description.partitions {
+        let Partition { index, leader, replicas, isr } = partition;
+        partitions.row([index, leader, &joined(replicas, ","), &joined(isr, ","), start, end]);
     }
     output.table(&partitions)?;
     if description.configs.is_empty() {
@@ -178,11 +172,7 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
     output.line("")?;
     let mut configs = Table::new(["CONFIG", "VALUE", "SET BY"]);
     for row in &description.configs {
-        configs.row([row.name.clone(), row.value.clone().unwrap_or_default(), row.source.to_owned()]);
+        configs.row([&row.name, &row.value.clone().unwrap_or_default(), &row.source]);
     }
     output.table(&configs)
-}
-
-fn ids(ids: &[i32]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

@@ -43,7 +43,7 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     }
     let mut table = Table::new(["TOPIC", "PARTITIONS", "REPLICATION"]);
     for row in rows {
-        table.row([row.topic, row.partitions.to_string(), row.replication_factor.to_string()]);
+        table.row([&row.topic, &row.partitions, &row.replication_factor]);
     }
     output.table(&table)
 }

@@ -103,7 +103,7 @@ impl Transaction {
         }
         let mut partitions = Table::new(["TOPIC", "PARTITION"]);
         for row in &self.partitions {
-            partitions.row([row.topic.clone(), row.partition.to_string()]);
+            partitions.row([&row.topic, &row.partition]);
         }
         output.table(&partitions)
     }

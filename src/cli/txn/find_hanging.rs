@@ -135,13 +135,14 @@ fn print(hanging: &[OpenTransaction], output: &mut Output) -> Result<(), Failure
     }
     let mut table = Table::new(["TOPIC", "PARTITION", "START OFFSET", "PRODUCER ID", "EPOCH", "LAST RECORD"]);
     for row in hanging {
+        let last = timestamp::format(row.last_timestamp_ms);
         table.row([
-            row.topic.clone(),
-            row.partition.to_string(),
-            row.start_offset.to_string(),
-            row.producer_id.to_string(),
-            row.producer_epoch.to_string(),
-            timestamp::format(row.last_timestamp_ms),
+            &row.topic,
+            &row.partition,
+            &row.start_offset,
+            &row.producer_id,
+            &row.producer_epoch,
+            &last,
         ]);
     }
     output.table(&table)?;

@@ -115,12 +115,7 @@ fn print(listed: Vec<ListedTransaction>, output: &mut Output) -> Result<(), Fail
     }
     let mut table = Table::new(["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"]);
     for row in listed {
-        table.row([
-            row.transactional_id,
-            row.state,
-            row.producer_id.to_string(),
-            row.coordinator.to_string(),
-        ]);
+        table.row([&row.transactional_id, &row.state, &row.producer_id, &row.coordinator]);
     }
     output.table(&table)
 }
