@@ -117,7 +117,7 @@ enum Command {
     /// Log in at a node's admin interface. Other commands use the login
     Login(login::LoginArgs),
     /// Log out of a node
-    Logout(login::LogoutArgs),
+    Logout(NodeAddressArgs),
     /// Create, list and delete users, and set their passwords
     #[command(subcommand)]
     User(user::UserCommand),
@@ -146,37 +146,10 @@ impl Command {
         match self {
             // The test reports a plugin that fails, and a case may even expect it.
             Self::Plugin(plugin::PluginCommand::Test(_)) | Self::Test(_) => "off",
-            Self::Cluster(_)
-            | Self::Topic(_)
-            | Self::Produce(_)
-            | Self::Consume(_)
-            | Self::Schema(_)
-            | Self::Group(_)
-            | Self::Txn(_)
-            | Self::Bench(_)
-            | Self::Validate(_)
-            | Self::Plan(_)
-            | Self::Apply(_)
-            | Self::Status(_)
-            | Self::Top(_)
-            | Self::Tap(_)
-            | Self::State(_)
-            | Self::Pipeline(_)
-            | Self::Plugin(_)
-            | Self::Dlq(_)
-            | Self::Login(_)
-            | Self::Logout(_)
-            | Self::User(_)
-            | Self::Acl(_)
-            | Self::Limits(_)
-            | Self::Storage(_)
-            | Self::Completions(_)
-            | Self::Man(_)
-            | Self::CompilePlugin
-            | Self::Demo(_) => "error,librdkafka=off",
             // The command reports a stage that has failed.
             Self::Run(_) => "error,plugin=warn,millstream_runtime::stage::status=off,openraft=off",
             Self::Up(_) => "info,openraft=off",
+            _ => "error,librdkafka=off",
         }
     }
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use rdkafka::Message;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
-use self::format::{Format, NotAFormat};
+use self::format::Format;
 use self::source::{Source, check_stall};
 use super::record_schemas::SchemaOptions;
 use crate::input::units;
@@ -61,15 +61,11 @@ pub(crate) struct ConsumeArgs {
 
     /// How to print a record: value, json, or a template with %t topic, %p partition, %o offset, %T timestamp, %k key,
     /// %v value, %h headers, \n and \t
-    #[arg(long, short, default_value = "value", value_parser = format)]
+    #[arg(long, short, default_value = "value")]
     format: Format,
 
     #[command(flatten)]
     schemas: SchemaOptions,
-}
-
-fn format(text: &str) -> Result<Format, NotAFormat> {
-    text.parse()
 }
 
 pub(crate) fn run(args: &ConsumeArgs, output: &mut Output) -> Result<(), Failure> {

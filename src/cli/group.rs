@@ -7,13 +7,14 @@ mod reset;
 
 use clap::Subcommand;
 
+use crate::kafka::connection::Connection;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GroupCommand {
     /// List the consumer groups
-    List(list::ListArgs),
+    List(Connection),
     /// Show members, assignments, committed offsets and lag
     Describe(describe::DescribeArgs),
     /// Delete groups and their committed offsets

@@ -8,7 +8,7 @@ use millstream_api::users::LoginRequest;
 use millstream_api::{route, timestamp};
 use serde_json::json;
 
-use crate::admin::client::{AdminClient, AdminConnection};
+use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
 use crate::admin::credentials::{Credential, StoredCredentials, authority_of_environment, read_authority};
 use crate::input::password::PasswordArgs;
 use crate::input::units;
@@ -42,13 +42,6 @@ pub(crate) struct LoginArgs {
     print: bool,
 }
 
-/// `millstream logout`.
-#[derive(Debug, Args)]
-pub(crate) struct LogoutArgs {
-    #[command(flatten)]
-    connection: AdminConnection,
-}
-
 pub(super) fn login(args: &LoginArgs, output: &mut Output) -> Result<(), Failure> {
     let authority = match &args.ca {
         Some(path) => Some(read_authority(path)?),
@@ -80,7 +73,7 @@ pub(super) fn login(args: &LoginArgs, output: &mut Output) -> Result<(), Failure
     }
 }
 
-pub(super) fn logout(args: &LogoutArgs, output: &mut Output) -> Result<(), Failure> {
+pub(super) fn logout(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
     let mut known = StoredCredentials::read()?.0;
     known.retain(|known, _| client.urls().any(|url| url == *known));

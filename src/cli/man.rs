@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use clap::{Args, CommandFactory, ValueHint};
-use serde::Serialize;
+use serde_json::json;
 
 use super::Cli;
 use crate::terminal::failure::Failure;
@@ -17,16 +17,11 @@ pub(crate) struct ManArgs {
     dir: PathBuf,
 }
 
-#[derive(Serialize)]
-struct PagesDocument {
-    dir: String,
-}
-
 pub(crate) fn run(args: &ManArgs, output: &mut Output) -> Result<(), Failure> {
     write_pages(&args.dir).map_err(|source| Failure::File { path: args.dir.clone(), source })?;
     let dir = args.dir.display().to_string();
     match output.json() {
-        true => output.document(&PagesDocument { dir }),
+        true => output.document(&json!({ "dir": dir })),
         false => output.line(format_args!("wrote the man pages to {dir}")),
     }
 }

@@ -27,7 +27,7 @@ pub(super) use self::records::records_of_file;
 use self::summary::{Deliveries, SentLine, Summary};
 use super::record_schemas::SchemaOptions;
 use crate::input::lines::{Format, Line, LineSource, has_csv_extension};
-use crate::input::units::name_and_value;
+use crate::input::units::{name_and_value, word_of};
 use crate::kafka::connection::{Connection, LogToTracing};
 use crate::kafka::delivery::{enqueue, fatal_reason};
 use crate::kafka::queries::Cluster;
@@ -119,16 +119,6 @@ pub(crate) enum Acks {
     All,
 }
 
-impl Acks {
-    pub(crate) fn setting(self) -> &'static str {
-        match self {
-            Self::None => "0",
-            Self::Leader => "1",
-            Self::All => "all",
-        }
-    }
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(crate) enum Codec {
     None,
@@ -136,18 +126,6 @@ pub(crate) enum Codec {
     Snappy,
     Lz4,
     Zstd,
-}
-
-impl Codec {
-    pub(crate) fn setting(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Gzip => "gzip",
-            Self::Snappy => "snappy",
-            Self::Lz4 => "lz4",
-            Self::Zstd => "zstd",
-        }
-    }
 }
 
 fn input_format(args: &ProduceArgs) -> Format {
@@ -226,8 +204,8 @@ fn connect(args: &ProduceArgs) -> Result<BaseProducer<LogToTracing<Deliveries>>,
     // With acks=all, the producer is idempotent: retries neither duplicate nor reorder records.
     let idempotent = if args.delivery.acks == Acks::All { "true" } else { "false" };
     let settings = [
-        ("acks", args.delivery.acks.setting()),
-        ("compression.type", args.delivery.compression.setting()),
+        ("acks", &*word_of(args.delivery.acks)),
+        ("compression.type", &*word_of(args.delivery.compression)),
         ("enable.idempotence", idempotent),
         ("message.max.bytes", MESSAGE_BYTES_MAX),
     ];

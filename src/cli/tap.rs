@@ -15,6 +15,7 @@ use serde::de::value::{Error as NameError, StrDeserializer};
 use super::record_schemas::{RecordJson, SchemaFields, SchemaOptions};
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::admin::following::{SilentBrokers, retry_until_answered};
+use crate::input::units::two_parts;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::{Output, remark};
@@ -28,8 +29,8 @@ pub(crate) struct TapArgs {
     connection: AdminConnection,
 
     /// The stage, ingest or view
-    #[arg(value_name = "PIPELINE/STAGE")]
-    of: TapTarget,
+    #[arg(value_name = "PIPELINE/STAGE", value_parser = target)]
+    of: (String, String),
 
     /// Show input records, output records, or both
     #[arg(long, value_enum, default_value_t = Side::Both)]
@@ -53,25 +54,6 @@ enum Side {
     In,
     Out,
     Both,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-struct TapTarget {
-    pipeline: String,
-    stage: String,
-}
-
-impl FromStr for TapTarget {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.split_once('/') {
-            Some((pipeline, stage)) if !pipeline.is_empty() && !stage.is_empty() => {
-                Ok(Self { pipeline: pipeline.to_owned(), stage: stage.to_owned() })
-            }
-            _ => Err("write PIPELINE/STAGE, as `millstream top` shows it"),
-        }
-    }
 }
 
 /// A condition that records must meet.
@@ -102,6 +84,10 @@ impl FromStr for TapCondition {
             _ => Err(CONDITIONS.to_owned()),
         }
     }
+}
+
+fn target(text: &str) -> Result<(String, String), &'static str> {
+    two_parts(text, '/').ok_or("write PIPELINE/STAGE, as `millstream top` shows it")
 }
 
 const CONDITIONS: &str = "write partition=N, key=TEXT, contains=TEXT or fate=FATE";
@@ -205,7 +191,7 @@ fn put_json_in_place(record: &mut TapRecord, is_raw: bool) -> Option<RecordJson>
 }
 
 fn parameters(args: &TapArgs) -> Result<TapParameters, Failure> {
-    let TapTarget { pipeline, stage } = args.of.clone();
+    let (pipeline, stage) = args.of.clone();
     let side = match args.side {
         Side::In => Some(TapSide::In),
         Side::Out => Some(TapSide::Out),

@@ -1,27 +1,21 @@
 //! Escape sequences in arguments, for characters that are hard to type, such as a tab.
 
-/// Returns the character that a backslash followed by `behind` stands for, if any.
-pub(crate) fn escaped(behind: char) -> Option<char> {
-    match behind {
-        'n' => Some('\n'),
-        't' => Some('\t'),
-        '\\' => Some('\\'),
-        _ => None,
-    }
-}
+use std::iter::Peekable;
+use std::str::Chars;
 
 /// Replaces the escape sequences of a text. A backslash that begins none stays.
 pub(crate) fn unescape(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
-    while let Some(char) = chars.next() {
-        let escape = if char == '\\' { chars.peek().copied().and_then(escaped) } else { None };
-        if escape.is_some() {
-            chars.next();
-        }
-        plain.push(escape.unwrap_or(char));
+    std::iter::from_fn(|| Some(unescaped(chars.next()?, &mut chars))).collect()
+}
+
+/// Returns the character that `first` stands for. If it begins an escape sequence, this takes the end of that from `rest`.
+pub(crate) fn unescaped(first: char, rest: &mut Peekable<Chars<'_>>) -> char {
+    match rest.next_if(|next| first == '\\' && matches!(next, 'n' | 't' | '\\')) {
+        Some('n') => '\n',
+        Some('t') => '\t',
+        _ => first,
     }
-    plain
 }
 
 #[cfg(test)]

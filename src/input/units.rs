@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use clap::ValueEnum;
 use millstream_units::{Unit, UnitError, duration, in_unit_of_key};
 
 /// Parses `NAME=VALUE`. The value may contain more equals signs.
@@ -70,6 +71,17 @@ pub(crate) fn topic_setting(text: &str) -> Result<(String, String), String> {
     let (name, value) = name_and_value(text)?;
     let number = in_unit_of_key(&name, &value).map_err(|error| error.to_string())?;
     Ok((name, number.map_or(value, |number| number.to_string())))
+}
+
+/// Returns the word by which users choose `value` in a flag.
+pub(crate) fn word_of(value: impl ValueEnum) -> String {
+    value.to_possible_value().expect("no value is hidden").get_name().to_owned()
+}
+
+/// Splits a text at its first `separator`. None if a part is empty.
+pub(crate) fn two_parts(text: &str, separator: char) -> Option<(String, String)> {
+    let (first, second) = text.split_once(separator)?;
+    (!first.is_empty() && !second.is_empty()).then(|| (first.to_owned(), second.to_owned()))
 }
 
 #[cfg(test)]

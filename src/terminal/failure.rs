@@ -106,23 +106,7 @@ impl Failure {
             Self::Usage(_) => 2,
             Self::Waiting(_) => 3,
             Self::Differs => 4,
-            Self::Unreachable { .. }
-            | Self::Kafka { .. }
-            | Self::Client { .. }
-            | Self::UnknownTopic { .. }
-            | Self::UnknownGroup { .. }
-            | Self::GroupInUse { .. }
-            | Self::Input { .. }
-            | Self::File { .. }
-            | Self::Output(_)
-            | Self::Node(_)
-            | Self::Admin { .. }
-            | Self::Registry { .. }
-            | Self::Busy { .. }
-            | Self::Plugin { .. }
-            | Self::Problems(_)
-            | Self::Signals(_)
-            | Self::Incomplete(_) => 1,
+            _ => 1,
         }
     }
 }

@@ -12,20 +12,14 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Creates a bar for `records` records. It is invisible if stderr is not a terminal.
 pub(crate) fn bar(verb: &'static str, records: u64) -> ProgressBar {
-    let bar = ProgressBar::new(records);
     let style = ProgressStyle::with_template("{msg} {wide_bar} {human_pos}/{human_len} {per_sec} {eta}");
-    bar.set_style(style.expect("the template is valid"));
-    bar.set_message(verb);
-    bar
+    ProgressBar::new(records).with_style(style.expect("the template is valid")).with_message(verb)
 }
 
 /// Creates a bar for an upload of `bytes` bytes.
 pub(crate) fn bytes(what: String, bytes: u64) -> ProgressBar {
-    let bar = ProgressBar::new(bytes);
     let style = ProgressStyle::with_template("{msg} {wide_bar} {bytes}/{total_bytes}");
-    bar.set_style(style.expect("the template is valid"));
-    bar.set_message(what);
-    bar
+    ProgressBar::new(bytes).with_style(style.expect("the template is valid")).with_message(what)
 }
 
 /// Creates a spinner that shows `what` the command waits for, and the elapsed time.

@@ -139,25 +139,17 @@ impl EntryArgs {
             return resources.into_iter().map(|resource| (resource, operations.clone())).collect();
         }
         let mut found = Vec::new();
-        for (resource_type, name) in resources {
-            let of_producer: &[Operation] = match resource_type {
-                ResourceType::Topic => &[Operation::Write, Operation::Describe, Operation::Create],
-                ResourceType::TransactionalId => &[Operation::Write, Operation::Describe],
-                _ => &[],
+        for resource in resources {
+            use Operation::{Create, Describe, Read, Write};
+            let operations = match (resource.0, self.producer, self.consumer) {
+                (ResourceType::Topic, true, true) => vec![Write, Describe, Create, Read],
+                (ResourceType::Topic, true, false) => vec![Write, Describe, Create],
+                (ResourceType::Topic, false, _) => vec![Read, Describe],
+                (ResourceType::TransactionalId, true, _) => vec![Write, Describe],
+                (ResourceType::Group, _, true) => vec![Read],
+                _ => Vec::new(),
             };
-            let of_consumer: &[Operation] = match resource_type {
-                ResourceType::Topic => &[Operation::Read, Operation::Describe],
-                ResourceType::Group => &[Operation::Read],
-                _ => &[],
-            };
-            let mut operations: Vec<Operation> = Vec::new();
-            let chosen = [(self.producer, of_producer), (self.consumer, of_consumer)];
-            for operation in chosen.iter().filter(|(is_chosen, _)| *is_chosen).flat_map(|(_, of)| *of) {
-                if !operations.contains(operation) {
-                    operations.push(*operation);
-                }
-            }
-            found.push(((resource_type, name), operations));
+            found.push((resource, operations));
         }
         if self.idempotent {
             let cluster = (ResourceType::Cluster, CLUSTER_NAME.to_owned());
@@ -173,11 +165,7 @@ impl EntryArgs {
         let mut clients = Vec::new();
         for (principals, hosts, permission) in [allowed, denied] {
             for principal in principals {
-                match hosts.is_empty() {
-                    true => clients.push((principal.clone(), None, permission)),
-                    false => clients
-                        .extend(hosts.iter().map(|host| (principal.clone(), Some(host.clone()), permission))),
-                }
+                clients.extend(each_or_any(hosts).map(|host| (principal.clone(), host, permission)));
             }
         }
         clients
@@ -255,15 +243,8 @@ pub(super) fn removed(resources: &ResourceArgs, entries: &EntryArgs) -> Result<V
     for selection in of_resources(resources, PatternArg::Literal) {
         for AclSelection { principal, host, permission, .. } in clients.clone() {
             let selection = AclSelection { principal, host, permission, ..selection.clone() };
-            match entries.operation.is_empty() {
-                true => selections.push(selection),
-                false => selections.extend(
-                    entries
-                        .operation
-                        .iter()
-                        .map(|operation| AclSelection { operation: Some(*operation), ..selection.clone() }),
-                ),
-            }
+            let operations = each_or_any(&entries.operation);
+            selections.extend(operations.map(|operation| AclSelection { operation, ..selection.clone() }));
         }
     }
     Ok(selections)
@@ -271,16 +252,15 @@ pub(super) fn removed(resources: &ResourceArgs, entries: &EntryArgs) -> Result<V
 
 /// Returns the selections of the entries that a list shows.
 pub(super) fn listed(resources: &ResourceArgs, principals: &[String]) -> Vec<AclSelection> {
-    let mut selections = of_resources(resources, PatternArg::Any);
-    if !principals.is_empty() {
-        let of = |selection: &AclSelection| {
-            let of =
-                |principal: &String| AclSelection { principal: Some(principal.clone()), ..selection.clone() };
-            principals.iter().map(of).collect::<Vec<_>>()
-        };
-        selections = selections.iter().flat_map(of).collect();
-    }
-    selections
+    let of_principals = |selection: AclSelection| {
+        each_or_any(principals).map(move |principal| AclSelection { principal, ..selection.clone() })
+    };
+    of_resources(resources, PatternArg::Any).into_iter().flat_map(of_principals).collect()
+}
+
+/// Returns the values of a repeated option, or only `None` if the option is not given.
+fn each_or_any<T: Clone>(values: &[T]) -> impl Iterator<Item = Option<T>> {
+    values.iter().cloned().map(Some).chain(values.is_empty().then_some(None))
 }
 
 /// Returns a selection for each resource, or one for all if the options name none.

@@ -15,6 +15,7 @@ use super::percentiles::Latencies;
 use super::topic::unique_name;
 use super::{LoadArgs, TopicArgs};
 use crate::cli::produce::Acks;
+use crate::input::units::word_of;
 use crate::kafka::connection::LogToTracing;
 use crate::kafka::delivery::enqueue;
 use crate::terminal::clock::Stopwatch;
@@ -102,8 +103,8 @@ fn producer(
         None => load.buffer_bytes,
     };
     let settings = [
-        ("acks", load.delivery.acks.setting()),
-        ("compression.type", load.delivery.compression.setting()),
+        ("acks", &*word_of(load.delivery.acks)),
+        ("compression.type", &*word_of(load.delivery.compression)),
         ("linger.ms", &load.linger_ms.to_string()),
         ("batch.size", &load.batch_bytes.to_string()),
         ("batch.num.messages", "1000000"),

@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::TopicArgs;
 use super::load::{Counts, Load, Sent};
 use super::percentiles::Percentiles;
+use crate::input::units::word_of;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, human_bytes};
 
@@ -50,8 +51,8 @@ struct LoadSettings {
     records: u64,
     size: usize,
     rate: Option<f64>,
-    acks: &'static str,
-    compression: &'static str,
+    acks: String,
+    compression: String,
     linger_ms: f64,
     batch_bytes: u64,
     keys: bool,
@@ -91,8 +92,8 @@ impl<'a> Report<'a> {
             records: args.records,
             size: args.size,
             rate,
-            acks: args.delivery.acks.setting(),
-            compression: args.delivery.compression.setting(),
+            acks: word_of(args.delivery.acks),
+            compression: word_of(args.delivery.compression),
             linger_ms: args.linger_ms,
             batch_bytes: args.batch_bytes,
             keys: !args.no_key,

@@ -8,7 +8,7 @@ use serde::Serialize;
 use thiserror::Error;
 
 use crate::cli::record_schemas::{Decoder, SchemaFields, readable};
-use crate::input::escapes::escaped;
+use crate::input::escapes::unescaped;
 use crate::kafka::headers;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -56,50 +56,29 @@ impl FromStr for Format {
 
 fn template(text: &str) -> Result<Vec<Part>, NotAFormat> {
     let mut parts = Vec::new();
-    let mut literal = String::new();
     let mut chars = text.chars().peekable();
     while let Some(char) = chars.next() {
-        let field = match (char, chars.peek().copied()) {
-            ('%', Some('%')) => Err('%'),
-            ('%', Some('t')) => Ok(Part::Topic),
-            ('%', Some('p')) => Ok(Part::Partition),
-            ('%', Some('o')) => Ok(Part::Offset),
-            ('%', Some('T')) => Ok(Part::Timestamp),
-            ('%', Some('k')) => Ok(Part::Key),
-            // kcat uses %s for the value.
-            ('%', Some('v' | 's')) => Ok(Part::Value),
-            ('%', Some('h')) => Ok(Part::Headers),
-            ('%', other) => return Err(NotAFormat::UnknownField(other.unwrap_or(' '))),
-            ('\\', behind) => match behind.and_then(escaped) {
-                Some(char) => Err(char),
-                None => {
-                    literal.push('\\');
-                    continue;
-                }
+        let part = match char {
+            '%' => match chars.next().unwrap_or(' ') {
+                '%' => Part::Text('%'.into()),
+                't' => Part::Topic,
+                'p' => Part::Partition,
+                'o' => Part::Offset,
+                'T' => Part::Timestamp,
+                'k' => Part::Key,
+                // kcat uses %s for the value.
+                'v' | 's' => Part::Value,
+                'h' => Part::Headers,
+                other => return Err(NotAFormat::UnknownField(other)),
             },
-            (char, _) => {
-                literal.push(char);
-                continue;
-            }
+            char => Part::Text(unescaped(char, &mut chars).into()),
         };
-        chars.next();
-        match field {
-            Err(char) => literal.push(char),
-            Ok(field) => {
-                if !literal.is_empty() {
-                    parts.push(Part::Text(std::mem::take(&mut literal)));
-                }
-                parts.push(field);
-            }
+        match (parts.last_mut(), part) {
+            (Some(Part::Text(before)), Part::Text(text)) => before.push_str(&text),
+            (_, part) => parts.push(part),
         }
     }
-    if parts.is_empty() {
-        return Err(NotAFormat::NoField);
-    }
-    if !literal.is_empty() {
-        parts.push(Part::Text(literal));
-    }
-    Ok(parts)
+    if matches!(parts[..], [] | [Part::Text(_)]) { Err(NotAFormat::NoField) } else { Ok(parts) }
 }
 
 /// A record as JSON. Bytes that are not UTF-8 go into the `_base64` twin of their field.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use millstream_api::groups::AssignedPartition as Assigned;
 use millstream_client::{GroupDescription, MemberDescription};
 use millstream_runtime::stage::{self, consumer_lag};
 use serde::Serialize;
@@ -48,12 +49,6 @@ struct MemberRow {
     member_epoch: Option<i32>,
     assignment: Vec<Assigned>,
     target_assignment: Option<Vec<Assigned>>,
-}
-
-#[derive(PartialEq, Serialize)]
-struct Assigned {
-    topic: String,
-    partition: i32,
 }
 
 #[derive(Serialize)]

@@ -1,6 +1,5 @@
 //! `millstream group list`.
 
-use clap::Args;
 use serde::Serialize;
 
 use crate::kafka::connection::Connection;
@@ -8,12 +7,6 @@ use crate::kafka::groups::groups;
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, or_dash};
-
-#[derive(Debug, Args)]
-pub(crate) struct ListArgs {
-    #[command(flatten)]
-    connection: Connection,
-}
 
 #[derive(Serialize)]
 struct Row {
@@ -26,8 +19,8 @@ struct Row {
     members: Option<usize>,
 }
 
-pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
-    let groups = groups(&args.connection, &Cluster::connect(&args.connection)?, None)?;
+pub(super) fn run(connection: &Connection, output: &mut Output) -> Result<(), Failure> {
+    let groups = groups(connection, &Cluster::connect(connection)?, None)?;
     let rows = groups.into_iter().map(|group| Row {
         members: group.refusal.is_none().then_some(group.members.len()),
         group: group.name,

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use millstream_api::pipelines::ResetOffset;
 use serde::Serialize;
 
 use crate::kafka::connection::Connection;
 use crate::kafka::groups::groups;
-use crate::kafka::queries::{Cluster, Committed, TopicPartition};
+use crate::kafka::queries::{Cluster, TopicPartition};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, or_dash, remark};
 use millstream_api::position::Position;
@@ -42,15 +43,7 @@ pub(crate) struct ResetArgs {
 struct Plan {
     group: String,
     executed: bool,
-    partitions: Vec<Move>,
-}
-
-#[derive(Serialize)]
-struct Move {
-    topic: String,
-    partition: i32,
-    from: Option<i64>,
-    to: i64,
+    partitions: Vec<ResetOffset>,
 }
 
 pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> {
@@ -67,7 +60,12 @@ pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> 
     if args.execute {
         of_group.commit(&targets)?;
     }
-    print(&plan(args, &committed, targets), output)
+    let moved = |(key, to): (TopicPartition, i64)| {
+        let from = committed.get(&key).map(|committed| committed.offset);
+        ResetOffset { topic: key.0, partition: key.1, from, to }
+    };
+    let partitions = targets.into_iter().map(moved).collect();
+    print(&Plan { group: args.group.clone(), executed: args.execute, partitions }, output)
 }
 
 /// Returns the new offsets. An offset that a partition does not hold is replaced by the nearest one.
@@ -88,23 +86,6 @@ fn targets(
         }
     }
     Ok(targets)
-}
-
-fn plan(
-    args: &ResetArgs,
-    committed: &BTreeMap<TopicPartition, Committed>,
-    targets: BTreeMap<TopicPartition, i64>,
-) -> Plan {
-    let partitions = targets
-        .into_iter()
-        .map(|(key, to)| Move {
-            from: committed.get(&key).map(|committed| committed.offset),
-            to,
-            topic: key.0,
-            partition: key.1,
-        })
-        .collect();
-    Plan { group: args.group.clone(), executed: args.execute, partitions }
 }
 
 fn print(plan: &Plan, output: &mut Output) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::versions::{PluginName, report};
 use crate::admin::client::{AdminClient, AdminConnection};
+use crate::input::units::two_parts;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 
@@ -62,10 +63,7 @@ pub(crate) struct PluginApproveArgs {
 }
 
 fn file(text: &str) -> Result<(String, String), &'static str> {
-    match text.split_once('=') {
-        Some((name, path)) if !name.is_empty() && !path.is_empty() => Ok((name.to_owned(), path.to_owned())),
-        _ => Err("write NAME=PATH"),
-    }
+    two_parts(text, '=').ok_or("write NAME=PATH")
 }
 
 pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(), Failure> {

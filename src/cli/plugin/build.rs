@@ -40,15 +40,15 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
         project.choose_release();
     }
     output.flush()?;
-    for command in project.commands() {
+    for command in &project.build {
         run_command(&project, command)?;
     }
     let mut component = component(&project)?;
     add_schema(&project, &mut component)?;
     let findings = Findings::of(&project.component(), &component)?;
     write(&project.component(), &component)?;
-    findings.show(project.name(), output)?;
-    if project.has_release() {
+    findings.show(&project.name, output)?;
+    if project.release.is_some() {
         output::remark(format_args!(
             "built quickly, to be tried; for full speed: millstream plugin build --release"
         ));
@@ -66,7 +66,7 @@ fn run_command(project: &Project, command: &[String]) -> Result<(), Failure> {
     let status = Command::new(program_path(project.dir(), program)?)
         .args(arguments)
         .current_dir(project.dir())
-        .envs(project.env())
+        .envs(&project.env)
         .stdin(Stdio::null())
         .stdout(io::stderr())
         .status();

@@ -15,17 +15,19 @@ const CONTRACT: &str = "wit";
 /// `plugin.toml`. Its paths are relative to the project's directory.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Manifest {
-    name: String,
+pub(super) struct Project {
+    #[serde(skip)]
+    dir: PathBuf,
+    pub(super) name: String,
     /// Build commands, each a program and its arguments.
-    build: Vec<Vec<String>>,
+    pub(super) build: Vec<Vec<String>>,
     /// Environment variables for the commands.
     #[serde(default)]
-    env: BTreeMap<String, String>,
+    pub(super) env: BTreeMap<String, String>,
     /// The file that the commands create: a component, or a module that becomes one.
     module: PathBuf,
     /// The build of `plugin build --release`, if it differs.
-    release: Option<Release>,
+    pub(super) release: Option<Release>,
     /// The world of the contract in [`CONTRACT`] that the module implements, if the module does not name it itself.
     world: Option<String>,
     component: PathBuf,
@@ -39,16 +41,9 @@ struct Manifest {
 /// A build that takes longer and makes a faster plugin.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Release {
+pub(super) struct Release {
     build: Vec<Vec<String>>,
     module: PathBuf,
-}
-
-/// A project directory and its manifest.
-#[derive(Debug)]
-pub(super) struct Project {
-    dir: PathBuf,
-    manifest: Manifest,
 }
 
 impl Project {
@@ -65,18 +60,15 @@ impl Project {
             }
             Err(source) => return Err(Failure::Input { path, source }),
         };
-        let manifest = toml::from_str::<Manifest>(&text).map_err(|error| error.to_string());
-        let manifest = manifest.and_then(|manifest| {
-            let of_release = manifest.release.iter().flat_map(|release| &release.build);
-            match manifest.build.iter().chain(of_release).any(Vec::is_empty) {
-                true => {
-                    Err("a command in `build` is empty: write [\"PROGRAM\", \"ARGUMENT\", ...]".to_owned())
-                }
-                false => Ok(manifest),
-            }
-        });
-        let manifest = manifest.map_err(|reason| Failure::Plugin { path, reason })?;
-        Ok(Self { dir: dir.to_owned(), manifest })
+        let wrong = |reason: String| Failure::Plugin { path: path.clone(), reason };
+        let project: Self = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+        let of_release = project.release.iter().flat_map(|release| &release.build);
+        if project.build.iter().chain(of_release).any(Vec::is_empty) {
+            return Err(wrong(
+                "a command in `build` is empty: write [\"PROGRAM\", \"ARGUMENT\", ...]".to_owned(),
+            ));
+        }
+        Ok(Self { dir: dir.to_owned(), ..project })
     }
 
     /// Reads the project in the current directory.
@@ -89,10 +81,6 @@ impl Project {
         Path::new(FILE).exists()
     }
 
-    pub(super) fn name(&self) -> &str {
-        &self.manifest.name
-    }
-
     /// Returns the project's directory, in which its commands run.
     pub(super) fn dir(&self) -> &Path {
         if self.dir.as_os_str().is_empty() { Path::new(".") } else { &self.dir }
@@ -100,41 +88,26 @@ impl Project {
 
     /// Selects the release build. A project without `[release]` has only one build.
     pub(super) fn choose_release(&mut self) {
-        if let Some(Release { build, module }) = self.manifest.release.take() {
-            (self.manifest.build, self.manifest.module) = (build, module);
+        if let Some(Release { build, module }) = self.release.take() {
+            (self.build, self.module) = (build, module);
         }
     }
 
-    /// Returns true if `plugin build --release` would make a faster plugin.
-    pub(super) fn has_release(&self) -> bool {
-        self.manifest.release.is_some()
-    }
-
-    /// Returns the build commands. Each has at least a program.
-    pub(super) fn commands(&self) -> &[Vec<String>] {
-        &self.manifest.build
-    }
-
-    /// Returns environment variables for the commands, in addition to those of this process.
-    pub(super) fn env(&self) -> &BTreeMap<String, String> {
-        &self.manifest.env
-    }
-
     pub(super) fn module(&self) -> PathBuf {
-        self.dir.join(&self.manifest.module)
+        self.dir.join(&self.module)
     }
 
     /// Returns the directory of the contract, and the world that the module implements.
     pub(super) fn world(&self) -> Option<(PathBuf, &str)> {
-        self.manifest.world.as_deref().map(|world| (self.dir.join(CONTRACT), world))
+        self.world.as_deref().map(|world| (self.dir.join(CONTRACT), world))
     }
 
     pub(super) fn component(&self) -> PathBuf {
-        self.dir.join(&self.manifest.component)
+        self.dir.join(&self.component)
     }
 
     pub(super) fn pipeline(&self) -> Result<PathBuf, Failure> {
-        let pipeline = self.manifest.pipeline.as_ref().map(|pipeline| self.dir.join(pipeline));
+        let pipeline = self.pipeline.as_ref().map(|pipeline| self.dir.join(pipeline));
         pipeline.ok_or_else(|| {
             let reason = "it names no `pipeline`: name a pipeline file, or say which plugin this is, as PIPELINE/PLUGIN";
             Failure::Plugin { path: self.dir.join(FILE), reason: reason.to_owned() }
@@ -143,7 +116,7 @@ impl Project {
 
     /// Returns advice on how to install `program`.
     pub(super) fn remedy(&self, program: &str) -> &str {
-        let remedy = self.manifest.tools.get(program);
+        let remedy = self.tools.get(program);
         remedy.map_or("install it, or name another one in `build` of plugin.toml", String::as_str)
     }
 }

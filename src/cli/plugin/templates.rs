@@ -5,6 +5,8 @@ use std::fmt;
 use clap::ValueEnum;
 use millstream_templates::FOLDERS;
 
+use crate::input::units::word_of;
+
 /// The name of the plugin in the templates.
 const PLACEHOLDER: &str = "my-plugin";
 /// Contains the part of the README about the language. It is not a file of the project.
@@ -36,15 +38,6 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    fn folder(self) -> &'static str {
-        match self {
-            Self::Transform => "transform",
-            Self::Count => "count",
-            Self::Source => "source",
-            Self::Sink => "sink",
-        }
-    }
-
     /// Returns the world of the contract that the plugin implements, for languages that must name one. `plugin` is
     /// defined by the template itself, because it imports more than the role needs.
     fn world(self) -> &'static str {
@@ -75,19 +68,9 @@ impl fmt::Display for Role {
 }
 
 impl Language {
-    fn folder(self) -> &'static str {
-        match self {
-            Self::Rust => "rust",
-            Self::Js => "js",
-            Self::Python => "python",
-            Self::C => "c",
-            Self::Go => "go",
-        }
-    }
-
     fn folders(self, role: Role) -> Vec<String> {
-        let of = |group: &str| format!("{group}/{}", role.folder());
-        let mut folders = vec![of("roles"), format!("{}/any", self.folder()), of(self.folder())];
+        let of = |group: &str| format!("{group}/{}", word_of(role));
+        let mut folders = vec![of("roles"), format!("{}/any", word_of(self)), of(&word_of(self))];
         match (self, role) {
             // The SDK contains the contract.
             (Self::Rust, _) => folders.push("sdk".to_owned()),

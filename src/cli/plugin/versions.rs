@@ -17,6 +17,7 @@ use crate::cli::pipeline;
 use crate::cli::pipeline::ApplyArgs;
 use crate::input::text::read_text;
 use crate::input::units;
+use crate::input::units::two_parts;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, joined, or_dash, remark};
@@ -36,12 +37,8 @@ impl std::str::FromStr for PluginName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.split_once('/') {
-            Some((pipeline, plugin)) if !pipeline.is_empty() && !plugin.is_empty() => {
-                Ok(Self { pipeline: pipeline.to_owned(), plugin: plugin.to_owned() })
-            }
-            _ => Err("write PIPELINE/PLUGIN, as `millstream plugin list` shows it"),
-        }
+        let name = two_parts(text, '/').map(|(pipeline, plugin)| Self { pipeline, plugin });
+        name.ok_or("write PIPELINE/PLUGIN, as `millstream plugin list` shows it")
     }
 }
 

@@ -110,42 +110,26 @@ impl Inputs {
 }
 
 fn flags(args: &UpArgs) -> Vec<(&'static str, String)> {
-    let mut flags = Vec::new();
-    if let Some(dir) = &args.data_dir {
-        flags.push(("data.dir", dir.display().to_string()));
-    }
-    if let Some(listen) = &args.listen {
-        flags.push(("listeners", listen.clone()));
-    }
-    if let Some(registry) = &args.registry {
-        flags.push(("registry.listener", registry.clone()));
-    }
-    if let Some(admin) = &args.admin {
-        flags.push(("admin.listener", admin.clone()));
-    }
-    if let Some(address) = &args.inter_broker {
-        flags.push(("inter.broker.listener", address.clone()));
-    }
-    if let Some(id) = args.node_id {
-        flags.push(("node.id", id.to_string()));
-    }
-    if args.insecure {
-        flags.push(("insecure.listeners", "true".to_owned()));
-    }
-    let members: Vec<&str> =
-        args.join.iter().map(String::as_str).filter(|member| !is_token(member)).collect();
-    // An empty value is an error of the configuration, so it must not be lost.
-    if !members.is_empty() {
-        flags.push(("cluster.join", members.join(",")));
-    }
     let SeedArgs { seeds, secret_file, admin_password_file, recover, forget_cluster } = &args.seeds;
-    for (key, values) in [("cluster.seeds", seeds), ("cluster.secret.file", secret_file)] {
-        flags.extend((!values.is_empty()).then(|| (key, values.join(","))));
-    }
-    flags.extend(admin_password_file.clone().map(|path| ("admin.password.file", path)));
-    flags.extend(forget_cluster.clone().map(|id| ("cluster.forget.id", id)));
-    flags.extend(recover.then(|| ("cluster.recover.enable", "true".to_owned())));
-    flags
+    let members: Vec<String> = args.join.iter().filter(|member| !is_token(member)).cloned().collect();
+    // An empty value is an error of the configuration, so it must not be lost.
+    let list = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
+    let flags = [
+        ("data.dir", args.data_dir.as_ref().map(|dir| dir.display().to_string())),
+        ("listeners", args.listen.clone()),
+        ("registry.listener", args.registry.clone()),
+        ("admin.listener", args.admin.clone()),
+        ("inter.broker.listener", args.inter_broker.clone()),
+        ("node.id", args.node_id.map(|id| id.to_string())),
+        ("insecure.listeners", args.insecure.then(|| "true".to_owned())),
+        ("cluster.join", list(&members)),
+        ("cluster.seeds", list(seeds)),
+        ("cluster.secret.file", list(secret_file)),
+        ("admin.password.file", admin_password_file.clone()),
+        ("cluster.forget.id", forget_cluster.clone()),
+        ("cluster.recover.enable", recover.then(|| "true".to_owned())),
+    ];
+    flags.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
 /// Returns the environment variables that are UTF-8. It warns of the others, which can't be settings.

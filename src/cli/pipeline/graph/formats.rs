@@ -87,14 +87,7 @@ fn label(node: &Node, escape: fn(&str) -> String, line_break: &str) -> String {
 
 /// Returns the node's kind and name, and its details if it has any.
 fn node_label(node: &Node) -> (String, Option<String>) {
-    let kind = match node.kind {
-        Kind::Topic => "topic",
-        Kind::Source => "source",
-        Kind::Ingest => "ingest",
-        Kind::Stage => "stage",
-        Kind::View => "view",
-        Kind::Sink => "sink",
-    };
+    let kind = millstream_api::name_of(node.kind);
     let details = [
         node.partitions.map(|count| format!("{count} partition{}", if count == 1 { "" } else { "s" })),
         (!node.plugins.is_empty()).then(|| node.plugins.join(", ")),
