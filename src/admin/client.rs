@@ -40,6 +40,8 @@ const CLOSED: [io::ErrorKind; 3] =
 
 pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:9644";
 
+type Response = ureq::http::Response<ureq::Body>;
+
 /// The running node that a command sends its requests to.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AdminConnection {
@@ -120,22 +122,16 @@ impl AdminClient {
     /// Checks that a node answers at the address, before a password is asked for and sent. A listener with TLS refuses
     /// an address without `https://` here, so that the password does not travel as plain text.
     pub(crate) fn greet(&self) -> Result<(), Failure> {
-        let mut answer = self
-            .agent
-            .get(self.url(route::Healthz::PATH)?)
-            .call()
-            .map_err(|error| self.unreachable(&error))?;
-        if answer.status().is_success() { Ok(()) } else { Err(self.refused(&mut answer)) }
+        self.accepted(self.agent.get(self.url(route::Healthz::PATH)?).call()).map(drop)
     }
 
     /// Revokes a token. Succeeds if the cluster does not take the token any more.
     pub(crate) fn revoke(&self, token: &str) -> Result<(), Failure> {
         let request =
             self.agent.delete(self.url(route::LogOut::PATH)?).header(AUTHORIZATION, header("Bearer", token)?);
-        let mut response = request.call().map_err(|error| self.unreachable(&error))?;
-        match response.status() {
-            status if status.is_success() || status == StatusCode::UNAUTHORIZED => Ok(()),
-            _ => Err(self.refused(&mut response)),
+        match request.call() {
+            Ok(response) if response.status() == StatusCode::UNAUTHORIZED => Ok(()),
+            sent => self.accepted(sent).map(drop),
         }
     }
 
@@ -189,11 +185,7 @@ impl AdminClient {
     ) -> Result<impl Read + use<T>, Failure> {
         let config = self.agent.get(self.url(&request.path)?).config();
         let sent = config.timeout_global(None).timeout_recv_response(Some(TIMEOUT)).build().call();
-        let mut response = sent.map_err(|error| self.unreachable(&error))?;
-        match response.status().is_success() {
-            true => Ok(response.into_body().into_with_config().limit(u64::MAX).reader()),
-            false => Err(self.refused(&mut response)),
-        }
+        Ok(self.accepted(sent)?.into_body().into_with_config().limit(u64::MAX).reader())
     }
 
     fn post<T: DeserializeOwned>(&self, path: &str, body: &impl serde::Serialize) -> Result<T, Failure> {
@@ -263,14 +255,8 @@ impl AdminClient {
         answer.is_ok_and(|answer| answer.status().is_success())
     }
 
-    fn answer<T: DeserializeOwned>(
-        &self,
-        sent: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
-    ) -> Result<T, Failure> {
-        let mut response = sent.map_err(|error| self.unreachable(&error))?;
-        if !response.status().is_success() {
-            return Err(self.refused(&mut response));
-        }
+    fn answer<T: DeserializeOwned>(&self, sent: Result<Response, ureq::Error>) -> Result<T, Failure> {
+        let mut response = self.accepted(sent)?;
         let answer = match response.status() {
             StatusCode::NO_CONTENT => serde_json::from_str("{}").map_err(ureq::Error::from),
             _ => response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_json(),
@@ -281,7 +267,12 @@ impl AdminClient {
         })
     }
 
-    fn refused(&self, response: &mut ureq::http::Response<ureq::Body>) -> Failure {
+    fn accepted(&self, sent: Result<Response, ureq::Error>) -> Result<Response, Failure> {
+        let mut response = sent.map_err(|error| self.unreachable(&error))?;
+        if response.status().is_success() { Ok(response) } else { Err(self.refused(&mut response)) }
+    }
+
+    fn refused(&self, response: &mut Response) -> Failure {
         let status = response.status();
         let ErrorBody { error, problems } = response.body_mut().read_json().unwrap_or_default();
         if let Err(failure) = report_problems(&problems) {

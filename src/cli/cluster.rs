@@ -196,12 +196,9 @@ fn controllers(args: &ControllersArgs, output: &mut Output) -> Result<(), Failur
             found = client.call(&get)?;
         }
     }
-    if output.json() {
-        return output.document(&found);
-    }
     let by = match found.chosen {
         Some(_) => "as chosen; `--automatic` leaves it to the cluster again",
         None => "chosen by the cluster itself",
     };
-    output.line(format_args!("{} vote on the metadata, {by}", joined(&found.voters, ", ")))
+    output.result(&found, format_args!("{} vote on the metadata, {by}", joined(&found.voters, ", ")))
 }

@@ -64,13 +64,9 @@ pub(super) fn login(args: &LoginArgs, output: &mut Output) -> Result<(), Failure
             stored.insert(url, credential);
         }
     })?;
-    match output.json() {
-        true => output.document(&login.listed),
-        false => {
-            let until = timestamp::format(login.listed.expires_ms);
-            output.line(format_args!("logged in at {} as {} until {until}", client.address(), args.user))
-        }
-    }
+    let until = timestamp::format(login.listed.expires_ms);
+    let line = format!("logged in at {} as {} until {until}", client.address(), args.user);
+    output.result(&login.listed, line)
 }
 
 pub(super) fn logout(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {

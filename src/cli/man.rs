@@ -20,10 +20,7 @@ pub(crate) struct ManArgs {
 pub(crate) fn run(args: &ManArgs, output: &mut Output) -> Result<(), Failure> {
     write_pages(&args.dir).map_err(|source| Failure::File { path: args.dir.clone(), source })?;
     let dir = args.dir.display().to_string();
-    match output.json() {
-        true => output.document(&json!({ "dir": dir })),
-        false => output.line(format_args!("wrote the man pages to {dir}")),
-    }
+    output.result(&json!({ "dir": dir }), format_args!("wrote the man pages to {dir}"))
 }
 
 fn write_pages(dir: &Path) -> io::Result<()> {

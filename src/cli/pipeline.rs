@@ -184,10 +184,7 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
             let client = AdminClient::new(&args.connection);
             let removed = client.call(&route::DeletePipeline::request(&args.name).with_json())?;
             report_warnings(&removed.warnings);
-            match output.json() {
-                true => output.document(&removed),
-                false => output.line(format_args!("deleted {}", args.name)),
-            }
+            output.result(&removed, format_args!("deleted {}", args.name))
         }
     }
 }

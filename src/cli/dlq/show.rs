@@ -143,14 +143,8 @@ fn one(
             Ok(Next::End)
         })?;
     }
-    match found {
-        Some(letter) => Ok(letter),
-        None => {
-            let action = format!("read {}", args.topic);
-            let reason = format!("there is no letter at partition {partition} offset {offset}");
-            Err(Failure::Client { action, reason })
-        }
-    }
+    let reason = format!("there is no letter at partition {partition} offset {offset}");
+    found.ok_or_else(|| Failure::Client { action: format!("read {}", args.topic), reason })
 }
 
 fn show(topic: &str, letter: &Letter, decoder: &mut Decoder, output: &mut Output) -> Result<(), Failure> {

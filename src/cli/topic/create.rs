@@ -70,13 +70,9 @@ pub(super) fn run(args: &CreateArgs, output: &mut Output) -> Result<(), Failure>
             }
             Err(failure) => return Err(failure),
         };
-        if output.json() {
-            output.document(&Created { topic, created })?;
-        } else if created {
-            output.line(format_args!("created topic {topic}"))?;
-        } else {
-            output.line(format_args!("topic {topic} exists already"))?;
-        }
+        let line =
+            if created { format!("created topic {topic}") } else { format!("topic {topic} exists already") };
+        output.result(&Created { topic, created }, line)?;
     }
     Ok(())
 }

@@ -45,13 +45,9 @@ pub(super) fn run(args: &DeleteArgs, output: &mut Output) -> Result<(), Failure>
             }
             Err(failure) => return Err(failure),
         };
-        if output.json() {
-            output.document(&Deleted { topic, deleted })?;
-        } else if deleted {
-            output.line(format_args!("deleted topic {topic}"))?;
-        } else {
-            output.line(format_args!("topic {topic} does not exist"))?;
-        }
+        let line =
+            if deleted { format!("deleted topic {topic}") } else { format!("topic {topic} does not exist") };
+        output.result(&Deleted { topic, deleted }, line)?;
     }
     Ok(())
 }
