@@ -35,7 +35,7 @@ use super::records::lane::lanes;
 use super::records::page::page;
 use super::records::schemas::RecordSchemas;
 use super::records::shown::Shown;
-use super::records::{open, page_limit, reader};
+use super::records::{page_limit, reader};
 
 /// The topics of a page. The letters of each are counted.
 const PAGE_TOPICS: usize = 20;
@@ -82,7 +82,7 @@ pub(super) async fn list_letters(
     Query(LettersParameters { cause, done, cursor, limit }): Query<LettersParameters>,
 ) -> Answer<LetterPage> {
     let limit = page_limit(limit)?;
-    let reader = reader(&node, open(&node, &caller, &name).await?);
+    let reader = reader(&node, &caller, &name).await?;
     let (direction, mut lanes) =
         lanes(&reader.topic, &ReadParameters { cursor, ..Default::default() }).await?;
     let (replayed, _) = ReplayGroup::new(caller.kafka(), &name).read_if_allowed(&reader.topic).await?;

@@ -22,32 +22,15 @@ pub(super) struct Part {
     stage: Option<String>,
 }
 
-pub(super) async fn pause(
+pub(super) async fn set_paused<const IS_PAUSED: bool>(
     node: AdminParts,
     owner: Option<Extension<FromOwner>>,
-    named: Path<Part>,
-) -> Result<Json<PauseOutcome>, Response> {
-    set_paused(node, owner.is_some(), named, true).await
-}
-
-pub(super) async fn resume(
-    node: AdminParts,
-    owner: Option<Extension<FromOwner>>,
-    named: Path<Part>,
-) -> Result<Json<PauseOutcome>, Response> {
-    set_paused(node, owner.is_some(), named, false).await
-}
-
-async fn set_paused(
-    node: AdminParts,
-    is_owner: bool,
     Path(Part { pipeline, stage }): Path<Part>,
-    is_paused: bool,
 ) -> Result<Json<PauseOutcome>, Response> {
-    let outcome = match is_owner {
+    let outcome = match owner.is_some() {
         // `millstream run` starts new parts in an order of its own.
-        true => node.pipelines.pause_ahead(&pipeline, stage.as_deref(), is_paused).await,
-        false => node.pipelines.pause(&pipeline, stage.as_deref(), is_paused).await,
+        true => node.pipelines.pause_ahead(&pipeline, stage.as_deref(), IS_PAUSED).await,
+        false => node.pipelines.pause(&pipeline, stage.as_deref(), IS_PAUSED).await,
     };
     outcome.map(Json).map_err(pipeline_failed)
 }

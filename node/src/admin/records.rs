@@ -48,14 +48,14 @@ const PAGE_RECORDS: usize = 50;
 const PAGE_RECORDS_MAX: usize = 500;
 
 /// Opens a topic as the caller.
-pub(super) async fn open(node: &AdminParts, caller: &Caller, name: &str) -> Result<TopicClient, Refused> {
+pub(super) async fn open(caller: &Caller, name: &str) -> Result<TopicClient, Refused> {
     let topic = TopicClient::open(caller.kafka(), name).await?;
     topic.ok_or_else(|| refused(StatusCode::NOT_FOUND, format!("there is no topic {name}: create it first")))
 }
 
 /// Returns a reader for pages.
-pub(super) fn reader(node: &AdminParts, topic: TopicClient) -> Reader {
-    Reader::for_pages(topic, Arc::clone(&node.permits.page_threads))
+pub(super) async fn reader(node: &AdminParts, caller: &Caller, name: &str) -> Result<Reader, Refused> {
+    Ok(Reader::for_pages(open(caller, name).await?, Arc::clone(&node.permits.page_threads)))
 }
 
 pub(super) async fn read_page(
@@ -66,7 +66,7 @@ pub(super) async fn read_page(
 ) -> Answer<RecordPage> {
     refuse_conditions(&parameters)?;
     let limit = page_limit(parameters.limit)?;
-    let reader = reader(&node, open(&node, &caller, &name).await?);
+    let reader = reader(&node, &caller, &name).await?;
     let (direction, lanes) = lanes(&reader.topic, &parameters).await?;
     let shown = Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller));
     let page = page(&reader, lanes, direction, Arc::new(shown), limit).await?;
@@ -79,7 +79,7 @@ pub(super) async fn read_one(
     caller: Caller,
     Path((name, partition, offset)): Path<(String, i32, i64)>,
 ) -> Answer<TopicRecord> {
-    let reader = reader(&node, open(&node, &caller, &name).await?);
+    let reader = reader(&node, &caller, &name).await?;
     let lane = Lane::of_record(&reader.topic, partition, offset).await?;
     let shown = Shown::whole(&name).decoded_with(RecordSchemas::new(&node, &caller));
     let mut page = page(&reader, vec![lane], Direction::Newer, Arc::new(shown), 1).await?;
@@ -93,7 +93,7 @@ pub(super) async fn send_records(
     Query(parameters): Query<SendParameters>,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<SendOutcome>), Refused> {
-    let topic = open(&node, &caller, &name).await?;
+    let topic = open(&caller, &name).await?;
     let schemas = RecordSchemas::new(&node, &caller);
     let parsed = tokio::task::spawn_blocking(move || {
         let mut records = body::parse(&bytes, &parameters)?;

@@ -17,8 +17,8 @@ use crate::admin::Refused;
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::records::lane::{Lane, whole_lanes};
+use crate::admin::records::reader;
 use crate::admin::records::select::Room;
-use crate::admin::records::{open, reader};
 
 /// Counting ends after this many records, or this time.
 const COUNTED_MAX: u64 = 50_000;
@@ -79,7 +79,7 @@ impl Summaries {
 
 /// Returns the counts of a topic that the caller may read, without its name and its stages.
 pub(super) async fn summary(node: &AdminParts, caller: &Caller, name: &str) -> Result<LetterTopic, Refused> {
-    let reader = reader(node, open(node, caller, name).await?);
+    let reader = reader(node, caller, name).await?;
     let mut lanes = whole_lanes(&reader.topic, None).await?;
     if lanes.iter().all(|lane| lane.unread.is_empty()) {
         return Ok(LetterTopic::default());

@@ -16,7 +16,7 @@ use super::page::page;
 use super::schemas::RecordSchemas;
 use super::select::Reader;
 use super::shown::Shown;
-use super::{next_step, open, push_line, reader, refuse_conditions, streamed};
+use super::{next_step, push_line, reader, refuse_conditions, streamed};
 use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
@@ -44,7 +44,7 @@ pub(in crate::admin) async fn follow(
         return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
     };
     let partitions = node.broker.snapshot().partition_count(&name);
-    let reader = reader(&node, open(&node, &caller, &name).await?);
+    let reader = reader(&node, &caller, &name).await?;
     parameters.direction.get_or_insert(Direction::Newer);
     let (Direction::Newer, lanes) = lanes(&reader.topic, &parameters).await? else {
         return Err(refused(StatusCode::BAD_REQUEST, "only newer records can be followed"));

@@ -167,7 +167,7 @@ impl Scan {
             let why = format!("{SCANS_MAX} searches or exports are running already: try again later");
             return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
         };
-        let topic = open(&node, &caller, name).await?.with_quota_wait(QUOTA_WAIT_MAX);
+        let topic = open(&caller, name).await?.with_quota_wait(QUOTA_WAIT_MAX);
         let schemas = RecordSchemas::new(&node, &caller);
         let conditions = Arc::new(Conditions::new(&node.sandbox, name, parameters, shown, schemas).await?);
         let (direction, lanes) = lanes(&topic, parameters).await?;

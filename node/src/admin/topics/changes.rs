@@ -39,10 +39,9 @@ const RESET: i8 = 1;
 pub(in crate::admin) async fn create(
     node: AdminParts,
     caller: Caller,
-    JsonBody(CreateTopicRequest { name, partitions, replication_factor, settings }): JsonBody<
-        CreateTopicRequest,
-    >,
+    JsonBody(request): JsonBody<CreateTopicRequest>,
 ) -> Result<(StatusCode, Json<CreatedTopic>), Refused> {
+    let CreateTopicRequest { name, partitions, replication_factor, settings } = request;
     caller.require_named(&[(Operation::Create, Resource::Topic(&name))])?;
     let mut configs = Vec::new();
     for (key, value) in settings {
