@@ -38,7 +38,7 @@ use clap::{Parser, Subcommand};
 use millstream_node::compile_plugin;
 use tracing_subscriber::EnvFilter;
 
-use crate::admin::client::NodeAddressArgs;
+use crate::admin::client::AdminConnection;
 use crate::terminal::failure::Failure;
 use crate::terminal::log_lines::LogLines;
 use crate::terminal::output::{self, Output};
@@ -97,7 +97,7 @@ enum Command {
     /// Run the test cases beside pipeline files, without a node
     Test(test::TestArgs),
     /// Show the status of a node and of the stages of its pipelines
-    Status(NodeAddressArgs),
+    Status(AdminConnection),
     /// Watch pipelines, stages and plugins: rates, errors, lag, CPU time and memory
     Top(top::TopArgs),
     /// Show live records of a stage, an ingest or a view: its input, its output, and what happened to each record
@@ -117,7 +117,7 @@ enum Command {
     /// Log in at a node's admin interface. Other commands use the login
     Login(login::LoginArgs),
     /// Log out of a node
-    Logout(NodeAddressArgs),
+    Logout(AdminConnection),
     /// Create, list and delete users, and set their passwords
     #[command(subcommand)]
     User(user::UserCommand),

@@ -51,13 +51,6 @@ pub(crate) struct AdminConnection {
     pub(crate) admin: String,
 }
 
-/// The arguments of a command that takes only the address of the node.
-#[derive(Debug, Args)]
-pub(crate) struct NodeAddressArgs {
-    #[command(flatten)]
-    pub(crate) connection: AdminConnection,
-}
-
 pub(crate) struct AdminClient {
     agent: ureq::Agent,
     /// Addresses of brokers of one cluster, those of TLS listeners with `https://`. Each broker answers for the whole

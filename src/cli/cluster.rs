@@ -16,7 +16,7 @@ use millstream_api::route;
 use self::partitions::PartitionsOf;
 pub(super) use self::status::print_problems;
 use super::up::authorities_of;
-use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
+use crate::admin::client::{AdminClient, AdminConnection};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, joined, remark};
@@ -36,7 +36,7 @@ pub(crate) enum ClusterCommand {
     /// Elect the preferred leaders of partitions
     Elect(ElectArgs),
     /// Print a token with which one new broker joins a secured cluster within an hour
-    Invite(NodeAddressArgs),
+    Invite(AdminConnection),
     /// Print the certificate that clients need to trust a cluster with a shared secret. No broker has to run
     Authority(AuthorityArgs),
     /// Remove a stopped broker from the cluster
@@ -141,8 +141,8 @@ fn complete(outcomes: &Outcomes) -> Result<(), Failure> {
     Err(Failure::Problems(lines))
 }
 
-fn invite(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
-    let invitation = AdminClient::new(&args.connection).call(&route::Invite::request())?;
+fn invite(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
+    let invitation = AdminClient::new(connection).call(&route::Invite::request())?;
     if output.json() {
         return output.document(&invitation);
     }

@@ -8,7 +8,7 @@ use millstream_api::route;
 use millstream_units::{Unit, UnitError, size_text};
 use serde_json::json;
 
-use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
+use crate::admin::client::{AdminClient, AdminConnection};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 
@@ -20,7 +20,7 @@ pub(crate) enum LimitsCommand {
     /// Limit all pipelines whose names begin with a prefix, together, on each broker. Limits that you don't name stay
     Set(SetArgs),
     /// List the prefixes that have limits
-    List(NodeAddressArgs),
+    List(AdminConnection),
     /// Delete all limits of a prefix
     Delete(PrefixArgs),
 }
@@ -82,8 +82,8 @@ fn size(text: &str) -> Result<Limit<u64>, UnitError> {
 pub(super) fn run(command: LimitsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
         LimitsCommand::Set(args) => set(&args, output),
-        LimitsCommand::List(args) => {
-            show(&AdminClient::new(&args.connection).call(&route::ListLimits::request())?, output)
+        LimitsCommand::List(connection) => {
+            show(&AdminClient::new(&connection).call(&route::ListLimits::request())?, output)
         }
         LimitsCommand::Delete(args) => delete(&args, output),
     }

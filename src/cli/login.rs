@@ -8,7 +8,7 @@ use millstream_api::users::LoginRequest;
 use millstream_api::{route, timestamp};
 use serde_json::json;
 
-use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
+use crate::admin::client::{AdminClient, AdminConnection};
 use crate::admin::credentials::{Credential, StoredCredentials, authority_of_environment, read_authority};
 use crate::input::password::PasswordArgs;
 use crate::input::units;
@@ -69,8 +69,8 @@ pub(super) fn login(args: &LoginArgs, output: &mut Output) -> Result<(), Failure
     output.result(&login.listed, line)
 }
 
-pub(super) fn logout(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
-    let client = AdminClient::new(&args.connection);
+pub(super) fn logout(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
+    let client = AdminClient::new(connection);
     let mut known = StoredCredentials::read()?.0;
     known.retain(|known, _| client.urls().any(|url| url == *known));
     if known.is_empty() {

@@ -19,9 +19,7 @@ use clap::{Args, Subcommand};
 use millstream_api::route;
 
 use self::pulled::{Pulled, WithPulled};
-use crate::admin::client::{
-    AdminClient, AdminConnection, NodeAddressArgs, refuse_errors, report_problems, report_warnings,
-};
+use crate::admin::client::{AdminClient, AdminConnection, refuse_errors, report_problems, report_warnings};
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::pipeline_files::load_all;
 use crate::input::variables::VariableArgs;
@@ -56,7 +54,7 @@ pub(crate) enum PipelineCommand {
     /// Write a commented pipeline file to start from, and a test case
     New(new::PipelineNewArgs),
     /// List the applied pipelines
-    List(NodeAddressArgs),
+    List(AdminConnection),
     /// Print the shape of a pipeline file as text, Mermaid or DOT, without a node
     Graph(graph::PipelineGraphArgs),
     /// Pause a stage, a source or a sink, or a whole pipeline, until it is resumed
@@ -166,8 +164,8 @@ pub(super) fn validate(args: &ValidateArgs, output: &mut Output) -> Result<(), F
 
 pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), Failure> {
     match command {
-        PipelineCommand::List(args) => {
-            let names = AdminClient::new(&args.connection).call(&route::ListPipelines::request())?;
+        PipelineCommand::List(connection) => {
+            let names = AdminClient::new(&connection).call(&route::ListPipelines::request())?;
             match output.json() {
                 true => output.document(&names),
                 false => names.iter().try_for_each(|name| output.line(name)),

@@ -6,7 +6,7 @@ use millstream_api::users::{CreateUserRequest, ListedToken, ListedUser, Password
 use millstream_api::{route, timestamp};
 use serde_json::json;
 
-use crate::admin::client::{AdminClient, AdminConnection, NodeAddressArgs};
+use crate::admin::client::{AdminClient, AdminConnection};
 use crate::input::password::PasswordArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
@@ -20,9 +20,9 @@ pub(crate) enum UserCommand {
     /// Delete a user, and revoke the user's tokens. The access control entries stay
     Delete(DeleteArgs),
     /// List the users
-    List(NodeAddressArgs),
+    List(AdminConnection),
     /// List the tokens that `millstream login` has made: all of them if you may change users, otherwise your own
-    Tokens(NodeAddressArgs),
+    Tokens(AdminConnection),
     /// Revoke tokens
     Revoke(RevokeArgs),
 }
@@ -94,8 +94,8 @@ fn set_password(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failur
     output.result(&user, format_args!("changed the password of {}, who must log in again", user.user))
 }
 
-fn list(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
-    let users = AdminClient::new(&args.connection).call(&route::ListUsers::request())?;
+fn list(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
+    let users = AdminClient::new(connection).call(&route::ListUsers::request())?;
     if output.json() {
         return output.document(&users);
     }
@@ -106,8 +106,8 @@ fn list(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
     output.table(&table)
 }
 
-fn tokens(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
-    let tokens = AdminClient::new(&args.connection).call(&route::ListTokens::request())?;
+fn tokens(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
+    let tokens = AdminClient::new(connection).call(&route::ListTokens::request())?;
     if output.json() {
         return output.document(&tokens);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use millstream_runtime::batch::Position;
@@ -115,4 +116,12 @@ fn topics_of(spec: &PipelineSpec) -> impl Iterator<Item = &str> {
         let topics = stage.from.iter().chain(&stage.to).map(|(topic, _)| topic);
         topics.chain(stage.tables.iter().map(|table| &table.topic)).chain(letters).map(String::as_str)
     })
+}
+
+/// The inode, the size and the time of the last change of a file; none if it is missing.
+pub(crate) type Stamp = Option<(u64, u64, i64, i64)>;
+
+pub(crate) fn stamp(path: &Path) -> Stamp {
+    let metadata = path.metadata().ok()?;
+    Some((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
 }

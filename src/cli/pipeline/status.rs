@@ -7,14 +7,14 @@ use millstream_api::route;
 use millstream_api::stage::{PluginFigure, PluginReport, Stage, StageFailure, StageState, TableCopy};
 use millstream_api::status::{NotDeployed, NotRunning, Status};
 
-use crate::admin::client::{AdminClient, NodeAddressArgs};
+use crate::admin::client::{AdminClient, AdminConnection};
 use crate::cli::cluster::print_problems;
 use crate::cli::state::size_in_status;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{self, Output, Table, joined};
 
-pub(in crate::cli) fn status(args: &NodeAddressArgs, output: &mut Output) -> Result<(), Failure> {
-    let status = AdminClient::new(&args.connection).call(&route::GetStatus::request().with_json())?;
+pub(in crate::cli) fn status(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
+    let status = AdminClient::new(connection).call(&route::GetStatus::request().with_json())?;
     if output.json() {
         return output.document(&status);
     }

@@ -14,27 +14,15 @@ use millstream_api::timestamp;
 /// How long a request waits for a new line. Ctrl-C is checked between two requests.
 const WAIT_MS: u64 = 1000;
 
-/// The plugins whose log lines are shown: those of a pipeline, of a stage, or a single one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LogsOf {
-    pub(crate) pipeline: String,
-    pub(crate) stage: Option<String>,
-    pub(crate) plugin: Option<String>,
-}
-
-impl std::str::FromStr for LogsOf {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let names: Vec<&str> = text.split('/').collect();
-        if names.len() > 3 || names.iter().any(|name| name.is_empty()) {
-            return Err(
-                "write PIPELINE, PIPELINE/STAGE or PIPELINE/STAGE/PLUGIN, as `millstream top` shows them",
-            );
-        }
-        let name = |at: usize| names.get(at).map(|name| (*name).to_owned());
-        Ok(Self { pipeline: name(0).unwrap_or_default(), stage: name(1), plugin: name(2) })
+fn selection(text: &str) -> Result<LogsParameters, &'static str> {
+    let names: Vec<&str> = text.split('/').collect();
+    if names.len() > 3 || names.iter().any(|name| name.is_empty()) {
+        return Err(
+            "write PIPELINE, PIPELINE/STAGE or PIPELINE/STAGE/PLUGIN, as `millstream top` shows them",
+        );
     }
+    let name = |at: usize| names.get(at).map(|name| (*name).to_owned());
+    Ok(LogsParameters { pipeline: name(0), stage: name(1), plugin: name(2), ..LogsParameters::default() })
 }
 
 #[derive(Debug, Args)]
@@ -43,8 +31,8 @@ pub(crate) struct PluginLogsArgs {
     pub(crate) connection: AdminConnection,
 
     /// Show the logs of this pipeline; of one of its stages, ingests or views; or of a single plugin there
-    #[arg(value_name = "PIPELINE[/STAGE[/PLUGIN]]")]
-    pub(crate) of: LogsOf,
+    #[arg(value_name = "PIPELINE[/STAGE[/PLUGIN]]", value_parser = selection)]
+    pub(crate) of: LogsParameters,
 
     /// How many of the latest lines to show
     #[arg(short = 'n', long = "lines", value_name = "N", default_value = "100",
@@ -59,7 +47,7 @@ pub(crate) struct PluginLogsArgs {
 pub(super) fn run(args: &PluginLogsArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let client = AdminClient::new(&args.connection);
-    let mut parameters = LogsParameters { newest: Some(args.lines as usize), ..parameters_of(&args.of) };
+    let mut parameters = LogsParameters { newest: Some(args.lines as usize), ..args.of.clone() };
     let mut silent = SilentBrokers::default();
     let mut answer = client.call(&route::GetLogs::request().query(&parameters))?;
     silent.report(answer.unheard.iter().copied());
@@ -78,16 +66,6 @@ pub(super) fn run(args: &PluginLogsArgs, output: &mut Output) -> Result<(), Fail
         print(&answer, output)?;
     }
     Ok(())
-}
-
-fn parameters_of(of: &LogsOf) -> LogsParameters {
-    let LogsOf { pipeline, stage, plugin } = of;
-    LogsParameters {
-        pipeline: Some(pipeline.clone()),
-        stage: stage.clone(),
-        plugin: plugin.clone(),
-        ..LogsParameters::default()
-    }
 }
 
 fn print(answer: &Logs, output: &mut Output) -> Result<(), Failure> {
@@ -115,9 +93,9 @@ mod tests {
     #[test]
     fn names_become_a_query() {
         let check = |text: &str, expected: Result<&str, ()>| {
-            let of = text.parse::<LogsOf>().map_err(|_| ());
+            let of = selection(text).map_err(|_| ());
             assert_eq!(
-                of.map(|of| route::GetLogs::request().query(&parameters_of(&of)).path),
+                of.map(|of| route::GetLogs::request().query(&of).path),
                 expected.map(|query| format!("/v1/logs?{query}")),
                 "{text}"
             );

@@ -1,7 +1,6 @@
 //! The pipeline files of a run: loads them, notices their changes, and applies them.
 
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use millstream_api::pipelines::ApplyOutcome;
 use millstream_api::plan::ApplyParameters;
@@ -17,13 +16,10 @@ use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
 use crate::cli::pipeline::{offline, pull, upload};
 use crate::input::oci::Puller;
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
-use crate::input::pipeline_files::in_order;
+use crate::input::pipeline_files::{Stamp, in_order, stamp};
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::print_error;
-
-/// The inode, the size and the time of the last change of a file; none if it is missing.
-type Stamp = Option<(u64, u64, i64, i64)>;
 
 /// How often a worker tries to apply a file. Other workers may apply the same one at that moment.
 const SHARED_ATTEMPTS: usize = 5;
@@ -147,11 +143,6 @@ pub(super) fn stdin_of(file: &PipelineFile) -> Option<&StdioPart> {
 
 fn plugins_of(file: &PipelineFile) -> impl Iterator<Item = (PathBuf, Stamp)> {
     file.plugin_paths().map(|path| (path.clone(), stamp(&path)))
-}
-
-fn stamp(path: &Path) -> Stamp {
-    let metadata = path.metadata().ok()?;
-    Some((metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec()))
 }
 
 /// Applies files to the node of a run.

@@ -1,14 +1,13 @@
 //! `millstream txn abort`.
 
 use clap::Args;
-use millstream_wire::ErrorCode;
 use millstream_wire::init_producer_id_request::InitProducerIdRequest;
 use millstream_wire::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use serde_json::json;
 
-use super::brokers::Brokers;
+use super::brokers::{Brokers, checked};
 use super::describe::Transaction;
 use super::open_transaction::OpenTransactions;
 use crate::kafka::connection::Connection;
@@ -83,10 +82,7 @@ fn fence(brokers: &Brokers<'_>, transactional_id: &str) -> Result<(), Failure> {
     // Kafka answers CONCURRENT_TRANSACTIONS until the transaction is aborted in all partitions.
     brokers.at_coordinator(transactional_id, &action, |coordinator| {
         brokers.call(coordinator, &request, INIT_PRODUCER_ID_VERSION, |response| {
-            Some(match response.error_code {
-                ErrorCode::NONE => Ok(()),
-                code => Err(code),
-            })
+            Some(checked(response.error_code))
         })
     })
 }
@@ -124,10 +120,7 @@ fn abort_at(brokers: &Brokers<'_>, topic: &str, partition: i32, start_offset: i6
     brokers.at_leader(topic, partition, &action, |leader| {
         brokers.call(leader, &request, WRITE_TXN_MARKERS_VERSION, |response| {
             let topics = response.markers.iter().flat_map(|marker| &marker.topics);
-            match topics.flat_map(|topic| &topic.partitions).next()?.error_code {
-                ErrorCode::NONE => Some(Ok(())),
-                code => Some(Err(code)),
-            }
+            Some(checked(topics.flat_map(|topic| &topic.partitions).next()?.error_code))
         })
     })
 }

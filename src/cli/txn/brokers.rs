@@ -127,6 +127,10 @@ pub(super) fn explain(code: ErrorCode) -> &'static str {
     }
 }
 
+pub(super) fn checked(code: ErrorCode) -> Result<(), ErrorCode> {
+    if code.is_error() { Err(code) } else { Ok(()) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

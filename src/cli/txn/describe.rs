@@ -1,12 +1,13 @@
 //! `millstream txn describe`.
 
 use clap::Args;
+use millstream_api::groups::AssignedPartition as Partition;
 use millstream_api::timestamp;
 use millstream_wire::describe_transactions_request::DescribeTransactionsRequest;
-use millstream_wire::describe_transactions_response::{TopicData, TransactionState};
+use millstream_wire::describe_transactions_response::TransactionState;
 use serde::Serialize;
 
-use super::brokers::Brokers;
+use super::brokers::{Brokers, checked};
 use crate::kafka::connection::Connection;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, safe};
@@ -39,12 +40,6 @@ pub(super) struct Transaction {
     pub(super) partitions: Vec<Partition>,
 }
 
-#[derive(Serialize)]
-pub(super) struct Partition {
-    pub(super) topic: String,
-    pub(super) partition: i32,
-}
-
 pub(super) fn run(args: &DescribeArgs, output: &mut Output) -> Result<(), Failure> {
     let brokers = Brokers::connect(&args.connection)?;
     for id in &args.transactional_ids {
@@ -65,15 +60,15 @@ impl Transaction {
         brokers.at_coordinator(transactional_id, &action, |coordinator| {
             brokers.call(coordinator, &request, VERSION, |response| {
                 let found = response.transaction_states.into_iter().next()?;
-                Some(match found.error_code.is_error() {
-                    true => Err(found.error_code),
-                    false => Ok(Self::new(coordinator, found)),
-                })
+                Some(checked(found.error_code).map(|()| Self::new(coordinator, found)))
             })
         })
     }
 
     fn new(coordinator: i32, state: TransactionState<'_>) -> Self {
+        let partitions = state.topics.iter().flat_map(|of| {
+            of.partitions.iter().map(|&partition| Partition { topic: of.topic.to_string(), partition })
+        });
         Self {
             transactional_id: state.transactional_id.into_owned(),
             state: state.transaction_state.into_owned(),
@@ -82,7 +77,7 @@ impl Transaction {
             timeout_ms: state.transaction_timeout_ms,
             start_ms: Some(state.transaction_start_time_ms).filter(|ms| *ms >= 0),
             coordinator,
-            partitions: state.topics.iter().flat_map(Partition::all_of).collect(),
+            partitions: partitions.collect(),
         }
     }
 
@@ -106,12 +101,5 @@ impl Transaction {
             partitions.row([&row.topic, &row.partition]);
         }
         output.table(&partitions)
-    }
-}
-
-impl Partition {
-    fn all_of(topic: &TopicData<'_>) -> Vec<Self> {
-        let of_topic = |&partition| Self { topic: topic.topic.to_string(), partition };
-        topic.partitions.iter().map(of_topic).collect()
     }
 }

@@ -7,12 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use millstream_api::groups::AssignedPartition as Partition;
 use millstream_api::timestamp;
 use millstream_wire::ErrorCode;
 use millstream_wire::list_transactions_request::ListTransactionsRequest;
 
 use super::brokers::{Answer, Brokers, explain, retrying};
-use super::describe::{Partition, Transaction};
+use super::describe::Transaction;
 use super::list::ListedTransaction;
 use super::open_transaction::{OpenTransaction, OpenTransactions};
 use crate::kafka::connection::Connection;

@@ -4,7 +4,7 @@ use clap::Args;
 use millstream_wire::list_transactions_request::ListTransactionsRequest;
 use serde::Serialize;
 
-use super::brokers::{Brokers, retrying};
+use super::brokers::{Brokers, checked, retrying};
 use crate::input::units;
 use crate::kafka::connection::Connection;
 use crate::terminal::failure::Failure;
@@ -94,16 +94,13 @@ impl ListedTransaction {
     ) -> Result<Vec<Self>, Failure> {
         retrying(&format!("list the transactions of broker {coordinator}"), || {
             brokers.call(coordinator, request, version(request), |response| {
-                if response.error_code.is_error() {
-                    return Some(Err(response.error_code));
-                }
                 let found = response.transaction_states.into_iter().map(|found| Self {
                     transactional_id: found.transactional_id.into_owned(),
                     state: found.transaction_state.into_owned(),
                     producer_id: found.producer_id,
                     coordinator,
                 });
-                Some(Ok(found.collect()))
+                Some(checked(response.error_code).map(|()| found.collect()))
             })
         })
     }

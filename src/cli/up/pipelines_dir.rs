@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,7 @@ use tokio::time::Instant;
 use crate::admin::client::refuse_errors;
 use crate::cli::pipeline::{Upload, all_problems, each_component, pull};
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
-use crate::input::pipeline_files::{duplicate_of, has_cases, in_order, list};
+use crate::input::pipeline_files::{Stamp, duplicate_of, has_cases, in_order, list, stamp};
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 
@@ -97,9 +96,6 @@ impl PipelinesDirArgs {
     }
 }
 
-/// The inode, the size and the time of the last change of each file; none if it can't be read.
-type Stamps = BTreeMap<PathBuf, Option<(u64, u64, i64, i64)>>;
-
 struct Follower<'a> {
     node: &'a Parts,
     args: &'a PipelinesDirArgs,
@@ -136,12 +132,8 @@ pub(super) async fn follow(node: &Parts, args: &PipelinesDirArgs) -> Infallible 
     }
 }
 
-fn stamps(dir: &Path, plugin_files: BTreeSet<PathBuf>) -> io::Result<Stamps> {
-    let stamp = |path: PathBuf| {
-        let stamp = path.metadata().ok().map(|of| (of.ino(), of.len(), of.ctime(), of.ctime_nsec()));
-        (path, stamp)
-    };
-    Ok(list(dir)?.into_iter().chain(plugin_files).map(stamp).collect())
+fn stamps(dir: &Path, plugin_files: BTreeSet<PathBuf>) -> io::Result<BTreeMap<PathBuf, Stamp>> {
+    Ok(list(dir)?.into_iter().chain(plugin_files).map(|path| (path.clone(), stamp(&path))).collect())
 }
 
 /// Returns the files that can be read, in the order in which to apply them, and the errors of the others.

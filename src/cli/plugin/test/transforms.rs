@@ -149,7 +149,8 @@ async fn run_steps(
         instance_config(case, log, dir.environment().with_schemas(Arc::new(registry_of(&case.schemas)?.0)));
     let mut trial = Trial::start(plugin, config).await.map_err(|error| error.to_string())?;
     let (mut time, mut memory_bytes, mut offset) = (Duration::ZERO, 0, case.offset);
-    let first = case.first();
+    let TransformCase { input, output, rejected, state, .. } = case.clone();
+    let first = Step { after_ms: None, input, output, rejected, state };
     for (number, step) in iter::once(&first).chain(&case.then).enumerate() {
         let placed = |problem: String| match number.checked_sub(1) {
             None => problem,
@@ -207,18 +208,6 @@ async fn run_step(
     let ran = trial.run(&batch).await?;
     let outputs = [timers.outputs, ran.outputs].concat();
     Ok(TrialOutcome { outputs, time: timers.time + ran.time, ..ran })
-}
-
-impl TransformCase {
-    fn first(&self) -> Step {
-        Step {
-            after_ms: None,
-            input: self.input.clone(),
-            output: self.output.clone(),
-            rejected: self.rejected.clone(),
-            state: self.state.clone(),
-        }
-    }
 }
 
 /// Returns the differences between the outcome and what the step expects.
