@@ -1,5 +1,7 @@
 //! Reads the path, the query and the body of a request. axum's own extractors refuse with plain text, these with JSON.
 
+use std::convert::Infallible;
+
 use axum::extract::{self, FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
@@ -41,17 +43,17 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
 }
 
 impl FromRequestParts<AdminParts> for AdminParts {
-    type Rejection = Refused;
+    type Rejection = Infallible;
 
-    async fn from_request_parts(_: &mut Parts, node: &Self) -> Result<Self, Refused> {
+    async fn from_request_parts(_: &mut Parts, node: &Self) -> Result<Self, Infallible> {
         Ok(node.clone())
     }
 }
 
 impl FromRequestParts<AdminParts> for Caller {
-    type Rejection = Refused;
+    type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, _: &AdminParts) -> Result<Self, Refused> {
+    async fn from_request_parts(parts: &mut Parts, _: &AdminParts) -> Result<Self, Infallible> {
         Ok(parts.extensions.remove().expect("the gate adds the caller to each request"))
     }
 }

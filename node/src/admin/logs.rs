@@ -9,12 +9,12 @@ use millstream_api::logs::{LogLine, Logs, LogsParameters, LogsPosition};
 use millstream_pipelines::LogsQuery;
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
 
-use super::Answer;
 use super::extract::Query;
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::permits::WAITERS_MAX;
 use super::viewer::Viewer;
+use super::{Answer, refused};
 
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often the brokers are queried for a request that waits.

@@ -5,7 +5,6 @@ use millstream_api::session::{LoginKind, Permissions, Session};
 use millstream_api::status::Status;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{Operation, ResourceType};
-use millstream_pipelines::backend::Peers as _;
 
 use super::AdminParts;
 use super::gate::{Caller, Login};

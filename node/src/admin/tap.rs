@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use futures_util::stream;
 use millstream_api::tap::{TapContent, TapLine, TapParameters};
 use millstream_broker::security::Resource;

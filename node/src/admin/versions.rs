@@ -7,7 +7,7 @@ use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest,
 };
-use millstream_pipelines::{PipelineError, Versions};
+use millstream_pipelines::Versions;
 use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
 
@@ -43,7 +43,11 @@ pub(super) async fn deploy(
     JsonBody(request): JsonBody<DeployRequest>,
 ) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    answer(node.deployments.deploy(&pipeline, &plugin, request.into(), Box::new(permit)).await)
+    node.deployments
+        .deploy(&pipeline, &plugin, request.into(), Box::new(permit))
+        .await
+        .map(answer)
+        .map_err(pipeline_failed)
 }
 
 pub(super) async fn roll_back(
@@ -53,7 +57,11 @@ pub(super) async fn roll_back(
     JsonBody(request): JsonBody<RollbackRequest>,
 ) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    answer(node.deployments.roll_back(&pipeline, &plugin, request, Box::new(permit)).await)
+    node.deployments
+        .roll_back(&pipeline, &plugin, request, Box::new(permit))
+        .await
+        .map(answer)
+        .map_err(pipeline_failed)
 }
 
 pub(super) async fn approve(
@@ -65,7 +73,11 @@ pub(super) async fn approve(
     let grants = parse_grants(grants)?;
     permit_grants(&node, &caller, &grants)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    answer(node.deployments.approve(&pipeline, &plugin, version, grants, Box::new(permit)).await)
+    node.deployments
+        .approve(&pipeline, &plugin, version, grants, Box::new(permit))
+        .await
+        .map(answer)
+        .map_err(pipeline_failed)
 }
 
 pub(super) async fn reject(
@@ -73,7 +85,7 @@ pub(super) async fn reject(
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<RejectRequest>,
 ) -> Deployed {
-    answer(node.deployments.reject(&pipeline, &plugin, request).await)
+    node.deployments.reject(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
 }
 
 pub(super) async fn promote(
@@ -82,7 +94,7 @@ pub(super) async fn promote(
     Path((pipeline, plugin)): Path<(String, String)>,
 ) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    answer(node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await)
+    node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await.map(answer).map_err(pipeline_failed)
 }
 
 fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {
@@ -110,8 +122,7 @@ fn permit(node: &AdminParts, caller: &Caller, pipeline: &str, plugin: &str) -> R
         .map_err(|refused| refused.1)
 }
 
-fn answer(outcome: Result<DeployOutcome, PipelineError>) -> Deployed {
-    let outcome = outcome.map_err(pipeline_failed)?;
+fn answer(outcome: DeployOutcome) -> (StatusCode, Json<DeployOutcome>) {
     let status = if outcome.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    Ok((status, Json(outcome)))
+    (status, Json(outcome))
 }

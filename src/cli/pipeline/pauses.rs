@@ -152,7 +152,7 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
             continue;
         }
         for ResetOffset { topic, partition, from, to } in &stage.partitions {
-            table.row([&name, &topic, &partition, &or_dash(from), &to]);
+            table.row([&name, &topic, &partition, &or_dash(*from), &to]);
         }
     }
     output.table(&table)?;

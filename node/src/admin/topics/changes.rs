@@ -37,7 +37,6 @@ const SET: i8 = 0;
 const RESET: i8 = 1;
 
 pub(in crate::admin) async fn create(
-    node: AdminParts,
     caller: Caller,
     JsonBody(request): JsonBody<CreateTopicRequest>,
 ) -> Result<(StatusCode, Json<CreatedTopic>), Refused> {
@@ -66,7 +65,6 @@ pub(in crate::admin) async fn create(
 }
 
 pub(in crate::admin) async fn change_settings(
-    node: AdminParts,
     caller: Caller,
     Path(name): Path<String>,
     JsonBody(request): JsonBody<ChangeSettingsRequest>,
@@ -120,7 +118,6 @@ pub(in crate::admin) async fn add_partitions(
 }
 
 pub(in crate::admin) async fn delete(
-    node: AdminParts,
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<StatusCode, Refused> {
