@@ -88,8 +88,8 @@ pub trait BatchHooks: Send + Sync + 'static {
     /// can't be read, because its readers must not see the source's records.
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>>;
 
-    /// The same for one client, which may get errors where others get fewer records.
-    fn view_for(&self, view: &ViewImage, _client_id: &str) -> Option<Arc<dyn View>> {
+    /// The same for a client that may ask for errors where others get fewer records.
+    fn view_for(&self, view: &ViewImage, _is_strict: bool) -> Option<Arc<dyn View>> {
         self.view(view)
     }
 }

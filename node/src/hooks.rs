@@ -67,12 +67,12 @@ impl BatchHooks for NodeHooks {
     }
 
     fn view(&self, view: &ViewImage) -> Option<Arc<dyn View>> {
-        self.view_for(view, "")
+        self.view_for(view, false)
     }
 
-    fn view_for(&self, view: &ViewImage, client_id: &str) -> Option<Arc<dyn View>> {
+    fn view_for(&self, view: &ViewImage, is_strict: bool) -> Option<Arc<dyn View>> {
         let name = view.name.as_str();
-        Some(view_hook(self.bindings.view(name)?, self.bindings.is_strict(name, client_id)))
+        Some(view_hook(self.bindings.view(name)?, is_strict && self.bindings.skips_by_default(name)))
     }
 }
 

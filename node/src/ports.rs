@@ -46,6 +46,7 @@ impl PortFactory for LocalPorts {
             group_instance_id: Some(instance_id(&client_id, request.task, self.0.node_id)),
             changelog: request.changelog.clone(),
             skips: request.skips.clone(),
+            is_strict: request.is_strict,
             ..PortConfig::new(&client_id, &request.group, request.from.clone())
         };
         let (connector, tasks) = (&self.0, &self.0.tasks);

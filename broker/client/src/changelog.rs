@@ -32,10 +32,7 @@ use super::offsets::{Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_waterma
 use super::topic_ids::TopicIds;
 use super::transport::Connector;
 
-/// Returns the client id with which a pipeline reads its changelogs and the tables of its look-ups.
-pub fn state_client_id(pipeline: &str) -> String {
-    format!("millstream-state/{pipeline}")
-}
+const CLIENT_ID: &str = "millstream-state";
 
 /// How long a read waits for records.
 const READ_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -139,7 +136,7 @@ struct Reader {
 
 impl Reader {
     fn new(connector: Arc<dyn Connector>, of: Changelog) -> Self {
-        let cluster = Arc::new(Cluster::new(connector, &state_client_id(&of.pipeline), &of.reads_as));
+        let cluster = Arc::new(Cluster::new(connector, CLIENT_ID, &of.reads_as));
         let partition = TopicPartition { topic: Arc::clone(&of.topic), partition: of.partition };
         Self { cluster, of, partition, topics: None, fetching: None }
     }
@@ -282,6 +279,7 @@ impl Reader {
         let mut fetcher = Fetcher::new(Arc::clone(&self.cluster), topics, partitions, &position);
         // A store that is ahead of its changelog is reported at once.
         fetcher.waits_after_end = false;
+        fetcher.is_strict = self.of.is_strict;
         Ok(fetcher)
     }
 

@@ -77,6 +77,8 @@ pub struct PortConfig {
     /// The changelog of a stage with state. Its replicas decide which broker gets a partition.
     pub changelog: Option<Arc<str>>,
     pub skips: SkipReporter,
+    /// True if a view without `on_error` must fail at a rejected record, and not leave it out.
+    pub is_strict: bool,
     /// After this time without a heartbeat, the group removes the member.
     pub session_timeout: Duration,
     /// How long a stage may take to finish its batches in flight before a rebalance.
@@ -95,6 +97,7 @@ impl PortConfig {
             topics,
             changelog: None,
             skips: SkipReporter::default(),
+            is_strict: false,
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_secs(30),
         }

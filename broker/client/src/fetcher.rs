@@ -47,6 +47,7 @@ pub(crate) struct Fetcher {
     /// The time of the last records.
     fetched_at: Instant,
     pub(super) skips: SkipReporter,
+    pub(super) is_strict: bool,
     /// True if a position after the end of its partition is tried again for a while, before reading starts over.
     pub(super) waits_after_end: bool,
 }
@@ -71,6 +72,7 @@ impl Fetcher {
             requests: Vec::new(),
             fetched_at: Instant::now(),
             skips: SkipReporter::default(),
+            is_strict: false,
             waits_after_end: true,
         }
     }
@@ -148,7 +150,9 @@ impl Fetcher {
                 }
                 self.requests.remove(current);
             }
-            self.requests.push(LeaderRequest::new(&self.cluster, &self.topics, leader, &positions, wait_max));
+            let request =
+                LeaderRequest::new(&self.cluster, &self.topics, leader, &positions, wait_max, self.is_strict);
+            self.requests.push(request);
         }
         Ok(())
     }

@@ -73,7 +73,7 @@ mod transport;
 mod versions;
 
 pub use self::backoff::retry;
-pub use self::changelog::{ClusterChangelogs, state_client_id};
+pub use self::changelog::ClusterChangelogs;
 pub use self::cluster::{Cluster, ContactError, Coordinated};
 pub use self::config::{PortConfig, TRANSACTION_TIMEOUT};
 pub use self::connection::CallError;

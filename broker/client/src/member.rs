@@ -280,6 +280,7 @@ impl Member {
         let mut fetcher =
             Fetcher::new(Arc::clone(&self.group.cluster), Arc::clone(topics), partitions, &committed);
         fetcher.skips = self.group.config.skips.clone();
+        fetcher.is_strict = self.group.config.is_strict;
         let mut backoff = Backoff::new(RETRY_TIMEOUT);
         let (serial, mut seek) = (owned.serial, 0);
         loop {

@@ -96,9 +96,9 @@ impl ViewReader {
 
     /// Returns the batches that are mapped before the deadline. An error is always that of the first batch, because
     /// batches before a later error can be returned.
-    pub(crate) async fn show(&self, read: ReadView<'_>, client_id: &str) -> Result<MappedRead, ViewError> {
+    pub(crate) async fn show(&self, read: ReadView<'_>, is_strict: bool) -> Result<MappedRead, ViewError> {
         let not_ready = || ViewError::NotReady("the view's plugin is not ready".to_owned());
-        let hook = self.0.hooks.view_for(read.view, client_id).ok_or_else(not_ready)?;
+        let hook = self.0.hooks.view_for(read.view, is_strict).ok_or_else(not_ready)?;
         self.show_through(&hook, read).await
     }
 

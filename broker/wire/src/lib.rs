@@ -41,6 +41,9 @@ pub use reader::{DECODED_BYTES_MIN, DECODED_BYTES_PER_FRAME_BYTE, Reader};
 pub use records::Records;
 pub use writer::{FrameWriter, SPLICE_BYTES_MIN, TaggedMark};
 
+/// As the `log_start_offset` of a Fetch, it asks a view to fail at a rejected record. Kafka reads that field only for followers.
+pub const STRICT_LOG_START: i64 = -27;
+
 #[allow(
     unused_variables,
     clippy::all,

@@ -10,12 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use millstream_client::state_client_id;
 use millstream_runtime::batch::Position;
 use millstream_runtime::inline::Inline;
 use millstream_runtime::pipeline::PipelineSpec;
-
-use crate::client_ids::client_id_of;
 
 /// The ingests and views of all pipelines. Clones share their state.
 #[derive(Clone, Default)]
@@ -27,8 +24,8 @@ struct State {
     is_known: bool,
     /// The bound ingests and views, by their position and the name of the topic or the view.
     bound: BTreeMap<(&'static str, String), Bound>,
-    /// The client ids of the parts that stop at a rejected record, by view.
-    strict: BTreeMap<String, BTreeSet<String>>,
+    /// The views without `on_error`.
+    skipping: BTreeSet<String>,
 }
 
 struct Bound {
@@ -108,9 +105,9 @@ impl Bindings {
         self.read().bound.get(&(VIEW, view.to_owned()))?.inline.clone()
     }
 
-    /// True if a client must get an error at a record that the view skips for other consumers.
-    pub fn is_strict(&self, view: &str, client_id: &str) -> bool {
-        self.read().strict.get(view).is_some_and(|clients| clients.contains(client_id))
+    /// True if the view has no `on_error`, so that each reader chooses.
+    pub fn skips_by_default(&self, view: &str) -> bool {
+        self.read().skipping.contains(view)
     }
 
     fn read(&self) -> RwLockReadGuard<'_, State> {
@@ -135,20 +132,9 @@ impl State {
                 self.bound.entry(key).or_insert_with(expected);
             }
         }
-        let views =
-            applied.iter().flat_map(|spec| &spec.stages).filter(|part| part.position == Position::View);
-        self.strict.clear();
-        for view in views {
-            let clients = self.strict.entry(view.name.clone()).or_default();
-            for spec in applied.iter().filter(|spec| spec.plan.is_some()) {
-                for part in spec.stages.iter().filter(|part| part.loses_records_of(view)) {
-                    clients.insert(client_id_of(&spec.name, &part.name));
-                    if part.tables.iter().any(|table| table.topic == view.name) {
-                        clients.insert(state_client_id(&spec.name));
-                    }
-                }
-            }
-        }
+        let parts = applied.iter().flat_map(|spec| &spec.stages);
+        let skipping = parts.filter(|part| part.inline.as_ref().is_some_and(|view| view.skips_by_default));
+        self.skipping = skipping.map(|view| view.name.clone()).collect();
         self.is_known = true;
     }
 }

@@ -109,6 +109,7 @@ fn each_task_has_a_transactional_id_of_its_own() {
                 reads_as: String::new(),
                 writes_as: String::new(),
                 skips: millstream_runtime::stage::SkipReporter::default(),
+                is_strict: false,
             };
             let id = transactional_id(&request, BrokerId(node_id));
             assert!(ids.insert(id.clone()), "{id} is there twice");
@@ -223,7 +224,8 @@ async fn a_changelog_is_read_to_its_end_and_not_beyond() {
         state_backend(&connector, Arc::new(StateStores::new(dir.path(), 1 << 30, 100, clock)), stop.clone());
     let name = millstream_runtime::state::changelog_topic("p", "s");
     let (pipeline, stage, reads_as) = ("p".to_owned(), "s".to_owned(), "User:plugin/p/f".to_owned());
-    let changelog = Changelog { pipeline, stage, topic: name.as_str().into(), partition: 0, reads_as };
+    let changelog =
+        Changelog { pipeline, stage, topic: name.as_str().into(), partition: 0, reads_as, is_strict: false };
     let missing = backend.changelogs.bounds(&changelog).await.unwrap_err();
     assert!(
         matches!(&missing, StateError::Unavailable(text) if text.contains("apply the pipeline")),

@@ -34,6 +34,7 @@ impl PortFactory for KafkaPorts {
         let config = PortConfig {
             group_instance_id: Some(instance_id(&client_id, request.task, backend.own_id())),
             skips: request.skips.clone(),
+            is_strict: request.is_strict,
             ..PortConfig::new(&client_id, &request.group, request.from.clone())
         };
         let may_grow =

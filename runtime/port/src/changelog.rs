@@ -27,6 +27,8 @@ pub struct Changelog {
     pub partition: i32,
     /// The principal that reads it.
     pub reads_as: String,
+    /// True if a view without `on_error` must fail at a rejected record, and not leave it out.
+    pub is_strict: bool,
 }
 
 /// The bounds of a changelog partition.

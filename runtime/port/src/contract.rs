@@ -77,6 +77,7 @@ fn member(stage: &str, from: &[&str], delivery: Delivery) -> PortRequest {
         reads_as: PRINCIPAL.to_owned(),
         writes_as: PRINCIPAL.to_owned(),
         skips: SkipReporter::default(),
+        is_strict: false,
     }
 }
 

@@ -37,6 +37,8 @@ pub struct PortRequest {
     pub writes_as: String,
     /// Gets the offsets that were deleted before the member has read them.
     pub skips: SkipReporter,
+    /// True if a view without `on_error` must fail at a rejected record, and not leave it out.
+    pub is_strict: bool,
 }
 
 /// The delivery guarantee for the outputs of a stage or source.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_port::{Delivery, StoredName};
+use millstream_port::{Changelog, Delivery, StoredName};
 use millstream_record::Compression;
 
 use super::deployment::Canary;
@@ -246,6 +246,23 @@ impl StageSpec {
     /// Returns the principal that writes: the last plugin, or the stage itself if it has none.
     pub(crate) fn writes_as(&self) -> String {
         self.principal(self.plugins.last())
+    }
+
+    /// True if it stops at a record that a view without `on_error` rejects.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.keys.is_planned && self.on_error != OnError::Skip
+    }
+
+    /// Names the first partition of its changelog, and the stage as the reader.
+    pub(super) fn changelog(&self) -> Changelog {
+        Changelog {
+            pipeline: self.pipeline.clone(),
+            stage: self.name.clone(),
+            topic: self.stored_name().changelog().into(),
+            partition: 0,
+            reads_as: self.reads_as(),
+            is_strict: self.is_strict(),
+        }
     }
 
     /// True if one of the plugins keeps state.

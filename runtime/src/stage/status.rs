@@ -224,22 +224,14 @@ impl StageShared {
 
     /// Lets the stage keep state, if one of its plugins does so.
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
-        let StageSpec { pipeline, name, .. } = &self.spec;
         if self.spec.has_state() {
             let mut check = self.spec.key_check(backend, &self.clock);
             check.offsets =
                 self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
             self.key_check = Some(Arc::new(check));
             let (backend, clock) = (backend.clone(), Arc::clone(&self.clock));
-            let states = StageStates::new(
-                backend,
-                clock,
-                pipeline,
-                name,
-                self.spec.reads_as(),
-                self.spec.tables.clone(),
-            );
-            self.states = Some(Arc::new(states.stored_in(&self.spec.stored_name().changelog())));
+            let states = StageStates::new(backend, clock, self.spec.changelog(), self.spec.tables.clone());
+            self.states = Some(Arc::new(states));
         }
         self
     }

@@ -113,8 +113,14 @@ mod tests {
     #[test]
     fn most_keys_are_ruled_out_after_enough_misses() {
         let (name, key) = (String::new, |at: u32| at.to_be_bytes());
-        let of =
-            Changelog { pipeline: name(), stage: name(), topic: "t".into(), partition: 0, reads_as: name() };
+        let of = Changelog {
+            pipeline: name(),
+            stage: name(),
+            topic: "t".into(),
+            partition: 0,
+            reads_as: name(),
+            is_strict: false,
+        };
         let (store, filter) = (MemoryStores::default().open(&of, "").unwrap(), KeyFilter::default());
         let write = |key: &[u8]| {
             let mut changes = Changes::default();

@@ -114,6 +114,7 @@ impl PartitionState {
             topic: "".into(),
             partition,
             reads_as: String::new(),
+            is_strict: false,
         };
         let bounds =
             ChangelogBounds { topic_id: String::new(), start_offset: 0, stable_offset: 0, end_offset: 0 };

@@ -21,7 +21,6 @@ use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
 use super::changelog::Form;
-use super::changelog_topic;
 use super::copies::{Copies, log_unsaved, until_released};
 use super::copy::Progress;
 use super::entry::Entry;
@@ -86,18 +85,9 @@ impl StageStates {
     pub(crate) fn new(
         backend: StateBackend,
         clock: SharedClock,
-        pipeline: &str,
-        stage: &str,
-        reads_as: String,
+        changelog: Changelog,
         tables: Vec<StageTable>,
     ) -> Self {
-        let changelog = Changelog {
-            pipeline: pipeline.to_owned(),
-            stage: stage.to_owned(),
-            topic: changelog_topic(pipeline, stage).into(),
-            partition: 0,
-            reads_as,
-        };
         let (placement, followers) = (Arc::clone(&backend.placement), TaskTracker::new());
         let copies = Arc::new(Copies::new(backend, Arc::clone(&clock)));
         let tables = Arc::new(Tables::new(
@@ -118,12 +108,6 @@ impl StageStates {
             restores: Arc::new(Semaphore::new(STANDBY_RESTORES_MAX)),
             freed: Notify::new(),
         }
-    }
-
-    /// Sets the name of the changelog. That of a renamed stage does not follow from its name.
-    pub(crate) fn stored_in(mut self, topic: &str) -> Self {
-        self.changelog.topic = topic.into();
-        self
     }
 
     /// Returns the name of the changelog.

@@ -39,14 +39,7 @@ impl Fixture {
     fn states(cluster: &MemoryCluster, stores: &MemoryStores, clock: &Arc<ManualClock>) -> StageStates {
         let (cluster, stores) = (Arc::new(cluster.clone()), Arc::new(stores.clone()));
         let backend = StateBackend { changelogs: cluster.clone(), stores, placement: cluster };
-        StageStates::new(
-            backend,
-            Arc::clone(clock) as SharedClock,
-            "p",
-            "s",
-            "User:test".to_owned(),
-            Vec::new(),
-        )
+        StageStates::new(backend, Arc::clone(clock) as SharedClock, stage_changelog(), Vec::new())
     }
 
     /// Replaces the states by those of a new process, in which the local stores are as they were saved.
@@ -419,4 +412,15 @@ async fn a_partition_is_opened_after_its_last_owner_has_closed_it() {
     fixture.states.close([0]).await;
     opening.await.unwrap();
     assert_eq!(fixture.scan("", None, 9), "a1");
+}
+
+fn stage_changelog() -> Changelog {
+    Changelog {
+        pipeline: "p".to_owned(),
+        stage: "s".to_owned(),
+        topic: changelog_topic("p", "s").into(),
+        partition: 0,
+        reads_as: "User:test".to_owned(),
+        is_strict: false,
+    }
 }

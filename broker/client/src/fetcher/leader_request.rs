@@ -13,7 +13,7 @@ use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
 use millstream_port::TopicPartition;
 use millstream_wire::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use millstream_wire::fetch_response::{AbortedTransaction, FetchResponse};
-use millstream_wire::{ApiKey, ErrorCode};
+use millstream_wire::{ApiKey, ErrorCode, STRICT_LOG_START};
 use tokio::time::Instant;
 
 use super::position::{Place, Position};
@@ -61,13 +61,15 @@ impl LeaderRequest {
         leader: i32,
         positions: &[&Position],
         wait_max: Duration,
+        is_strict: bool,
     ) -> Self {
         let (cluster, now) = (Arc::clone(cluster), Instant::now());
         let asked = |position: &&&Position| (position.partition.clone(), position.place);
         let unknown: HashMap<_, _> =
             positions.iter().filter(|position| position.place.offset.is_none()).map(|p| asked(&p)).collect();
         if unknown.is_empty() {
-            let request = fetch_request(topics, positions, wait_max, |of| cluster.leader_epoch(of, leader));
+            let request =
+                fetch_request(topics, positions, wait_max, is_strict, |of| cluster.leader_epoch(of, leader));
             let topics = Arc::clone(topics);
             let partitions: Vec<_> = positions.iter().map(|position| position.partition.clone()).collect();
             let answer = async move {
@@ -128,6 +130,7 @@ fn fetch_request(
     ids: &TopicIds,
     positions: &[&Position],
     wait_max: Duration,
+    is_strict: bool,
     leader_epoch: impl Fn(&TopicPartition) -> i32,
 ) -> FetchRequest<'static> {
     let partitions = positions.iter().filter_map(|position| {
@@ -135,6 +138,7 @@ fn fetch_request(
             partition: position.partition.partition,
             current_leader_epoch: leader_epoch(&position.partition),
             fetch_offset: position.place.offset?,
+            log_start_offset: if is_strict { STRICT_LOG_START } else { -1 },
             partition_max_bytes: FETCH_PARTITION_BYTES_MAX,
             ..Default::default()
         };

@@ -193,7 +193,7 @@ impl KeyMoves {
         let (bytes_max, mut has_deleted) = (BYTES_MAX.div_ceil(committed.len().max(1)), false);
         for (TopicPartition { topic, partition }, end) in committed {
             let (pipeline, stage, reads_as) = (pipeline.to_owned(), stage.to_owned(), PRINCIPAL.to_owned());
-            let of = Changelog { pipeline, stage, topic, partition, reads_as };
+            let of = Changelog { pipeline, stage, topic, partition, reads_as, is_strict: false };
             let reading = async {
                 let (mut at, mut bytes) = (logs.bounds(&of).await?.start_offset, 0);
                 has_deleted |= at > 0;

@@ -19,7 +19,7 @@ const OPEN_MAX: usize = 8;
 fn changelog(pipeline: &str, stage: &str, partition: i32) -> Changelog {
     let topic = millstream_runtime::state::changelog_topic(pipeline, stage).into();
     let (pipeline, stage) = (pipeline.to_owned(), stage.to_owned());
-    Changelog { pipeline, stage, topic, partition, reads_as: "User:test".to_owned() }
+    Changelog { pipeline, stage, topic, partition, reads_as: "User:test".to_owned(), is_strict: false }
 }
 
 struct Fixture {

@@ -22,6 +22,7 @@ impl StageSpec {
             reads_as: self.reads_as(),
             writes_as: self.writes_as(),
             skips: SkipReporter::default(),
+            is_strict: self.is_strict(),
         }
     }
 }

@@ -39,7 +39,7 @@ fn other_node(fixture: &Fixture, tables: Vec<StageTable>) -> (StageStates, Watch
         placement: Arc::new(fixture.cluster.clone()),
     };
     let clock = Arc::clone(&fixture.clock) as SharedClock;
-    (StageStates::new(backend, clock, "p", "s", "User:test".to_owned(), tables), watched)
+    (StageStates::new(backend, clock, stage_changelog(), tables), watched)
 }
 
 async fn until(condition: impl Fn() -> bool) {
@@ -152,7 +152,7 @@ async fn a_store_is_deleted_when_it_is_closed_and_its_replica_has_moved() {
     let mut fixture = Fixture::new().await;
     let (changelogs, stores) = (Arc::new(fixture.cluster.clone()), Arc::new(fixture.stores.clone()));
     let backend = StateBackend { changelogs, stores, placement: Arc::new(Elsewhere) };
-    let moved = StageStates::new(backend, fixture.clock.clone(), "p", "s", String::new(), Vec::new());
+    let moved = StageStates::new(backend, fixture.clock.clone(), stage_changelog(), Vec::new());
     let of = fixture.state().changelog().clone();
     let is_stored =
         |stores: &MemoryStores| stores.open(&of, "__state.p.s").unwrap().saved().unwrap().is_some();

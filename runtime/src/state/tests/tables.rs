@@ -16,7 +16,7 @@ async fn open(fixture: &mut Fixture) {
     let (cluster, stores) = (Arc::new(fixture.cluster.clone()), Arc::new(fixture.stores.clone()));
     let backend = StateBackend { changelogs: cluster.clone(), stores, placement: cluster };
     let table = StageTable { name: "names".to_owned(), topic: "names".into(), is_partitioned: false };
-    fixture.states = StageStates::new(backend, fixture.clock.clone(), "p", "s", String::new(), vec![table]);
+    fixture.states = StageStates::new(backend, fixture.clock.clone(), stage_changelog(), vec![table]);
     fixture.states.open(0, positions()).await.unwrap();
 }
 

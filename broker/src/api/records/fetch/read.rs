@@ -11,6 +11,7 @@ use super::preferred_replica::preferred_replica;
 use super::wanted::{Consumer, WantedPartitions};
 use crate::api::records::fetch_marker::readable_from;
 use crate::api::{RequestContext, error_code};
+use crate::broker::Broker;
 use crate::hooks::{ReadView, VIEW_TIME_MAX};
 use crate::ids::BrokerId;
 use crate::log::read::{ReadOutcome, ReadRequest};
@@ -231,7 +232,10 @@ async fn read_one(
     let (first_offset, end) = outcome.offsets.unwrap_or((from, from));
     let (chunks, is_full) = match &wanted.topic.view {
         None => (outcome.data, outcome.is_full),
-        Some(view) => show(context, view, partition, outcome.in_memory(), bytes_max, allowance).await?,
+        Some(view) => {
+            show(&context.broker, consumer, view, partition, outcome.in_memory(), bytes_max, allowance)
+                .await?
+        }
     };
     // Batches in files are large, so there are records, and the first one isn't before the requested offset.
     let chunks = match chunks.iter().any(StoredBytes::is_in_file) {
@@ -293,7 +297,8 @@ async fn read_log(
 
 /// Returns the batches as the view shows them. True if there are more.
 async fn show(
-    context: &RequestContext,
+    broker: &Broker,
+    consumer: &Consumer,
     view: &Arc<ViewImage>,
     partition: &Partition,
     stored: ReadOutcome,
@@ -309,8 +314,8 @@ async fn show(
         min_one_batch: allowance.nothing_yet,
         deadline: allowance.views_until,
     };
-    let shown = context.broker.views.show(read, &context.client_id).await;
-    let shown = shown.map_err(|error| error_code::of_view(&error))?;
+    let shown =
+        broker.views.show(read, consumer.is_strict).await.map_err(|error| error_code::of_view(&error))?;
     Ok((shown.batches.into_iter().map(StoredBytes::Memory).collect(), shown.is_full || stored.is_full))
 }
 

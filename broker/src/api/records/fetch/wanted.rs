@@ -21,6 +21,8 @@ const UNCHANGED_READS: usize = 10;
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Consumer {
     pub(super) read_committed: bool,
+    /// True if it must not miss a record that a view rejects.
+    pub(super) is_strict: bool,
     pub(super) from: ReadFrom,
     /// Empty if the client reads from leaders only.
     pub(super) rack: String,
@@ -35,9 +37,16 @@ impl Consumer {
         // leader changed, and older clients don't tell their leader epoch either.
         let has_rack = context.version >= ANY_REPLICA_VERSION && !request.rack_id.is_empty();
         let read_committed = request.isolation_level == READ_COMMITTED;
+        let first = request.topics.first().and_then(|topic| topic.partitions.first());
+        let is_strict = first.is_some_and(|of| of.log_start_offset == millstream_wire::STRICT_LOG_START);
         match !has_rack || is_replica || is_of_pipeline {
-            true => Self { read_committed, ..Self::default() },
-            false => Self { read_committed, from: ReadFrom::AnyReplica, rack: request.rack_id.to_string() },
+            true => Self { read_committed, is_strict, ..Self::default() },
+            false => Self {
+                read_committed,
+                is_strict,
+                from: ReadFrom::AnyReplica,
+                rack: request.rack_id.to_string(),
+            },
         }
     }
 }
