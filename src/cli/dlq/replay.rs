@@ -72,6 +72,8 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
         if !from_start.is_empty() {
             remark(first_replay_remark(&from_start));
         }
+    } else if !args.dry_run {
+        remark("a replay with a filter is not remembered: another replay can send the same letters");
     }
     let mut report = Report::new(&args.topic, group, args.dry_run);
     let result = replay(args, &interrupt, &mut report);

@@ -61,8 +61,8 @@ impl Replay<'_> {
         let member = match &group {
             _ if request.dry_run => None,
             Some(group) => Some(group.lock(name).await?),
-            // A replay with a filter needs no right to the group.
-            None => match ReplayGroup::new(Arc::clone(&access.as_caller), name).lock(name).await {
+            // A replay with a filter needs no right to the group. Only another Kafka can deny it to the node.
+            None => match ReplayGroup::new(Arc::clone(&access.as_node), name).lock(name).await {
                 Err(Refused(StatusCode::FORBIDDEN, _)) => None,
                 locked => Some(locked?),
             },
