@@ -75,6 +75,9 @@ struct PartPlan {
     deletes_behind_compaction: bool,
     is_regrouped: bool,
     writes: Edge,
+    /// Only in earlier plans, and without effect.
+    #[serde(default, skip_serializing)]
+    whole_tables: Vec<String>,
 }
 
 /// The plan for one plugin of a part.

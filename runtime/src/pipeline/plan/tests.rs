@@ -112,3 +112,10 @@ fn events_stay_events_behind_a_look_up_in_the_versions_of_a_table() {
         check(&format!("stages: {{r: {{from: in, plugin: sum, to: rates}}, {stages}}}"), expected);
     }
 }
+
+#[test]
+fn a_stored_part_may_name_whole_tables() {
+    let mut stored = serde_json::to_value(super::PartPlan::default()).unwrap();
+    stored["whole_tables"] = vec!["customers"].into();
+    serde_json::from_value::<super::PartPlan>(stored).unwrap();
+}
