@@ -23,6 +23,8 @@ use crate::state::{State, Version};
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(20);
 /// A schema that this node knows by its id is served after this time, even if the log does not answer.
 const KNOWN_ID_TIME_MAX: Duration = Duration::from_secs(2);
+/// An import that reuses an id is answered after this time, when plugins on other nodes no longer trust the old schema.
+const REUSE_WAIT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The time in which the records of another broker usually get their acknowledgement.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(2);
@@ -133,9 +135,10 @@ impl Registry {
             return Ok(change.answer);
         }
         let busy = |_| RegistryError::Store("too many other changes are waiting".to_owned());
-        let _writer = timeout_at(deadline, self.writer.lock()).await.map_err(busy)?;
+        let writer = timeout_at(deadline, self.writer.lock()).await.map_err(busy)?;
         loop {
             let current = self.catch_up(deadline).await?;
+            let reuses = current.state.reuses;
             if current.end != end {
                 (end, change) = (current.end, self.decide(current.state, decide, parses).await?);
             }
@@ -145,6 +148,10 @@ impl Registry {
             if self.append(end.offset, &change.records, deadline).await? {
                 // The records are stored. If this fails, only `state` lacks them until the next request.
                 drop(self.catch_up(deadline).await);
+                drop(writer);
+                if self.state().reuses != reuses {
+                    sleep(REUSE_WAIT).await;
+                }
                 return Ok(change.answer);
             }
             if Instant::now() >= deadline {

@@ -75,6 +75,10 @@ pub struct State {
     /// tombstone with the same bytes.
     spellings: BTreeMap<Key, BTreeSet<Vec<u8>>>,
     last_id: i32,
+    /// The last schema of each id, also after a permanent delete.
+    guids: BTreeMap<i32, Guid>,
+    /// Counts the ids that have got another schema.
+    pub(crate) reuses: u64,
     bytes: usize,
     pub(crate) changes: u64,
 }
@@ -137,6 +141,7 @@ impl State {
         self.by_id.insert((id, place.clone()));
         self.by_guid.insert((guid, place));
         self.last_id = self.last_id.max(id);
+        self.reuses += u64::from(self.guids.insert(id, guid).is_some_and(|old| old != guid));
         let version = Version { subject: Arc::clone(&subject), number, is_deleted: deleted, stored };
         self.bytes += version.bytes();
         self.subjects.entry(subject).or_default().insert(number, version);

@@ -133,7 +133,7 @@ impl HostState {
         if now.revision == own.revision && now.time < own.next_check {
             return false;
         }
-        let mut has_caught_up = now.revision != own.revision;
+        let mut has_caught_up = now.time < own.next_check;
         let mut is_replaced = false;
         for (id, hash) in &own.read {
             let question = Question::Schema(SchemaKey::Id(*id));
@@ -154,7 +154,9 @@ impl HostState {
         }
         if !is_replaced {
             let spent = own.clock.monotonic().saturating_sub(now.time);
-            own.next_check = now.time + CHECK_INTERVAL.max(spent * CHECK_INTERVAL_FACTOR);
+            if now.time >= own.next_check {
+                own.next_check = now.time + CHECK_INTERVAL.max(spent * CHECK_INTERVAL_FACTOR);
+            }
             own.revision = now.revision;
         }
         is_replaced

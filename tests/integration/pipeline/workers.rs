@@ -313,10 +313,8 @@ fn a_worker_follows_an_import_in_its_registry() {
     worker.await_stage("decode", runs_on(1));
     for field in ["city", "shop"] {
         super::schemas::import(&node, field);
-        assert!(until(|| {
-            send_bytes(&node, "orders", [avro(1, 7, "Oslo")]);
-            read(&node, "plain").contains(&format!(r#"{{"id":7,"{field}":"Oslo"}}"#))
-        }));
+        send_bytes(&node, "orders", [avro(1, 7, "Oslo")]);
+        assert!(until(|| read(&node, "plain").contains(&format!(r#"{{"id":7,"{field}":"Oslo"}}"#))));
     }
 }
 
