@@ -113,7 +113,10 @@ impl super::StageDefinition {
     pub fn reads_rows(&self) -> bool {
         self.reading.is_regrouped
             || self.reading.stated == Some(Kind::Table)
-            || self.plugins.first().is_some_and(|used| used.step.deletes != Deletes::Ignored)
+            || self
+                .plugins
+                .first()
+                .is_some_and(|used| !matches!(used.step.deletes, Deletes::Ignored | Deletes::Refused))
     }
 
     /// Names the things with which the state of a planned stage grows.

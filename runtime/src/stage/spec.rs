@@ -190,6 +190,8 @@ pub enum Deletes {
     Ignored,
     /// The plugin drops none, and converts the keys of tombstones itself. Only a TRUNCATE that it rejects has to pass.
     Converted,
+    /// The stage stops at a dropped update or delete, because totals behind it take captured rows as events.
+    Refused,
     /// Each becomes a tombstone.
     Written,
     /// Also, the stage stops unless each row has at most one output, with its key.

@@ -279,6 +279,8 @@ impl<'a> Planner<'a> {
             if !maps_rows(plugin) {
                 return Some(if self.regroups(part, plugin, &edge) {
                     Deletes::Checked
+                } else if edge.is_marked && plugin.takes == Takes::Rows {
+                    Deletes::Refused
                 } else {
                     Deletes::Ignored
                 });
@@ -387,7 +389,7 @@ impl<'a> Planner<'a> {
     fn check_other_readers(&mut self, part: &StageDefinition, plan: &PartPlan) {
         let mut steps =
             plan.deletes.iter().zip(self.plugins_of(part)).rev().take_while(|(_, of)| maps_rows(of));
-        if !steps.any(|(deletes, plugin)| *deletes != Deletes::Ignored && !plugin.keeps_records) {
+        if !steps.any(|(deletes, plugin)| *deletes >= Deletes::Written && !plugin.keeps_records) {
             return;
         }
         let sinks =

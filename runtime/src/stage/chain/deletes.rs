@@ -12,6 +12,9 @@ use crate::stage::output::repartition::put_body;
 use crate::stage::spec::{Deletes, KeyUse};
 use crate::state::{is_envelope, is_truncate};
 
+const MISSED_CHANGE: &str = "it has dropped a change of a row that the totals behind it may have counted as an event: write \
+    `read: table` in their stage and reset the pipeline, or `read: events` to keep such rows";
+
 /// Adds the deletes of one plugin.
 pub(super) struct Deleter {
     deletes: Deletes,
@@ -70,6 +73,13 @@ impl Deleter {
             self.has_changed_keys |= bodies.clone().any(|body| body.fields().0 != key);
             let mark =
                 headers.find(|header| header.key == CHANGE_HEADER.as_bytes()).and_then(|header| header.value);
+            if self.deletes == Deletes::Refused {
+                if own.is_empty() && (value.is_none() || matches!(mark, Some(b"u" | b"d" | b"t"))) {
+                    return Err(MISSED_CHANGE.to_owned());
+                }
+                out.outputs.extend(own);
+                continue;
+            }
             // Without a mark, only the envelope says that the row is deleted.
             let is_delete = |value| is_envelope(value, r#""d""#);
             let has_lost_delete = key.is_some()
