@@ -91,8 +91,7 @@ fn compare(
             "it {fault}, so results can be wrong: apply its file again, after those of the pipelines before it; \
              `millstream plan FILE` shows what that changes"
         );
-        let stops = spec.plan.is_some() && (misreads || needed == Deletes::Checked);
-        found.insert(part.name_in_file().to_owned(), Outdated { message, stops });
+        found.insert(part.name_in_file().to_owned(), Outdated { message, stops: spec.plan.is_some() });
     }
     found
 }
