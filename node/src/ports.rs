@@ -95,7 +95,7 @@ pub(super) fn state_backend(
     stop: CancellationToken,
 ) -> StateBackend {
     let changelogs = ClusterChangelogs::new(connector.clone(), connector.tasks.clone(), stop);
-    let placement = Arc::new(ReplicaPlacement(connector.broker.metadata().clone()));
+    let placement = Arc::new(ReplicaPlacement(Arc::clone(&connector.broker)));
     StateBackend { changelogs: Arc::new(changelogs), stores, placement }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use millstream_client::{ClientPort, Connector, Eviction, PortConfig};
-use millstream_pipelines::backend::{Documents as _, Peers as _};
+use millstream_pipelines::backend::{Documents as _, Peers as _, Topics as _};
 use millstream_pipelines::{KafkaBackend, client_id_of, grows_with_input};
 use millstream_runtime::stage::{
     AnyPort, Commit, CommittedOffset, Delivery, Polled, PortError, PortFactory, PortRequest,
@@ -138,6 +138,10 @@ impl Placement for AnyWorker {
 
     fn rank(&self, _of: &Changelog) -> Option<usize> {
         Some(1)
+    }
+
+    fn config(&self, topic: &str, key: &str) -> Option<String> {
+        self.0.config(topic, key)
     }
 
     fn is_alone(&self) -> bool {

@@ -127,6 +127,11 @@ pub trait Placement: Send + Sync + 'static {
     /// node is not a candidate for the partition.
     fn rank(&self, of: &Changelog) -> Option<usize>;
 
+    /// Returns a setting of a topic.
+    fn config(&self, _topic: &str, _key: &str) -> Option<String> {
+        None
+    }
+
     /// True if no other node runs stages.
     fn is_alone(&self) -> bool {
         true

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use millstream_port::{Changelog, ChangelogPart, Changelogs, StateError};
-use millstream_record::{RecordBatch, RecordIter};
+use millstream_record::{Record, RecordBatch, RecordIter};
 
 use super::changelog::{Form, decode};
 use super::changes::Changes;
@@ -48,17 +48,35 @@ pub(super) struct KeySurvey {
 }
 
 #[derive(Clone, Default)]
-struct Progress {
+pub(super) struct Progress {
     topic_id: Option<String>,
-    next_offset: i64,
-    bytes: usize,
+    pub(super) next_offset: i64,
+    pub(super) bytes: usize,
 }
 
 /// The records that a partition has got since the last update.
-struct News {
-    progress: Progress,
+pub(super) struct News {
+    from: i64,
+    pub(super) progress: Progress,
     parts: Vec<ChangelogPart>,
-    is_complete: bool,
+    pub(super) is_complete: bool,
+}
+
+impl News {
+    fn batches(&self) -> impl Iterator<Item = RecordBatch<'_>> {
+        self.parts.iter().flat_map(|part| RecordBatch::batches(&part.batches).map_while(Result::ok))
+    }
+
+    /// Passes each record with its timestamp. Batches that can't be read are left to the stage, which reports them.
+    pub(super) fn for_each(&self, mut each: impl FnMut(&Record<'_>, i64)) {
+        for batch in self.batches().filter(|batch| !batch.is_control()) {
+            let Ok(section) = batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX) else { continue };
+            let records = RecordIter::new(&section).map_while(Result::ok);
+            for record in records.filter(|record| batch.offset_of(record) >= self.from) {
+                each(&record, batch.timestamp_of(&record));
+            }
+        }
+    }
 }
 
 impl KeySurvey {
@@ -162,9 +180,14 @@ impl KeySurvey {
             match news {
                 Ok(news) => {
                     is_complete &= news.is_complete;
-                    let before = self.progress.insert((at.topic, at.partition), news.progress);
-                    let from = before.map_or(0, |before| before.next_offset);
-                    news.parts.iter().for_each(|part| self.add(part, at, from));
+                    news.for_each(|record, _| match record.key {
+                        Some(key) if self.form == Form::Table && record.value.is_none() => {
+                            self.sample.remove(key, at.partition);
+                        }
+                        Some(key) => self.sample.add(key, at),
+                        None => {}
+                    });
+                    self.progress.insert((at.topic, at.partition), news.progress);
                 }
                 Err(StateError::Damaged(_)) => {
                     *self = Self::new(&self.topics, partitions, self.form);
@@ -178,32 +201,13 @@ impl KeySurvey {
         }
         is_complete
     }
-
-    /// Adds the keys from an offset on. Batches that can't be read are left to the stage, which reports them.
-    fn add(&mut self, part: &ChangelogPart, at: KeyPlace, from: i64) {
-        for batch in
-            RecordBatch::batches(&part.batches).map_while(Result::ok).filter(|batch| !batch.is_control())
-        {
-            let Ok(section) = batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX) else { continue };
-            for record in RecordIter::new(&section).map_while(Result::ok) {
-                match record.key.filter(|_| batch.offset_of(&record) >= from) {
-                    Some(key) if self.form == Form::Table && record.value.is_none() => {
-                        self.sample.remove(key, at.partition);
-                    }
-                    Some(key) => self.sample.add(key, at),
-                    None => {}
-                }
-            }
-        }
-    }
 }
 
 /// Returns the store and the key of each entry that is left after these changes. Windows and joins have their records' keys in
 /// their timers, which count as a store without a name.
 fn keys_of_state(news: &News) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut changes = Changes::default();
-    for batch in news.parts.iter().flat_map(|part| RecordBatch::batches(&part.batches).map_while(Result::ok))
-    {
+    for batch in news.batches() {
         if decode(&batch, 0, Form::Changelog, &mut changes).is_err() {
             break;
         }
@@ -221,7 +225,8 @@ fn keys_of_state(news: &News) -> Vec<(Vec<u8>, Vec<u8>)> {
     changes.iter().filter_map(|(whole, value)| split(value.and(Some(whole))?)).take(STATE_KEYS_MAX).collect()
 }
 
-async fn read(
+/// Reads on, until the end or until `progress` has about a MiB.
+pub(super) async fn read(
     changelogs: &dyn Changelogs,
     of: &Changelog,
     mut progress: Progress,
@@ -231,6 +236,7 @@ async fn read(
         return Err(StateError::Damaged(format!("topic {} was created again", of.topic)));
     }
     progress.next_offset = progress.next_offset.max(bounds.start_offset);
+    let from = progress.next_offset;
     let mut parts = Vec::new();
     while progress.next_offset < bounds.stable_offset && progress.bytes < BYTES_MAX {
         let part = changelogs.read(of, progress.next_offset).await?;
@@ -238,5 +244,5 @@ async fn read(
         progress.bytes += part.batches.len();
         parts.push(part);
     }
-    Ok(News { is_complete: progress.next_offset >= bounds.stable_offset, progress, parts })
+    Ok(News { from, is_complete: progress.next_offset >= bounds.stable_offset, progress, parts })
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 pub use millstream_api::stage::TableCopy;
-use millstream_description::Origin;
+use millstream_description::{CHANGE_HEADER, Origin};
 use millstream_port::{Changelog, Placement, StateError, TABLE_SEPARATOR};
 use tokio_util::task::TaskTracker;
 
@@ -17,6 +17,7 @@ use super::copies::Copies;
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::behind_all;
+use super::key_survey::{Progress, read};
 use super::table_part::TablePart;
 use super::table_rows;
 use crate::clock::SharedClock;
@@ -63,6 +64,8 @@ pub(super) struct Tables {
     whole: Mutex<Vec<(Arc<str>, Weak<Parts>)>>,
     /// The reasons why copies that somebody waits for make no progress.
     stalls: Mutex<BTreeMap<PartKey, String>>,
+    /// The partitions without a copy have no TRUNCATE before these places.
+    searched: tokio::sync::Mutex<BTreeMap<PartKey, Progress>>,
     clock: SharedClock,
     /// They follow the topics.
     tasks: TaskTracker,
@@ -94,6 +97,7 @@ impl Tables {
             started: Mutex::default(),
             whole: Mutex::default(),
             stalls: Mutex::default(),
+            searched: tokio::sync::Mutex::default(),
             clock,
             tasks,
         }
@@ -123,7 +127,7 @@ impl Tables {
             for &partition in of_stage.iter().take(if table.is_partitioned { usize::MAX } else { 1 }) {
                 partitions.extend(self.partitions_of(table, &Changelog { partition, ..stage.clone() })?);
             }
-            // The topic can have a TRUNCATE if its `cleanup.policy` was changed.
+            // A TRUNCATE in any partition deletes rows of these.
             let others = if table.is_partitioned { self.started_parts(&table.topic) } else { Vec::new() };
             partitions.extend(others.iter().map(|part| part.copy.of().partition));
             let partitions = Vec::from_iter(partitions);
@@ -134,9 +138,7 @@ impl Tables {
                 let closed = || StateError::Unavailable(format!("table {:?} is not open", table.name));
                 self.reach(&*part.ok_or_else(closed)?, &ends.topic_id, end).await?;
             }
-            if others.iter().any(|part| !part.truncates.borrow().is_empty())
-                && self.placement.partitions(&table.topic) > Some(1)
-            {
+            if table.is_partitioned && self.has_truncate(table, stage, &others).await? {
                 return Err(StateError::Fatal(format!(
                     "table {:?} has a TRUNCATE, which the look-ups in its other partitions would miss: delete \"partitioned\"",
                     table.name
@@ -144,6 +146,46 @@ impl Tables {
             }
         }
         Ok(())
+    }
+
+    /// True if one of several partitions has a TRUNCATE. Searches those that are not `copied`.
+    async fn has_truncate(
+        &self,
+        table: &StageTable,
+        stage: &Changelog,
+        copied: &[Arc<TablePart>],
+    ) -> Result<bool, StateError> {
+        let Some(count @ 2..) = self.placement.partitions(&table.topic) else { return Ok(false) };
+        let mut is_found = copied.iter().any(|part| !part.truncates.borrow().is_empty());
+        let is_elsewhere = |at: &i32| copied.iter().all(|part| part.copy.of().partition != *at);
+        let rest: Vec<i32> = (0..count).filter(is_elsewhere).collect();
+        // A compacted topic takes no record without a key.
+        let policy = || self.placement.config(&table.topic, "cleanup.policy").unwrap_or_default();
+        if rest.is_empty() || policy().contains("compact") {
+            return Ok(is_found);
+        }
+        let changelogs = &**self.copies.changelogs();
+        let ends = changelogs.ends(&copy_of(table, 0, stage), &rest).await?;
+        let mut searched = self.searched.lock().await;
+        for (partition, end) in rest.into_iter().zip(ends.offsets) {
+            let key = (Arc::clone(&table.topic), partition);
+            let progress = searched.entry(key).or_default();
+            let mut is_complete = progress.next_offset == end;
+            while !is_complete && !is_found {
+                progress.bytes = 0;
+                let news = read(changelogs, &copy_of(table, partition, stage), progress.clone()).await;
+                let news = news.inspect_err(|_| *progress = Progress::default())?;
+                news.for_each(|record, _| {
+                    let mark = || record.headers.clone().last_of(CHANGE_HEADER.as_bytes())?.value;
+                    is_found |= record.key.is_none() && table_rows::is_truncate(mark(), record.value);
+                });
+                is_complete = news.is_complete;
+                if !is_found {
+                    *progress = news.progress;
+                }
+            }
+        }
+        Ok(is_found)
     }
 
     fn started_parts(&self, topic: &Arc<str>) -> Vec<Arc<TablePart>> {
