@@ -70,7 +70,7 @@ pub(crate) struct StateCall {
 /// The changes of a call that has succeeded.
 pub(crate) struct StateChanges {
     state: Arc<PartitionState>,
-    changes: Changes,
+    pub(super) changes: Changes,
     looked_up: LookedUp,
     /// The records that the plugin has reported as late.
     pub(crate) late: u64,

@@ -3,7 +3,7 @@
 //! The check comes after the plugin's call and before its results are used: only the call shows whether the plugin keeps state
 //! by key, and which keys it looks up in a partitioned table.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use super::call::StateChanges;
 use super::changelog::Form;
 use super::key_sample::{KEYS_MAX, KeyPlace, KeySample, Misplaced};
-use super::key_survey::KeySurvey;
+use super::key_survey::{KeySurvey, keys_of};
 use super::local_store::StateBackend;
 use super::table::StageTable;
 use super::timer::timers_of;
@@ -161,8 +161,18 @@ impl KeyCheck {
             survey.update(&*self.backend.changelogs, &reader, self.clock.monotonic()).await;
         }
         if let Some((flows, group)) = &self.offsets {
+            let is_by_key = |store: &[u8]| {
+                let keys: HashSet<&[u8]> = keys().collect();
+                keys_of(&call.changes).any(|(name, key)| name == store && keys.contains(&key[..]))
+            };
             survey
-                .add_state(&*self.backend.changelogs, &reader, (&**flows, group), self.clock.monotonic())
+                .add_state(
+                    &*self.backend.changelogs,
+                    &reader,
+                    (&**flows, group),
+                    is_by_key,
+                    self.clock.monotonic(),
+                )
                 .await;
         }
         let sample = &mut survey.sample;

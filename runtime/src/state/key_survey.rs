@@ -107,11 +107,13 @@ impl KeySurvey {
     }
 
     /// Adds the keys that have state, once. Retention may have deleted their records. `reader` names the changelog.
+    /// `is_by_key` tells if a store is known to have the keys of records.
     pub(super) async fn add_state(
         &mut self,
         changelogs: &dyn Changelogs,
         reader: &Changelog,
         (flows, group): (&dyn Flows, &str),
+        is_by_key: impl Fn(&[u8]) -> bool,
         now: Duration,
     ) {
         if self.state_due.is_none_or(|due| now < due) {
@@ -145,11 +147,12 @@ impl KeySurvey {
         for (partition, _, keys) in states {
             keys.into_iter().for_each(|(store, key)| stores.entry(store).or_default().push((key, partition)));
         }
-        // A store has the keys of records if one partitioner explains all of them.
-        stores.retain(|_, keys| {
-            Partitioner::ALL
-                .iter()
-                .any(|each| keys.iter().all(|(key, at)| each.partition(key, partitions) == *at))
+        // Another store has the keys of records if one partitioner explains all of them.
+        stores.retain(|store, keys| {
+            is_by_key(store)
+                || Partitioner::ALL
+                    .iter()
+                    .any(|each| keys.iter().all(|(key, at)| each.partition(key, partitions) == *at))
         });
         let Some(keys) = stores.into_values().max_by_key(Vec::len) else { return };
         self.sample.topics.push(SampledTopic::new("the state".into(), partitions, 1));
@@ -203,8 +206,7 @@ impl KeySurvey {
     }
 }
 
-/// Returns the store and the key of each entry that is left after these changes. Windows and joins have their records' keys in
-/// their timers, which count as a store without a name.
+/// Returns the store and the key of each entry that is left after these changes.
 fn keys_of_state(news: &News) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut changes = Changes::default();
     for batch in news.batches() {
@@ -212,17 +214,27 @@ fn keys_of_state(news: &News) -> Vec<(Vec<u8>, Vec<u8>)> {
             break;
         }
     }
-    let split = |whole: &[u8]| {
-        if is_of_host(whole) {
-            return Some((
-                Vec::new(),
-                Timer::of_key(TimerClock::Event, whole).filter(|timer| timer.at > 0)?.key,
-            ));
-        }
-        let mut parts = whole.splitn(2, |byte| *byte == b'/').map(<[u8]>::to_vec);
+    keys_of(&changes).take(STATE_KEYS_MAX).collect()
+}
+
+/// Returns the store of each entry, and what may be the key of its record. Windows and joins have that in their timers, which
+/// count as a store without a name. Entries that begin with `LENGTH:KEY` also count as the store `STORE:`.
+pub(super) fn keys_of(changes: &Changes) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    let cut = |bytes: &[u8], separator| {
+        let mut parts = bytes.splitn(2, |byte| *byte == separator).map(<[u8]>::to_vec);
         parts.next().zip(parts.next())
     };
-    changes.iter().filter_map(|(whole, value)| split(value.and(Some(whole))?)).take(STATE_KEYS_MAX).collect()
+    let split = move |whole: &[u8]| match is_of_host(whole) {
+        true => Some((Vec::new(), Timer::of_key(TimerClock::Event, whole).filter(|timer| timer.at > 0)?.key)),
+        false => cut(whole, b'/'),
+    };
+    let prefix = move |(store, key): &(Vec<u8>, Vec<u8>)| {
+        let (length, rest) = cut(key, b':')?;
+        let length: usize = str::from_utf8(&length).ok()?.parse().ok()?;
+        Some(([store, &b":"[..]].concat(), rest.get(..length)?.to_vec()))
+    };
+    let entries = changes.iter().filter_map(move |(whole, value)| split(value.and(Some(whole))?));
+    entries.flat_map(move |entry| prefix(&entry).into_iter().chain([entry]))
 }
 
 /// Reads on, until the end or until `progress` has about a MiB.
