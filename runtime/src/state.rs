@@ -29,6 +29,7 @@ mod partition;
 mod pool;
 mod prefix_limit;
 mod row_cache;
+mod row_order;
 mod scan;
 mod size;
 mod stage_states;
@@ -49,6 +50,7 @@ pub use millstream_port::{
     TABLE_SEPARATOR, TopicEnds, changelog_topic,
 };
 pub use pool::{MemoryLease, MemoryPool};
+pub use row_order::CopiedRows;
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
 pub use table::{StageTable, TableCopy};
@@ -60,6 +62,7 @@ pub(crate) use entry::Entry;
 pub(crate) use key::check_store;
 pub(crate) use key_check::{KeyCheck, KeysFrom};
 pub(crate) use partition::{PartitionState, SentChanges};
+pub(crate) use row_order::RowOrder;
 pub(crate) use stage_states::StageStates;
 pub(crate) use timer::{TIMER_CALLS_MAX, TIMERS_MAX, Timer, TimerClock, timer_batch, timers_of};
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use millstream_description::{Groups, Keys, Takes};
+use millstream_description::{Groups, Keys, Kind, Takes};
 
 use super::plan::writes;
 use super::spec::{PipelineSpec, Repartition, StageDefinition};
 use crate::stage::{Deletes, KeyUse};
+use crate::state::CopiedRows;
 
 /// The most records of a call to a plugin that reads state or runs a pattern for each record.
 pub(super) const SLOW_RECORDS_MAX: usize = 256;
@@ -26,6 +27,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
             || matches!(plugin.groups, Some(Groups::Equal(_)));
     }
     keys.feeds_copy = stage.reading.stated.is_none() && feeds_copy(spec, stage, &mut BTreeSet::new());
+    keys.copied_rows = copied_rows(spec, stage, &mut BTreeSet::new()).filter(|_| keys.is_planned);
     keys.deleting_plugins = match stage.reading.is_regrouped {
         true if keys.broadcasts => stage.plugins.len(),
         // The others get the results of the first one.
@@ -49,4 +51,24 @@ fn feeds_copy<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition, seen: &mut 
     !part.reading.is_regrouped
         && seen.insert(&part.name)
         && readers.any(|reader| feeds_copy(spec, reader, seen))
+}
+
+/// Returns the records of a part's input that pass no state, and then replace rows in a sink.
+fn copied_rows<'a>(
+    spec: &'a PipelineSpec,
+    part: &'a StageDefinition,
+    seen: &mut BTreeSet<&'a str>,
+) -> Option<CopiedRows> {
+    let has_state = part.descriptions().any(|plugin| plugin.has_state && plugin.looks_up.is_none());
+    if has_state || !seen.insert(&part.name) {
+        return None;
+    }
+    let readers =
+        spec.stages.iter().filter(|reader| reader.from.iter().any(|(topic, _)| writes(part, topic)));
+    match (part.reading.stated, part.runner.and(part.descriptions().next()).map(|sink| sink.takes)) {
+        (Some(Kind::Events), _) => None,
+        (Some(_), _) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
+        (_, Some(Takes::MarkedRows)) => Some(CopiedRows::Captured),
+        _ => readers.filter_map(|reader| copied_rows(spec, reader, seen)).max(),
+    }
 }

@@ -170,7 +170,7 @@ fn runner(required: &[&str]) -> Value {
     });
     if required.contains(&"from") {
         let stage = stage();
-        for key in ["from", "group", "parallelism", "on_error"] {
+        for key in ["from", "read", "group", "parallelism", "on_error"] {
             runner["properties"][key] = stage["properties"][key].clone();
         }
     } else {

@@ -15,7 +15,7 @@ use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
 use crate::partitioner::Partitioner;
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
-use crate::state::{KeyCheck, KeysFrom, StageTable, StateBackend};
+use crate::state::{CopiedRows, KeyCheck, KeysFrom, StageTable, StateBackend};
 use crate::time::StageTime;
 
 /// The most topics that a stage may read, and the most that it may write.
@@ -178,6 +178,8 @@ pub struct KeyUse {
     pub deleting_plugins: usize,
     /// True if a sink would delete such a row, too, although the file does not ask for that.
     pub feeds_copy: bool,
+    /// The records of its input that must reach a sink in the order of their keys.
+    pub copied_rows: Option<CopiedRows>,
 }
 
 /// The handling of the rows of a table that a plugin drops.

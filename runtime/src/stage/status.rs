@@ -25,7 +25,7 @@ use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginLog,
     PluginLogs, PluginMetrics, PluginUsage,
 };
-use crate::state::{KeyCheck, StageStates, StateBackend};
+use crate::state::{KeyCheck, RowOrder, StageStates, StateBackend};
 
 /// The state of a stage.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,6 +156,7 @@ pub(crate) struct StageShared {
     pub(crate) event_time: Option<EventTime>,
     /// Set together with `states`.
     pub(crate) key_check: Option<Arc<KeyCheck>>,
+    pub(crate) row_order: Option<Arc<RowOrder>>,
     status: Mutex<MutableStatus>,
     warnings: Warnings,
     pub(crate) reports: Reports,
@@ -216,6 +217,7 @@ impl StageShared {
             states: None,
             event_time: None,
             key_check: None,
+            row_order: None,
             status: Mutex::new(status),
             warnings: Warnings::default(),
             reports: Reports::default(),
@@ -224,6 +226,8 @@ impl StageShared {
 
     /// Lets the stage keep state, if one of its plugins does so.
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
+        let order = |rows| Arc::new(RowOrder::new(backend.clone(), self.spec.changelog(), rows));
+        self.row_order = self.spec.keys.copied_rows.map(order);
         if self.spec.has_state() {
             let mut check = self.spec.key_check(backend, &self.clock);
             check.offsets =

@@ -276,6 +276,6 @@ fn describe(key: &[u8], partition: i32, topic: &str, partitions: i32) -> String 
     format!("partition {partition} of {topic}{by}")
 }
 
-fn shown(key: &[u8]) -> String {
+pub(super) fn shown(key: &[u8]) -> String {
     String::from_utf8_lossy(&key[..key.len().min(SHOWN_BYTES_MAX)]).into_owned()
 }

@@ -26,7 +26,7 @@ const STATE_KEYS_MAX: usize = 16_384;
 /// Partitions that are read at the same time.
 const READS_MAX: usize = 8;
 /// A stage does not wait longer for partitions that can't be read.
-const READ_TIME_MAX: Duration = Duration::from_secs(5);
+pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(5);
 /// A sample that can't be complete is brought up to date at this interval at most.
 const PARTIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after partitions could not be read, so that a broker that is away does not hold up each batch.

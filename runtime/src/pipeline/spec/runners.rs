@@ -46,10 +46,12 @@ pub(super) fn runner(
     let mut fields = Fields::of(node, &what, problems)?;
     let plugins = plugin_uses(&mut fields, &what, problems);
     let was = super::renames::was(&mut fields, pipeline, problems);
+    let mut reading = super::Reading::default();
     let (from, group, parallelism) = match kind {
         RunnerKind::Source => (Vec::new(), None, None),
         RunnerKind::Sink => {
             let from = topics_of(&mut fields, "from", &what, problems);
+            reading.stated = super::planning::kind(&mut fields, "read", problems);
             let group = fields.string("group", problems);
             (from, group, fields.number("parallelism", 1, PARALLELISM_MAX.into(), problems))
         }
@@ -91,7 +93,7 @@ pub(super) fn runner(
         inline: None,
         runner: Some(kind),
         repartition: None,
-        reading: super::Reading::default(),
+        reading,
         from,
         plugins,
         tables: Vec::new(),

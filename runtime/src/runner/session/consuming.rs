@@ -87,6 +87,7 @@ impl Session {
                     }
                 };
             if records > 0 {
+                self.check_order(&batches).await?;
                 self.poison.polled(&batches, now);
                 self.counts.records_in += records;
                 self.counts.batches_in += batches.len() as u64;
@@ -119,6 +120,18 @@ impl Session {
                 return Ok(Vec::new());
             }
         }
+    }
+
+    async fn check_order(&mut self, batches: &[InputBatch]) -> Result<()> {
+        let Some(order) = self.shared.row_order.clone() else { return Ok(()) };
+        for batch in batches {
+            if let Err(reason) = order.check(batch).await {
+                // Their offsets must not be committed.
+                self.forget_input();
+                return Err(self.fail(StageFailure::without_batch("input", &reason)));
+            }
+        }
+        Ok(())
     }
 
     async fn ask_polled(&mut self, max_wait: Duration) -> Result<Polled> {

@@ -288,6 +288,9 @@ impl BatchProcessor {
             self.note_plain_batch();
         }
         let first = position.max(input.base_offset);
+        if let Some(order) = &self.shared.row_order {
+            order.check(&input).await.map_err(|reason| self.failure("input", &reason, fetched, first))?;
+        }
         let Some(records_max) = self.shared.spec.keys.call_records_max.filter(|max| input.len() > *max)
         else {
             return self
