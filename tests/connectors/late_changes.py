@@ -1,0 +1,186 @@
+"""Inputs that change their kind, their partitions or their partitioner, and views that reject records."""
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from captured import Captured, Row
+from checks import IS_GATE, equal, eventually, run_tests
+from joins import PAST, builtin, kept, produce, values
+from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
+from node import Node
+from platforms import Cluster, Workers
+from servers import Postgres
+from stage_edges import send
+from table_edges import TABLE, change, expect
+
+
+def test_a_view_stops_only_the_parts_that_ask_for_it(node: Node) -> None:
+    def reader(name: str, part: str, **more: str) -> Row:
+        return {"pipeline": name, "topics": {name: {}}, "stages": {part: {"from": "v", "to": name} | more}}
+
+    view = builtin("filter", field="g", gte=0) | {"from": "v.in", "budget_ms": 9000}
+    node.apply({"pipeline": "v", "topics": {"v.in": {"partitions": 1}}, "views": {"v": view}})
+    node.apply(reader("a-b", "c"))
+    node.apply(reader("a", "b-c", on_error="skip"))
+    workers = Workers()
+    workers.bootstrap = node.bootstrap
+    workers.file = workers.write(reader("w", "s"))
+    try:
+        workers.start_worker(workers.admin)
+        node.run("produce", "-t", "v.in", "--key-separator", "=", stdin='1=broken\n2={"g":7}\n')
+        eventually(lambda: "on_error: skip" in (workers.directory / "log-0").read_text(), "the worker stops")
+    finally:
+        Node.__exit__(workers)
+    expect(node, "a", {"2": {"g": 7}})
+    expect_failure(node, "a-b", "on_error: skip")
+    equal([], node.records("a-b") + node.records("w"))
+
+
+def test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table(node: Node) -> None:
+    copy = pipeline("f.copy", "f", builtin("filter", field="n", lte=1))
+    copy["topics"]["f.copy"] = TABLE
+    node.apply(copy)
+    node.apply(pipeline("f", "f.in", BY_GROUP))
+    produce(node, "f.in", enumerate({"g": g} for g in (1, 1, 2)))
+    expect_failure(node, "f.copy", "does not delete the rows")
+    node.apply(copy)
+    expect(node, "f.copy", {"2": {"g": 2, "n": 1}})
+
+
+def test_totals_on_captured_events_stop_at_a_dropped_change(node: Node) -> None:
+    rows = "CREATE TABLE t (id int PRIMARY KEY, x int); INSERT INTO t VALUES (1, 1), (2, 0)"
+    with Postgres() as server, Captured(node, server, rows) as shop:
+        node.secret("postgres", server.PASSWORD)
+        shop.start("t")
+        file = pipeline("e", shop.topic_of("t"), {"plugins": [builtin("filter", field="after.x", gte=1), COUNT]})
+        stage = file["stages"]["s"]
+        node.apply(file | {"stages": {"s": stage | {"read": "events"}}})
+        expect(node, "e", {"[]": {"n": 1}})
+        node.apply(file)
+        shop.sql("INSERT INTO t VALUES (3, 0), (4, 1)")
+        expect(node, "e", {"[]": {"n": 2}})
+        shop.sql("UPDATE t SET x = 0 WHERE id = 1")
+        expect_failure(node, "e", "has dropped a change")
+        node.apply(file | {"stages": {"s": stage | {"read": "table"}}})
+        reset(node, "e")
+        expect(node, "e", {"[]": {"n": 1}})
+
+
+def test_a_copy_stops_at_a_row_that_was_overtaken(node: Node) -> None:
+    def write(n: int) -> None:
+        produce(node, "o.in", [(key, {"id": key, "n": n}) for key in range(20)])
+        for table in ("direct", "staged"):
+            eventually(lambda of=table: server.sql(f"SELECT sum(n) FROM {of}", "o") == str(20 * n), table)
+
+    with Postgres() as server:
+        node.secret("postgres", server.PASSWORD)
+        server.sql("CREATE DATABASE o")
+        plugins = {"rows": {"file": "builtin:postgres", "grants": server.grants()}}
+        file = pipeline("o", "o.in", {}) | {"plugins": plugins, "topics": {"o.in": kept(2), "o": kept(1)}, "sinks": {}}
+        for table, topic in (("direct", "o.in"), ("staged", "o")):
+            server.sql(f"CREATE TABLE {table} (id int PRIMARY KEY, n int)", "o")
+            config = {"connection": server.connection("o"), "table": table, "key": ["id"]}
+            file["sinks"][table] = {"from": topic, "plugin": "rows", "config": config}
+        node.apply(file)
+        write(1)
+        eventually(lambda: node.attempt("topic", "alter", "o.in", "--partitions", "3").returncode == 0, "it grows")
+        write(2)
+        reset(node, "o")
+        eventually(lambda: sum("has a later record" in str(of) for of in stages(node, "o")) == 2, "both stop")
+        equal("40|40", server.sql("SELECT sum(direct.n), sum(staged.n) FROM direct JOIN staged USING (id)", "o"))
+        file["topics"]["o.in"] = kept(3)
+        file["sinks"]["direct"]["read"] = file["stages"]["s"]["read"] = "events"
+        node.apply(file)
+        eventually(lambda: all(of["state"] == "running" and of["lag"] == 0 for of in stages(node, "o")), "all is read")
+        node.run("pipeline", "delete", "o")
+
+
+def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) -> None:
+    def ask(partition: int) -> None:
+        producer = Producer({"bootstrap.servers": node.bootstrap})
+        producer.produce("ask", "{}", str(partition), partition)
+        assert producer.flush(120) == 0
+
+    with Cluster() as node:
+        stage = builtin("enrich", table="c") | {"tables": {"c": {"topic": "rows", "partitioned": True}}}
+        rows = {"partitions": 3, "config": {"cleanup.policy": "compact", "retention.ms": "-1"}}
+        node.apply(pipeline("t", "ask", stage) | {"topics": {"rows": rows, "ask": kept(3), "t": kept(3)}})
+        for partition in range(3):
+            change(node, "rows", partition, str(partition), 0)
+            ask(partition)
+        eventually(lambda: [bool(of["c"]) for of in values(node, "t")] == [True] * 3, "all are found")
+        eventually(lambda: [of["partitions"] for of in stages(node, "t")[0]["tables"]] == [1] * 3, "each has one")
+        node.request("POST", "topics/rows/settings", {"settings": {"cleanup.policy": "delete"}})
+        eventually(lambda: change(node, "rows", 0, None, 1) or len(node.records("rows")) > 3, "the TRUNCATE is stored")
+        ask(1)
+        expect_failure(node, "t", "has a TRUNCATE, which the look-ups")
+        equal(3, len(node.records("t")))
+
+
+def test_the_state_shows_chosen_partitions_and_the_keys_of_versions(_: Node) -> None:
+    def place(topic: str, shift: int) -> None:
+        producer = Producer({"bootstrap.servers": node.bootstrap})
+        for key in range(12):
+            producer.produce(topic, "{}", str(key), (key + shift) % 3, timestamp=PAST)
+        assert producer.flush(120) == 0
+
+    count = builtin("aggregate", values={"n": "count"})
+    join = builtin("join", topics=["paid", "rates"], as_of="rates") | {"from": ["paid", "rates"], "to": "join"}
+    with Node() as node:
+        for name in ("moved", "same"):
+            node.apply(pipeline(name, f"{name}.in", count) | {"topics": {f"{name}.in": kept(3), name: {}}})
+            place(f"{name}.in", 0)
+            expect(node, name, {str(key): {"n": 1} for key in range(12)})
+        topics = dict.fromkeys(["paid", "rates", "join"], kept(3))
+        node.apply({"pipeline": "join", "topics": topics, "stages": {"s": join}})
+        send(node, "rates", range(12), "consistent")
+        node.run("pipeline", "flush", "join")
+        admin = AdminClient({"bootstrap.servers": node.bootstrap})
+        ends = [TopicPartition(name, at, -1) for name in ("moved.in", "same.in", "rates") for at in range(3)]
+        for deleted in admin.delete_records(ends).values():
+            deleted.result()
+        del admin
+        node.stop()
+        node.start()
+        place("moved.in", 1)
+        place("same.in", 0)
+        send(node, "paid", range(12), "murmur2")
+        expect(node, "same", {str(key): {"n": 2} for key in range(12)})
+        expect_failure(node, "moved", "of the state")
+        expect_failure(node, "join", "of the state")
+
+
+def test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group(_: Node) -> None:
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    group = "millstream-dlq-replay.dead"
+    replay = ["dlq", "replay", "dead", "--partition", "0"]
+    with Node({"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as node:
+        node.run("topic", "create", "dead")
+        other = Consumer({"bootstrap.servers": node.bootstrap, "group.id": group, "heartbeat.interval.ms": 40000})
+        other.subscribe(["dead"])
+        eventually(lambda: other.poll(0.1) or other.assignment(), "the group has a member")
+        node.run("acl", "add", "--allow-principal", "User:other", "--group", group)
+        assert "not authorized" in node.attempt("dlq", "replay", "dead").stderr
+        assert "is running" in node.attempt(*replay).stderr
+        other.close()
+        eventually(lambda: node.attempt(*replay).returncode == 0, "the member's session ends")
+
+
+def main() -> None:
+    tests = [
+        test_a_view_stops_only_the_parts_that_ask_for_it,
+        test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table,
+    ]
+    slow = [
+        test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group,
+        test_totals_on_captured_events_stop_at_a_dropped_change,
+        test_a_copy_stops_at_a_row_that_was_overtaken,
+        test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker,
+        test_the_state_shows_chosen_partitions_and_the_keys_of_versions,
+    ]
+    with Node() as node:
+        run_tests(tests if IS_GATE else tests + slow, node)
+
+
+if __name__ == "__main__":
+    main()
