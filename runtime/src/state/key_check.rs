@@ -135,6 +135,16 @@ impl KeyCheck {
             }
             self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");
         }
+        self.check_input(input, call, &reader, partitions).await
+    }
+
+    async fn check_input(
+        &self,
+        input: &InputBatch,
+        call: &StateChanges,
+        reader: &Changelog,
+        partitions: i32,
+    ) -> Result<(), String> {
         let Some(topic) = self.inputs.iter().position(|topic| *topic == input.topic) else { return Ok(()) };
         // An input with another number of partitions stops the stage with another remedy.
         let is_resized = || self.backend.placement.partitions(&input.topic) != Some(partitions);
@@ -158,7 +168,7 @@ impl KeyCheck {
             return Ok(());
         };
         if self.keys_from == KeysFrom::Producers {
-            survey.update(&*self.backend.changelogs, &reader, self.clock.monotonic()).await;
+            survey.update(&*self.backend.changelogs, reader, self.clock.monotonic()).await;
         }
         if let Some((flows, group)) = &self.offsets {
             let is_by_key = |store: &[u8]| {
@@ -168,7 +178,7 @@ impl KeyCheck {
             survey
                 .add_state(
                     &*self.backend.changelogs,
-                    &reader,
+                    reader,
                     (&**flows, group),
                     is_by_key,
                     self.clock.monotonic(),
