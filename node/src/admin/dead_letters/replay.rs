@@ -61,7 +61,7 @@ impl Replay<'_> {
         let member = match &group {
             _ if request.dry_run => None,
             Some(group) => Some(group.lock(name).await?),
-            // A replay with a filter needs no right to the group. Only another Kafka can deny it to the node.
+            // A replay with a filter needs no right to the group. Only a Deny or another Kafka keeps the node out.
             None => match ReplayGroup::new(Arc::clone(&access.as_node), name).lock(name).await {
                 Err(Refused(StatusCode::FORBIDDEN, _)) => None,
                 locked => Some(locked?),
