@@ -2,15 +2,15 @@
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
+from stage_edges import send
 
 from captured import Captured, Row
 from checks import IS_GATE, equal, eventually, run_tests
 from joins import PAST, builtin, kept, produce, values
-from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
 from node import Node
 from platforms import Cluster, Workers
 from servers import Postgres
-from stage_edges import send
 from table_edges import TABLE, change, expect
 
 

@@ -23,8 +23,14 @@ fn lack_of_room(fixture: &Fixture, entries: &[(&str, Option<&str>)]) -> Option<S
 async fn the_unsaved_changes_of_all_partitions_stay_within_their_share() {
     let fixture = with_budget().await;
     fixture.cluster.create_topic("__state.p.many", PARTITIONS as usize);
-    let states =
-        Fixture::states(&fixture.cluster, &fixture.stores, &fixture.clock).stored_in("__state.p.many");
+    let cluster = Arc::new(fixture.cluster.clone());
+    let backend = StateBackend {
+        changelogs: cluster.clone(),
+        stores: Arc::new(fixture.stores.clone()),
+        placement: cluster,
+    };
+    let changelog = Changelog { topic: "__state.p.many".into(), ..stage_changelog() };
+    let states = StageStates::new(backend, fixture.clock.clone(), changelog, Vec::new());
     let (budget, value) = (&fixture.stores.budget, "x".repeat(10_000));
     for partition in 0..PARTITIONS {
         states.open(partition, positions()).await.unwrap();
