@@ -2,8 +2,9 @@
 //! runtime does not compile until it is handled here.
 
 use millstream_api::error::FileProblem;
-use millstream_api::logs;
 use millstream_api::name_of;
+use millstream_api::{logs, plugins};
+use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{Place, Problem};
 use millstream_runtime::plugin::{LineOrigin, LogLine};
 
@@ -17,6 +18,12 @@ pub fn problems(problems: impl IntoIterator<Item = Problem>) -> Vec<FileProblem>
         remedy,
     };
     problems.into_iter().map(convert).collect()
+}
+
+pub fn grants(Grants { secrets, files, read, write, http, tcp, subjects }: Grants) -> plugins::Grants {
+    let http = http.iter().map(ToString::to_string).collect();
+    let tcp = tcp.iter().map(ToString::to_string).collect();
+    plugins::Grants { secrets, files, read, write, http, tcp, subjects }
 }
 
 pub(crate) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {

@@ -3,11 +3,12 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::Response;
+use millstream_api::name_of;
 use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest,
 };
-use millstream_pipelines::Versions;
+use millstream_pipelines::{Version, Versions, WaitingVersion, to_api};
 use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
 
@@ -98,9 +99,54 @@ pub(super) async fn promote(
 }
 
 fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {
-    // The stored form has the same JSON, with stricter types.
-    let listed = serde_json::to_value(all).and_then(serde_json::from_value);
-    ListedPlugin { principal, ..listed.expect("the stored versions have the fields of the listed ones") }
+    let Versions {
+        versions,
+        active,
+        active_since_ms,
+        previous,
+        canary,
+        granted,
+        waiting,
+        rejections,
+        watched_by,
+        watched,
+        shipped,
+        numbered,
+    } = all;
+    let waiting = waiting.map(|WaitingVersion { version, needs, partitions }| plugins::WaitingVersion {
+        version: listed_version(version),
+        needs: needs.into_iter().map(name_of).collect(),
+        partitions,
+    });
+    ListedPlugin {
+        principal,
+        versions: versions.into_iter().map(listed_version).collect(),
+        active,
+        active_since_ms,
+        previous,
+        canary: canary.map(|of| plugins::CanaryVersion { version: of.version, partitions: of.partitions }),
+        granted: granted.map(to_api::grants),
+        waiting,
+        rejections: rejections.into(),
+        watched_by,
+        watched,
+        shipped,
+        numbered,
+    }
+}
+
+fn listed_version(version: Version) -> plugins::Version {
+    let Version { number, sha256, config, limits, grants, deployed_ms, taken_back } = version;
+    let limits = serde_json::to_value(limits).and_then(serde_json::from_value);
+    plugins::Version {
+        number,
+        sha256,
+        config,
+        limits: limits.expect("limits are an object of numbers"),
+        grants: to_api::grants(grants),
+        deployed_ms,
+        taken_back: taken_back.map(|of| plugins::Rollback { at_ms: of.at_ms, reason: of.reason }),
+    }
 }
 
 fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
