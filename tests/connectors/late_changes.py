@@ -89,7 +89,7 @@ def test_a_copy_stops_at_a_row_that_was_overtaken(node: Node) -> None:
         eventually(lambda: sum("has a later record" in str(of) for of in stages(node, "o")) == 2, "both stop")
         equal("40|40", server.sql("SELECT sum(direct.n), sum(staged.n) FROM direct JOIN staged USING (id)", "o"))
         file["topics"]["o.in"] = kept(3)
-        file["sinks"]["direct"]["read"] = file["stages"]["s"]["read"] = "events"
+        file["sinks"]["direct"]["read"] = file["sinks"]["staged"]["read"] = "events"
         node.apply(file)
         eventually(lambda: all(of["state"] == "running" and of["lag"] == 0 for of in stages(node, "o")), "all is read")
         node.run("pipeline", "delete", "o")

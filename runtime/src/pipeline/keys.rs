@@ -67,7 +67,7 @@ fn copied_rows<'a>(
         spec.stages.iter().filter(|reader| reader.from.iter().any(|(topic, _)| writes(part, topic)));
     match (part.reading.stated, part.runner.and(part.descriptions().next()).map(|sink| sink.takes)) {
         (Some(Kind::Events), _) => None,
-        (Some(_), _) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
+        (Some(_), Some(_)) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
         (_, Some(Takes::MarkedRows)) => Some(CopiedRows::Captured),
         _ => readers.filter_map(|reader| copied_rows(spec, reader, seen)).max(),
     }

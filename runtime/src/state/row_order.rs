@@ -69,7 +69,6 @@ impl RowOrder {
                 displaced.push((key, record.timestamp));
             }
         }
-        let mut is_complete = true;
         // The last partition tells most about the partitioner.
         for other in (0..partitions).rev().filter(|other| other != partition) {
             displaced.retain(|(key, _)| known.displacing(key, *partition) > 0);
@@ -77,23 +76,20 @@ impl RowOrder {
                 return Ok(());
             }
             let of = Changelog { topic: Arc::clone(topic), partition: other, ..self.reader.clone() };
-            is_complete &= known.read(&self.backend, &of).await;
+            known.read(&self.backend, &of).await;
         }
-        let have_moved = known.progress.get(&(partitions - 1)).is_some_and(|last| last.next_offset > 0);
         for (key, at) in displaced {
-            let displacing = known.displacing(key, *partition);
-            let has = match known.latest.get(&known.latest.hasher().hash_one(key)) {
-                _ if displacing == 0 => continue,
-                Some((latest, other)) if *latest >= at && other != partition => "has",
-                _ if !is_complete && have_moved && displacing == known.partitioners.len() => "may have",
-                _ => continue,
-            };
-            return Err(format!(
-                "an older row could overwrite a newer one: {topic} has got more partitions, and key {:?} of partition \
-                 {partition} {has} a later record in another one; fill an empty copy from a new topic, or write \
-                 \"read: events\" in this part if the order does not matter",
-                shown(key)
-            ));
+            let latest = known.latest.get(&known.latest.hasher().hash_one(key));
+            if latest.is_some_and(|(latest, other)| *latest >= at && other != partition)
+                && known.displacing(key, *partition) > 0
+            {
+                return Err(format!(
+                    "an older row could overwrite a newer one: {topic} has got more partitions, and key {:?} of partition \
+                     {partition} has a later record in another one; fill an empty copy from a new topic, or write \
+                     \"read: events\" in the sink if the order does not matter",
+                    shown(key)
+                ));
+            }
         }
         Ok(())
     }
@@ -112,16 +108,16 @@ impl KnownKeys {
         moving
     }
 
-    /// Returns true if all keys of the partition are known then.
-    async fn read(&mut self, backend: &StateBackend, of: &Changelog) -> bool {
+    /// Adds the keys at the beginning of a partition. After an error, the next batch tries again.
+    async fn read(&mut self, backend: &StateBackend, of: &Changelog) {
         let progress = self.progress.get(&of.partition).cloned().unwrap_or_default();
         let news = match tokio::time::timeout(READ_TIME_MAX, read(&*backend.changelogs, of, progress)).await {
             Ok(Ok(news)) => news,
             Ok(Err(StateError::Damaged(_))) => {
                 *self = Self::default();
-                return false;
+                return;
             }
-            _ => return false,
+            _ => return,
         };
         news.for_each(|record, at| {
             let Some(key) = record.key.filter(|_| self.latest.len() < KEYS_MAX) else { return };
@@ -130,6 +126,5 @@ impl KnownKeys {
             *latest = (at, of.partition).max(*latest);
         });
         self.progress.insert(of.partition, news.progress);
-        news.is_complete && self.latest.len() < KEYS_MAX
     }
 }
