@@ -174,7 +174,10 @@ impl Tables {
             while !is_complete && !is_found {
                 progress.bytes = 0;
                 let news = read(changelogs, &copy_of(table, partition, stage), progress.clone()).await;
-                let news = news.inspect_err(|_| *progress = Progress::default())?;
+                if matches!(news, Err(StateError::Damaged(_))) {
+                    *progress = Progress::default();
+                }
+                let news = news?;
                 news.for_each(|record, _| {
                     let mark = || record.headers.clone().last_of(CHANGE_HEADER.as_bytes())?.value;
                     is_found |= record.key.is_none() && table_rows::is_truncate(mark(), record.value);
