@@ -219,6 +219,11 @@ impl<'a> Planner<'a> {
             if may_drop(plugin) && deletes == Deletes::Ignored {
                 edge = self.without_deletes(part, at, &who, edge);
             }
+            if may_drop(plugin) && deletes == Deletes::Refused {
+                let message =
+                    format!("{who} stops if it drops a change, because the totals behind it read events");
+                self.problems.warning(used.place, message, Some("choose \"read\" in their stage".to_owned()));
+            }
             plan.deletes.push(deletes);
             let repeats_rows = makes_events_of_changes(part, plugin, &edge) && !edge.is_marked;
             edge = edge.after(plugin, &who);
