@@ -149,12 +149,12 @@ fn show(
         output.flush()?;
     }
     let connection = Connection::plain(&address);
-    let watch = Stopwatch::start();
     let errors = follow(&connection, OUTPUT_TOPIC)?;
     let minutes = follow(&connection, MINUTES_TOPIC)?;
     let hours = follow(&connection, HOURS_TOPIC)?;
     // The followers see all results that come after this.
     let before = counts(&parts.queries.stages());
+    let watch = Stopwatch::start();
     let sent = send_lines(&connection, INPUT_TOPIC, args.input.as_deref(), SAMPLE, interrupt)?;
     let mut report = Report::new(output.json());
     let mut seconds = None;
