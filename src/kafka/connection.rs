@@ -236,7 +236,7 @@ impl<T: Send + Sync> ClientContext for LogToTracing<T> {
 
 impl ConsumerContext for LogToTracing {}
 
-/// Logs a line as [`LogToTracing`] does. Other client contexts use this, too.
+/// Logs a line as [`LogToTracing`] does.
 fn log_to_tracing(level: RDKafkaLogLevel, facility: &str, line: &str) {
     match level {
         RDKafkaLogLevel::Emerg

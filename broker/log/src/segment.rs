@@ -275,8 +275,6 @@ impl Segment {
     }
 
     fn shared(&self) -> RwLockReadGuard<'_, SegmentFile> {
-        // If redb panics during a read, the panic is caught and reported. It can't break an invariant that this lock
-        // protects.
         self.file.read()
     }
 }

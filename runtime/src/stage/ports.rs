@@ -1,4 +1,4 @@
-//! The ports of stages: their requests, ports as trait objects, and a cluster in memory.
+//! The ports of stages: their requests, and a cluster in memory.
 
 pub mod memory;
 mod request;
