@@ -59,10 +59,7 @@ impl Deleter {
             let (key, value, mut headers) = input.fields(record).fields();
             let is_outdated = self.gets_results && *is_rejected && key.is_some();
             if is_outdated && !is_checked {
-                let rejected = out.rejected.iter().find(|of| of.index == index).map_or("", |of| &of.reason);
-                return Err(format!(
-                    "it has rejected a result ({rejected}), so later totals would keep the earlier one: give the plugin a stage of its own"
-                ));
+                return Err(rejected_result(out, index));
             }
             if self.deletes == Deletes::Converted && (key.is_some() || !*is_rejected) {
                 out.outputs.extend(own);
@@ -103,17 +100,22 @@ impl Deleter {
                 let body = Some(put_tombstone(input.fields(record), &mut out.payload)?);
                 out.outputs.push(OutputRecord { body, ..unchanged });
             }
-            for body in out.outputs[first..].iter_mut().filter_map(|output| output.body.as_mut()) {
-                if let Some(table) = value.filter(|_| mark.is_none()).and_then(table_in_envelope) {
-                    *body = with_table(*body, &table, &mut out.payload);
-                }
-            }
+            name_table(value.filter(|_| mark.is_none()), out, first);
         }
         out.rejected.retain(|rejected| is_rejected[rejected.index as usize]);
         if self.has_changed_keys && (is_checked || self.has_dropped) {
             return Err(failure("has changed the key of a row"));
         }
         Ok(())
+    }
+}
+
+/// Gives the outputs from `first` on the name of their envelope's table.
+fn name_table(envelope: Option<&[u8]>, out: &mut Transformed, first: usize) {
+    for body in out.outputs[first..].iter_mut().filter_map(|output| output.body.as_mut()) {
+        if let Some(table) = envelope.and_then(table_in_envelope) {
+            *body = with_table(*body, &table, &mut out.payload);
+        }
     }
 }
 
@@ -167,5 +169,12 @@ fn failure(what: &str) -> String {
     format!(
         "it reads a table and {what}, so the results behind it would be wrong: write at most one record with the key of \
          each row, or add `read: events` to the stage if no row ever changes"
+    )
+}
+
+fn rejected_result(out: &Transformed, index: u32) -> String {
+    let reason = out.rejected.iter().find(|of| of.index == index).map_or("", |of| &of.reason);
+    format!(
+        "it has rejected a result ({reason}), so later totals would keep the earlier one: give the plugin a stage of its own"
     )
 }
