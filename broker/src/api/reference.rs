@@ -136,6 +136,8 @@ const NOTES: &str = "\n## Notes\n\n\
       failed, the fetch gets INVALID_RECORD at once. Produce, DeleteTopics, DeleteRecords, CreatePartitions and \
       changes of configurations are refused with INVALID_TOPIC_EXCEPTION. A topic that has views can't be deleted \
       (POLICY_VIOLATION).\n\
+    - A **Fetch** whose first partition has the `log_start_offset` -27 gets INVALID_RECORD where a \
+      [view](plugins/ingests-and-views.md#views) without `on_error` would skip a rejected record. Pipelines send that.\n\
     - **Fetch** leaves out a batch that has no record at the requested offset or behind it, because a plugin or \
       compaction has dropped its last records. If no other batch has a record, the response has a transaction marker \
       at their last offset, which every client skips. librdkafka would take batches without records for a response \
