@@ -81,6 +81,18 @@ struct Group {
     written: Vec<u64>,
     /// The place of the last rank, if all are taken.
     last: Option<Vec<u8>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pass: Option<Pass>,
+}
+
+/// A pass over the ranks of a group that has too many bytes for one call.
+#[derive(Clone, Serialize, Deserialize)]
+struct Pass {
+    ranks: usize,
+    /// The key in `sorted` at which it continues.
+    next: Vec<u8>,
+    /// True if rows have changed meanwhile. It still goes to the end, so that a busy first row does not hold up the last one.
+    must_repeat: bool,
 }
 
 #[millstream_sdk::describe]
@@ -199,8 +211,13 @@ impl Top {
 
     /// Marks a group as outdated and returns true, unless the place is behind its last rank.
     fn touch(&mut self, group: &str, place: &[u8], at: i64) -> Result<bool> {
-        if self.groups.get(group)?.and_then(|group| group.last).is_some_and(|last| *last < *place) {
+        let mut known = self.groups.get(group)?.unwrap_or_default();
+        if known.last.as_ref().is_some_and(|last| **last < *place) {
             return Ok(false);
+        }
+        if let Some(pass) = known.pass.as_mut().filter(|pass| !pass.must_repeat) {
+            pass.must_repeat = true;
+            self.groups.put(group, known)?;
         }
         self.outdated.put(group, at)?;
         continue_at_once(&mut self.timers, WORK).map(|()| true)
@@ -211,34 +228,44 @@ impl Top {
         for (key, at) in self.truncates.next_rows(&self.rows, &mut self.timers, |row| row.origin)? {
             self.delete(&key, at)?;
         }
-        let mut rows = 0;
+        let (mut rows, mut bytes) = (0, 0);
         for (name, at) in self.outdated.scan("")?.take(STEP_ROWS).collect::<Result<Vec<_>>>()? {
             continue_at_once(&mut self.timers, WORK)?;
-            if rows >= STEP_ROWS || out.bytes() >= STEP_BYTES {
+            if rows >= STEP_ROWS || bytes >= STEP_BYTES {
                 break;
             }
-            rows += self.limit + self.write_ranks(&name, (timer, at), out)?;
+            rows += self.limit + self.write_ranks(&name, (timer, at), &mut bytes, out)?;
         }
         Ok(())
     }
 
     /// Writes the ranks of a group that have changed, and deletes events behind them. Returns the number of these.
+    /// `bytes` counts those that the call has read.
     fn write_ranks(
         &mut self,
         name: &[u8],
         (timer, at): (&Record<'_>, i64),
+        bytes: &mut usize,
         out: &mut Output<'_>,
     ) -> Result<usize> {
         let (mut group, prefix) = (self.groups.get(name)?.unwrap_or_default(), prefix_of(name));
-        let before = std::mem::take(&mut group.written);
-        let mut entries = self.sorted.scan(&prefix)?.fuse();
-        for rank in 1..=self.limit {
-            if out.bytes() >= STEP_BYTES && group.written.len() == rank - 1 {
+        let before = group.written.clone();
+        let Pass { ranks, next, must_repeat } =
+            group.pass.take().unwrap_or_else(|| Pass { ranks: 0, next: prefix.clone(), must_repeat: false });
+        group.written.truncate(ranks);
+        // A prefix ends with an ASCII character.
+        let mut end = prefix.clone();
+        end[prefix.len() - 1] += 1;
+        let mut entries = self.sorted.range(next, end)?.fuse();
+        for rank in ranks + 1..=self.limit {
+            let (mut place, value) = entries.next().transpose()?.unzip();
+            if let Some(next) = place.take_if(|_| *bytes >= STEP_BYTES) {
                 // The group stays outdated, and the next call continues here.
                 group.written.extend(before.iter().skip(rank - 1));
-                return self.groups.put(name, Group { last: None, ..group }).map(|()| 0);
+                let pass = Some(Pass { ranks: rank - 1, next, must_repeat });
+                return self.groups.put(name, Group { last: None, pass, ..group }).map(|()| 0);
             }
-            let (place, value) = entries.next().transpose()?.unzip();
+            *bytes += value.as_ref().map_or(0, |value| value.len());
             let hash = value.as_ref().map(|value| first_bits(&sha256([&value[..]])));
             group.last = place.map(|place| place[prefix.len()..].to_vec());
             group.written.extend(hash);
@@ -265,7 +292,7 @@ impl Top {
         let behind = entries.take(if group.is_of_table { 0 } else { STEP_ROWS }).map(|entry| Ok(entry?.0));
         let behind = behind.collect::<Result<Vec<_>>>()?;
         behind.iter().try_for_each(|key| self.sorted.delete(key))?;
-        if behind.len() < STEP_ROWS {
+        if behind.len() < STEP_ROWS && !must_repeat {
             self.outdated.delete(name)?;
         }
         self.made_with.count(true, !group.written.is_empty())?;
