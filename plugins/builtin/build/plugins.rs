@@ -26,6 +26,7 @@ const SHARED_SOURCES: &[&str] = &[
     "plugins/path-template",
     "plugins/postgres-client",
     "plugins/server-login",
+    "plugins/table-rows",
     "sdk/csv",
     "sdk/formats",
     "sdk/record/Cargo.toml",
