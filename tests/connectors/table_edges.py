@@ -266,11 +266,13 @@ def test_errors_of_an_access_log_have_the_right_count_or_none(node: Node, _: Pos
     equal(list(range(1, 21)), [error["count"] for error in values(node, "e.alone")])
     equal(["uncounted: give it its own stage"] * 20, [error["count"] for error in values(node, "e.view")])
     expect(node, "e.chain", {"404 /": {"n": 20}})
-    total = {"from": "e.in", "plugins": [errors, builtin("aggregate", values={"n": {"sum": "count"}})], "to": "e.sum"}
-    node.apply({"pipeline": "e-sum", "topics": {"e.sum": {}}, "stages": {"s": total}})
-    expect_stop(node, "uncounted: give it its own stage")
-    equal([], node.records("e.sum"))
-    node.run("pipeline", "delete", "e-sum")
+    for stage in (
+        {"from": "e.in", "plugins": [errors, builtin("aggregate", values={"n": {"sum": "count"}})]},
+        {"from": "e.view"} | builtin("top", order=[{"desc": "count"}], limit=1),
+    ):
+        file = {"pipeline": "e-sum", "topics": {"e.sum": {}}, "stages": {"s": stage | {"to": "e.sum"}}}
+        refused = node.attempt("apply", node.write(file))
+        assert refused.returncode and 'reads "count", but' in refused.stdout + refused.stderr, refused
 
 
 def test_a_number_and_its_text_have_two_keys_in_a_window(node: Node, _: Postgres) -> None:

@@ -23,7 +23,7 @@ const PATH_BYTES_MAX: usize = 512;
 const OTHER: &str = "(other)";
 /// The name of a store, and its only key.
 const PAIRS: &str = "pairs";
-/// A later step rejects a text where it computes. It would leave a null out.
+/// A consumer fails at a text where it computes. It would leave a null out.
 const NO_COUNT: &str = "uncounted: give it its own stage";
 
 /// The pipeline's `config:`.
@@ -107,6 +107,7 @@ fn description(_: Config) -> Result<Description> {
         groups: Some(Groups::Fields(Vec::new())),
         grows_with: Some(Growth::Groups),
         state_is_optional: true,
+        state_sets: Some("count".to_owned()),
         ..Description::default()
     })
 }

@@ -1,9 +1,14 @@
 //! Tells the planner what an aggregate groups by, takes and writes.
 
+use std::collections::BTreeSet;
+
 use millstream_sdk::description::{Description, GroupField, Groups, Growth, Kind, Reads, Takes, Waits};
 use millstream_sdk::{Error, Result, describe};
 
 use crate::config::{Changes, Config, Emit, Function, GroupBy, Plan};
+
+/// A longer list of paths could make the description too large.
+const FIELD_BYTES_MAX: usize = 1024;
 
 #[describe]
 fn description(config: Config) -> Result<Description> {
@@ -13,7 +18,12 @@ fn description(config: Config) -> Result<Description> {
         Some(first) => GroupField::Start { first: first.get(), of: path },
         None => GroupField::Whole(path),
     };
+    let of_groups = by.iter().flatten().map(|group| group.path.as_str());
+    let fields =
+        BTreeSet::from_iter(of_groups.chain(values.values().flat_map(Function::paths)).map(str::to_owned));
+    let fits = fields.iter().map(String::len).sum::<usize>() <= FIELD_BYTES_MAX;
     Ok(Description {
+        fields: fits.then(|| fields.into_iter().collect()),
         groups: Some(by.map_or(Groups::Key, |by| Groups::Fields(by.into_iter().map(field).collect()))),
         takes: match (changes, &window) {
             (Changes::Count, _) => Takes::Changes,

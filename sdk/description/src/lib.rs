@@ -120,6 +120,12 @@ pub struct Description {
     /// True if it also runs where it can't get state, as in a view. Each use of a store fails there, and `groups` is ignored.
     #[serde(skip_serializing_if = "is_default")]
     pub state_is_optional: bool,
+    /// The field of its outputs that it can't compute without its optional state. Plugins that read it are then refused.
+    #[serde(skip_serializing_if = "is_default")]
+    pub state_sets: Option<String>,
+    /// The paths of all fields that it reads, if no other part of a value reaches its outputs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub fields: Option<Vec<String>>,
     /// True if it imports stores or timers. The host sets this itself.
     #[serde(skip_serializing_if = "is_default")]
     pub has_state: bool,

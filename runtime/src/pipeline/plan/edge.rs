@@ -18,6 +18,9 @@ pub(super) struct Edge {
     pub(super) dropped_by: Option<String>,
     /// The same for records of an unknown kind, which a later stage may declare a table.
     pub(super) filtered_by: Option<String>,
+    /// The field that a plugin could not compute, because it has no state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lacks: Option<String>,
     /// The reason for the kind, for messages.
     pub(super) cause: String,
 }
@@ -25,11 +28,15 @@ pub(super) struct Edge {
 impl Edge {
     /// Returns the records of several writers or topics together.
     pub(super) fn merged(edges: Vec<Self>, cause: &str) -> Self {
-        match (&edges[..], edges.iter().filter(|edge| edge.has_changes()).min_by_key(|edge| edge.is_marked)) {
+        let merged = match (
+            &edges[..],
+            edges.iter().filter(|edge| edge.has_changes()).min_by_key(|edge| edge.is_marked),
+        ) {
             ([only], _) => only.clone(),
             (_, Some(changing)) => changing.clone().broken(cause),
             (_, None) => edges.iter().min_by_key(|edge| edge.kind.is_some()).cloned().unwrap_or_default(),
-        }
+        };
+        Self { lacks: edges.into_iter().find_map(|edge| edge.lacks), ..merged }
     }
 
     pub(super) fn is_table(&self) -> bool {
@@ -84,11 +91,8 @@ impl Edge {
             return Self {
                 kind: Some(kind),
                 is_marked: plugin.marks_changes,
-                is_reshaped: false,
-                is_compacted: false,
-                dropped_by: None,
-                filtered_by: None,
                 cause: if kind == Kind::Events { String::new() } else { format!("{who} writes {what}") },
+                ..Self::default()
             };
         }
         match plugin {

@@ -2,9 +2,10 @@
 
 use millstream_description::Description;
 use millstream_port::Delivery;
+use serde_json::Value as Json;
 
 use super::super::problem::Problems;
-use super::super::spec::StageDefinition;
+use super::super::spec::{PluginUse, StageDefinition};
 use crate::batch::Position;
 
 pub(super) fn remove_impossible_state(
@@ -27,5 +28,39 @@ pub(super) fn remove_impossible_state(
             let remedy = "if you need them, give it a stage of its own, with exactly-once delivery";
             problems.warning(used.place, message, Some(remedy.to_owned()));
         }
+    }
+}
+
+/// Refuses a plugin that reads the field which its input `lacks`. Returns the field that its outputs lack.
+pub(super) fn lacking_field(
+    lacks: Option<String>,
+    (used, config): (&PluginUse, &Json),
+    plugin: &Description,
+    problems: &mut Problems,
+) -> Option<String> {
+    let reads = |field: &&String| match &plugin.fields {
+        Some(paths) => names(&paths.clone().into(), field),
+        None => !plugin.keeps_records && names(config, field),
+    };
+    if let Some(field) = lacks.as_ref().filter(reads) {
+        let message =
+            format!("plugin {:?} reads {field:?}, but the plugin that computes it gets no state", used.name);
+        let remedy = "give that plugin a stage of its own, with exactly-once delivery";
+        problems.error(used.place, message, Some(remedy.to_owned()));
+    }
+    plugin.state_sets.clone().filter(|_| !plugin.has_state).or(lacks.filter(|_| plugin.fields.is_none()))
+}
+
+/// True if a text in a configuration is the name of a field, or has a path to it.
+fn names(config: &Json, field: &str) -> bool {
+    match config {
+        Json::String(text) => {
+            let mut steps = text.split('.').skip(1).filter_map(|step| step.strip_prefix(field));
+            text.trim_start_matches('/') == field
+                || steps.any(|rest| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_'))
+        }
+        Json::Array(all) => all.iter().any(|one| names(one, field)),
+        Json::Object(all) => all.values().any(|one| names(one, field)),
+        _ => false,
     }
 }

@@ -8,6 +8,7 @@ use millstream_description::{Description, Groups, Keys, Kind, Takes};
 use super::super::problem::Problems;
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition, builtin_of};
 use super::edge::{Edge, maps_rows, may_drop};
+use super::optional_state::lacking_field;
 use super::{Facts, PartPlan};
 use crate::batch::Position;
 use crate::stage::Deletes;
@@ -137,6 +138,7 @@ impl<'a> Planner<'a> {
             if !edge.is_table() {
                 return edge;
             }
+            all.lacks = all.lacks.or(edge.lacks);
             all.is_compacted |= edge.is_compacted;
             all.filtered_by = all.filtered_by.or(edge.filtered_by);
         }
@@ -226,7 +228,9 @@ impl<'a> Planner<'a> {
             }
             plan.deletes.push(deletes);
             let repeats_rows = makes_events_of_changes(part, plugin, &edge) && !edge.is_marked;
-            edge = edge.after(plugin, &who);
+            let config = builtin_of(used, &self.spec.plugins).1;
+            let lacks = lacking_field(edge.lacks.take(), (used, config), plugin, self.problems);
+            edge = Edge { lacks, ..edge.after(plugin, &who) };
             if repeats_rows {
                 edge = edge.stated(Kind::Updates, format!("{who} writes a record for each version of a row"));
             }

@@ -19,6 +19,9 @@ fn check(parts: &str, expected: &str) {
         "pair": {"groups": "key", "writes": "events", "has_state": true},
         "capture": {"writes": "table", "marks_changes": true},
         "as_of": {"groups": "key", "writes": "events", "versions_of": "rates", "has_state": true},
+        "uncounted": {"writes": "events", "state_sets": "n"},
+        "of_a": {"fields": ["a"]},
+        "of_n": {"fields": ["a", "/n"]},
         "upsert": {"takes": "rows"},
         "copy": {"takes": "marked_rows"},
     });
@@ -118,4 +121,19 @@ fn a_stored_part_may_name_whole_tables() {
     let mut stored = serde_json::to_value(super::PartPlan::default()).unwrap();
     stored["whole_tables"] = vec!["customers"].into();
     serde_json::from_value::<super::PartPlan>(stored).unwrap();
+}
+
+#[test]
+fn a_field_that_was_not_computed_is_not_read() {
+    for (plugins, expected) in [
+        ("of_a, of_n", ""),
+        ("drop, of_n", "Error"),
+        ("{plugin: of_a, config: n}", ""),
+        ("{plugin: drop, config: {order: [{desc: n}]}}", "Error"),
+        ("{plugin: drop, config: 'select(.n > 1)'}", "Error"),
+        ("{plugin: drop, config: '{n: .name}'}", ""),
+    ] {
+        let reader = format!("s: {{from: [x, in], plugins: [{plugins}], to: out}}");
+        check(&format!("views: {{x: {{from: in, plugin: uncounted}}}}, stages: {{{reader}}}"), expected);
+    }
 }
