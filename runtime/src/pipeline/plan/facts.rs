@@ -13,7 +13,7 @@ use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
 use super::optional_state::remove_impossible_state;
-use super::outdated::outdated_stages;
+use super::outdated::{missing_deletes, outdated_stages};
 use super::planner::{decide, kinds, writes};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::{Facts, Plan, VERSION};
@@ -22,7 +22,7 @@ use crate::environment::Environment;
 use crate::loader::PluginEngine;
 use crate::plugin::{Capabilities, Plugin};
 use crate::runner;
-use crate::stage::{StagePlugin, StageSpec};
+use crate::stage::{Deletes, StagePlugin, StageSpec};
 
 /// Returns a setting of a topic.
 pub(super) type TopicConfig<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
@@ -79,15 +79,13 @@ pub fn make_plan(
             "stage {:?} now reads a table, so it stops if it has state that was made of events",
             part.name
         );
-        let remedy = format!(
-            "pause the pipeline and run `millstream pipeline reset {} --to beginning`; or write \"read: events\" in the stage",
-            spec.name
-        );
+        let remedy = format!("{}; or write \"read: events\" in the stage", reset_of(spec));
         problems.warning(part.place, message, Some(remedy));
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
     let plan = Plan { version: VERSION, kinds: kinds(spec, &facts, &parts), facts, parts, deployed: None };
     check_moved_inputs(spec, &plan, world, &mut problems);
+    check_earlier_drops(spec, &plan, world, &mut problems);
     check_other_readers(spec, &plan, world, &mut problems);
     Planned { plan, problems: problems.into_sorted(), plugins }
 }
@@ -213,6 +211,26 @@ fn check_moved_inputs(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, probl
             problems.error(part.place, message, Some(remedy.to_owned()));
         }
     }
+}
+
+/// Says how to delete the rows that a stage has dropped before it wrote deletes.
+fn check_earlier_drops(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, problems: &mut Problems) {
+    let applied = world.others.iter().filter(|other| other.name == spec.name).flat_map(|other| &other.stages);
+    for part in spec.stages.iter().filter(|part| !plan.is_regrouped(&part.name)) {
+        let old = applied.clone().find(|old| continues(part, old));
+        let missing = old.map(|old| missing_deletes(old, &plan.parts[&part.name]));
+        if matches!(missing, Some(Deletes::Written | Deletes::Checked)) {
+            let message = format!(
+                "stage {:?} now deletes the rows that it drops, but not those that it has dropped so far",
+                part.name
+            );
+            problems.warning(part.place, message, Some(reset_of(spec)));
+        }
+    }
+}
+
+fn reset_of(spec: &PipelineSpec) -> String {
+    format!("pause the pipeline and run `millstream pipeline reset {} --to beginning`", spec.name)
 }
 
 /// Names the readers in other pipelines that were planned for another kind of input.

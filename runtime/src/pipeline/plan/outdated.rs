@@ -7,7 +7,7 @@ use std::sync::Arc;
 use millstream_description::Takes;
 
 use super::super::problem::{Problems, Severity};
-use super::super::spec::{PipelineSpec, PluginUse};
+use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::facts::{TopicConfig, of_cluster};
 use super::planner::decide;
 use super::{PartPlan, Plan};
@@ -75,16 +75,13 @@ fn compare(
     let mut found = BTreeMap::new();
     for part in spec.stages.iter().filter(|part| part.runner.is_none()) {
         let Some(new) = parts.get(&part.name).or(parts.get(part.name_in_file())) else { continue };
-        let dropping =
-            part.plugins.iter().map(|used| &used.step).filter(|step| !step.description.keeps_records);
-        let lacking = dropping.filter(|step| step.deletes == Deletes::Ignored);
-        let needed =
-            lacking.filter_map(|step| new.deletes.get(step.index?).copied()).max().unwrap_or_default();
         let misreads = new.is_regrouped != part.reading.is_regrouped || part.plugins.iter().any(is_refused);
         let fault = match (misreads, part.reading.is_regrouped) {
             (true, true) => "takes records as the rows of a table, which they no longer are",
             (true, false) => "takes the updates of a table as new records",
-            _ if needed != Deletes::Ignored => "does not delete the rows of a table that it drops",
+            _ if missing_deletes(part, new) != Deletes::Ignored => {
+                "does not delete the rows of a table that it drops"
+            }
             _ => continue,
         };
         let message = format!(
@@ -94,4 +91,11 @@ fn compare(
         found.insert(part.name_in_file().to_owned(), Outdated { message, stops: spec.plan.is_some() });
     }
     found
+}
+
+/// Returns the deletes that a new plan has, and an applied stage does not write.
+pub(super) fn missing_deletes(applied: &StageDefinition, new: &PartPlan) -> Deletes {
+    let steps = applied.plugins.iter().map(|used| &used.step);
+    let lacking = steps.filter(|step| !step.description.keeps_records && step.deletes == Deletes::Ignored);
+    lacking.filter_map(|step| new.deletes.get(step.index?).copied()).max().unwrap_or_default()
 }
