@@ -153,6 +153,22 @@ def test_a_replay_counts_no_record_twice(node: Node, _: Postgres) -> None:
     equal([1, 3, 4], [result["n"] for result in values(node, "twice.out")])
 
 
+def test_a_replay_keeps_a_letter_that_dedupe_would_drop(node: Node, _: Postgres) -> None:
+    plugins = [builtin("dedupe", by="id", within="1h"), builtin("jq", program='error("no")')]
+    stage = {"from": "seen.in", "plugins": plugins, "to": "seen.out", "on_error": {"dead_letter": "seen.dead"}}
+    topics: Row = {f"seen.{name}": {} for name in ("in", "out", "dead")}
+    node.apply({"pipeline": "seen", "topics": topics, "stages": {"s": stage}})
+    produce(node, "seen.in", [("k", {"id": 1})])
+    node.run("pipeline", "flush", "seen")
+    equal([{"id": 1}], values(node, "seen.dead"))
+    replay = node.attempt("dlq", "replay", "seen.dead")
+    assert "would get the record twice" in replay.stdout + replay.stderr, replay
+    equal(1, len(node.records("__by.seen.s")))
+    assert "seen.s" in node.run("dlq", "show", "seen.dead")
+    node.run("dlq", "replay", "seen.dead", "--to", "seen.out")
+    equal([{"id": 1}], values(node, "seen.out"))
+
+
 def test_a_header_does_not_make_rows_of_events(node: Node, _: Postgres) -> None:
     stage = builtin("aggregate", values={"n": "count"}) | {"from": "h.in", "to": "h.out"}
     node.apply({"pipeline": "h", "topics": {"h.in": {}, "h.out": {}}, "stages": {"s": stage}})
@@ -318,6 +334,7 @@ def main() -> None:
         test_two_tables_stay_apart_behind_a_plugin_that_removes_their_names,
     ]
     slow = [
+        test_a_replay_keeps_a_letter_that_dedupe_would_drop,
         test_a_rejected_update_deletes_its_row,
         test_filtered_totals_and_their_reset_reach_postgres,
         test_a_truncate_that_has_changed_its_partition_goes_by_time,

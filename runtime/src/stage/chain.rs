@@ -227,6 +227,7 @@ impl Chain {
     pub(super) fn is_in_state(&self, rejection: &Rejection) -> bool {
         let Some((index, _)) = self.states.as_ref().filter(|_| self.changes.is_some()) else { return false };
         self.links[*index].description.groups.is_some()
+            && self.timers_ms.is_none()
             && rejection.plugin.map_or(!rejection.reason.starts_with(NO_TIME), |at| at > *index)
     }
 

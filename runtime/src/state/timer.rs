@@ -47,7 +47,7 @@ impl TimerClock {
     }
 
     /// Returns the topic of batches with such timers. No topic can have this name.
-    fn topic(self) -> &'static str {
+    pub(crate) const fn topic(self) -> &'static str {
         match self {
             Self::Event => "timer:event",
             Self::Wall => "timer:wall",

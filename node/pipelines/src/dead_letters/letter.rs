@@ -108,7 +108,11 @@ fn read(block: &[Header]) -> Option<Error> {
     };
     let name = |name: &str| text(name).map(|text| printable(&text, NAME_BYTES_MAX));
     let topic = text(names::TOPIC)?;
-    TopicName::new(&topic).ok()?;
+    let is_in_state = text(names::IN_STATE).is_some();
+    // Without that header, the letter has the timer itself, which a replay would write as a tombstone.
+    if !(is_in_state && names::TIMER_TOPICS.contains(&&*topic)) {
+        TopicName::new(&topic).ok()?;
+    }
     let label = name(names::PLUGIN);
     let (plugin, version) = match label.as_deref().map(|label| label.rsplit_once('@')) {
         Some(Some((plugin, version))) => (Some(plugin.to_owned()), Some(version.to_owned())),
@@ -126,7 +130,7 @@ fn read(block: &[Header]) -> Option<Error> {
         timestamp: text(names::TIMESTAMP).and_then(|timestamp| timestamp.parse().ok()),
         truncated: text(names::TRUNCATED).and_then(|bytes| bytes.parse().ok()),
         batch_records: text(names::BATCH_RECORDS).and_then(|records| records.parse().ok()),
-        is_in_state: text(names::IN_STATE).is_some(),
+        is_in_state,
         repartitioned: text(names::REPARTITIONED).and_then(|place| {
             let (partition, offset) = place.split_once(' ')?;
             Some((partition.parse().ok()?, offset.parse().ok()?))

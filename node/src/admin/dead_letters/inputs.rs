@@ -107,10 +107,12 @@ pub(super) fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input
 
 /// Returns the input that a letter names. Its stage may have been renamed since.
 fn named_input<'a>(inputs: &'a [Input], error: &Error) -> Option<&'a Input> {
-    let pipeline = inputs.iter().find(|input| input.stage == error.stage).map(|input| &input.pipeline);
-    inputs
-        .iter()
-        .find(|input| input.topic == error.topic && pipeline.is_none_or(|name| *name == input.pipeline))
+    let own = inputs.iter().find(|input| input.stage == error.stage);
+    let mut named = inputs.iter().filter(|input| input.topic == error.topic);
+    // The output of a timer comes from no topic.
+    named
+        .find(|input| own.is_none_or(|own| own.pipeline == input.pipeline))
+        .or(own.filter(|_| error.is_in_state))
 }
 
 /// Fails if the caller's team shares the dead letter topic, and the letter is another team's.

@@ -54,7 +54,7 @@ impl<'a> Original<'a> {
         let Some((timestamp, body)) = output else { return self };
         let Ok(body) = millstream_record::RecordBody::parse(body) else { return self };
         let (key, value, headers) = body.fields();
-        Self { timestamp, key, value, headers: Some(headers), ..self }
+        Self { timestamp, key, value, headers: Some(headers), is_in_state: true, ..self }
     }
 
     /// Returns a record that a producer sends, which is not stored yet.

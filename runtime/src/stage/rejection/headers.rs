@@ -1,6 +1,8 @@
 //! The headers that are added to a dead letter. They form a block after the record's own headers, which begins with
 //! [`REASON`]. A dead letter that is rejected again has two blocks, and the last one describes the last rejection.
 
+use crate::state::TimerClock;
+
 /// The prefix of all of these headers.
 pub const PREFIX: &str = "millstream.error.";
 pub const REASON: &str = "millstream.error.reason";
@@ -11,6 +13,8 @@ pub const PLUGIN_SHA256: &str = "millstream.error.plugin.sha256";
 /// Pipeline and stage, with a dot between them.
 pub const STAGE: &str = "millstream.error.stage";
 pub const TOPIC: &str = "millstream.error.topic";
+/// The values of [`TOPIC`] if a timer has made the record, as for the result of a window.
+pub const TIMER_TOPICS: [&str; 2] = [TimerClock::Event.topic(), TimerClock::Wall.topic()];
 pub const PARTITION: &str = "millstream.error.partition";
 /// The record's offset; -1 if the record was rejected before it was stored.
 pub const OFFSET: &str = "millstream.error.offset";

@@ -45,10 +45,10 @@ impl BatchProcessor {
             }
             OnError::DeadLetter(_) => {
                 let letter = |rejection: &Rejection| {
-                    let original = Original::record(input, &input.records[rejection.origin as usize]);
-                    let mut original =
-                        original.or_output(rejection.output.as_ref().map(|(at, body)| (*at, &**body)));
+                    let mut original = Original::record(input, &input.records[rejection.origin as usize]);
                     original.is_in_state = self.chains.of(input.partition).is_in_state(rejection);
+                    let original =
+                        original.or_output(rejection.output.as_ref().map(|(at, body)| (*at, &**body)));
                     let plugin = rejection.plugin.map(|index| self.chains.plugin(input.partition, index));
                     self.letter(topology, &original, &rejection.reason, plugin, now_ms)
                 };

@@ -129,7 +129,9 @@ function Detail({ letter, begin }) {
     ...(error.plugin ? [['Plugin', [error.plugin, error.version].filter(Boolean).join(' ')]] : []),
     [
       'Original',
-      html`<a href=${recordHref({ ...record, ...error })}>${error.topic} ${error.partition}/${error.offset}</a>`,
+      error.topic.startsWith('timer:')
+        ? 'the output of a timer'
+        : html`<a href=${recordHref({ ...record, ...error })}>${error.topic} ${error.partition}/${error.offset}</a>`,
     ],
   ];
   return html`${error && html`<${Notice} tone="danger"><${Prose} text=${error.reason} /><//>`}
