@@ -177,7 +177,7 @@ impl Runtime {
         }
         let wanted: BTreeMap<&str, &StageSpec> =
             pipeline.stages.iter().map(|stage| (stage.name.as_str(), stage)).collect();
-        let pauses = self.pauses().get(&pipeline.name).cloned().unwrap_or_default();
+        let pauses = self.pauses.lock().get(&pipeline.name).cloned().unwrap_or_default();
         let (mut stopping, mut swapping) = (Vec::new(), Vec::new());
         for (name, running) in self.stages_of(&pipeline.name) {
             match wanted.get(name.as_str()) {
@@ -245,7 +245,7 @@ impl Runtime {
         let (removed, stopping): (Vec<String>, Vec<Running>) = self.stages_of(pipeline).into_iter().unzip();
         stop_all(stopping).await;
         self.running.lock().retain(|key, _| key.pipeline != pipeline);
-        self.pauses().remove(pipeline);
+        self.pauses.lock().remove(pipeline);
         let mut applied = Applied { removed, ..Applied::default() };
         self.inlines.apply(pipeline, &[], |spec| self.start_inline(spec), &mut applied).await;
         self.metrics.retain(pipeline, std::iter::empty());

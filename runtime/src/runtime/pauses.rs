@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 use tokio_util::task::TaskTracker;
 
@@ -69,7 +68,7 @@ impl Runtime {
                 _ => {}
             }
         }
-        self.pauses().insert(pipeline.to_owned(), pauses);
+        self.pauses.lock().insert(pipeline.to_owned(), pauses);
         stop_all(pausing.clone()).await;
         for stage in pausing {
             let paused = self.create_paused(stage.shared.current_spec());
@@ -78,11 +77,6 @@ impl Runtime {
             }
             self.running.lock().insert(key(pipeline, &stage.shared.spec.name), paused);
         }
-    }
-
-    /// Returns the pauses of each pipeline.
-    pub(super) fn pauses(&self) -> MutexGuard<'_, BTreeMap<String, Pauses>> {
-        self.pauses.lock()
     }
 
     /// Creates a paused stage, which has no tasks.

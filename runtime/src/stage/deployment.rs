@@ -12,9 +12,10 @@ pub(super) mod instances;
 pub(super) mod track_record;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::instances::DeployedChains;
@@ -160,7 +161,7 @@ impl Deployments {
     }
 
     pub(crate) fn current(&self) -> Arc<Deployment> {
-        Arc::clone(&self.lock().current)
+        Arc::clone(&self.state.lock().current)
     }
 
     pub(crate) fn is_current(&self, generation: u64) -> bool {
@@ -169,13 +170,13 @@ impl Deployments {
 
     /// Returns the track record of a plugin version in this stage.
     pub(crate) fn track_record(&self, plugin: &StagePlugin) -> Arc<TrackRecord> {
-        self.lock().records.of(plugin)
+        self.state.lock().records.of(plugin)
     }
 
     /// Returns the version before the one at this index, and the number of records that it has let through, if only its
     /// short track record prevents a rollback to it.
     pub(crate) fn unproven(&self, index: usize, clock: &SharedClock) -> Option<(u32, u64)> {
-        let state = self.lock();
+        let state = self.state.lock();
         let previous = state.current.plugins.get(index)?.previous.as_ref()?;
         let records = state.records.records(&previous.plugin);
         let is_unproven = records < PROVEN_RECORDS_MIN && clock.wall_ms() < previous.until_ms;
@@ -191,12 +192,12 @@ impl Deployments {
 
     /// Creates the next deployment, for `replace`.
     pub(crate) fn next(&self, plugins: Vec<StagePlugin>, canary: Option<Canary>) -> Arc<Deployment> {
-        Arc::new(Deployment::new(self.lock().current.generation + 1, plugins, canary))
+        Arc::new(Deployment::new(self.state.lock().current.generation + 1, plugins, canary))
     }
 
     /// Makes `next` the current deployment. `prepared` are its chains, for the tasks from 0 on.
     pub(crate) fn replace(&self, next: Arc<Deployment>, prepared: Vec<DeployedChains>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let generation = state.current.generation + 1;
         let fits = generation == next.generation;
         // Unused instances are dropped only after the lock is released, because that takes time.
@@ -214,13 +215,13 @@ impl Deployments {
 
     /// Returns the instances that were prepared for this task and the current deployment.
     pub(super) fn take_prepared(&self, task: u32) -> Option<DeployedChains> {
-        self.lock().prepared.remove(&task)
+        self.state.lock().prepared.remove(&task)
     }
 
     /// Counts a crash and decides the reaction to it. Rolls the version back if that is the reaction.
     pub(super) fn crashed(&self, crash: Crash<'_>, clock: &SharedClock) -> AfterCrash {
         let (now, wall_ms) = (clock.monotonic(), clock.wall_ms());
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Crash { generation, canary, index, reason, again } = crash;
         if state.current.generation != generation {
             // Another task has rolled the version back in the meantime, or a new version was deployed. The current
@@ -280,10 +281,6 @@ impl Deployments {
         state.crashes.clear();
         self.generation.send_replace(generation);
         std::mem::take(&mut state.prepared)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
     }
 }
 

@@ -1,11 +1,12 @@
 //! The status of a stage: a snapshot for people.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 pub use millstream_api::stage::Stage as StageStatus;
 use millstream_api::{name_of, stage as api};
 use millstream_port::TopicPartition;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::deployment::track_record::PROVEN_RECORDS_MIN;
@@ -258,7 +259,7 @@ impl StageShared {
         );
         self.metrics.rollbacks.inc();
         let message = format!("plugin {plugin}: version {from} was rolled back to {to}: {reason}");
-        self.status.lock().expect("no code panics while it holds this lock").last_rollback = Some(message);
+        self.status.lock().last_rollback = Some(message);
         let event =
             StageEvent { pipeline: pipeline.clone(), stage: name.clone(), rolled_back: rolled_back.clone() };
         if self.events.try_send(event).is_err() {
@@ -287,7 +288,7 @@ impl StageShared {
 
     /// Sets the state. A failure stays, because the tasks that stop after it must not hide it.
     pub(crate) fn set_state(&self, state: StageState) {
-        let mut status = self.status.lock().expect("no code panics while it holds this lock");
+        let mut status = self.status.lock();
         if matches!(status.state, StageState::Failed(_)) || status.state == state {
             return;
         }
@@ -306,19 +307,17 @@ impl StageShared {
         offsets: impl Iterator<Item = (String, i64)>,
         uncommitted: u64,
     ) {
-        let mut status = self.status.lock().expect("no code panics while it holds this lock");
+        let mut status = self.status.lock();
         status.polled_offsets.extend(offsets);
         status.uncommitted.insert(task, uncommitted);
     }
 
     pub(crate) fn set_last_rejection(&self, reason: &str) {
-        let mut status = self.status.lock().expect("no code panics while it holds this lock");
-        status.last_rejection = Some(reason.to_owned());
+        self.status.lock().last_rejection = Some(reason.to_owned());
     }
 
     pub(crate) fn set_last_failure(&self, reason: &str) {
-        let mut status = self.status.lock().expect("no code panics while it holds this lock");
-        status.last_failure = Some(reason.to_owned());
+        self.status.lock().last_failure = Some(reason.to_owned());
     }
 
     /// Shows a warning in the status, in the place of the last one with this key. `None` removes it.
@@ -328,21 +327,20 @@ impl StageShared {
 
     /// Counts a batch of an ingest or a view.
     pub(crate) fn count_inline(&self, counts: &UnitCounts) {
-        let _status = self.status.lock().expect("no code panics while it holds this lock");
+        let _status = self.status.lock();
         self.metrics.count(counts);
     }
 
     /// Counts committed work. All counters change together: a reader sees the input together with its output. A batch
     /// that has to be mapped again is not counted twice.
     pub(crate) fn count_commit(&self, counts: &UnitCounts) {
-        let _status = self.status.lock().expect("no code panics while it holds this lock");
+        let _status = self.status.lock();
         self.metrics.count(counts);
         self.metrics.commits.inc();
     }
 
     pub(crate) fn is_failed(&self) -> bool {
-        let status = self.status.lock().expect("no code panics while it holds this lock");
-        matches!(status.state, StageState::Failed(_))
+        matches!(self.status.lock().state, StageState::Failed(_))
     }
 
     /// Returns the usage counters of the plugin at this index, for all of its versions.
@@ -357,7 +355,7 @@ impl StageShared {
     }
 
     pub(crate) fn forget_rollback(&self) {
-        self.status.lock().expect("no code panics while it holds this lock").last_rollback = None;
+        self.status.lock().last_rollback = None;
     }
 
     /// Returns the configuration of an instance at this index in the chain. Its log lines are also kept in memory for a
@@ -389,12 +387,11 @@ impl StageShared {
 
     /// True if the stage has failed or its work is done. It does not continue by itself.
     pub(crate) fn is_over(&self) -> bool {
-        let status = self.status.lock().expect("no code panics while it holds this lock");
-        matches!(status.state, StageState::Failed(_) | StageState::Finished)
+        matches!(self.status.lock().state, StageState::Failed(_) | StageState::Finished)
     }
 
     pub(crate) fn is_paused(&self) -> bool {
-        self.status.lock().expect("no code panics while it holds this lock").state == StageState::Paused
+        self.status.lock().state == StageState::Paused
     }
 
     /// Returns the specification with the current versions of the plugins.
@@ -406,7 +403,7 @@ impl StageShared {
 
     /// Notes that the work of one task is done. The state is `Finished` when this holds for all tasks.
     pub(crate) fn finished(&self) {
-        let mut status = self.status.lock().expect("no code panics while it holds this lock");
+        let mut status = self.status.lock();
         status.finished += 1;
         if status.finished == self.spec.parallelism {
             drop(status);
@@ -419,12 +416,12 @@ impl StageShared {
     }
 
     pub(crate) fn state(&self) -> StageState {
-        self.status.lock().expect("no code panics while it holds this lock").state.clone()
+        self.status.lock().state.clone()
     }
 
     /// Returns the status without the fields that are read from the disk.
     pub(crate) fn status(&self) -> StageStatus {
-        let status = self.status.lock().expect("no code panics while it holds this lock");
+        let status = self.status.lock();
         let Self { spec, metrics, .. } = self;
         let deployment = self.deployments.current();
         let canary = |index: usize| {

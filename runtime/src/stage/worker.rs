@@ -12,10 +12,11 @@ mod timers;
 pub(super) mod unit;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{io, thread};
 
 use millstream_port::{FetchedPartition, TopicPartition};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -73,15 +74,15 @@ pub(super) struct OwnedStates(Arc<Mutex<BTreeSet<i32>>>);
 
 impl OwnedStates {
     pub(super) fn set(&self, partitions: impl IntoIterator<Item = i32>) {
-        *self.0.lock().expect("no code panics while it holds this lock") = partitions.into_iter().collect();
+        *self.0.lock() = partitions.into_iter().collect();
     }
 
     pub(super) fn partitions(&self) -> Vec<i32> {
-        self.0.lock().expect("no code panics while it holds this lock").iter().copied().collect()
+        self.0.lock().iter().copied().collect()
     }
 
     pub(super) fn contains(&self, partition: i32) -> bool {
-        self.0.lock().expect("no code panics while it holds this lock").contains(&partition)
+        self.0.lock().contains(&partition)
     }
 }
 

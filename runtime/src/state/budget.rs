@@ -10,9 +10,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use millstream_port::{Changelog, TABLE_SEPARATOR};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::copy::LocalCopy;
@@ -118,23 +119,23 @@ impl StateBudget {
 
     /// Sets a warning for the status of all stages with state. `None` removes it.
     pub fn set_disk_problem(&self, problem: Option<String>) {
-        *lock(&self.disk_problem) = problem;
+        *self.disk_problem.lock() = problem;
     }
 
     /// Forgets the sizes of deleted stores. `is_deleted` gets the names of the pipeline and of the stage.
     pub fn forget_stages(&self, is_deleted: impl Fn(&str, &str) -> bool) {
-        lock(&self.accounts).retain(|(pipeline, store, _), _| !is_deleted(pipeline, stage_of(store)));
+        self.accounts.lock().retain(|(pipeline, store, _), _| !is_deleted(pipeline, stage_of(store)));
     }
 
     /// Forgets the size of a deleted store.
     pub(super) fn forget(&self, of: &Changelog) {
-        lock(&self.accounts).remove(&(of.pipeline.clone(), of.stage.clone(), of.partition));
+        self.accounts.lock().remove(&(of.pipeline.clone(), of.stage.clone(), of.partition));
     }
 
     pub(super) fn open_account(self: &Arc<Self>, of: &Changelog, stored: StoreSize) -> OpenAccount {
         let account = Arc::new(Account { stored: Mutex::new(stored), ..Account::default() });
         let key = (of.pipeline.clone(), of.stage.clone(), of.partition);
-        lock(&self.accounts).insert(key, Arc::clone(&account));
+        self.accounts.lock().insert(key, Arc::clone(&account));
         self.copies.fetch_add(1, Ordering::Relaxed);
         OpenAccount { budget: Arc::clone(self), account }
     }
@@ -162,7 +163,7 @@ impl StateBudget {
 
     /// Returns the copy with the most unsaved changes.
     pub(super) fn fullest(&self) -> Option<Arc<LocalCopy>> {
-        let accounts = lock(&self.accounts);
+        let accounts = self.accounts.lock();
         accounts.values().max_by_key(|account| account.unsaved.load(Ordering::Relaxed))?.unsaved_copy()
     }
 
@@ -178,9 +179,9 @@ impl StateBudget {
 
     /// Returns the bytes of the filters' share that a store with this many keys is due.
     pub(super) fn filter_share(&self, keys: u64) -> u64 {
-        let accounts = lock(&self.accounts);
-        let open = accounts.values().filter(|account| lock(&account.copy).strong_count() > 0);
-        let all: u64 = open.map(|account| lock(&account.stored).keys).sum();
+        let accounts = self.accounts.lock();
+        let open = accounts.values().filter(|account| account.copy.lock().strong_count() > 0);
+        let all: u64 = open.map(|account| account.stored.lock().keys).sum();
         let share =
             u128::from(self.filters.bytes_max()) * u128::from(keys) / u128::from(all.max(keys).max(1));
         u64::try_from(share).unwrap_or(u64::MAX)
@@ -188,24 +189,24 @@ impl StateBudget {
 
     /// Returns the reason why the local stores of a stage can't be written.
     pub(super) fn warning(&self, pipeline: &str, stage: &str) -> Option<String> {
-        let disk_problem = lock(&self.disk_problem).clone();
+        let disk_problem = self.disk_problem.lock().clone();
         disk_problem.or_else(|| {
-            let accounts = lock(&self.accounts);
+            let accounts = self.accounts.lock();
             let mut own =
                 accounts.iter().filter(|((of, store, _), _)| of == pipeline && stage_of(store) == stage);
-            own.find_map(|(_, account)| lock(&account.write_error).clone())
+            own.find_map(|(_, account)| account.write_error.lock().clone())
         })
     }
 
     /// Sets the most bytes of state for each prefix of pipeline names.
     pub(crate) fn set_limits(&self, limits: BTreeMap<String, u64>) {
-        *lock(&self.limits) = limits;
+        *self.limits.lock() = limits;
     }
 
     /// Returns a prefix of the pipeline's name, and its limit, if `more` bytes of state may exceed that. A changed key counts
     /// twice until its store is written.
     pub(super) fn exceeded_limit(&self, pipeline: &str, more: u64) -> Option<(String, u64)> {
-        let limits = lock(&self.limits);
+        let limits = self.limits.lock();
         let mut own = limits.iter().filter(|(prefix, _)| pipeline.starts_with(prefix.as_str()));
         let exceeded = own.find(|(prefix, bytes_max)| {
             let bytes: u64 = self.accounts_of(prefix).iter().map(|account| account.bytes_at_most()).sum();
@@ -220,7 +221,7 @@ impl StateBudget {
     }
 
     fn accounts_of(&self, prefix: &str) -> Vec<Arc<Account>> {
-        let accounts = lock(&self.accounts);
+        let accounts = self.accounts.lock();
         let own = accounts.iter().filter(|((pipeline, ..), _)| pipeline.starts_with(prefix));
         own.map(|(_, account)| Arc::clone(account)).collect()
     }
@@ -229,23 +230,23 @@ impl StateBudget {
 impl Account {
     fn bytes_at_most(&self) -> u64 {
         let changes = self.uncommitted.load(Ordering::Relaxed) + self.unsaved.load(Ordering::Relaxed);
-        changes + lock(&self.stored).bytes
+        changes + self.stored.lock().bytes
     }
 
     /// Returns the copy, if it is open and has unsaved changes.
     fn unsaved_copy(&self) -> Option<Arc<LocalCopy>> {
-        if self.unsaved.load(Ordering::Relaxed) > 0 { lock(&self.copy).upgrade() } else { None }
+        if self.unsaved.load(Ordering::Relaxed) > 0 { self.copy.lock().upgrade() } else { None }
     }
 }
 
 impl OpenAccount {
     /// Lets others write the copy when they need room.
     pub(super) fn set_copy(&self, copy: &Arc<LocalCopy>) {
-        *lock(&self.account.copy) = Arc::downgrade(copy);
+        *self.account.copy.lock() = Arc::downgrade(copy);
     }
 
     pub(super) fn stored(&self) -> StoreSize {
-        *lock(&self.account.stored)
+        *self.account.stored.lock()
     }
 
     /// Returns the bytes of the local store and of the changes that it lacks.
@@ -254,7 +255,7 @@ impl OpenAccount {
     }
 
     pub(super) fn set_stored(&self, size: StoreSize) {
-        *lock(&self.account.stored) = size;
+        *self.account.stored.lock() = size;
     }
 
     /// Only one thread at a time may call this.
@@ -274,7 +275,7 @@ impl OpenAccount {
     }
 
     pub(super) fn set_write_error(&self, error: Option<String>) {
-        *lock(&self.account.write_error) = error;
+        *self.account.write_error.lock() = error;
     }
 }
 
@@ -289,8 +290,4 @@ impl Drop for OpenAccount {
 /// Returns the stage that a store belongs to. The copies of its tables have its name, too.
 fn stage_of(store: &str) -> &str {
     store.split(TABLE_SEPARATOR).next().unwrap_or(store)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while it holds this lock")
 }

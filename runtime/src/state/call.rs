@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use millstream_port::{Changelog, StateError};
+use parking_lot::Mutex;
 
 use super::changelog::ENTRY_BYTES_MAX;
 use super::changes::Changes;
@@ -185,7 +186,7 @@ impl StateCall {
     }
 
     fn note(&self, store: &str, keys: &[Vec<u8>]) {
-        let mut looked_up = self.looked_up.lock().expect("no code panics while it holds this lock");
+        let mut looked_up = self.looked_up.lock();
         if let Some((bytes, places)) = looked_up.get_mut(store)
             && bytes.len() + size_of_val(places.as_slice()) < LOOKED_UP_BYTES_MAX
         {
@@ -197,7 +198,7 @@ impl StateCall {
     }
 
     pub(crate) fn end(self) -> StateChanges {
-        let looked_up = self.looked_up.into_inner().expect("no code panics while it holds this lock");
+        let looked_up = self.looked_up.into_inner();
         StateChanges { state: self.state, changes: self.changes, late: self.late, looked_up }
     }
 

@@ -5,10 +5,11 @@
 
 use std::hash::BuildHasher as _;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
+use parking_lot::Mutex;
 
 use super::entry::Entry;
 use super::key::{is_of_host, sorted};
@@ -181,7 +182,7 @@ impl Changes {
     /// Returns the indexes of all places, or of those with keys of the host, in the order of their keys.
     fn order(&self, is_host_only: bool) -> Arc<Vec<u32>> {
         let order = if is_host_only { &self.host_order } else { &self.order };
-        let mut order = order.lock().expect("no code panics while it holds this lock");
+        let mut order = order.lock();
         let new =
             (order.places..self.len()).filter(|index| !is_host_only || is_of_host(self.change(*index).0));
         let new = sorted(new, |index| self.change(index).0);

@@ -4,10 +4,11 @@
 //! for a while after its last user has dropped it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_port::{Changelog, ChangelogBounds, Changelogs, StateError};
+use parking_lot::Mutex;
 
 use super::blocking::blocking;
 use super::budget::StateBudget;
@@ -118,7 +119,7 @@ impl Copies {
     }
 
     fn place(&self, of: &Changelog) -> Place {
-        Arc::clone(self.lock().entry(of.clone()).or_default())
+        Arc::clone(self.places.lock().entry(of.clone()).or_default())
     }
 
     /// Closes all copies, when their users have dropped them.
@@ -133,11 +134,7 @@ impl Copies {
     }
 
     fn places(&self) -> Vec<Place> {
-        self.lock().values().cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Changelog, Place>> {
-        self.places.lock().expect("no code panics while it holds this lock")
+        self.places.lock().values().cloned().collect()
     }
 }
 

@@ -5,12 +5,13 @@
 
 use std::ops::{ControlFlow, Range};
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use millstream_port::{Changelog, ChangelogBounds, ChangelogPart, Changelogs, StateError};
 use millstream_record::RecordBatch;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::blocking::blocking;
@@ -58,7 +59,7 @@ pub(super) struct LocalCopy {
     /// True if the last part that was read was large.
     has_backlog: AtomicBool,
     /// The reason why the last part of a table was not added.
-    held_back: Mutex<Option<String>>,
+    pub(super) held_back: Mutex<Option<String>>,
     /// The size of the plugin's keys in the local store; none until it is asked for. Changes only while `writing` is held.
     plugin_size: Mutex<Option<StoreSize>>,
     filter: KeyFilter,
@@ -158,7 +159,7 @@ impl LocalCopy {
 
     /// True if the rest of a partition with these bounds completes this copy.
     pub(super) fn can_continue(&self, bounds: &ChangelogBounds) -> bool {
-        let (is_intact, memory) = (self.check().is_ok(), self.lock());
+        let (is_intact, memory) = (self.check().is_ok(), self.memory.lock());
         let is_old = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms) > TABLE_AGE_MAX_MS;
         self.is_of(&bounds.topic_id)
             && is_intact
@@ -169,7 +170,7 @@ impl LocalCopy {
     /// Makes all later reads fail with this error, and keeps the copy from being written. An earlier failure stays.
     /// Returns the failure that reads get.
     pub(super) fn fail(&self, error: StateError) -> StateError {
-        let mut memory = self.lock();
+        let mut memory = self.memory.lock();
         let failure = memory.failure.get_or_insert(error).clone();
         self.count_unsaved(&memory);
         failure
@@ -292,7 +293,7 @@ impl LocalCopy {
     /// `saves` times the changes after which it is written.
     pub(super) fn make_room(&self, saves: u64) -> Result<(), StateError> {
         let budget = &self.account.budget;
-        let unsaved = self.lock().recent.held_bytes();
+        let unsaved = self.memory.lock().recent.held_bytes();
         if unsaved >= saves * budget.copy_unsaved_bytes_max() {
             self.save_if_due()?;
         }
@@ -309,11 +310,6 @@ impl LocalCopy {
         Ok(())
     }
 
-    /// Returns the reason why a table does not get the next records of its topic. Never blocks.
-    pub(super) fn held_back(&self) -> MutexGuard<'_, Option<String>> {
-        self.held_back.lock().expect("no code panics while it holds this lock")
-    }
-
     fn add(&self, part: &ChangelogPart, from: i64) -> Result<i64, StateError> {
         let mut changes = Changes::default();
         for batch in RecordBatch::batches(&part.batches) {
@@ -324,7 +320,7 @@ impl LocalCopy {
         if self.form == Form::Table {
             let added = || self.with_layers(&[], |layers, store| growth(&changes, layers, store));
             let lack = lack_of_room(self, &changes, added)?;
-            self.held_back().clone_from(&lack);
+            self.held_back.lock().clone_from(&lack);
             if let Some(reason) = lack {
                 return Err(StateError::Unavailable(reason));
             }
@@ -341,7 +337,7 @@ impl LocalCopy {
 
     /// Adds changes that this node has committed.
     pub(super) fn extend(&self, changes: Changes) {
-        let mut memory = self.lock();
+        let mut memory = self.memory.lock();
         memory.recent.extend(changes);
         self.count_unsaved(&memory);
     }
@@ -354,7 +350,7 @@ impl LocalCopy {
 
     /// Notes that this node has written all records from the copy's offset up to this one, and added their changes.
     pub(super) fn advance(&self, next_offset: i64) {
-        let mut memory = self.lock();
+        let mut memory = self.memory.lock();
         memory.next_offset = memory.next_offset.max(next_offset);
     }
 
@@ -372,7 +368,7 @@ impl LocalCopy {
         let misses = wanted.iter().filter(|at| lookup.value(**at).is_none()).count();
         self.filter.count_misses(misses);
         if self.form == Form::Table && misses < wanted.len() {
-            self.lock().rows.add(lookup, &wanted, writes, &self.account.budget);
+            self.memory.lock().rows.add(lookup, &wanted, writes, &self.account.budget);
         }
         Ok(())
     }
@@ -408,23 +404,23 @@ impl LocalCopy {
         let mut attempts = 0;
         let _writing = loop {
             let unsaved: usize = self.usable()?.layers().iter().map(|layer| layer.len()).sum();
-            let (known, is_busy) = (*self.saved_plugin_size(), unsaved > MEASURED_CHANGES_MAX);
+            let (known, is_busy) = (*self.plugin_size.lock(), unsaved > MEASURED_CHANGES_MAX);
             attempts += 1;
             match (known.filter(|_| is_busy), self.writing.try_lock()) {
                 (Some(saved), _) => return Ok(saved),
-                (None, Ok(writing)) => break writing,
-                (None, Err(_)) if is_busy || attempts > WRITE_WAITS_MAX => {
+                (None, Some(writing)) => break writing,
+                (None, None) if is_busy || attempts > WRITE_WAITS_MAX => {
                     return Ok(known.unwrap_or_else(|| self.saved_size()));
                 }
-                (None, Err(_)) => std::thread::sleep(WRITE_WAIT),
+                (None, None) => std::thread::sleep(WRITE_WAIT),
             }
         };
-        let known = *self.saved_plugin_size();
+        let known = *self.plugin_size.lock();
         let saved = match known {
             Some(saved) => saved,
             None => self.store.size()?.without(StoreSize::of_host(&*self.store)?),
         };
-        *self.saved_plugin_size() = Some(saved);
+        *self.plugin_size.lock() = Some(saved);
         let memory = self.usable()?;
         if memory.recent.len() > MEASURED_CHANGES_MAX {
             return Ok(saved);
@@ -437,15 +433,11 @@ impl LocalCopy {
         let writing = self.writing.try_lock();
         let saved = self.saved_size();
         match self.usable() {
-            Ok(memory) if writing.is_ok() && memory.recent.len() <= MEASURED_CHANGES_MAX => {
+            Ok(memory) if writing.is_some() && memory.recent.len() <= MEASURED_CHANGES_MAX => {
                 saved.after(&[&memory.recent], &*self.store, |_| true).unwrap_or(saved)
             }
             Ok(_) | Err(_) => saved,
         }
-    }
-
-    fn saved_plugin_size(&self) -> MutexGuard<'_, Option<StoreSize>> {
-        self.plugin_size.lock().expect("no code panics while it holds this lock")
     }
 
     /// Writes the local store if there are many changes, or old ones. Builds its filter if that is due.
@@ -460,7 +452,7 @@ impl LocalCopy {
         // Checked before the wait for another thread that writes.
         let is_wanted = is_due(&*self.usable()?);
         if self.filter.is_due(self.saved_size())
-            && let Ok(_writing) = self.writing.try_lock()
+            && let Some(_writing) = self.writing.try_lock()
         {
             self.filter.build(&*self.store, &self.account.budget)?;
         }
@@ -470,7 +462,7 @@ impl LocalCopy {
     /// Writes the local store, and builds its filter without waiting for look-ups in vain.
     pub(super) fn build_filter(&self) -> Result<(), StateError> {
         self.save()?;
-        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
+        let _writing = self.writing.lock();
         self.filter.build(&*self.store, &self.account.budget)
     }
 
@@ -480,7 +472,7 @@ impl LocalCopy {
     }
 
     fn save_if(&self, is_due: impl Fn(&Memory) -> bool) -> Result<(), StateError> {
-        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
+        let _writing = self.writing.lock();
         let (saving, saved) = {
             let mut memory = self.usable()?;
             if !is_due(&memory) {
@@ -491,7 +483,7 @@ impl LocalCopy {
             (Arc::clone(&memory.saving), saved)
         };
         let written = self.write(&saving, saved);
-        let mut memory = self.lock();
+        let mut memory = self.memory.lock();
         memory.saving = Arc::default();
         if !saving.is_empty() {
             memory.rows.note_write();
@@ -504,7 +496,7 @@ impl LocalCopy {
             }
             Err(error) => {
                 // The store may have the changes nevertheless.
-                *self.saved_plugin_size() = None;
+                *self.plugin_size.lock() = None;
                 let earlier = Arc::into_inner(saving).expect("only this function has it");
                 let later = std::mem::replace(&mut memory.recent, earlier);
                 memory.recent.extend(later);
@@ -520,21 +512,17 @@ impl LocalCopy {
         self.filter.add(changes);
         let of_host =
             |of_plugin| self.store.size()?.without(of_plugin).after(&[changes], &*self.store, is_of_host);
-        let of_plugin = *self.saved_plugin_size();
+        let of_plugin = *self.plugin_size.lock();
         let of_host = of_plugin.map(of_host).transpose()?;
         self.store.write(&mut changes.sorted(), saved)?;
         let size = self.store.size()?;
-        *self.saved_plugin_size() = of_host.map(|of_host| size.without(of_host));
+        *self.plugin_size.lock() = of_host.map(|of_host| size.without(of_host));
         Ok(size)
     }
 
     fn usable(&self) -> Result<MutexGuard<'_, Memory>, StateError> {
-        let memory = self.lock();
+        let memory = self.memory.lock();
         memory.failure.clone().map_or(Ok(memory), Err)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().expect("no code panics while it holds this lock")
     }
 }
 

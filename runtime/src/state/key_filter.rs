@@ -5,12 +5,13 @@
 //! about as much. The same rule replaces a filter that has become too full. A table with many partitions gets its filters at once.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use fastbloom::AtomicBloomFilter;
 use foldhash::fast::RandomState;
 use millstream_port::StateError;
+use parking_lot::Mutex;
 
 use super::budget::StateBudget;
 use super::changes::Changes;
@@ -48,7 +49,7 @@ pub(super) struct KeyFilter {
 impl KeyFilter {
     /// Returns a function that returns false only for keys that the store does not have.
     pub(super) fn may_have(&self) -> impl Fn(&[u8]) -> bool + use<> {
-        let filter = self.lock().clone();
+        let filter = self.filter.lock().clone();
         move |key| filter.as_ref().is_none_or(|filter| filter.bits.contains(key))
     }
 
@@ -58,7 +59,7 @@ impl KeyFilter {
 
     /// Adds the keys of changes before they are written to the store.
     pub(super) fn add(&self, changes: &Changes) {
-        let Some(filter) = self.lock().clone() else { return };
+        let Some(filter) = self.filter.lock().clone() else { return };
         for (key, _) in changes.iter().filter(|(_, value)| value.is_some()) {
             filter.bits.insert(key);
         }
@@ -76,11 +77,11 @@ impl KeyFilter {
         let planned_keys = keys.clamp(MISSES_MIN, KEYS_MAX);
         let wanted = (planned_keys * BITS_PER_KEY / 8).min(budget.filter_share(planned_keys));
         if budget.filters().free() < wanted {
-            *self.lock() = None;
+            *self.filter.lock() = None;
         }
         let memory = budget.filters().lease(wanted, 0);
         if memory.bytes() * 8 < planned_keys * BITS_PER_KEY_MIN {
-            *self.lock() = None;
+            *self.filter.lock() = None;
             self.misses.store(0, Ordering::Relaxed);
             return Ok(());
         }
@@ -92,14 +93,10 @@ impl KeyFilter {
             ControlFlow::Continue(())
         });
         // A filter that lacks a key would hide its value.
-        *self.lock() =
+        *self.filter.lock() =
             (scanned.is_ok() && found == keys).then(|| Arc::new(Filter { bits: filter, _memory: memory }));
         self.misses.store(0, Ordering::Relaxed);
         scanned
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Filter>>> {
-        self.filter.lock().expect("no code panics while it holds this lock")
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use millstream_port::{Changelog, ChangelogBounds, StateError};
+use parking_lot::Mutex;
 
 use super::budget::StateBudget;
 use super::changelog::Form;
@@ -36,7 +37,7 @@ struct MemoryStore(Arc<Mutex<Content>>);
 
 impl LocalStores for MemoryStores {
     fn open(&self, of: &Changelog, topic_id: &str) -> Result<Box<dyn LocalStore>, StateError> {
-        let mut stores = self.stores.lock().expect("no code panics while it holds this lock");
+        let mut stores = self.stores.lock();
         let (id, content) = stores.entry(key(of)).or_default();
         if id != topic_id {
             (*id, *content) = (topic_id.to_owned(), Arc::default());
@@ -45,8 +46,7 @@ impl LocalStores for MemoryStores {
     }
 
     fn remove(&self, of: &Changelog) -> Result<(), StateError> {
-        let mut stores = self.stores.lock().expect("no code panics while it holds this lock");
-        stores.remove(&key(of));
+        self.stores.lock().remove(&key(of));
         Ok(())
     }
 
@@ -59,19 +59,15 @@ fn key(of: &Changelog) -> (String, i32) {
     (format!("{}/{}", of.pipeline, of.stage), of.partition)
 }
 
-impl MemoryStore {
-    fn lock(&self) -> MutexGuard<'_, Content> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
-}
+impl MemoryStore {}
 
 impl LocalStore for MemoryStore {
     fn saved(&self) -> Result<Option<Saved>, StateError> {
-        Ok(self.lock().saved)
+        Ok(self.0.lock().saved)
     }
 
     fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), StateError> {
-        let content = self.lock();
+        let content = self.0.lock();
         let mut found =
             keys.iter().enumerate().filter_map(|(at, key)| Some((at, content.entries.get(*key)?)));
         found.all(|(at, value)| each(at, value).is_continue());
@@ -79,14 +75,14 @@ impl LocalStore for MemoryStore {
     }
 
     fn scan(&self, start: &[u8], end: &[u8], each: &mut EachEntry<'_>) -> Result<(), StateError> {
-        let content = self.lock();
+        let content = self.0.lock();
         let mut within = content.entries.range(start.to_vec()..).take_while(|(key, _)| key.as_slice() < end);
         within.all(|(key, value)| each(key, value).is_continue());
         Ok(())
     }
 
     fn write(&self, changes: &mut SortedChanges<'_, '_>, saved: Saved) -> Result<(), StateError> {
-        let mut content = self.lock();
+        let mut content = self.0.lock();
         for (key, value) in changes {
             match value {
                 Some(value) => content.entries.insert(key.to_vec(), value.to_vec()),
@@ -98,7 +94,7 @@ impl LocalStore for MemoryStore {
     }
 
     fn size(&self) -> Result<StoreSize, StateError> {
-        let content = self.lock();
+        let content = self.0.lock();
         let bytes = content.entries.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
         Ok(StoreSize { keys: content.entries.len() as u64, bytes })
     }

@@ -8,12 +8,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::base64_bytes;
 pub use millstream_api::state::PartitionState as StatePartition;
 use millstream_port::{Changelog, Placement, StateError, on_beat};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -148,7 +149,7 @@ impl StageStates {
             Ok(state)
         });
         let state = Arc::new(state.await?);
-        self.lock().insert(partition, Slot::Open(state));
+        self.slots.lock().insert(partition, Slot::Open(state));
         slot.is_open = true;
         Ok(())
     }
@@ -181,7 +182,7 @@ impl StageStates {
 
     /// Takes the slot of a partition, unless another task has it. That ends a standby, and its copy is continued.
     fn take(&self, partition: i32, progress: &Arc<Progress>) -> bool {
-        let mut slots = self.lock();
+        let mut slots = self.slots.lock();
         let is_free = matches!(slots.get(&partition), None | Some(Slot::Standby(_)));
         if is_free {
             slots.insert(partition, Slot::Restoring(Arc::clone(progress)));
@@ -191,7 +192,7 @@ impl StageStates {
 
     /// Returns the state of a partition that is open.
     pub(crate) fn of(&self, partition: i32) -> Option<Arc<PartitionState>> {
-        match self.lock().get(&partition) {
+        match self.slots.lock().get(&partition) {
             Some(Slot::Open(state)) => Some(Arc::clone(state)),
             _ => None,
         }
@@ -203,7 +204,7 @@ impl StageStates {
             Slot::Open(state) => Some(Arc::clone(state)),
             Slot::Standby(_) | Slot::Restoring(_) | Slot::Closing => None,
         };
-        self.lock().values().filter_map(open).collect()
+        self.slots.lock().values().filter_map(open).collect()
     }
 
     /// Writes the local stores from time to time, and keeps the standbys that belong on this node: the partition's owner and
@@ -243,7 +244,7 @@ impl StageStates {
 
     /// Ends the standbys, and closes all copies. No task has a partition any more.
     pub(super) async fn close_all(&self) {
-        self.lock().clear();
+        self.slots.lock().clear();
         self.followers.close();
         self.followers.wait().await;
         self.copies.close_all().await;
@@ -270,7 +271,7 @@ impl StageStates {
         let is_wanted = |partition: i32| {
             self.placement.rank(&self.changelog(partition)).is_some_and(|rank| rank <= standby as usize)
         };
-        let mut slots = self.lock();
+        let mut slots = self.slots.lock();
         slots.retain(|partition, slot| !matches!(slot, Slot::Standby(_)) || is_wanted(*partition));
         for partition in (0..partitions).filter(|partition| is_wanted(*partition)) {
             slots.entry(partition).or_insert_with(|| Slot::Standby(self.start_standby(partition)));
@@ -337,7 +338,7 @@ impl StageStates {
             let Some(state) = self.of(partition) else { continue };
             // A plugin may be handling timers. Its results need the state until they are committed.
             until_released(&state, 2).await;
-            self.lock().insert(partition, Slot::Closing);
+            self.slots.lock().insert(partition, Slot::Closing);
             let slot = TakenSlot { states: self, partition, is_open: false };
             // Readers from outside have it for moments only.
             until_released(&state, 1).await;
@@ -352,11 +353,7 @@ impl StageStates {
     }
 
     fn numbers(&self) -> Vec<i32> {
-        self.lock().keys().copied().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, Slot>> {
-        self.slots.lock().expect("no code panics while it holds this lock")
+        self.slots.lock().keys().copied().collect()
     }
 
     /// Returns the partitions with the sizes of the plugin's committed keys. Blocks.
@@ -366,7 +363,7 @@ impl StageStates {
             Slot::Restoring(progress) => Some((*partition, None, Some(progress.share()))),
             Slot::Standby(_) | Slot::Closing => None,
         };
-        let found: Vec<_> = self.lock().iter().filter_map(find).collect();
+        let found: Vec<_> = self.slots.lock().iter().filter_map(find).collect();
         let describe = |(partition, state, restoring): (i32, Option<Arc<PartitionState>>, _)| {
             // The stage reports a store that can't be read. Until then, its last known size stands in.
             let size =
@@ -392,7 +389,7 @@ impl StageStates {
             Slot::Standby(standby) => Some(standby.describe(*partition)),
             Slot::Restoring(_) | Slot::Open(_) | Slot::Closing => None,
         };
-        self.lock().iter().filter_map(describe).collect()
+        self.slots.lock().iter().filter_map(describe).collect()
     }
 
     /// Returns committed entries of a partition from `start` on, in the order of their keys. None if this node does not have
@@ -435,7 +432,7 @@ struct TakenSlot<'a> {
 impl Drop for TakenSlot<'_> {
     fn drop(&mut self) {
         if !self.is_open {
-            self.states.lock().remove(&self.partition);
+            self.states.slots.lock().remove(&self.partition);
             self.states.freed.notify_waiters();
         }
     }

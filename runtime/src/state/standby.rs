@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_port::{Changelog, StateError};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -42,11 +43,7 @@ enum Phase {
     Failed(StateError),
 }
 
-impl Status {
-    fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().expect("no code panics while it holds this lock")
-    }
-}
+impl Status {}
 
 /// A copy of a partition that another node works on.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -72,7 +69,7 @@ impl Standby {
         tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
             loop {
                 let Err(error) = follow(&copies, &restores, &of, open_tables(), &reported).await;
-                let before = std::mem::replace(&mut *reported.phase(), Phase::Failed(error.clone()));
+                let before = std::mem::replace(&mut *reported.phase.lock(), Phase::Failed(error.clone()));
                 if before != Phase::Failed(error.clone()) {
                     let Changelog { pipeline, stage, partition, .. } = &of;
                     tracing::warn!(pipeline, stage, partition, %error, "can't update a standby: retrying");
@@ -85,7 +82,7 @@ impl Standby {
 
     pub(super) fn describe(&self, partition: i32) -> StateStandby {
         let share = Some(self.status.progress.share());
-        let (restoring, error) = match &*self.status.phase() {
+        let (restoring, error) = match &*self.status.phase.lock() {
             Phase::Restoring => (share, None),
             Phase::Following => (None, None),
             Phase::Failed(error) => (share, Some(error.to_string())),
@@ -105,7 +102,7 @@ async fn follow(
     let tables = Arc::new(tables.await?);
     let copy = copies.open(of, Form::Changelog, &status.progress).await?;
     drop(turn);
-    *status.phase() = Phase::Following;
+    *status.phase.lock() = Phase::Following;
     let mut from = copy.next_offset().await?;
     loop {
         from = copy.follow_from(&**copies.changelogs(), from).await?;

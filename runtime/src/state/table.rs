@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use millstream_api::stage::TableCopy;
 use millstream_description::{CHANGE_HEADER, Origin};
 use millstream_port::{Changelog, Placement, StateError, TABLE_SEPARATOR};
+use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
@@ -111,7 +112,7 @@ impl Tables {
             let parts = self.open_parts(table, self.partitions_of(table, stage)?, stage).await?;
             let parts = Arc::new(Mutex::new(parts));
             if !table.is_partitioned {
-                let mut whole = lock(&self.whole);
+                let mut whole = self.whole.lock();
                 whole.retain(|(_, parts)| parts.strong_count() > 0);
                 whole.push((Arc::clone(&table.topic), Arc::downgrade(&parts)));
             }
@@ -193,7 +194,7 @@ impl Tables {
 
     fn started_parts(&self, topic: &Arc<str>) -> Vec<Arc<TablePart>> {
         let of_topic = (Arc::clone(topic), 0)..=(Arc::clone(topic), i32::MAX);
-        lock(&self.started).range(of_topic).filter_map(|(_, part)| part.upgrade()).collect()
+        self.started.lock().range(of_topic).filter_map(|(_, part)| part.upgrade()).collect()
     }
 
     /// Opens the partitions that were added to the topics of whole tables.
@@ -206,8 +207,10 @@ impl Tables {
 
     async fn add_partitions_of(&self, table: &StageTable, stage: &Changelog) -> Result<(), StateError> {
         let count = self.placement.partitions(&table.topic).unwrap_or(0);
-        let is_short = |parts: &Parts| lock(parts).len() < count.unsigned_abs() as usize;
-        let short: Vec<Arc<Parts>> = lock(&self.whole)
+        let is_short = |parts: &Parts| parts.lock().len() < count.unsigned_abs() as usize;
+        let short: Vec<Arc<Parts>> = self
+            .whole
+            .lock()
             .iter()
             .filter(|(topic, _)| *topic == table.topic)
             .filter_map(|(_, parts)| parts.upgrade().filter(|parts| is_short(parts)))
@@ -217,7 +220,7 @@ impl Tables {
         }
         let all = self.open_parts(table, 0..count, stage).await?;
         for parts in short {
-            let mut parts = lock(&parts);
+            let mut parts = parts.lock();
             let known = parts.len();
             parts.extend(all.iter().skip(known).cloned());
         }
@@ -244,7 +247,7 @@ impl Tables {
 
     /// Returns the reason why a copy that somebody waits for makes no progress.
     pub(super) fn stall(&self) -> Option<String> {
-        lock(&self.stalls).values().next().cloned()
+        self.stalls.lock().values().next().cloned()
     }
 
     /// Returns the partitions of a table that a partition of the stage needs.
@@ -310,7 +313,7 @@ impl Tables {
         let (copy, bounds) =
             self.copies.open_as_it_is(&copy_of(table, partition, stage), Form::Table).await?;
         let part = Arc::new(TablePart::start(copy, self.copies.changelogs(), &self.tasks).await?);
-        lock(&self.started).insert((Arc::clone(&table.topic), partition), Arc::downgrade(&part));
+        self.started.lock().insert((Arc::clone(&table.topic), partition), Arc::downgrade(&part));
         self.reach(&part, &bounds.topic_id, bounds.end_offset).await?;
         if needs_filter && part.copy.account.bytes_at_most() >= FILTERED_BYTES_MIN {
             let copy = Arc::clone(&part.copy);
@@ -325,13 +328,13 @@ impl Tables {
     }
 
     fn place_of(&self, table: &StageTable, partition: i32) -> Arc<tokio::sync::Mutex<OpenPart>> {
-        Arc::clone(lock(&self.parts).entry((Arc::clone(&table.topic), partition)).or_default())
+        Arc::clone(self.parts.lock().entry((Arc::clone(&table.topic), partition)).or_default())
     }
 
     async fn reach(&self, part: &TablePart, topic_id: &str, end: i64) -> Result<(), StateError> {
         let Changelog { topic, partition, .. } = part.copy.of();
         let wait = Wait { stalls: &self.stalls, key: (Arc::clone(topic), *partition) };
-        part.reach(topic_id, end, |reason| drop(lock(wait.stalls).insert(wait.key.clone(), reason))).await
+        part.reach(topic_id, end, |reason| drop(wait.stalls.lock().insert(wait.key.clone(), reason))).await
     }
 }
 
@@ -343,7 +346,7 @@ struct Wait<'a> {
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        lock(self.stalls).remove(&self.key);
+        self.stalls.lock().remove(&self.key);
     }
 }
 
@@ -387,15 +390,11 @@ impl Table {
     }
 
     fn truncates(&self) -> Vec<Origin> {
-        lock(&self.parts).iter().flat_map(|part| part.truncates.borrow().clone()).collect()
+        self.parts.lock().iter().flat_map(|part| part.truncates.borrow().clone()).collect()
     }
 
     fn with_copies<T>(&self, read: impl FnOnce(&[&LocalCopy]) -> T) -> T {
-        let parts = lock(&self.parts).clone();
+        let parts = self.parts.lock().clone();
         read(&parts.iter().map(|part| &*part.copy).collect::<Vec<_>>())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while it holds this lock")
 }

@@ -96,7 +96,7 @@ impl TablePart {
                     "an open transaction at offset {stable_offset} of table {topic}-{partition} hides the records behind \
                      it: the stage continues when the transaction ends; `millstream txn list` shows its producer"
                 ),
-                false => self.copy.held_back().clone().unwrap_or_else(|| {
+                false => self.copy.held_back.lock().clone().unwrap_or_else(|| {
                     format!("the copy of table {topic}-{partition} is {} offsets behind", end - at)
                 }),
             });

@@ -8,10 +8,10 @@ use std::io::{Read, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, TryLockError};
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use tokio_util::sync::CancellationToken;
 
@@ -62,11 +62,9 @@ impl ChildCompiler {
     fn turn(&self, stop: &CancellationToken) -> Result<MutexGuard<'_, ()>, CompileError> {
         loop {
             match self.turn.try_lock() {
-                Ok(turn) => return Ok(turn),
-                // The mutex protects no data, so a panic cannot have left any inconsistent.
-                Err(TryLockError::Poisoned(turn)) => return Ok(turn.into_inner()),
-                Err(TryLockError::WouldBlock) if stop.is_cancelled() => return Err(CompileError::GivenUp),
-                Err(TryLockError::WouldBlock) => thread::sleep(POLL_INTERVAL),
+                Some(turn) => return Ok(turn),
+                None if stop.is_cancelled() => return Err(CompileError::GivenUp),
+                None => thread::sleep(POLL_INTERVAL),
             }
         }
     }

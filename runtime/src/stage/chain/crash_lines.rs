@@ -2,7 +2,9 @@
 //! sink's plugin runs again. Each attempt writes the same lines.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::batch::InputBatch;
 use crate::plugin::{LogLevel, PluginLog};
@@ -48,7 +50,7 @@ impl CrashLines {
         let InputBatch { topic, partition, base_offset, base_timestamp, .. } = input;
         let (topic, partition) = (Arc::clone(topic), *partition);
         let batch = BatchId { topic, partition, base_offset: *base_offset, base_timestamp: *base_timestamp };
-        let mut attempts = self.lock();
+        let mut attempts = self.attempts.lock();
         if attempts.batch.as_ref() != Some(&batch) {
             *attempts = Attempts { batch: Some(batch), ..Attempts::default() };
         }
@@ -57,11 +59,11 @@ impl CrashLines {
 
     /// Begins another run of a sink or source.
     pub(crate) fn begin_run(&self) {
-        self.lock().begin();
+        self.attempts.lock().begin();
     }
 
     pub(crate) fn crashed(&self) {
-        let mut attempts = self.lock();
+        let mut attempts = self.attempts.lock();
         let Attempts { written, known, .. } = &mut *attempts;
         written.retain(|line| !known.contains(line));
         known.extend(written.drain(..));
@@ -69,11 +71,7 @@ impl CrashLines {
 
     /// Forgets the lines of earlier crashes, because they do not concern the next lines.
     pub(crate) fn forget(&self) {
-        *self.lock() = Attempts::default();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Attempts> {
-        self.attempts.lock().expect("no code panics while it holds this lock")
+        *self.attempts.lock() = Attempts::default();
     }
 }
 
@@ -97,7 +95,7 @@ impl Attempts {
 impl PluginLog for CrashLines {
     fn line(&self, level: LogLevel, line: &str) {
         // Standard error is logged at this level.
-        if level < LogLevel::Warn || !self.lock().take(line) {
+        if level < LogLevel::Warn || !self.attempts.lock().take(line) {
             self.log.line(level, line);
         }
     }

@@ -1,11 +1,12 @@
 //! Prometheus metrics of stages and their plugins. The series of a stage or plugin are removed together with it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use millstream_port::TopicPartition;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -101,7 +102,7 @@ impl RuntimeMetrics {
         for stage in stages {
             wanted.insert(&stage.name, stage.plugins.iter().map(|plugin| plugin.name.as_str()).collect());
         }
-        let mut series = self.series.lock().expect("no code panics while it holds this lock");
+        let mut series = self.series.lock();
         for ((_, stage), known) in series.iter_mut().filter(|((of, _), _)| of == pipeline) {
             let labels = labels_of(pipeline, stage);
             let plugins = wanted.get(stage.as_str());
@@ -170,7 +171,7 @@ impl StageMetrics {
     pub(crate) fn new(metrics: &RuntimeMetrics, spec: &StageSpec) -> Self {
         let labels = labels_of(&spec.pipeline, &spec.name);
         {
-            let mut series = metrics.series.lock().expect("no code panics while it holds this lock");
+            let mut series = metrics.series.lock();
             let known = series.entry((spec.pipeline.clone(), spec.name.clone())).or_default();
             known.plugins.extend(spec.plugins.iter().map(|plugin| plugin.name.clone()));
         }
@@ -220,7 +221,7 @@ impl StageMetrics {
 
     pub(crate) fn count_error(&self, kind: &'static str) {
         {
-            let mut series = self.series.lock().expect("no code panics while it holds this lock");
+            let mut series = self.series.lock();
             let stage = (self.labels[0].1.clone(), self.labels[1].1.clone());
             // Errors of a removed stage are not exported.
             if let Some(known) = series.get_mut(&stage) {
@@ -252,7 +253,7 @@ impl StageMetrics {
     }
 
     fn change_lags(&self, change: impl FnOnce(&mut Lags)) {
-        let mut lags = self.lags.lock().expect("no code panics while it holds this lock");
+        let mut lags = self.lags.lock();
         change(&mut lags);
         self.lag.set(lags.total());
     }

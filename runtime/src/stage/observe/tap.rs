@@ -3,10 +3,11 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 pub use millstream_api::tap::{TapFate, TapSide};
 use millstream_record::RecordBody;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -124,7 +125,7 @@ pub(crate) struct TappedBatch<'a> {
 
 impl Taps {
     pub(crate) fn open(self: &Arc<Self>, filter: TapFilter) -> Result<Tap, TapError> {
-        let mut taps = self.lock();
+        let mut taps = self.taps.lock();
         if taps.len() >= TAPS_MAX {
             return Err(TapError::TooMany);
         }
@@ -147,7 +148,7 @@ impl Taps {
         name: impl Fn(usize) -> String,
         place: impl Fn(&ChainRecord<'_>) -> (Arc<str>, i32),
     ) {
-        let taps: Vec<Arc<Queue>> = self.lock().clone();
+        let taps: Vec<Arc<Queue>> = self.taps.lock().clone();
         let rejection = |origin: u32| {
             let found = batch.rejections.binary_search_by_key(&origin, |rejection| rejection.origin);
             found.ok().map(|at| &batch.rejections[at])
@@ -223,16 +224,12 @@ impl Taps {
         let batch = TappedBatch { input, output: None, rejections, rejected: fate, without_output: fate };
         self.show(&batch, name, |_| unreachable!("a rejected batch has no outputs"));
     }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Queue>>> {
-        self.taps.lock().expect("no code panics while it holds this lock")
-    }
 }
 
 impl Drop for Taps {
     fn drop(&mut self) {
-        for tap in self.lock().iter() {
-            tap.lock().over = true;
+        for tap in self.taps.lock().iter() {
+            tap.waiting.lock().over = true;
             tap.changed.notify_one();
         }
     }
@@ -291,7 +288,7 @@ impl Queue {
             return;
         }
         // Other holders of this lock only swap two queues.
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.records.len() >= RECORDS_MAX || waiting.bytes >= BYTES_MAX {
             waiting.missed += 1;
             return;
@@ -318,10 +315,6 @@ impl Queue {
         waiting.bytes += bytes;
         waiting.records.push_back(record);
     }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().expect("no code panics while it holds this lock")
-    }
 }
 
 impl Tap {
@@ -338,7 +331,7 @@ impl Tap {
 
     fn take(&self) -> TapNews {
         let Waiting { records, missed, over, .. } = {
-            let mut waiting = self.queue.lock();
+            let mut waiting = self.queue.waiting.lock();
             let over = waiting.over;
             std::mem::replace(&mut *waiting, Waiting { over, ..Waiting::default() })
         };
@@ -353,7 +346,7 @@ fn finds(value: &[u8], text: &[u8]) -> bool {
 impl Drop for Tap {
     fn drop(&mut self) {
         let Some(taps) = self.taps.upgrade() else { return };
-        let mut open = taps.lock();
+        let mut open = taps.taps.lock();
         open.retain(|queue| !Arc::ptr_eq(queue, &self.queue));
         taps.open.store(open.len(), Ordering::Relaxed);
     }

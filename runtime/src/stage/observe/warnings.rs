@@ -1,7 +1,9 @@
 //! The warnings in the status of a stage: signs that its results may not be the intended ones.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::plugin::Expected;
 use crate::stage::spec::StagePlugin;
@@ -22,15 +24,15 @@ type PluginKey = (usize, String, String);
 impl Warnings {
     pub(in crate::stage) fn set(&self, key: &str, warning: Option<String>) {
         match warning {
-            Some(warning) => self.inner().by_key.insert(key.to_owned(), warning),
-            None => self.inner().by_key.remove(key),
+            Some(warning) => self.0.lock().by_key.insert(key.to_owned(), warning),
+            None => self.0.lock().by_key.remove(key),
         };
     }
 
     /// Returns the place where the instances of a plugin report what they expect in records.
     pub(in crate::stage) fn expected_by(&self, index: usize, plugin: &StagePlugin) -> Arc<Expected> {
         let key = key_of(index, plugin);
-        let mut inner = self.inner();
+        let mut inner = self.0.lock();
         // Forgets the other versions at this index that have no instance.
         inner
             .expected
@@ -40,7 +42,7 @@ impl Warnings {
 
     /// Returns the warnings of a stage that runs these plugins, and the warnings that its records have refuted.
     pub(in crate::stage) fn list(&self, plugins: &[StagePlugin]) -> (Vec<String>, Vec<String>) {
-        let inner = self.inner();
+        let inner = self.0.lock();
         let mut warnings: Vec<String> = inner.by_key.values().cloned().collect();
         let mut refuted = Vec::new();
         for (index, plugin) in plugins.iter().enumerate() {
@@ -58,10 +60,6 @@ impl Warnings {
             }
         }
         (warnings, refuted)
-    }
-
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no code panics while it holds this lock")
     }
 }
 

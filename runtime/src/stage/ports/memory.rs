@@ -1,7 +1,7 @@
 //! A cluster in memory, for trial runs of plugins and pipelines, and for tests. Tests can inject faults.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use millstream_port::{
     PortRequest, SeekTo, StagePort, TopicInfo, TopicPartition, TopicRules,
 };
 use millstream_record::{RecordBatch, RecordIter};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::clock::{SharedClock, SystemClock};
@@ -70,10 +71,6 @@ impl MemoryCluster {
         Self { state: Arc::default(), changed: watch::channel(0).0, clock }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
-    }
-
     fn notify(&self) {
         self.changed.send_modify(|version| *version += 1);
     }
@@ -84,26 +81,26 @@ impl MemoryCluster {
 
     pub fn create_topic_with(&self, topic: &str, partitions: usize, rules: TopicRules) {
         let logs = (0..partitions).map(|_| Log::default()).collect();
-        self.lock().topics.insert(topic.into(), Topic { logs, rules });
+        self.state.lock().topics.insert(topic.into(), Topic { logs, rules });
         self.notify();
     }
 
     /// Increases the number of a topic's partitions.
     pub fn grow_topic(&self, topic: &str, partitions: usize) {
-        if let Some(topic) = self.lock().topics.get_mut(topic) {
+        if let Some(topic) = self.state.lock().topics.get_mut(topic) {
             topic.logs.resize_with(partitions, Log::default);
         }
         self.notify();
     }
 
     pub fn delete_topic(&self, topic: &str) {
-        self.lock().topics.remove(topic);
+        self.state.lock().topics.remove(topic);
         self.notify();
     }
 
     /// Sets the first offset of an empty partition.
     pub fn begin_at(&self, topic: &str, partition: i32, offset: i64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let logs = state.topics.get_mut(topic).map(|topic| &mut topic.logs);
         let log = logs.and_then(|logs| logs.get_mut(usize::try_from(partition).ok()?));
         if let Some(log) = log.filter(|log| log.batches.is_empty()) {
@@ -113,66 +110,66 @@ impl MemoryCluster {
 
     /// Appends a batch to a partition, with the next offsets.
     pub fn append(&self, topic: &str, partition: i32, batch: &Bytes) {
-        self.lock().append(topic, partition, batch).expect("the test's topic exists");
+        self.state.lock().append(topic, partition, batch).expect("the test's topic exists");
         self.notify();
     }
 
     /// Returns all batches of a partition.
     pub fn read(&self, topic: &str, partition: i32) -> Vec<Bytes> {
-        let state = self.lock();
+        let state = self.state.lock();
         let log = &state.topics[topic].logs[usize::try_from(partition).expect("partitions are not negative")];
         log.batches.iter().map(|(_, batch)| batch.clone()).collect()
     }
 
     /// Returns the end offset of each partition; none if there is no such topic.
     pub fn end_offsets(&self, topic: &str) -> Vec<i64> {
-        self.lock().topics.get(topic).iter().flat_map(|topic| &topic.logs).map(|log| log.end).collect()
+        self.state.lock().topics.get(topic).iter().flat_map(|topic| &topic.logs).map(|log| log.end).collect()
     }
 
     pub fn committed(&self, group: &str, topic: &str, partition: i32) -> Option<CommittedOffset> {
         let key = (group.to_owned(), TopicPartition { topic: topic.into(), partition });
-        self.lock().offsets.get(&key).cloned()
+        self.state.lock().offsets.get(&key).cloned()
     }
 
     /// Lets the next commits fail with these errors, one after the other. They write nothing, unless they are
     /// undecided.
     pub fn fail_commits(&self, errors: impl IntoIterator<Item = PortError>) {
-        self.lock().commit_errors.extend(errors);
+        self.state.lock().commit_errors.extend(errors);
     }
 
     /// Lets all later commits hang until they are released.
     pub fn hold_commits(&self) {
-        self.lock().is_held = true;
+        self.state.lock().is_held = true;
     }
 
     pub fn release_commits(&self) {
-        self.lock().is_held = false;
+        self.state.lock().is_held = false;
         self.notify();
     }
 
     /// Returns the number of commits that hang.
     pub fn held(&self) -> u64 {
-        self.lock().held
+        self.state.lock().held
     }
 
     /// Lets the next poll revoke these partitions. The poll after it assigns them again.
     pub fn revoke(&self, partitions: impl IntoIterator<Item = TopicPartition>) {
-        self.lock().revoked.extend(partitions);
+        self.state.lock().revoked.extend(partitions);
         self.notify();
     }
 
     pub fn commits(&self) -> u64 {
-        self.lock().commits
+        self.state.lock().commits
     }
 
     /// Bytes of the outputs of the largest commit.
     pub fn commit_bytes_max(&self) -> usize {
-        self.lock().commit_bytes_max
+        self.state.lock().commit_bytes_max
     }
 
     /// Returns how many ports were opened.
     pub fn opened(&self) -> u64 {
-        self.lock().opened
+        self.state.lock().opened
     }
 
     /// Waits until `condition` is true.
@@ -234,7 +231,7 @@ pub struct MemoryPort {
 #[async_trait]
 impl PortFactory for MemoryCluster {
     async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
-        self.lock().opened += 1;
+        self.state.lock().opened += 1;
         let PortRequest { group, from, .. } = request;
         Ok(Box::new(MemoryPort { cluster: self.clone(), group, from, positions: Mutex::default() }))
     }
@@ -242,8 +239,8 @@ impl PortFactory for MemoryCluster {
 
 impl MemoryPort {
     fn try_poll(&self) -> Polled {
-        let mut state = self.cluster.lock();
-        let mut positions = self.positions.lock().expect("no code panics while it holds this lock");
+        let mut state = self.cluster.state.lock();
+        let mut positions = self.positions.lock();
         let mut polled = Polled::default();
         if !state.revoked.is_empty() {
             polled.revoked = std::mem::take(&mut state.revoked);
@@ -329,16 +326,16 @@ impl StagePort for MemoryPort {
 
     async fn commit(&self, commit: Commit) -> Result<(), PortError> {
         let is_held = {
-            let mut state = self.cluster.lock();
+            let mut state = self.cluster.state.lock();
             state.held += u64::from(state.is_held);
             state.is_held
         };
         if is_held {
-            self.cluster.until(|cluster| !cluster.lock().is_held).await;
+            self.cluster.until(|cluster| !cluster.state.lock().is_held).await;
         }
         let mut lost = Ok(());
         {
-            let mut state = self.cluster.lock();
+            let mut state = self.cluster.state.lock();
             if !state.commit_errors.is_empty() {
                 match state.commit_errors.remove(0) {
                     undecided @ PortError::Undecided(_) => lost = Err(undecided),
@@ -363,7 +360,7 @@ impl StagePort for MemoryPort {
     }
 
     async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError> {
-        let state = self.cluster.lock();
+        let state = self.cluster.state.lock();
         let described = topics.iter().map(|name| {
             let Topic { logs, rules } = state.topics.get(name)?;
             let partitions = i32::try_from(logs.len()).expect("tests make few partitions");
@@ -373,8 +370,8 @@ impl StagePort for MemoryPort {
     }
 
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
-        let state = self.cluster.lock();
-        let mut positions = self.positions.lock().expect("no code panics while it holds this lock");
+        let state = self.cluster.state.lock();
+        let mut positions = self.positions.lock();
         let Some(position) = positions.get_mut(partition) else { return };
         let at = usize::try_from(partition.partition).expect("partitions are not negative");
         let log = &state.topics[&partition.topic].logs[at];
@@ -392,7 +389,7 @@ impl StagePort for MemoryPort {
     }
 
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        let state = self.cluster.lock();
+        let state = self.cluster.state.lock();
         let of = |partition: &TopicPartition| {
             let committed = state.offsets.get(&(self.group.clone(), partition.clone()))?;
             Some(committed.next_offset)
@@ -449,7 +446,7 @@ impl Changelogs for MemoryCluster {
 /// Another node comes first for each partition.
 impl Placement for MemoryCluster {
     fn partitions(&self, topic: &str) -> Option<i32> {
-        i32::try_from(self.lock().topics.get(topic)?.logs.len()).ok()
+        i32::try_from(self.state.lock().topics.get(topic)?.logs.len()).ok()
     }
 
     fn rank(&self, _: &Changelog) -> Option<usize> {
@@ -459,7 +456,7 @@ impl Placement for MemoryCluster {
 
 impl MemoryCluster {
     fn log_of<T>(&self, of: &Changelog, read: impl FnOnce(&Log) -> T) -> Result<T, StateError> {
-        let state = self.lock();
+        let state = self.state.lock();
         let logs = state.topics.get(&of.topic).map(|topic| &topic.logs);
         let log = logs.and_then(|logs| logs.get(usize::try_from(of.partition).ok()?));
         let missing = || StateError::Unavailable(format!("there is no topic {:?}", of.topic));
