@@ -19,7 +19,7 @@ pub use packed::decode;
 pub use undeclared::Undeclared;
 
 /// One output record. Without a body, the output is the unchanged input record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OutputRecord {
     /// Index of the input record from which the output was made.
     pub index: u32,

@@ -154,10 +154,7 @@ pub(super) fn answer(
     let is_rejected = |origin: u32| rejected.binary_search_by_key(&origin, |(origin, _)| *origin).is_ok();
     let mut records = InlineRecords { rejected: rejected.len(), ..InlineRecords::default() };
     let (mut unchanged, mut order) = (rejected.is_empty(), InlineOrder::new(input.partition));
-    output.for_each(|record| {
-        if is_rejected(record.origin) {
-            return Ok(());
-        }
+    for record in output.records().filter(|record| !is_rejected(record.origin)) {
         if let Err(message) = order.check(record.origin, record.partition) {
             let plugin = chain.last_name().unwrap_or_default();
             return Err(InlineError::Answer { plugin, message: message.to_owned() });
@@ -165,8 +162,7 @@ pub(super) fn answer(
         let origin = &input.records[record.origin as usize];
         unchanged &= !record.changed && record.timestamp == origin.timestamp;
         records.push(origin.offset_delta, record.timestamp, record.body);
-        Ok(())
-    })?;
+    }
     if unchanged && records.records.len() == input.len() {
         return Ok(InlineAnswer::Unchanged);
     }

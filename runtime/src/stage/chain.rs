@@ -459,23 +459,13 @@ impl ChainOutput<'_> {
         self.timers_ms.is_some()
     }
 
-    /// Calls `take` with each record that leaves the chain, in order.
-    pub(crate) fn for_each<E>(
-        &self,
-        mut take: impl FnMut(ChainRecord<'_>) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let Some(last) = self.last else {
+    /// Returns the records that leave the chain, in order.
+    pub(crate) fn records(&self) -> impl Iterator<Item = ChainRecord<'_>> {
+        (0..self.last.map_or(self.input.len(), |last| last.outputs.len())).map(|at| match self.last {
+            Some(last) => self.record(&last.outputs[at], &last.payload),
             // Without plugins, every record is copied.
-            for index in 0..self.input.records.len() {
-                let index = u32::try_from(index).expect("a batch's records are counted by an i32");
-                take(self.record(
-                    &OutputRecord { index, topic: None, partition: None, timestamp: None, body: None },
-                    &[],
-                ))?;
-            }
-            return Ok(());
-        };
-        last.outputs.iter().try_for_each(|output| take(self.record(output, &last.payload)))
+            None => self.record(&OutputRecord { index: at as u32, ..OutputRecord::default() }, &[]),
+        })
     }
 
     fn record<'b>(&'b self, output: &OutputRecord, payload: &'b [u8]) -> ChainRecord<'b> {

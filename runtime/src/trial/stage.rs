@@ -1,6 +1,5 @@
 //! Passes records through the plugins of a checked stage, as the stage would, and writes nothing.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use millstream_record::RecordBody;
@@ -58,7 +57,7 @@ impl StageTrial {
             return Err(NotPassed::Rejected(rejection.reason.to_string()));
         }
         let mut outputs = Vec::new();
-        let Ok(()) = result.for_each(|output| {
+        for output in result.records() {
             let body = RecordBody::parse(output.body)
                 .expect("outputs have been checked, and inputs were built here");
             outputs.push(TrialOutput {
@@ -67,8 +66,7 @@ impl StageTrial {
                 partition: output.partition,
                 record: record(output.timestamp, body),
             });
-            Ok::<_, Infallible>(())
-        });
+        }
         Ok(outputs)
     }
 }

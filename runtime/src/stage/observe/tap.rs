@@ -153,20 +153,14 @@ impl Taps {
             let found = batch.rejections.binary_search_by_key(&origin, |rejection| rejection.origin);
             found.ok().map(|at| &batch.rejections[at])
         };
-        let each = |take: &mut dyn FnMut(&ChainRecord<'_>)| {
-            let Some(output) = batch.output else { return };
-            let Ok(()) = output.for_each(|record| {
-                if rejection(record.origin).is_none() || !batch.rejections.iter().any(|of| of.drops(&record))
-                {
-                    take(&record);
-                }
-                Ok::<(), std::convert::Infallible>(())
-            });
+        let is_kept = |record: &ChainRecord<'_>| {
+            rejection(record.origin).is_none() || !batch.rejections.iter().any(|of| of.drops(record))
         };
+        let kept = || batch.output.into_iter().flat_map(ChainOutput::records).filter(is_kept);
         let wanted = |side: TapSide| taps.iter().any(|tap| tap.wants(side));
         let mut outputs = vec![0_usize; batch.input.records.len()];
         if wanted(TapSide::In) {
-            each(&mut |record| outputs[record.origin as usize] += 1);
+            kept().for_each(|record| outputs[record.origin as usize] += 1);
         }
         let came_in = |origin: usize| {
             let (record, outputs) = (&batch.input.records[origin], outputs[origin]);
@@ -189,11 +183,11 @@ impl Taps {
         // An input record comes before its outputs. So both sides are visible even if the batch does not fit the queue.
         let mut shown = 0;
         if wanted(TapSide::Out) {
-            each(&mut |record| {
+            kept().for_each(|record| {
                 let behind = record.origin as usize + 1;
                 (shown..behind).for_each(came_in);
                 shown = shown.max(behind);
-                let (topic, partition) = place(record);
+                let (topic, partition) = place(&record);
                 let origin = &batch.input.records[record.origin as usize];
                 let body = RecordBody::parse(record.body).expect("bodies are checked when they enter");
                 for tap in taps.iter().filter(|tap| tap.wants(TapSide::Out)) {

@@ -1,6 +1,5 @@
 //! Gathers outputs into record batches, one open batch for each partition.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -78,14 +77,13 @@ impl Assembler {
     /// appended, so that the unit contains all of a batch or nothing.
     pub(in crate::stage) fn check(&self, output: &ChainOutput<'_>, now_ms: i64) -> Vec<Rejection> {
         let mut refused = Vec::new();
-        let Ok(()) = output.for_each(|record| {
+        for record in output.records() {
             if let Err(refusal) = self.takes_output(&record, now_ms) {
                 let output = output.is_of_timers().then(|| (record.timestamp, record.body.into()));
                 let reason = refusal.to_string().into();
                 refused.push(Rejection { origin: record.origin, plugin: None, reason, output });
             }
-            Ok::<(), Infallible>(())
-        });
+        }
         refused
     }
 

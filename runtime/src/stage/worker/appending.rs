@@ -53,15 +53,14 @@ impl BatchProcessor {
         let has_rows = deleting_plugins > 0 || deletes.contains(&Deletes::Checked);
         let mut moves = false;
         let assembler = &mut self.unit.assembler;
-        let Ok(()) = output.for_each(|record| {
+        for record in output.records() {
             // The outputs of a rejected row are those of its tombstone.
             if (has_rows || !rejections.contains(record.origin))
                 && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
             {
                 moves |= assembler.push(input, placing, &record) != input.partition;
             }
-            Ok::<(), std::convert::Infallible>(())
-        });
+        }
         self.put_letters(letters);
         if moves && self.shared.spec.keys.is_planned {
             self.clocks.notes(input.partition).for_each(|note| note.moves = true);

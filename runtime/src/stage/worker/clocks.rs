@@ -1,7 +1,6 @@
 //! The clocks of a worker's partitions, and the notes that it commits about them.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use millstream_port::TopicPartition;
@@ -51,17 +50,12 @@ impl BatchProcessor {
         let stamps = chain.stamps();
         let timers = timers_of(input);
         if chain.has_timers() && timers.iter().flatten().all(|timer| timer.clock == TimerClock::Event) {
-            let mut delay = 0;
-            let Ok(()) = chain.output(input).for_each(|record| {
-                if record.timestamp >= 0 {
-                    delay = stamps
-                        .at_timers(record.origin)
-                        .min(now_ms)
-                        .saturating_sub(record.timestamp)
-                        .max(delay);
-                }
-                Ok::<(), Infallible>(())
-            });
+            let output = chain.output(input);
+            let delay = output
+                .records()
+                .filter(|record| record.timestamp >= 0)
+                .map(|record| stamps.at_timers(record.origin).min(now_ms).saturating_sub(record.timestamp))
+                .fold(0, i64::max);
             for note in self.clocks.notes(input.partition) {
                 note.delay = note.delay.max(Some(delay).filter(|delay| *delay > 0));
                 note.latest = note.latest.max(stamps.passed().max().filter(|_| timers.is_none()));
