@@ -278,11 +278,7 @@ impl Runner {
             AfterCrash::Again => Next::Later { reason: note },
             AfterCrash::RolledBack(_) => Next::Now,
             AfterCrash::GiveUp => {
-                let plugin = &deployment.plugins[0].name;
-                let mut failure = StageFailure::of_plugin(error.kind(), &reason, plugin);
-                if let PluginError::Trap { backtrace, .. } = error {
-                    failure.backtrace.clone_from(backtrace);
-                }
+                let mut failure = StageFailure::of_error(error, &deployment.plugins[0].name);
                 if let Some((partition, offset)) = first {
                     failure = failure.at(&partition, offset);
                 }

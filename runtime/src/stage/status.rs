@@ -23,8 +23,8 @@ use crate::clock::SharedClock;
 use crate::environment::Environment;
 use crate::outputs::cut;
 use crate::plugin::{
-    Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginLog,
-    PluginLogs, PluginMetrics, PluginUsage,
+    Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginError,
+    PluginLog, PluginLogs, PluginMetrics, PluginUsage,
 };
 use crate::state::{KeyCheck, RowOrder, StageStates, StateBackend};
 
@@ -69,7 +69,7 @@ impl StageState {
 }
 
 /// The failure that stopped a stage.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StageFailure {
     /// `trap`, `timeout`, `memory_limit`, `invalid_output`, `retry`, `stop`, `rejected`, `input`, `start`, `port`
     /// or `worker`.
@@ -86,15 +86,7 @@ pub struct StageFailure {
 
 impl StageFailure {
     pub(crate) fn without_batch(kind: &'static str, reason: &dyn std::fmt::Display) -> Self {
-        Self {
-            kind,
-            reason: cut(&reason.to_string()),
-            plugin: None,
-            topic: None,
-            partition: None,
-            offset: None,
-            backtrace: Vec::new(),
-        }
+        Self { kind, reason: cut(&reason.to_string()), ..Self::default() }
     }
 
     /// Logs that the stage has stopped.
@@ -117,6 +109,14 @@ impl StageFailure {
     pub(crate) fn at(self, of: &TopicPartition, offset: i64) -> Self {
         let (topic, partition) = (Some(of.topic.to_string()), Some(of.partition));
         Self { topic, partition, offset: Some(offset), ..self }
+    }
+
+    pub(crate) fn of_error(error: &PluginError, plugin: &str) -> Self {
+        let mut failure = Self::of_plugin(error.kind(), error, plugin);
+        if let PluginError::Trap { backtrace, .. } = error {
+            failure.backtrace.clone_from(backtrace);
+        }
+        failure
     }
 
     pub(crate) fn of_plugin(kind: &'static str, reason: &dyn std::fmt::Display, plugin: &str) -> Self {

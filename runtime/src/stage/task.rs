@@ -25,9 +25,9 @@ use tokio_util::sync::CancellationToken;
 use self::checked_poll::checked_poll;
 use self::open_states::{Opened, check_partitions, open_states, partition_numbers};
 use super::output::topic::OutputTopic;
-use super::spec::OnError;
 use super::status::{StageFailure, StageShared, StageState};
-use super::worker::unit::{Ending, Unit};
+use super::worker::processor::Halt;
+use super::worker::unit::Unit;
 use super::worker::{Job, Topology, Worker};
 use crate::state::SentChanges;
 
@@ -104,7 +104,7 @@ pub(crate) async fn run_stage(
 
 fn ended_by(error: PortError) -> Ended {
     match error {
-        PortError::Fatal(_) => Ended::Failed(Box::new(StageFailure::without_batch("port", &error))),
+        PortError::Fatal(_) => Ended::failed("port", &error),
         PortError::Fenced(_) | PortError::Undecided(_) | PortError::Unavailable(_) => Ended::Lost(error),
     }
 }
@@ -128,13 +128,9 @@ async fn with_port(
             if let Some(states) = &shared.states {
                 states.close(partition_numbers(owned)).await;
             }
-            if has_stopped {
-                ended
-            } else {
-                Ended::Failed(Box::new(StageFailure::without_batch("worker", &"the worker thread panicked")))
-            }
+            if has_stopped { ended } else { Ended::failed("worker", &"the worker thread panicked") }
         }
-        Err(error) => Ended::Failed(Box::new(StageFailure::without_batch("worker", &error))),
+        Err(error) => Ended::failed("worker", &error),
     };
     let _ = tokio::time::timeout(STOP_WAIT_MAX, port.close()).await;
     ended
@@ -142,10 +138,7 @@ async fn with_port(
 
 async fn topology(shared: &StageShared, port: &AnyPort) -> Result<Topology, PortError> {
     let spec = &shared.spec;
-    let dead_letters = match &spec.on_error {
-        OnError::DeadLetter(topic) => Some(topic),
-        OnError::Stop | OnError::Skip => None,
-    };
+    let dead_letters = spec.on_error.dead_letter();
     let names: Vec<_> = spec.from.iter().chain(&spec.to).chain(dead_letters).map(Arc::clone).collect();
     let described = port.describe_topics(&names).await?;
     let mut topology = Topology::default();
@@ -311,28 +304,20 @@ impl<'a> Session<'a> {
 
     async fn handle(&mut self, event: Event) -> Result<(), Ended> {
         match event {
-            Event::Stop => Err(Ended::Stopped),
+            Event::Stop => return Err(Ended::Stopped),
             Event::Committed(result) => {
                 result.map_err(ended_by)?;
                 let unit = self.committing.take().expect("a commit has a unit");
-                self.committed(unit)
+                self.committed(unit)?;
             }
-            Event::Unit(Some(unit)) => self.start_commit(unit),
-            Event::Unit(None) => Err(Ended::Failed(Box::new(StageFailure::without_batch(
-                "worker",
-                &"the worker thread ended",
-            )))),
-            Event::JobTaken => Ok(()),
-            Event::Polled(polled) => self.polled(polled.map_err(ended_by)?).await,
-            Event::Opened(opened) => {
-                self.opened(&opened.map_err(ended_by)?);
-                Ok(())
-            }
-            Event::Closed => {
-                self.release();
-                Ok(())
-            }
+            Event::Unit(Some(unit)) => self.start_commit(unit)?,
+            Event::Unit(None) => return Err(Ended::failed("worker", &"the worker thread ended")),
+            Event::JobTaken => {}
+            Event::Polled(polled) => self.polled(polled.map_err(ended_by)?).await?,
+            Event::Opened(opened) => self.opened(&opened.map_err(ended_by)?),
+            Event::Closed => self.release(),
         }
+        Ok(())
     }
 
     fn start_commit(&mut self, mut unit: Unit) -> Result<(), Ended> {
@@ -351,10 +336,10 @@ impl<'a> Session<'a> {
         self.shared.count_commit(&unit.counts);
         unit.changes.iter().for_each(SentChanges::confirm);
         match unit.ending {
-            Some(Ending::Failed(failure)) => Err(Ended::Failed(failure)),
+            Some(Halt::Failed(failure)) => Err(Ended::Failed(failure)),
             // Other stages may release capacity.
-            Some(Ending::NoRoom(reason)) => Err(Ended::Lost(PortError::Unavailable(reason))),
-            None => Ok(()),
+            Some(Halt::NoRoom(reason)) => Err(Ended::Lost(PortError::Unavailable(reason))),
+            Some(Halt::Asked) | None => Ok(()),
         }
     }
 
@@ -400,9 +385,7 @@ impl<'a> Session<'a> {
         self.jobs_in_flight += 1;
         Ok(())
     }
-}
 
-impl Session<'_> {
     /// Begins to read partitions whose state is open.
     fn opened(&mut self, opened: &Opened) {
         for (partition, offset) in opened {

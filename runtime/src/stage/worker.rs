@@ -21,9 +21,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use self::processor::BatchProcessor;
+use self::processor::{BatchProcessor, Halt};
 use self::rest::Resting;
-use self::unit::{Ending, Unit};
+use self::unit::Unit;
 use super::output::topic::OutputTopic;
 use super::status::StageShared;
 use crate::batch::InputBatch;
@@ -53,17 +53,13 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    /// Returns the number of partitions of an input topic; 0 for an unknown one, which equals no other topic's number.
-    pub(super) fn partitions_of(&self, topic: &str) -> i32 {
-        self.sources.get(topic).copied().unwrap_or(0)
-    }
-
     /// Returns the number of partitions of the topics from which this batch can be. All inputs of a stage with timers have as
     /// many.
     pub(super) fn partitions_behind(&self, input: &InputBatch) -> i32 {
         match timers_of(input) {
             Some(_) => self.sources.values().next().copied().unwrap_or(0),
-            None => self.partitions_of(&input.topic),
+            // An unknown topic has a number that equals no other topic's.
+            None => self.sources.get(&input.topic).copied().unwrap_or(0),
         }
     }
 }
@@ -166,7 +162,7 @@ impl ThreadStarter {
                 Ok(thread) => thread,
                 Err(error) => {
                     let reason = format!("can't start a thread for the stage: {error}");
-                    let _ = self.units.send(Unit::ending(Ending::NoRoom(reason))).await;
+                    let _ = self.units.send(Unit::ending(Halt::NoRoom(reason))).await;
                     return true;
                 }
             };

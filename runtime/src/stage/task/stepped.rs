@@ -15,7 +15,7 @@ use super::open_states::{check_partitions, open_states, partition_numbers};
 use super::{Ended, topology};
 use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::worker::processor::{BatchProcessor, Halt};
-use crate::stage::worker::unit::{Ending, Unit};
+use crate::stage::worker::unit::Unit;
 use crate::stage::worker::{Job, OwnedStates, Topology};
 use crate::state::SentChanges;
 use crate::time::{Now, Tracker};
@@ -48,8 +48,9 @@ impl SteppedStage {
         let started =
             BatchProcessor::start(Arc::clone(&shared), 0, owned.clone(), sender, CancellationToken::new());
         let processor = started.await.map_err(|ending| match ending {
-            Ending::Failed(failure) => failure,
-            Ending::NoRoom(reason) => failure("start", &reason),
+            Halt::Failed(failure) => failure,
+            Halt::NoRoom(reason) => failure("start", &reason),
+            Halt::Asked => unreachable!("starting asks nobody"),
         })?;
         let Polled { assigned, .. } = port.poll(Duration::ZERO).await.map_err(port_failure)?;
         let (notes, partitions) = (shared.committed_notes(&assigned).await, partition_numbers(&assigned));

@@ -1,5 +1,6 @@
 //! Adds the results of a batch to the unit: outputs, and dead letters of rejected records.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use millstream_port::FetchedPartition;
@@ -7,7 +8,6 @@ use millstream_record::RecordBatch;
 
 use super::processor::BatchProcessor;
 use super::unit::BatchCounts;
-use super::{Job, Topology};
 use crate::batch::{InputBatch, InputError};
 use crate::stage::observe::tap::{TapFate, TappedBatch};
 use crate::stage::output::assemble::Placing;
@@ -19,20 +19,16 @@ use crate::stage::status::StageFailure;
 impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
     /// records.
-    pub(super) fn append(
-        &mut self,
-        topology: &Topology,
-        input: &InputBatch,
-    ) -> Result<usize, Box<StageFailure>> {
+    pub(super) fn append(&mut self, input: &InputBatch) -> Result<usize, Box<StageFailure>> {
         let now_ms = self.shared.clock().wall_ms();
         let output = self.chains.of(input.partition).output(input);
         let refused = self.unit.assembler.check(&output, now_ms);
         let rejections = Rejections::new([output.rejected, &refused].concat());
-        let letters = self.apply_on_error(topology, input, rejections.as_slice(), now_ms)?;
+        let letters = self.apply_on_error(input, rejections.as_slice(), now_ms)?;
         let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {
-            stays_with: (!is_always_hashed).then(|| topology.partitions_behind(input)),
+            stays_with: (!is_always_hashed).then(|| self.topology.partitions_behind(input)),
             partitioner,
             broadcasts,
         };
@@ -77,13 +73,12 @@ impl BatchProcessor {
     /// partition.
     pub(super) fn reject_batch(
         &mut self,
-        job: &Job,
         fetched: &FetchedPartition,
         batch: &RecordBatch<'_>,
         position: i64,
         error: &InputError,
     ) -> Result<(), Box<StageFailure>> {
-        let failed = self.failure("input", error, fetched, position);
+        let failed = self.input_failure(error, position);
         match self.shared.spec.on_error {
             OnError::Stop => return Err(failed),
             OnError::Skip => {}
@@ -91,7 +86,7 @@ impl BatchProcessor {
                 let offset = position.max(batch.base_offset());
                 let original = Original::batch(&fetched.topic, fetched.partition, offset, batch);
                 let now_ms = self.shared.clock().wall_ms();
-                let letter = self.letter(&job.topology, &original, &failed.reason, None, now_ms)?;
+                let letter = self.letter(&original, &failed.reason, None, now_ms)?;
                 self.put_letters(vec![letter]);
             }
         }
@@ -103,19 +98,9 @@ impl BatchProcessor {
         Ok(())
     }
 
-    pub(super) fn failure(
-        &self,
-        kind: &'static str,
-        error: &dyn std::fmt::Display,
-        fetched: &FetchedPartition,
-        offset: i64,
-    ) -> Box<StageFailure> {
-        self.shared.metrics.count_error(kind);
-        Box::new(StageFailure {
-            topic: Some(fetched.topic.to_string()),
-            partition: Some(fetched.partition),
-            offset: Some(offset),
-            ..StageFailure::without_batch(kind, error)
-        })
+    /// Counts a failure at an offset of the partition that is being read.
+    pub(super) fn input_failure(&self, error: &dyn Display, offset: i64) -> Box<StageFailure> {
+        self.shared.metrics.count_error("input");
+        Box::new(StageFailure::without_batch("input", error).at(&self.reading, offset))
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use millstream_port::TopicPartition;
 
-use super::Topology;
 use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
 use crate::batch::InputBatch;
@@ -19,15 +18,12 @@ use crate::state::timers_of;
 impl BatchProcessor {
     /// Maps the parts of a batch that failed as a whole, and rejects those that fail again. After each part the unit
     /// contains its results and its offset.
-    pub(super) async fn isolate(&mut self, topology: &Topology, input: &InputBatch) -> Result<(), Halt> {
+    pub(super) async fn isolate(&mut self, input: &InputBatch) -> Result<(), Halt> {
         let (mut halving, mut memory_waits) = (Halving::new(iter::once(0..input.len())), 0);
         // Set while a tombstone is mapped in the place of a row.
         let mut failed_row: Option<Vec<Rejection>> = None;
         while let Some(range) = halving.next_part() {
-            tokio::task::yield_now().await;
-            if self.is_finishing() {
-                return Err(Halt::Asked);
-            }
+            self.check_finish().await?;
             let part = input.slice(range.clone());
             self.pay(input.partition).await?;
             let chain = self.chains.of_mut(input.partition);
@@ -35,29 +31,20 @@ impl BatchProcessor {
                 Some(rejections) => chain.transform_failed(&part, rejections).await,
                 None => chain.transform(&part).await,
             };
-            let (plugin, error) = match mapped {
-                Ok(()) => {
-                    failed_row = None;
-                    self.check_late(&part).await.map_err(|halt| at(halt, &part))?;
-                    self.wait_for_state_room(input.partition).await?;
-                    let rejected =
-                        self.append(topology, &part).map_err(|failure| at(failure.into(), &part))?;
-                    self.end_part(input, &range, &part, rejected).await;
-                    continue;
-                }
-                Err(failed) => failed,
+            let Err((plugin, error)) = mapped else {
+                failed_row = None;
+                self.check_late(&part).await.map_err(|halt| at(halt, &part))?;
+                self.wait_for_state_room(input.partition).await?;
+                let rejected = self.append(&part).map_err(|failure| at(failure.into(), &part))?;
+                self.end_part(input, &range, &part, rejected).await;
+                continue;
             };
             self.shared.metrics.count_error(error.kind());
             if let PluginError::State { reason } = error {
                 return Err(Halt::NoRoom(reason));
             }
             if matches!(error, PluginError::NodeMemory { .. } | PluginError::Registry { .. }) {
-                if matches!(error, PluginError::Registry { .. }) {
-                    self.wait_for_registry(input.partition, plugin, &error).await?;
-                } else {
-                    memory_waits += 1;
-                    self.wait_for_memory(input.partition, plugin, &error, memory_waits).await?;
-                }
+                self.wait_for_node(input.partition, plugin, &error, &mut memory_waits).await?;
                 self.shared.set_state(StageState::Running);
                 halving.again(range);
                 continue;
@@ -82,7 +69,7 @@ impl BatchProcessor {
                 halving.again(range);
                 continue;
             }
-            let rejected = self.reject(topology, &part, plugin, &error).map_err(|halt| at(halt, &part))?;
+            let rejected = self.reject(&part, plugin, &error).map_err(|halt| at(halt, &part))?;
             self.forget_timers(&part);
             self.end_part(input, &range, &part, rejected).await;
         }
@@ -90,17 +77,11 @@ impl BatchProcessor {
     }
 
     /// Rejects all records of a part.
-    fn reject(
-        &mut self,
-        topology: &Topology,
-        part: &InputBatch,
-        plugin: usize,
-        error: &PluginError,
-    ) -> Result<usize, Halt> {
+    fn reject(&mut self, part: &InputBatch, plugin: usize, error: &PluginError) -> Result<usize, Halt> {
         let reason: Arc<str> = error.to_string().into();
         let rejections = Rejection::of_all(part, Some(plugin), &reason);
         let now_ms = self.shared.clock().wall_ms();
-        let letters = self.apply_on_error(topology, part, &rejections, now_ms)?;
+        let letters = self.apply_on_error(part, &rejections, now_ms)?;
         self.put_letters(letters);
         if self.shared.taps.is_open() {
             let (fate, chain) = (self.shared.spec.on_error.fate(), self.chains.of(part.partition));
@@ -118,9 +99,7 @@ impl BatchProcessor {
         part: &InputBatch,
         rejected: usize,
     ) {
-        let bytes = part.section.len();
-        let counts = BatchCounts { records: part.len(), rejected, bytes, bytes_uncompressed: bytes };
-        self.unit.end_batch(counts);
+        self.unit.end_batch(BatchCounts { rejected, ..BatchCounts::of(part, part.section.len()) });
         // After the last part the caller moves the position to the end of the batch.
         let Some(next) = input.records.get(range.end) else { return };
         if timers_of(input).is_none() {

@@ -1,6 +1,5 @@
 //! Applies the `on_error` policy of a stage to rejected records.
 
-use super::Topology;
 use super::processor::BatchProcessor;
 use crate::batch::InputBatch;
 use crate::stage::rejection::Rejection;
@@ -14,7 +13,6 @@ impl BatchProcessor {
     /// Applies the stage's policy to rejected records. Returns their dead letters, or the failure that stops the stage.
     pub(super) fn apply_on_error(
         &self,
-        topology: &Topology,
         input: &InputBatch,
         rejected: &[Rejection],
         now_ms: i64,
@@ -25,23 +23,17 @@ impl BatchProcessor {
             OnError::Stop => {
                 let offset = input.offset(&input.records[first.origin as usize]);
                 let reason = &first.reason;
-                Err(Box::new(match first.plugin {
-                    Some(plugin) => StageFailure {
-                        plugin: Some(self.chains.of(input.partition).plugin_name(plugin).to_owned()),
-                        ..StageFailure::without_batch(
-                            "rejected",
-                            &format!("the plugin rejected the record at offset {offset}: {reason}"),
-                        )
-                    },
-                    None if reason.starts_with(NO_TIME) => StageFailure::without_batch(
-                        "rejected",
-                        &format!("the record at offset {offset} is rejected: {reason}"),
-                    ),
-                    None => StageFailure::without_batch(
-                        "refused",
-                        &format!("can't write the output of the record at offset {offset}: {reason}"),
-                    ),
-                }))
+                let (kind, what) = match first.plugin {
+                    Some(_) => ("rejected", format!("the plugin rejected the record at offset {offset}")),
+                    None if reason.starts_with(NO_TIME) => {
+                        ("rejected", format!("the record at offset {offset} is rejected"))
+                    }
+                    None => ("refused", format!("can't write the output of the record at offset {offset}")),
+                };
+                let mut failure = StageFailure::without_batch(kind, &format!("{what}: {reason}"));
+                failure.plugin =
+                    first.plugin.map(|at| self.chains.of(input.partition).plugin_name(at).into());
+                Err(Box::new(failure))
             }
             OnError::DeadLetter(_) => {
                 let letter = |rejection: &Rejection| {
@@ -50,7 +42,7 @@ impl BatchProcessor {
                     let original =
                         original.or_output(rejection.output.as_ref().map(|(at, body)| (*at, &**body)));
                     let plugin = rejection.plugin.map(|index| self.chains.plugin(input.partition, index));
-                    self.letter(topology, &original, &rejection.reason, plugin, now_ms)
+                    self.letter(&original, &rejection.reason, plugin, now_ms)
                 };
                 rejected.iter().map(letter).collect()
             }
@@ -59,7 +51,6 @@ impl BatchProcessor {
 
     pub(super) fn letter(
         &self,
-        topology: &Topology,
         original: &Original<'_>,
         reason: &str,
         plugin: Option<&StagePlugin>,
@@ -67,7 +58,7 @@ impl BatchProcessor {
     ) -> Result<Letter, Box<StageFailure>> {
         let spec = &self.shared.spec;
         let cause = Cause::of(spec, reason, plugin);
-        let topic = &topology.outputs[spec.to.len()];
+        let topic = &self.topology.outputs[spec.to.len()];
         let letter = Letter::new(&self.unit.assembler, (spec.to.len(), topic), original, &cause, now_ms);
         letter.map_err(|refused| Box::new(StageFailure::without_batch("dead_letter", &refused)))
     }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::clocks::Clocks;
 use super::rest::REST_AFTER;
-use super::unit::{BatchCounts, Ending, Unit, UnitBuilder};
+use super::unit::{BatchCounts, Unit, UnitBuilder};
 use super::{Job, OwnedStates, Topology};
 use crate::batch::{InputBatch, Position};
 use crate::plugin::PluginError;
@@ -28,9 +28,8 @@ use crate::state::TimerClock;
 /// The number of waits for memory after which a stage releases everything, including the memory of its other plugins,
 /// and starts again.
 const MEMORY_WAITS_MAX: u32 = 30;
-const MEMORY_WAIT: Duration = Duration::from_secs(1);
-/// The wait before the schema registry is asked again.
-const REGISTRY_WAIT: Duration = Duration::from_secs(1);
+/// The wait before memory is requested again, or the schema registry is asked again.
+const NODE_WAIT: Duration = Duration::from_secs(1);
 /// The wait before a batch that crashed a plugin is tried again.
 const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -55,33 +54,14 @@ pub(in crate::stage) struct BatchProcessor {
 }
 
 /// The reason why a job is not completed.
+#[derive(derive_more::From)]
 pub(crate) enum Halt {
     /// The stage is told to stop. Its finished batches are committed.
     Asked,
+    #[from]
     Failed(Box<StageFailure>),
     /// The node has no capacity for an instance.
     NoRoom(String),
-}
-
-impl From<Box<StageFailure>> for Halt {
-    fn from(failure: Box<StageFailure>) -> Self {
-        Self::Failed(failure)
-    }
-}
-
-/// The result of a wait for a job.
-enum Next {
-    Job(Job),
-    /// No job has come for a while, and all results are sent.
-    Rest,
-    End,
-}
-
-/// The reason why a batch was not mapped.
-pub(super) enum Unmapped {
-    Halt(Halt),
-    /// The plugin at this index fails at the batch, and no other version may be tried.
-    Bad(usize, PluginError),
 }
 
 impl BatchProcessor {
@@ -91,12 +71,8 @@ impl BatchProcessor {
         owned: OwnedStates,
         units: mpsc::Sender<Unit>,
         finish: CancellationToken,
-    ) -> Result<Self, Ending> {
-        let chains = start_chains(&shared, task).await.map_err(|halt| match halt {
-            Halt::Failed(failure) => Ending::Failed(failure),
-            Halt::NoRoom(reason) => Ending::NoRoom(reason),
-            Halt::Asked => unreachable!("starting asks nobody"),
-        })?;
+    ) -> Result<Self, Halt> {
+        let chains = start_chains(&shared, task).await?;
         let topology = Arc::default();
         let unit = UnitBuilder::new(Arc::clone(&topology), shared.spec.compression);
         let (clocks, checked) = Default::default();
@@ -119,37 +95,33 @@ impl BatchProcessor {
 
     /// Processes jobs until there are none, one fails, or the worker is told to finish. Returns true if the worker only
     /// rests, and has to be run again.
-    pub(super) async fn run(&mut self, jobs: &mut mpsc::Receiver<Job>, mut first: Option<Job>) -> bool {
-        let ending = loop {
-            let next = match first.take() {
-                Some(job) => Ok(Next::Job(job)),
-                None => self.next_job(jobs).await,
-            };
-            let worked = match next {
-                Ok(Next::Rest) => return true,
-                Ok(Next::End) => break None,
-                Ok(Next::Job(job)) => self.work(&job).await,
-                Err(halt) => Err(halt),
-            };
-            match worked {
-                Ok(()) => {}
-                Err(Halt::Asked) => break None,
-                Err(Halt::Failed(failure)) => break Some(Ending::Failed(failure)),
-                Err(Halt::NoRoom(reason)) => break Some(Ending::NoRoom(reason)),
+    pub(super) async fn run(&mut self, jobs: &mut mpsc::Receiver<Job>, first: Option<Job>) -> bool {
+        let working = async {
+            if let Some(job) = first {
+                self.work(&job).await?;
             }
+            while let Some(job) = self.next_job(jobs).await? {
+                self.work(&job).await?;
+            }
+            Ok(())
         };
-        self.send_unit(ending).await;
+        match working.await {
+            Ok(()) => return true,
+            Err(Halt::Asked) => self.send_unit(None).await,
+            Err(halt) => self.send_unit(Some(halt)).await,
+        }
         false
     }
 
     /// Returns the next job. If none is queued, the unit is sent before the wait. While a commit is in flight, the
     /// next job adds to the unit instead: a unit that waited in the queue would delay later records by a whole commit.
-    async fn next_job(&mut self, jobs: &mut mpsc::Receiver<Job>) -> Result<Next, Halt> {
+    /// Returns none if no job has come for a while, and all results are sent.
+    async fn next_job(&mut self, jobs: &mut mpsc::Receiver<Job>) -> Result<Option<Job>, Halt> {
         if self.finish.is_cancelled() {
-            return Ok(Next::End);
+            return Err(Halt::Asked);
         }
         if let Ok(job) = jobs.try_recv() {
-            return Ok(Next::Job(job));
+            return Ok(Some(job));
         }
         let (finish, units) = (self.finish.clone(), self.units.clone());
         let mut rest = pin!(tokio::time::sleep(REST_AFTER));
@@ -157,22 +129,22 @@ impl BatchProcessor {
             let shared = Arc::clone(&self.shared);
             tokio::select! {
                 biased;
-                () = finish.cancelled() => return Ok(Next::End),
+                () = finish.cancelled() => return Err(Halt::Asked),
                 room = self.unit.until_previous_committed().then(|()| units.reserve()), if !self.unit.is_empty() => match room {
                     Ok(room) => room.send(self.unit.take(None, self.shared.clock().wall_ms())),
                     // No one would commit later units.
                     Err(_) => finish.cancel(),
                 },
-                job = jobs.recv() => return Ok(job.map_or(Next::End, Next::Job)),
+                job = jobs.recv() => return job.map(Some).ok_or(Halt::Asked),
                 () = self.until_next_moment() => self.fire_due_timers().await?,
                 () = self.until_timers() => self.fire_due_timers().await?,
                 () = shared.deployments.replaced(self.chains.generation()) => self.switch_deployment().await?,
-                () = &mut rest, if self.unit.is_empty() => return Ok(Next::Rest),
+                () = &mut rest, if self.unit.is_empty() => return Ok(None),
             }
         }
     }
 
-    pub(in crate::stage) async fn send_unit(&mut self, ending: Option<Ending>) {
+    pub(in crate::stage) async fn send_unit(&mut self, ending: Option<Halt>) {
         if self.unit.is_empty() && ending.is_none() {
             return;
         }
@@ -186,6 +158,9 @@ impl BatchProcessor {
     /// Switches to the instances of the current deployment, between two batches. Outputs of the old instances are sent
     /// first, under their versions.
     async fn switch_deployment(&mut self) -> Result<(), Halt> {
+        if self.shared.deployments.is_current(self.chains.generation()) {
+            return Ok(());
+        }
         self.send_unit(None).await;
         let before = self.shared.clock().monotonic();
         while !self.shared.deployments.is_current(self.chains.generation()) {
@@ -213,28 +188,22 @@ impl BatchProcessor {
             self.reading = partition.clone();
             let mut position = fetched.position;
             for batch in RecordBatch::batches(&fetched.batches) {
-                // Lets the task that cancels the worker run, which shares its thread.
-                tokio::task::yield_now().await;
-                if self.finish.is_cancelled() {
-                    return Err(Halt::Asked);
-                }
+                self.check_finish().await?;
                 let batch = match batch {
                     Ok(batch) => batch,
                     // A fetch may end inside a batch. The next fetch begins with that batch.
                     Err(BatchError::Incomplete { .. }) => break,
-                    Err(error) => return Err(self.failure("input", &error, fetched, position).into()),
+                    Err(error) => return Err(self.input_failure(&error, position).into()),
                 };
                 self.pay(partition.partition).await?;
-                if !self.shared.deployments.is_current(self.chains.generation()) {
-                    self.switch_deployment().await?;
-                }
+                self.switch_deployment().await?;
                 self.unit.begin_batch(self.shared.clock().monotonic());
                 if let Some(state) = self.state_of(partition.partition) {
                     // A new group deletes the old state with its first offset, even if the plugin is not called.
                     self.unit.include(&state);
                     state.advance(self.moment().time);
                 }
-                self.work_batch(job, fetched, &batch, position).await?;
+                self.work_batch(fetched, &batch, position).await?;
                 position = position.max(batch.next_offset());
                 self.move_to(&partition, position);
                 if let Some(state) = self.state_of(partition.partition) {
@@ -242,7 +211,7 @@ impl BatchProcessor {
                         Halt::NoRoom(format!("can't write the state to the disk of this node: {error}"))
                     })?;
                     state.move_to(&partition.topic, position);
-                    self.fire_timers(&job.topology, &state, TimerClock::Event).await?;
+                    self.fire_timers(&state, TimerClock::Event).await?;
                 }
                 self.report_lag(fetched, position);
                 if self.unit.is_full(self.shared.clock().monotonic()) {
@@ -268,7 +237,6 @@ impl BatchProcessor {
 
     async fn work_batch(
         &mut self,
-        job: &Job,
         fetched: &FetchedPartition,
         batch: &RecordBatch<'_>,
         position: i64,
@@ -282,19 +250,20 @@ impl BatchProcessor {
             }
             Ok(Some(input)) => with_source(input),
             Ok(None) => return Ok(()),
-            Err(error) => return Ok(self.reject_batch(job, fetched, batch, position, &error)?),
+            Err(error) => return Ok(self.reject_batch(fetched, batch, position, &error)?),
         };
         if !batch.is_transactional() {
             self.note_plain_batch();
         }
         let first = position.max(input.base_offset);
         if let Some(order) = &self.shared.row_order {
-            order.check(&input).await.map_err(|reason| self.failure("input", &reason, fetched, first))?;
+            order.check(&input).await.map_err(|reason| self.input_failure(&reason, first))?;
         }
         let Some(records_max) = self.shared.spec.keys.call_records_max.filter(|max| input.len() > *max)
         else {
+            let counts = BatchCounts::of(&input, batch.size_in_bytes());
             return self
-                .work_part(job, &input, batch.size_in_bytes())
+                .work_part(&input, counts, false)
                 .await
                 .map_err(|halt| with_place(halt, fetched, first));
         };
@@ -304,89 +273,79 @@ impl BatchProcessor {
             if start > 0 {
                 // The unit has the results of the parts before, also if this one fails.
                 self.move_to(&self.reading.clone(), first);
-                tokio::task::yield_now().await;
-                if self.finish.is_cancelled() {
-                    return Err(Halt::Asked);
-                }
+                self.check_finish().await?;
             }
-            let bytes = if start == 0 { batch.size_in_bytes() } else { 0 };
-            self.work_part(job, &part, bytes).await.map_err(|halt| with_place(halt, fetched, first))?;
+            let counts = BatchCounts::of(&part, if start == 0 { batch.size_in_bytes() } else { 0 });
+            self.work_part(&part, counts, false).await.map_err(|halt| with_place(halt, fetched, first))?;
         }
         Ok(())
     }
 
-    /// Maps the records of one call, and adds the results to the unit. `bytes` count as read.
-    async fn work_part(&mut self, job: &Job, input: &InputBatch, bytes: usize) -> Result<(), Halt> {
-        match self.transform(input).await {
-            Ok(()) => {}
-            Err(Unmapped::Halt(halt)) => return Err(halt),
-            Err(Unmapped::Bad(plugin, error)) if self.shared.spec.on_error == OnError::Stop => {
-                return Err(self.stopped(input.partition, plugin, error));
-            }
-            Err(Unmapped::Bad(plugin, error)) => {
-                self.restart_crashed(input.partition, plugin, &error).await?;
-                self.shared.set_state(StageState::Running);
-                return self.isolate(&job.topology, input).await;
-            }
+    /// Maps the records of one call, and adds the results to the unit. If `is_needed`, none may be skipped after a failure.
+    pub(super) async fn work_part(
+        &mut self,
+        input: &InputBatch,
+        counts: BatchCounts,
+        is_needed: bool,
+    ) -> Result<(), Halt> {
+        let Some((plugin, error)) = self.transform(input).await? else {
+            let rejected = self.append(input)?;
+            self.unit.end_batch(BatchCounts { rejected, ..counts });
+            return Ok(());
+        };
+        if is_needed || self.shared.spec.on_error == OnError::Stop {
+            return Err(self.stopped(input.partition, plugin, error));
         }
-        let rejected = self.append(&job.topology, input)?;
-        self.unit.end_batch(BatchCounts {
-            records: input.len(),
-            rejected,
-            bytes,
-            bytes_uncompressed: input.section.len(),
-        });
-        Ok(())
+        self.restart_crashed(input.partition, plugin, &error).await?;
+        self.shared.set_state(StageState::Running);
+        self.isolate(input).await
     }
 
     /// Maps one batch. Repeats this if the plugin asks for it, and after a crash that another attempt may avoid.
-    pub(super) async fn transform(&mut self, input: &InputBatch) -> Result<(), Unmapped> {
+    /// Returns the index and the error of a plugin that fails at the batch, if no other version may be tried.
+    async fn transform(&mut self, input: &InputBatch) -> Result<Option<(usize, PluginError)>, Halt> {
         let (mut retries, mut crashes, mut memory_waits, mut has_waited) = (0, 0, 0, false);
         loop {
-            self.pay(input.partition).await.map_err(Unmapped::Halt)?;
+            self.pay(input.partition).await?;
             let chain = self.chains.of_mut(input.partition);
-            let (plugin, error) = match chain.transform(input).await {
-                Ok(()) => break,
-                Err(failed) => failed,
-            };
+            let Err((plugin, error)) = chain.transform(input).await else { break };
             self.shared.metrics.count_error(error.kind());
-            let waited = match &error {
+            match &error {
                 PluginError::Retry(reason) if retries < self.shared.spec.retry.retries => {
                     let backoff = self.shared.spec.retry.backoff(retries);
                     retries += 1;
-                    self.wait(reason.clone(), backoff).await
+                    self.wait(reason.clone(), backoff).await?;
                 }
-                PluginError::Stop(_) => Err(self.stopped(input.partition, plugin, error)),
-                PluginError::Retry(_) => return Err(Unmapped::Bad(plugin, error)),
+                PluginError::Stop(_) => return Err(self.stopped(input.partition, plugin, error)),
+                PluginError::Retry(_) => return Ok(Some((plugin, error))),
                 // The next session opens the state again.
-                PluginError::State { reason } => Err(Halt::NoRoom(reason.clone())),
-                PluginError::Registry { .. } => {
-                    has_waited = true;
-                    self.wait_for_registry(input.partition, plugin, &error).await
-                }
-                PluginError::NodeMemory { .. } => {
-                    memory_waits += 1;
-                    self.wait_for_memory(input.partition, plugin, &error, memory_waits).await
+                PluginError::State { reason } => return Err(Halt::NoRoom(reason.clone())),
+                PluginError::Registry { .. } | PluginError::NodeMemory { .. } => {
+                    self.wait_for_node(input.partition, plugin, &error, &mut memory_waits).await?;
                 }
                 _ => {
                     let note = format!("{error} (at {})", input.place());
-                    let again = self.after_crash(input.partition, plugin, &error, &note, crashes > 0).await;
-                    match again {
-                        Ok(true) => {}
-                        Ok(false) => return Err(Unmapped::Bad(plugin, error)),
-                        Err(halt) => return Err(Unmapped::Halt(halt)),
+                    let crash = Crash::of(&self.chains, input.partition, plugin, &note, crashes > 0);
+                    if self.shared.crashed(crash) == AfterCrash::GiveUp {
+                        return Ok(Some((plugin, error)));
+                    }
+                    if self.shared.deployments.is_current(self.chains.generation()) {
+                        self.restart_crashed(input.partition, plugin, &error).await?;
+                    } else {
+                        self.switch_deployment().await?;
                     }
                     crashes += 1;
-                    self.wait(note, CRASH_BACKOFF).await
+                    self.wait(note, CRASH_BACKOFF).await?;
                 }
-            };
-            waited.map_err(Unmapped::Halt)?;
+            }
+            has_waited = true;
         }
-        if has_waited || retries + crashes + memory_waits > 0 {
+        if has_waited {
             self.shared.set_state(StageState::Running);
         }
-        self.check_late(input).await.map_err(Unmapped::Halt)?;
-        self.wait_for_state_room(input.partition).await.map_err(Unmapped::Halt)
+        self.check_late(input).await?;
+        self.wait_for_state_room(input.partition).await?;
+        Ok(None)
     }
 
     /// Waits while a plugin of the partition's chain has used up its CPU share. Another version ends the
@@ -412,65 +371,24 @@ impl BatchProcessor {
         self.finish.run_until_cancelled(tokio::time::sleep(time)).await.ok_or(Halt::Asked)
     }
 
-    /// Waits because the plugins of the node, or of a prefix, use all of their memory. Neither this plugin nor its records are to
-    /// blame.
-    pub(super) async fn wait_for_memory(
+    /// Waits because the plugins of the node, or of a prefix, use all of their memory, or because the schema registry does not
+    /// answer. Neither this plugin nor its records are to blame. The next attempt uses the versions that were deployed meanwhile.
+    pub(super) async fn wait_for_node(
         &mut self,
         partition: i32,
         index: usize,
         error: &PluginError,
-        waits: u32,
+        memory_waits: &mut u32,
     ) -> Result<(), Halt> {
         let reason = format!("plugin {}: {error}", self.chains.of(partition).plugin_name(index));
-        if waits > MEMORY_WAITS_MAX {
+        *memory_waits += u32::from(matches!(error, PluginError::NodeMemory { .. }));
+        if *memory_waits > MEMORY_WAITS_MAX {
             return Err(Halt::NoRoom(reason));
         }
         // Restarted before the wait, because other plugins may need the memory of this instance.
         self.restart_crashed(partition, index, error).await?;
-        self.wait_and_follow(reason, MEMORY_WAIT).await
-    }
-
-    /// Waits because the schema registry does not answer. There is no limit: no record is to blame.
-    pub(super) async fn wait_for_registry(
-        &mut self,
-        partition: i32,
-        index: usize,
-        error: &PluginError,
-    ) -> Result<(), Halt> {
-        let reason = format!("plugin {}: {error}", self.chains.of(partition).plugin_name(index));
-        self.restart_crashed(partition, index, error).await?;
-        self.wait_and_follow(reason, REGISTRY_WAIT).await
-    }
-
-    /// Waits before another attempt, which uses the versions that were deployed meanwhile.
-    async fn wait_and_follow(&mut self, reason: String, time: Duration) -> Result<(), Halt> {
-        self.wait(reason, time).await?;
-        if !self.shared.deployments.is_current(self.chains.generation()) {
-            self.switch_deployment().await?;
-        }
-        Ok(())
-    }
-
-    /// Handles a crash of a plugin. Returns true if the batch may be tried again, with a new instance or another
-    /// version. `note` describes the crash and its place.
-    async fn after_crash(
-        &mut self,
-        partition: i32,
-        index: usize,
-        error: &PluginError,
-        note: &str,
-        again: bool,
-    ) -> Result<bool, Halt> {
-        match self.shared.crashed(Crash::of(&self.chains, partition, index, note, again)) {
-            AfterCrash::GiveUp => return Ok(false),
-            AfterCrash::Again | AfterCrash::RolledBack(_) => {}
-        }
-        if self.shared.deployments.is_current(self.chains.generation()) {
-            self.restart_crashed(partition, index, error).await?;
-        } else {
-            self.switch_deployment().await?;
-        }
-        Ok(true)
+        self.wait(reason, NODE_WAIT).await?;
+        self.switch_deployment().await
     }
 
     /// Replaces a plugin's instance if `error` is a crash.
@@ -490,23 +408,16 @@ impl BatchProcessor {
 
     /// Creates the failure of a stage that stops because of a plugin.
     pub(super) fn stopped(&self, partition: i32, index: usize, error: PluginError) -> Halt {
-        let plugin = self.chains.of(partition).plugin_name(index).to_owned();
         let is_crash = error.is_plugin_crash();
-        let failure = plugin_failure(plugin, error);
+        let failure = Box::new(StageFailure::of_error(&error, self.chains.of(partition).plugin_name(index)));
         if is_crash { self.shared.with_rollback_hint(failure, index).into() } else { failure.into() }
     }
 
-    pub(super) fn is_finishing(&self) -> bool {
-        self.finish.is_cancelled()
+    /// Fails if the worker is told to finish. Lets the task that cancels the worker run, which shares its thread.
+    pub(super) async fn check_finish(&self) -> Result<(), Halt> {
+        tokio::task::yield_now().await;
+        if self.finish.is_cancelled() { Err(Halt::Asked) } else { Ok(()) }
     }
-}
-
-fn plugin_failure(plugin: String, error: PluginError) -> Box<StageFailure> {
-    let base = StageFailure { plugin: Some(plugin), ..StageFailure::without_batch(error.kind(), &error) };
-    Box::new(match error {
-        PluginError::Trap { backtrace, .. } => StageFailure { backtrace, ..base },
-        _ => base,
-    })
 }
 
 /// Adds the topic, the partition and the offset to a failure.

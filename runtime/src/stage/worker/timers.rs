@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use millstream_port::TopicPartition;
 
-use super::Topology;
-use super::processor::{BatchProcessor, Halt, Unmapped};
+use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
 use crate::batch::InputBatch;
 use crate::stage::rejection::Rejection;
-use crate::stage::spec::OnError;
-use crate::stage::status::StageState;
 use crate::stage::task::event_time::{Flush, Moment};
 use crate::state::{
     PartitionState, StateChanges, TIMER_CALLS_MAX, TIMERS_MAX, TimerClock, timer_batch, timers_of,
@@ -61,16 +58,11 @@ impl BatchProcessor {
     /// Passes the due timers of one clock to the plugin.
     pub(super) async fn fire_timers(
         &mut self,
-        topology: &Topology,
         state: &Arc<PartitionState>,
         clock: TimerClock,
     ) -> Result<(), Halt> {
         for _ in 0..TIMER_CALLS_MAX {
-            // Lets the task that cancels the worker run, which shares its thread.
-            tokio::task::yield_now().await;
-            if self.is_finishing() {
-                return Err(Halt::Asked);
-            }
+            self.check_finish().await?;
             // The partition is being revoked: its next owner handles the remaining timers.
             if !self.owned.contains(state.partition()) {
                 return Ok(());
@@ -91,35 +83,16 @@ impl BatchProcessor {
                 let changes = changes.map_err(|error| Halt::NoRoom(error.to_string()))?;
                 self.change_by_timers(changes);
             } else {
-                self.call_with_timers(topology, &input).await?;
+                // A single timer without a time continues the work for many records, so it can't be skipped.
+                let is_needed = input.records.iter().filter(|timer| timer.timestamp == 0).count() == 1;
+                // Timers are not counted as input records.
+                self.work_part(&input, BatchCounts::default(), is_needed).await?;
             }
             if self.unit.is_full(self.shared.clock().monotonic()) {
                 self.send_unit(None).await;
             }
         }
         Ok(())
-    }
-
-    async fn call_with_timers(&mut self, topology: &Topology, input: &InputBatch) -> Result<(), Halt> {
-        // A single timer without a time continues the work for many records, so it can't be skipped.
-        let is_needed = input.records.iter().filter(|timer| timer.timestamp == 0).count() == 1;
-        match self.transform(input).await {
-            Ok(()) => {
-                let rejected = self.append(topology, input)?;
-                // Timers are not counted as input records.
-                self.unit.end_batch(BatchCounts { records: 0, rejected, bytes: 0, bytes_uncompressed: 0 });
-                Ok(())
-            }
-            Err(Unmapped::Halt(halt)) => Err(halt),
-            Err(Unmapped::Bad(plugin, error)) if is_needed || self.shared.spec.on_error == OnError::Stop => {
-                Err(self.stopped(input.partition, plugin, error))
-            }
-            Err(Unmapped::Bad(plugin, error)) => {
-                self.restart_crashed(input.partition, plugin, &error).await?;
-                self.shared.set_state(StageState::Running);
-                self.isolate(topology, input).await
-            }
-        }
     }
 
     /// Waits until a timer may be due.
@@ -155,7 +128,6 @@ impl BatchProcessor {
 
     /// Passes due timers to the plugin, and deletes values whose time has passed.
     pub(super) async fn fire_due_timers(&mut self) -> Result<(), Halt> {
-        let topology = Arc::clone(&self.topology);
         self.checked = self.moment();
         for partition in self.owned.partitions() {
             let Some(state) = self.state_of(partition) else { continue };
@@ -163,10 +135,10 @@ impl BatchProcessor {
             state.settle();
             state.advance(self.checked.time);
             if let Some(flush) = self.checked.flush {
-                self.flush(&topology, &state, flush).await?;
+                self.flush(&state, flush).await?;
             }
             for clock in TimerClock::ALL {
-                self.fire_timers(&topology, &state, clock).await?;
+                self.fire_timers(&state, clock).await?;
             }
             self.renew_notes(&state);
             if let Some(event_time) = self.shared.event_time.as_ref().filter(|_| state.uses_event_time()) {
@@ -192,12 +164,7 @@ impl BatchProcessor {
 
     /// Moves the event time of a partition to its last timer, once for each flush. It goes no further, so that the
     /// records of later windows are not late.
-    async fn flush(
-        &mut self,
-        topology: &Topology,
-        state: &Arc<PartitionState>,
-        flush: Flush,
-    ) -> Result<(), Halt> {
+    async fn flush(&mut self, state: &Arc<PartitionState>, flush: Flush) -> Result<(), Halt> {
         let partition = state.partition();
         if self.clocks.notes(partition).all(|note| note.flushed >= Some(flush.number)) {
             return Ok(());
@@ -215,7 +182,7 @@ impl BatchProcessor {
                 {
                     return Ok(());
                 }
-                self.fire_timers(topology, state, TimerClock::Event).await?;
+                self.fire_timers(state, TimerClock::Event).await?;
             }
         }
         self.clocks.notes(partition).for_each(|note| note.flushed = Some(flush.number));

@@ -9,8 +9,9 @@ use millstream_record::Compression;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Topology;
+use super::processor::Halt;
+use crate::batch::InputBatch;
 use crate::stage::output::assemble::Assembler;
-use crate::stage::status::StageFailure;
 use crate::state::{PartitionState, SentChanges, StateChanges};
 
 /// Bytes, read or written, after which a unit is committed even if more jobs are queued. A single batch may exceed this
@@ -20,13 +21,14 @@ const UNIT_BYTES_MAX: usize = 8 * 1024 * 1024;
 const UNIT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The content of one commit.
+#[derive(Default)]
 pub(in crate::stage) struct Unit {
     pub(in crate::stage) commit: Commit,
     pub(in crate::stage) counts: UnitCounts,
     /// The number of jobs that are complete with this unit. It is 0 if the unit was full before its job was complete.
     pub(in crate::stage) jobs: usize,
     /// Set if the worker has ended. `commit` then contains its last results.
-    pub(in crate::stage) ending: Option<Ending>,
+    pub(in crate::stage) ending: Option<Halt>,
     /// The changes of state that `commit` contains.
     pub(in crate::stage) changes: Vec<SentChanges>,
     /// Tells the worker when the task is done with this unit.
@@ -35,24 +37,9 @@ pub(in crate::stage) struct Unit {
 
 impl Unit {
     /// Creates the unit of a worker that ended before its first batch.
-    pub(in crate::stage) fn ending(ending: Ending) -> Self {
-        Self {
-            commit: Commit::default(),
-            counts: UnitCounts::default(),
-            jobs: 0,
-            ending: Some(ending),
-            changes: Vec::new(),
-            _in_flight: None,
-        }
+    pub(in crate::stage) fn ending(ending: Halt) -> Self {
+        Self { ending: Some(ending), ..Self::default() }
     }
-}
-
-/// The reason why a worker has ended by itself.
-#[derive(Debug)]
-pub(in crate::stage) enum Ending {
-    Failed(Box<StageFailure>),
-    /// The node has no capacity for another instance.
-    NoRoom(String),
 }
 
 /// The numbers that a unit adds to the stage's counters when it is committed.
@@ -178,7 +165,7 @@ impl UnitBuilder {
     }
 
     /// Returns the unit, and starts the next one.
-    pub(in crate::stage) fn take(&mut self, ending: Option<Ending>, now_ms: i64) -> Unit {
+    pub(in crate::stage) fn take(&mut self, ending: Option<Halt>, now_ms: i64) -> Unit {
         let next = Self::new(Arc::clone(&self.topology), self.compression);
         let mut done = std::mem::replace(self, next);
         let in_flight = self.previous.insert(CancellationToken::new()).clone().drop_guard();
@@ -213,9 +200,17 @@ impl UnitBuilder {
 }
 
 /// The counts of one input batch.
+#[derive(Default)]
 pub(in crate::stage) struct BatchCounts {
     pub(in crate::stage) records: usize,
     pub(in crate::stage) rejected: usize,
     pub(in crate::stage) bytes: usize,
     pub(in crate::stage) bytes_uncompressed: usize,
+}
+
+impl BatchCounts {
+    /// Counts the records of a call, of which `bytes` count as read.
+    pub(super) fn of(input: &InputBatch, bytes: usize) -> Self {
+        Self { records: input.len(), rejected: 0, bytes, bytes_uncompressed: input.section.len() }
+    }
 }
