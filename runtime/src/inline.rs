@@ -89,9 +89,8 @@ impl Inline {
     pub fn passes(&self, error: &InlineError) -> bool {
         let waits_for_registry = || {
             let deployment = self.shared.deployments.current();
-            let canary = deployment.canary.as_ref().map(|canary| &canary.plugin);
             matches!(error, InlineError::Late { .. } | InlineError::NotStarted(_) | InlineError::Stopped)
-                && deployment.plugins.iter().chain(canary).any(|used| used.plugin.reads_schemas())
+                && deployment.versions().any(|used| used.plugin.reads_schemas())
         };
         self.spec.on_failure == OnFailure::Pass && !waits_for_registry()
     }

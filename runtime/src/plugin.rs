@@ -256,6 +256,13 @@ fn imports(engine: &EngineState, pre: &InstancePre<StoreData>, prefix: &str) -> 
     pre.component().component_type().imports(&engine.engine).any(|(name, _)| name.starts_with(prefix))
 }
 
+/// Plugins are equal if their files are.
+impl PartialEq for Plugin {
+    fn eq(&self, other: &Self) -> bool {
+        self.sha256 == other.sha256
+    }
+}
+
 impl std::fmt::Debug for Plugin {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Plugin").field("version", &self.version()).field("form", &self.form()).finish()

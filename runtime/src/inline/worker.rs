@@ -173,13 +173,8 @@ impl Worker {
     /// True if one of the current versions has used up its CPU share.
     fn is_throttled(&self) -> bool {
         let deployment = self.context.shared.deployments.current();
-        let canary = deployment.canary.as_ref().map(|canary| &canary.plugin);
         let now = self.context.shared.clock().monotonic();
-        deployment
-            .plugins
-            .iter()
-            .chain(canary)
-            .any(|plugin| self.context.shared.cpu_account(plugin).owed_until(now).is_some())
+        deployment.versions().any(|plugin| self.context.shared.cpu_account(plugin).owed_until(now).is_some())
     }
 
     async fn map(&mut self, batch: &InlineBatch) -> Result<Reply, InlineError> {

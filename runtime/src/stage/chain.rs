@@ -35,6 +35,8 @@ const TIMER_AHEAD_MS_MAX: i64 = 59 * 60_000;
 /// The live instances of a chain.
 pub(crate) struct Chain {
     links: Vec<Link>,
+    /// The versions of the plugins, for the metadata of commits.
+    pub(super) versions: Arc<str>,
     topics: Vec<Arc<str>>,
     clock: SharedClock,
     rejected: Vec<Rejection>,
@@ -149,32 +151,24 @@ impl Chain {
                 config,
             });
         }
-        let topics = shared.spec.to.clone();
-        let clock = Arc::clone(clock);
         let with_state = plugins.iter().position(|link| link.plugin.has_state());
-        let states = with_state.zip(shared.states.clone());
-        let key_check = shared.key_check.clone();
-        let field = shared.spec.time.field.clone();
-        let (rejected, derived, last, stamps, timers_ms, changes) = Default::default();
+        let spec = &shared.spec;
         Ok(Self {
             links,
-            topics,
-            clock,
-            rejected,
-            deleting_plugins: if shared.spec.on_error == OnError::Stop {
-                0
-            } else {
-                shared.spec.keys.deleting_plugins
-            },
-            feeds_copy: shared.spec.keys.feeds_copy,
-            derived,
-            last,
-            field,
-            stamps,
-            timers_ms,
-            states,
-            key_check,
-            changes,
+            versions: plugins.iter().map(StagePlugin::label).collect::<Vec<_>>().join(",").into(),
+            topics: spec.to.clone(),
+            clock: Arc::clone(clock),
+            rejected: Vec::new(),
+            deleting_plugins: if spec.on_error == OnError::Stop { 0 } else { spec.keys.deleting_plugins },
+            feeds_copy: spec.keys.feeds_copy,
+            derived: None,
+            last: None,
+            field: spec.time.field.clone(),
+            stamps: Stamps::default(),
+            timers_ms: None,
+            states: with_state.zip(shared.states.clone()),
+            key_check: shared.key_check.clone(),
+            changes: None,
         })
     }
 
@@ -512,17 +506,14 @@ pub(super) fn next_input(input: &InputBatch, out: &Transformed) -> InputBatch {
         });
     }
     InputBatch {
-        position: input.position,
         topic: Arc::clone(&input.topic),
         source: input.source.clone(),
-        partition: input.partition,
-        base_offset: input.base_offset,
-        base_timestamp: input.base_timestamp,
         // A plugin may have set timestamps, so each record has its own.
         append_time: None,
         section: section.into(),
         records,
         lineage: lineages,
+        ..*input
     }
 }
 

@@ -29,7 +29,7 @@ const CRASHES_MAX: usize = 3;
 const CRASHES_TIME: Duration = Duration::from_secs(60);
 
 /// The plugin versions of a stage.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Deployment {
     /// The number of the deployment since the stage started.
     pub(crate) generation: u64,
@@ -41,7 +41,7 @@ pub(crate) struct Deployment {
 }
 
 /// A canary: another version of one plugin, for some partitions of the stage's input.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Canary {
     /// The index of the plugin in the chain.
     pub index: usize,
@@ -49,15 +49,14 @@ pub struct Canary {
     pub partitions: BTreeSet<i32>,
 }
 
-impl Canary {
-    pub(crate) fn same_as(&self, other: &Self) -> bool {
-        self.index == other.index && self.partitions == other.partitions && self.plugin.same_as(&other.plugin)
-    }
-}
-
 impl Deployment {
     fn new(generation: u64, plugins: Vec<StagePlugin>, canary: Option<Canary>) -> Self {
         Self { generation, plugins, canary, active_usage: Arc::default(), canary_usage: Arc::default() }
+    }
+
+    /// Returns all versions that process records: those of the chain, and the canary.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &StagePlugin> {
+        self.plugins.iter().chain(self.canary.as_ref().map(|canary| &canary.plugin))
     }
 
     /// Returns the plugins of the canary's partitions; none without a canary.
@@ -69,14 +68,7 @@ impl Deployment {
     }
 
     pub(crate) fn same_as(&self, plugins: &[StagePlugin], canary: Option<&Canary>) -> bool {
-        let same_canary = match (&self.canary, canary) {
-            (Some(a), Some(b)) => a.same_as(b),
-            (None, None) => true,
-            _ => false,
-        };
-        same_canary
-            && self.plugins.len() == plugins.len()
-            && self.plugins.iter().zip(plugins).all(|(a, b)| a.same_as(b))
+        self.plugins == plugins && self.canary.as_ref() == canary
     }
 }
 
@@ -139,6 +131,7 @@ pub(crate) struct Deployments {
     state: Mutex<State>,
 }
 
+#[derive(Default)]
 struct State {
     current: Arc<Deployment>,
     /// Prepared instances, by the number of their task.
@@ -151,12 +144,7 @@ struct State {
 impl Deployments {
     pub(crate) fn new(plugins: Vec<StagePlugin>, canary: Option<Canary>) -> Self {
         let current = Arc::new(Deployment::new(1, plugins, canary));
-        let state = State {
-            current,
-            prepared: BTreeMap::new(),
-            crashes: VecDeque::new(),
-            records: TrackRecords::default(),
-        };
+        let state = State { current, ..State::default() };
         Self { generation: watch::channel(1).0, state: Mutex::new(state) }
     }
 
@@ -275,8 +263,7 @@ impl Deployments {
     /// Sets the current deployment. Returns the instances that were prepared for the previous one.
     fn set(&self, state: &mut State, next: Arc<Deployment>) -> BTreeMap<u32, DeployedChains> {
         let generation = next.generation;
-        let canary = next.canary.as_ref().map(|canary| &canary.plugin);
-        state.records.retain(next.plugins.iter().chain(canary));
+        state.records.retain(next.versions());
         state.current = next;
         state.crashes.clear();
         self.generation.send_replace(generation);

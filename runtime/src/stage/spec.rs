@@ -78,7 +78,7 @@ impl Default for RetryPolicy {
 }
 
 /// A plugin in a stage's chain.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct StagePlugin {
     pub name: String,
     pub plugin: Arc<Plugin>,
@@ -94,7 +94,7 @@ pub struct StagePlugin {
 }
 
 /// The version before the current one.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Previous {
     pub plugin: StagePlugin,
     /// The end of the time in which a crash may cause a rollback, in milliseconds since the Unix epoch. If the newer
@@ -103,21 +103,6 @@ pub struct Previous {
 }
 
 impl StagePlugin {
-    /// True if both run the same version with the same settings, and would be rolled back to the same version.
-    pub(crate) fn same_as(&self, other: &Self) -> bool {
-        self.name == other.name
-            && self.version == other.version
-            && self.plugin.sha256() == other.plugin.sha256()
-            && self.config == other.config
-            && self.limits == other.limits
-            && self.grants == other.grants
-            && match (&self.previous, &other.previous) {
-                (None, None) => true,
-                (Some(a), Some(b)) => a.until_ms == b.until_ms && a.plugin.same_as(&b.plugin),
-                _ => false,
-            }
-    }
-
     /// Returns the configuration of its instances in this stage.
     pub(crate) fn instance_config(
         &self,

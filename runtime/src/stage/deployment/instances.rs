@@ -12,17 +12,13 @@ use crate::stage::worker::processor::Halt;
 /// The live instances of one task.
 pub(crate) struct DeployedChains {
     deployment: Arc<Deployment>,
-    stable: VersionedChain,
-    canary: Option<VersionedChain>,
-}
-
-struct VersionedChain {
-    chain: Chain,
-    /// The metadata of its partitions' commits: the versions of the plugins.
-    metadata: Arc<str>,
+    stable: Chain,
+    canary: Option<Chain>,
 }
 
 /// A plugin that has failed to start.
+#[derive(derive_more::Display)]
+#[display("plugin {plugin}: {error}")]
 pub(crate) struct NotStarted {
     pub(in crate::stage) plugin: String,
     pub(in crate::stage) index: usize,
@@ -30,34 +26,21 @@ pub(crate) struct NotStarted {
     pub(in crate::stage) error: StartError,
 }
 
-impl std::fmt::Display for NotStarted {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "plugin {}: {}", self.plugin, self.error)
-    }
-}
-
 impl DeployedChains {
     pub(crate) async fn start(shared: &StageShared, deployment: Arc<Deployment>) -> Result<Self, NotStarted> {
-        let stable = VersionedChain::start(shared, &deployment.plugins).await;
-        let mut stable = stable.map_err(|(index, error)| NotStarted {
-            plugin: deployment.plugins[index].name.clone(),
-            index,
-            canary: false,
-            error,
-        })?;
+        let start = async |plugins: &[StagePlugin], canary| {
+            let name = |index: usize| plugins[index].name.clone();
+            let started = Chain::start(shared, plugins).await;
+            started.map_err(|(index, error)| NotStarted { plugin: name(index), index, canary, error })
+        };
+        let mut stable = start(&deployment.plugins, false).await?;
         let mut canary = match deployment.canary_plugins() {
             None => None,
-            Some(plugins) => match VersionedChain::start(shared, &plugins).await {
-                Ok(chain) => Some(chain),
-                Err((index, error)) => {
-                    let plugin = plugins[index].name.clone();
-                    return Err(NotStarted { plugin, index, canary: true, error });
-                }
-            },
+            Some(plugins) => Some(start(&plugins, true).await?),
         };
         if let (Some(tried), Some(canary)) = (&deployment.canary, &mut canary) {
-            stable.chain.count_version(tried.index, &deployment.active_usage);
-            canary.chain.count_version(tried.index, &deployment.canary_usage);
+            stable.count_version(tried.index, &deployment.active_usage);
+            canary.count_version(tried.index, &deployment.canary_usage);
         }
         Ok(Self { deployment, stable, canary })
     }
@@ -85,35 +68,19 @@ impl DeployedChains {
         (0..self.deployment.plugins.len()).map(|index| self.plugin(partition, index).clone()).collect()
     }
 
-    pub(crate) fn of(&self, partition: i32) -> &Chain {
-        &self.versioned(partition).chain
-    }
-
     pub(crate) fn of_mut(&mut self, partition: i32) -> &mut Chain {
         let is_canary = self.is_canary(partition);
         match &mut self.canary {
-            Some(canary) if is_canary => &mut canary.chain,
-            _ => &mut self.stable.chain,
+            Some(canary) if is_canary => canary,
+            _ => &mut self.stable,
         }
     }
 
-    pub(in crate::stage) fn metadata(&self, partition: i32) -> &Arc<str> {
-        &self.versioned(partition).metadata
-    }
-
-    fn versioned(&self, partition: i32) -> &VersionedChain {
+    pub(crate) fn of(&self, partition: i32) -> &Chain {
         match &self.canary {
             Some(canary) if self.is_canary(partition) => canary,
             _ => &self.stable,
         }
-    }
-}
-
-impl VersionedChain {
-    async fn start(shared: &StageShared, plugins: &[StagePlugin]) -> Result<Self, (usize, StartError)> {
-        let chain = Chain::start(shared, plugins).await?;
-        let versions: Vec<String> = plugins.iter().map(StagePlugin::label).collect();
-        Ok(Self { chain, metadata: versions.join(",").into() })
     }
 }
 
@@ -155,9 +122,6 @@ pub(in crate::stage) fn not_started(plugin: &str, error: &StartError) -> Halt {
         StartError::NoRoom { message } => {
             Halt::NoRoom(format!("plugin {plugin}: no room for another instance: {message}"))
         }
-        error => Halt::Failed(Box::new(StageFailure {
-            plugin: Some(plugin.to_owned()),
-            ..StageFailure::without_batch("start", error)
-        })),
+        error => Halt::Failed(Box::new(StageFailure::of_plugin("start", error, plugin))),
     }
 }

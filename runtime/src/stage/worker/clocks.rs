@@ -77,7 +77,7 @@ impl BatchProcessor {
 
     /// Returns the metadata of a partition's offset: the versions of the plugins, and the note.
     pub(super) fn metadata(&mut self, partition: &TopicPartition) -> Arc<str> {
-        let (note, versions) = (self.note(partition), self.chains.metadata(partition.partition));
+        let (note, versions) = (self.note(partition), &self.chains.of(partition.partition).versions);
         let (Some(note), Some(of)) = (note, self.clocks.0.get_mut(partition)) else {
             return Arc::clone(versions);
         };
