@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::batch::{InputBatch, InputError, Span};
 use crate::plugin::PluginError;
-use crate::stage::{Chain, OnError};
+use crate::stage::{Chain, OnError, Rejection};
 
 /// The result of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,14 +144,12 @@ pub(super) fn answer(
     on_error: &OnError,
 ) -> Result<InlineAnswer, InlineError> {
     let output = chain.output(input);
-    let mut rejected: Vec<_> = output.rejected.iter().map(|r| (r.origin, &r.reason)).collect();
-    rejected.sort_by_key(|(origin, _)| *origin);
-    rejected.dedup_by_key(|(origin, _)| *origin);
+    let rejected = Rejection::first_of_each(output.rejected.to_vec());
     if !rejected.is_empty() && *on_error == OnError::Stop {
-        let rejected = rejected.into_iter().map(|(origin, reason)| (origin, reason.to_string()));
+        let rejected = rejected.into_iter().map(|of| (of.origin, of.reason.to_string()));
         return Ok(InlineAnswer::Rejected(rejected.collect()));
     }
-    let is_rejected = |origin: u32| rejected.binary_search_by_key(&origin, |(origin, _)| *origin).is_ok();
+    let is_rejected = |origin: u32| rejected.binary_search_by_key(&origin, |of| of.origin).is_ok();
     let mut records = InlineRecords { rejected: rejected.len(), ..InlineRecords::default() };
     let (mut unchanged, mut order) = (rejected.is_empty(), InlineOrder::new(input.partition));
     for record in output.records().filter(|record| !is_rejected(record.origin)) {

@@ -15,8 +15,8 @@ use super::spec::InlineSpec;
 use crate::batch::{InputBatch, InputError};
 use crate::plugin::PluginError;
 use crate::stage::{
-    AfterCrash, Chain, Crash, DeployedChains, Halt, Rejection, Rejections, StageShared, StageState, TapFate,
-    TappedBatch, UnitCounts, start_chains,
+    AfterCrash, Chain, Crash, DeployedChains, Halt, Rejection, StageShared, StageState, TapFate, TappedBatch,
+    UnitCounts, start_chains,
 };
 
 pub(super) struct Job {
@@ -208,7 +208,7 @@ impl Worker {
             self.context.shared.count_inline(&counts);
             return Ok(Reply { answer, letters: None });
         };
-        let rejections = Rejections::new(rejections).into_inner();
+        let rejections = Rejection::first_of_each(rejections);
         let plugins = self.chains.as_ref().expect("they were started before").plugins(input.partition);
         Ok(Reply { answer, letters: Some((PendingLetters { sender, input, rejections, plugins }, counts)) })
     }
@@ -270,13 +270,13 @@ impl Worker {
             return;
         }
         let output = chain.output(input);
-        let rejections = Rejections::new(output.rejected.to_vec());
+        let rejections = Rejection::first_of_each(output.rejected.to_vec());
         // A refused batch has no outputs at all.
         let refused = matches!(answer, InlineAnswer::Rejected(_));
         let batch = TappedBatch {
             input,
             output: (!refused).then_some(&output),
-            rejections: rejections.as_slice(),
+            rejections: &rejections,
             rejected: if refused { TapFate::Refused } else { self.context.spec.stage.on_error.fate() },
             without_output: if refused { TapFate::Refused } else { TapFate::Dropped },
         };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use millstream_record::{Compression, RecordBody};
 
 use super::outgoing::Outgoing;
+use super::session::SessionError;
 use crate::partitioner::partition_of_key;
 use crate::stage::{Assembler, Cause, Letter, Original, OutputBatch, OutputTopic, StageSpec, TopicInfo};
 
@@ -16,12 +17,6 @@ const QUEUE_BYTES_MAX: usize = 1024 * 1024;
 const TRANSACTION_BYTES_MIN: usize = 8 * 1024 * 1024;
 /// The age at which the topics are described again: their partitions and limits may change.
 const TOPICS_AGE_MAX: Duration = Duration::from_secs(10);
-
-/// The reason why messages were not queued.
-pub(super) enum NotQueued {
-    NotGranted(String),
-    Invalid(String),
-}
 
 /// A queue of messages, with the topics that they go to.
 pub(crate) struct OutputQueue {
@@ -93,22 +88,24 @@ impl OutputQueue {
     }
 
     /// Queues all messages. On an error it queues none.
-    pub(super) fn send(&mut self, messages: &[Outgoing<'_>], now_ms: i64) -> Result<(), NotQueued> {
+    pub(super) fn send(&mut self, messages: &[Outgoing<'_>], now_ms: i64) -> Result<(), SessionError> {
         let mut places = Vec::with_capacity(messages.len());
         for (at, message) in messages.iter().enumerate() {
             let topic = match message.topic {
                 None if self.to_count == 0 => {
-                    return Err(NotQueued::NotGranted("there is no \"to\" to write to".to_owned()));
+                    return Err(SessionError::NotGranted("there is no \"to\" to write to".to_owned()));
                 }
                 None => 0,
                 Some(name) => match self.names[..self.to_count].iter().position(|known| **known == *name) {
                     Some(topic) => topic,
                     None => {
-                        return Err(NotQueued::NotGranted(format!("{at}: topic {name:?} is not in \"to\"")));
+                        return Err(SessionError::NotGranted(format!(
+                            "{at}: topic {name:?} is not in \"to\""
+                        )));
                     }
                 },
             };
-            let invalid = |reason: String| NotQueued::Invalid(format!("{at}: {reason}"));
+            let invalid = |reason: String| SessionError::Invalid(format!("{at}: {reason}"));
             message.check().map_err(invalid)?;
             let OutputTopic { name, partitions, .. } = &self.topics[topic];
             let partition = match message.partition.map(i32::try_from) {

@@ -223,7 +223,7 @@ impl Session {
 
     /// Shows the plugin's own status. `None` removes it.
     pub(crate) fn set_report(&self, report: Option<PluginReport>) {
-        self.shared.reports.set(self.task, report);
+        self.shared.set_report(self.task, report);
     }
 
     /// Checks that a call fits the plugin's place. A plugin that can be a source and a sink imports the calls of both.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use millstream_api::stage::PluginRetry;
 use tokio_util::sync::CancellationToken;
 
 use super::instance::{RunEnd, RunnerInstance};
@@ -110,10 +109,7 @@ impl Runner {
                 Next::Now => {}
                 Next::Later { reason } => {
                     // The next instance may wait for a server for a long time, so the reason must outlast this state.
-                    self.shared.reports.retried(PluginRetry {
-                        reason: reason.clone(),
-                        at_ms: self.shared.clock().wall_ms(),
-                    });
+                    self.shared.set_last_retry(reason.clone());
                     self.shared.set_state(StageState::Waiting { reason });
                     tokio::select! {
                         biased;

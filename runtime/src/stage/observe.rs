@@ -3,6 +3,5 @@
 pub(super) mod consumer_lag;
 mod lags;
 pub(super) mod metrics;
-pub(super) mod reports;
 pub(super) mod tap;
 pub(super) mod warnings;

@@ -38,32 +38,12 @@ impl Rejection {
             .map(|origin| Self { origin, plugin, reason: Arc::clone(reason), output: None })
             .collect()
     }
-}
 
-/// The rejected records of a batch, each once, in the order of the input. A record is written or rejected, never both:
-/// if one of its outputs is rejected, by a later plugin or by its topic, the other outputs are dropped.
-#[derive(Debug)]
-pub(crate) struct Rejections(Vec<Rejection>);
-
-impl Rejections {
-    /// Keeps only the first rejection of each record.
-    pub(crate) fn new(mut found: Vec<Rejection>) -> Self {
+    /// Keeps only the first rejection of each record, in the order of the input. A record is written or rejected, never both:
+    /// if one of its outputs is rejected, by a later plugin or by its topic, the other outputs are dropped.
+    pub(crate) fn first_of_each(mut found: Vec<Self>) -> Vec<Self> {
         found.sort_by_key(|rejection| rejection.origin);
         found.dedup_by(|next, first| next.origin == first.origin && first.output.is_none());
-        Self(found)
-    }
-
-    pub(super) fn contains(&self, origin: u32) -> bool {
-        self.0
-            .binary_search_by_key(&origin, |rejection| rejection.origin)
-            .is_ok_and(|at| self.0[at].output.is_none())
-    }
-
-    pub(crate) fn into_inner(self) -> Vec<Rejection> {
-        self.0
-    }
-
-    pub(crate) fn as_slice(&self) -> &[Rejection] {
-        &self.0
+        found
     }
 }

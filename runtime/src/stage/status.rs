@@ -12,7 +12,6 @@ use tokio::sync::mpsc;
 use super::deployment::track_record::PROVEN_RECORDS_MIN;
 use super::deployment::{AfterCrash, Crash, Deployments, RolledBack};
 use super::observe::metrics::{RuntimeMetrics, StageMetrics};
-use super::observe::reports::Reports;
 use super::observe::tap::Taps;
 use super::observe::warnings::Warnings;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
@@ -29,9 +28,10 @@ use crate::plugin::{
 use crate::state::{KeyCheck, RowOrder, StageStates, StateBackend};
 
 /// The state of a stage.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum StageState {
     /// The stage opens its ports and starts its instances.
+    #[default]
     Starting,
     Running,
     /// The stage waits for something that is expected to work again.
@@ -159,11 +159,11 @@ pub(crate) struct StageShared {
     pub(crate) key_check: Option<Arc<KeyCheck>>,
     pub(crate) row_order: Option<Arc<RowOrder>>,
     status: Mutex<MutableStatus>,
-    warnings: Warnings,
-    pub(crate) reports: Reports,
+    pub(super) warnings: Warnings,
 }
 
 /// The variable part of the status. Its lock also makes changes of several counters atomic, see `count_commit`.
+#[derive(Default)]
 struct MutableStatus {
     state: StageState,
     since_ms: i64,
@@ -175,6 +175,9 @@ struct MutableStatus {
     polled_offsets: BTreeMap<String, i64>,
     /// The number of uncommitted records of each task of a sink.
     uncommitted: BTreeMap<u32, u64>,
+    /// The status that the plugin of each task of a source or sink reports itself.
+    reports: BTreeMap<u32, Option<api::PluginReport>>,
+    last_retry: Option<api::PluginRetry>,
 }
 
 impl StageShared {
@@ -191,16 +194,7 @@ impl StageShared {
         let plugin_metrics = spec.plugins.iter().map(|plugin| Arc::new(count(plugin))).collect();
         let usages = metrics.usages(&spec);
         let metrics = StageMetrics::new(metrics, &spec);
-        let status = MutableStatus {
-            state: StageState::Starting,
-            since_ms: clock.wall_ms(),
-            last_rejection: None,
-            last_rollback: None,
-            last_failure: None,
-            finished: 0,
-            polled_offsets: BTreeMap::new(),
-            uncommitted: BTreeMap::new(),
-        };
+        let status = MutableStatus { since_ms: clock.wall_ms(), ..MutableStatus::default() };
         let deployments = Deployments::new(spec.plugins.clone(), spec.canary.clone());
         Self {
             spec,
@@ -221,7 +215,6 @@ impl StageShared {
             row_order: None,
             status: Mutex::new(status),
             warnings: Warnings::default(),
-            reports: Reports::default(),
         }
     }
 
@@ -312,17 +305,21 @@ impl StageShared {
         status.uncommitted.insert(task, uncommitted);
     }
 
+    /// Replaces the report of a task. `None` removes it.
+    pub(crate) fn set_report(&self, task: u32, report: Option<api::PluginReport>) {
+        self.status.lock().reports.insert(task, report);
+    }
+
+    pub(crate) fn set_last_retry(&self, reason: String) {
+        self.status.lock().last_retry = Some(api::PluginRetry { reason, at_ms: self.clock.wall_ms() });
+    }
+
     pub(crate) fn set_last_rejection(&self, reason: &str) {
         self.status.lock().last_rejection = Some(reason.to_owned());
     }
 
     pub(crate) fn set_last_failure(&self, reason: &str) {
         self.status.lock().last_failure = Some(reason.to_owned());
-    }
-
-    /// Shows a warning in the status, in the place of the last one with this key. `None` removes it.
-    pub(crate) fn set_warning(&self, key: &str, warning: Option<String>) {
-        self.warnings.set(key, warning);
     }
 
     /// Counts a batch of an ingest or a view.
@@ -484,7 +481,7 @@ impl StageShared {
             refuted_warnings,
             ..status.state.clone().into_status()
         };
-        stage.add_reports(self.reports.list(), self.reports.last_retry());
+        stage.add_reports(status.reports.values().flatten().cloned().collect(), status.last_retry.clone());
         stage
     }
 }

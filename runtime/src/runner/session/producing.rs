@@ -9,7 +9,6 @@ use super::{Result, Session, SessionError};
 use crate::grants::RunnerKind;
 use crate::partitioner::partition_of_key;
 use crate::runner::outgoing::{Outgoing, check_count};
-use crate::runner::output_queue::NotQueued;
 use crate::runner::port_task::Request;
 use crate::runner::positions::{POSITIONS_TOPIC, ahead_key, position_key};
 use crate::stage::{Delivery, OutputBatch, StageFailure, TopicInfo, TopicPartition};
@@ -37,11 +36,7 @@ impl Session {
                 false => self.flush().await?,
             }
         }
-        let queued = self.output.send(messages, self.shared.clock().wall_ms());
-        queued.map_err(|not_queued| match not_queued {
-            NotQueued::NotGranted(reason) => SessionError::NotGranted(reason),
-            NotQueued::Invalid(reason) => SessionError::Invalid(reason),
-        })
+        self.output.send(messages, self.shared.clock().wall_ms())
     }
 
     /// Describes the output topics if that is due.

@@ -1,7 +1,6 @@
 //! Taps copy the records of a stage for an observer. Without a tap, a batch costs one atomic load. A tap has a bounded
 //! queue. Records that do not fit are counted and dropped, so that no tap slows its stage down.
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -46,10 +45,8 @@ struct Queue {
 
 #[derive(Default)]
 struct Waiting {
-    records: VecDeque<TapRecord>,
+    news: TapNews,
     bytes: usize,
-    missed: u64,
-    over: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -223,7 +220,7 @@ impl Taps {
 impl Drop for Taps {
     fn drop(&mut self) {
         for tap in self.taps.lock().iter() {
-            tap.waiting.lock().over = true;
+            tap.waiting.lock().news.over = true;
             tap.changed.notify_one();
         }
     }
@@ -283,8 +280,8 @@ impl Queue {
         }
         // Other holders of this lock only swap two queues.
         let mut waiting = self.waiting.lock();
-        if waiting.records.len() >= RECORDS_MAX || waiting.bytes >= BYTES_MAX {
-            waiting.missed += 1;
+        if waiting.news.records.len() >= RECORDS_MAX || waiting.bytes >= BYTES_MAX {
+            waiting.news.missed += 1;
             return;
         }
         let mut cut = false;
@@ -307,7 +304,7 @@ impl Queue {
         }
         record.cut = cut;
         waiting.bytes += bytes;
-        waiting.records.push_back(record);
+        waiting.news.records.push(record);
     }
 }
 
@@ -324,12 +321,10 @@ impl Tap {
     }
 
     fn take(&self) -> TapNews {
-        let Waiting { records, missed, over, .. } = {
-            let mut waiting = self.queue.waiting.lock();
-            let over = waiting.over;
-            std::mem::replace(&mut *waiting, Waiting { over, ..Waiting::default() })
-        };
-        TapNews { records: records.into(), missed, over }
+        let mut waiting = self.queue.waiting.lock();
+        let news = std::mem::take(&mut *waiting).news;
+        waiting.news.over = news.over;
+        news
     }
 }
 

@@ -22,11 +22,9 @@ struct Inner {
 type PluginKey = (usize, String, String);
 
 impl Warnings {
-    pub(in crate::stage) fn set(&self, key: &str, warning: Option<String>) {
-        match warning {
-            Some(warning) => self.0.lock().by_key.insert(key.to_owned(), warning),
-            None => self.0.lock().by_key.remove(key),
-        };
+    /// Shows a warning in the place of the last one with this key.
+    pub(in crate::stage) fn set(&self, key: String, warning: String) {
+        self.0.lock().by_key.insert(key, warning);
     }
 
     /// Returns the place where the instances of a plugin report what they expect in records.

@@ -47,6 +47,6 @@ impl StageShared {
             offsets.start,
             offsets.end - 1
         );
-        self.set_warning(&format!("skipped {topic}"), Some(warning));
+        self.warnings.set(format!("skipped {topic}"), warning);
     }
 }

@@ -11,7 +11,7 @@ use super::unit::BatchCounts;
 use crate::batch::{InputBatch, InputError};
 use crate::stage::observe::tap::{TapFate, TappedBatch};
 use crate::stage::output::assemble::Placing;
-use crate::stage::rejection::Rejections;
+use crate::stage::rejection::Rejection;
 use crate::stage::rejection::encoding::Original;
 use crate::stage::spec::{Deletes, KeyUse, OnError};
 use crate::stage::status::StageFailure;
@@ -23,8 +23,8 @@ impl BatchProcessor {
         let now_ms = self.shared.clock().wall_ms();
         let output = self.chains.of(input.partition).output(input);
         let refused = self.unit.assembler.check(&output, now_ms);
-        let rejections = Rejections::new([output.rejected, &refused].concat());
-        let letters = self.apply_on_error(input, rejections.as_slice(), now_ms)?;
+        let rejections = Rejection::first_of_each([output.rejected, &refused].concat());
+        let letters = self.apply_on_error(input, &rejections, now_ms)?;
         let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {
@@ -36,7 +36,7 @@ impl BatchProcessor {
             let batch = TappedBatch {
                 input,
                 output: Some(&output),
-                rejections: rejections.as_slice(),
+                rejections: &rejections,
                 rejected: self.shared.spec.on_error.fate(),
                 without_output: TapFate::Dropped,
             };
@@ -47,11 +47,15 @@ impl BatchProcessor {
             });
         }
         let has_rows = deleting_plugins > 0 || deletes.contains(&Deletes::Checked);
+        let is_rejected = |origin| {
+            let found = rejections.binary_search_by_key(&origin, |rejection| rejection.origin);
+            found.is_ok_and(|at| rejections[at].output.is_none())
+        };
         let mut moves = false;
         let assembler = &mut self.unit.assembler;
         for record in output.records() {
             // The outputs of a rejected row are those of its tombstone.
-            if (has_rows || !rejections.contains(record.origin))
+            if (has_rows || !is_rejected(record.origin))
                 && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
             {
                 moves |= assembler.push(input, placing, &record) != input.partition;
@@ -62,11 +66,11 @@ impl BatchProcessor {
             self.clocks.notes(input.partition).for_each(|note| note.moves = true);
         }
         self.observe_times(input);
-        self.take_changes(input, rejections.as_slice());
-        if let Some(last) = rejections.as_slice().last() {
+        self.take_changes(input, &rejections);
+        if let Some(last) = rejections.last() {
             self.shared.set_last_rejection(&last.reason);
         }
-        Ok(rejections.as_slice().len())
+        Ok(rejections.len())
     }
 
     /// Rejects a batch that can't be opened, as if a plugin had rejected its records. Otherwise it would block its
