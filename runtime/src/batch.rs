@@ -78,10 +78,11 @@ pub(crate) struct Lineage {
 }
 
 /// The position of a transform in the path of the records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Position {
     /// Reads from a topic and writes to others.
+    #[default]
     Stream,
     /// Transforms the records that producers send, before they are stored in the topic.
     Ingest,

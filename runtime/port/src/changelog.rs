@@ -19,7 +19,7 @@ pub fn changelog_topic(pipeline: &str, stage: &str) -> String {
 pub const TABLE_SEPARATOR: char = '@';
 
 /// A partition of a changelog, and the stage that it belongs to.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Changelog {
     pub pipeline: String,
     pub stage: String,
@@ -32,7 +32,7 @@ pub struct Changelog {
 }
 
 /// The bounds of a changelog partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChangelogBounds {
     /// The id of the topic. A topic that was deleted and created again has another one.
     pub topic_id: String,

@@ -131,7 +131,7 @@ pub struct PluginUse {
     pub step: Step,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct StageDefinition {
     pub name: String,
     /// The name that the file gives as its previous one.
@@ -176,11 +176,15 @@ pub struct TableDefinition {
     pub is_partitioned: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum OnErrorSpec {
+    #[default]
     Stop,
     Skip,
-    DeadLetter { topic: String, place: Place },
+    DeadLetter {
+        topic: String,
+        place: Place,
+    },
 }
 
 /// Parses a pipeline file. Returns all problems if there is an error.
@@ -406,12 +410,7 @@ fn stage(
     let stage = StageDefinition {
         name: name.to_owned(),
         was,
-        stored_as: None,
         place,
-        position: Position::Stream,
-        inline: None,
-        runner: None,
-        repartition: None,
         reading,
         from,
         plugins,
@@ -425,6 +424,7 @@ fn stage(
         retry,
         compression,
         delivery,
+        ..StageDefinition::default()
     };
     Some(splitter.split(stage, by, problems))
 }

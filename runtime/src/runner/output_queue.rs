@@ -19,6 +19,7 @@ const TRANSACTION_BYTES_MIN: usize = 8 * 1024 * 1024;
 const TOPICS_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// A queue of messages, with the topics that they go to.
+#[derive(Default)]
 pub(crate) struct OutputQueue {
     /// The topics of the pipeline's `to:`, in its order. The dead letter topic follows them; the plugin can't write to
     /// it.
@@ -39,18 +40,12 @@ pub(crate) struct OutputQueue {
 
 impl OutputQueue {
     pub(crate) fn new(spec: &StageSpec) -> Self {
-        let compression = spec.compression;
         Self {
             names: spec.to.iter().chain(spec.on_error.dead_letter()).cloned().collect(),
             to_count: spec.to.len(),
-            compression,
-            topics: Vec::new(),
-            described: None,
-            assembler: Assembler::new(&[], compression),
-            closed: Vec::new(),
-            records: 0,
+            compression: spec.compression,
             bytes_max: QUEUE_BYTES_MAX,
-            turn: 0,
+            ..Self::default()
         }
     }
 

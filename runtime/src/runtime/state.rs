@@ -73,14 +73,11 @@ impl Runtime {
     }
 
     fn states(&self, pipeline: &str, stage: &str) -> Result<Arc<StageStates>, StateQueryError> {
-        let names = || (pipeline.to_owned(), stage.to_owned());
-        let Some(running) = self.running.lock().get(&key(pipeline, stage)).cloned() else {
-            let (pipeline, stage) = names();
-            return Err(StateQueryError::NoStage { pipeline, stage });
-        };
-        running.shared.states.clone().ok_or_else(|| {
-            let (pipeline, stage) = names();
-            StateQueryError::NoState { pipeline, stage }
-        })
+        let states = self.running.lock().get(&key(pipeline, stage)).map(|of| of.shared.states.clone());
+        let (pipeline, stage) = (pipeline.to_owned(), stage.to_owned());
+        match states {
+            Some(states) => states.ok_or(StateQueryError::NoState { pipeline, stage }),
+            None => Err(StateQueryError::NoStage { pipeline, stage }),
+        }
     }
 }

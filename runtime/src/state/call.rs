@@ -38,18 +38,13 @@ pub(crate) struct StoreFormats {
 }
 
 /// The reason why the host refuses what a plugin asks.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::From)]
 pub(crate) enum CallError {
     Invalid(String),
     Full(String),
     /// The call must end: the state can't be read.
+    #[from]
     Failed(StateError),
-}
-
-impl From<StateError> for CallError {
-    fn from(error: StateError) -> Self {
-        Self::Failed(error)
-    }
 }
 
 /// A change that a plugin asks for: the key, the new value, and the time after which it is deleted.
@@ -161,10 +156,7 @@ impl StateCall {
         limits: &PluginLimits,
         now_ms: i64,
     ) -> Self {
-        let mut changes = Changes::default();
-        for timer in timers_of(input).unwrap_or_default() {
-            changes.delete(&timer.to_key());
-        }
+        let StateChanges { state, changes, .. } = StateChanges::without_timers(state, input);
         Self {
             state,
             changes,

@@ -24,8 +24,8 @@ const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
 
 /// See the module's documentation.
 pub(super) struct Copies {
-    backend: StateBackend,
-    clock: SharedClock,
+    pub(super) backend: StateBackend,
+    pub(super) clock: SharedClock,
     places: Mutex<HashMap<Changelog, Place>>,
 }
 

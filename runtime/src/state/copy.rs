@@ -67,6 +67,7 @@ pub(super) struct LocalCopy {
     writing: Mutex<()>,
 }
 
+#[derive(Default)]
 struct Memory {
     /// Changes that the local store does not have.
     recent: Changes,
@@ -129,8 +130,7 @@ impl LocalCopy {
         let saved = store.saved()?;
         let account = budget.open_account(&of, store.size()?);
         let next_offset = saved.map_or(bounds.start_offset, |saved| saved.next_offset);
-        let (recent, saving, rows) = Default::default();
-        let memory = Mutex::new(Memory { recent, saving, rows, saved, next_offset, failure: None });
+        let memory = Mutex::new(Memory { saved, next_offset, ..Memory::default() });
         let (topic_id, clock) = (bounds.topic_id.clone(), Arc::clone(clock));
         Ok(Self {
             of,
@@ -204,17 +204,6 @@ impl LocalCopy {
     pub(super) async fn next_offset(self: &Arc<Self>) -> Result<i64, StateError> {
         let copy = Arc::clone(self);
         blocking(move || Ok(copy.usable()?.next_offset)).await
-    }
-
-    /// Adds the next records of the topic, and writes the local store if that is due. Waits a while if there are none.
-    /// Returns the offset from which to read on.
-    pub(super) async fn follow_from(
-        self: &Arc<Self>,
-        changelogs: &dyn Changelogs,
-        from: i64,
-    ) -> Result<i64, StateError> {
-        let next_offset = self.read_from(changelogs, from).await?;
-        self.save_in_time().await.map(|()| next_offset)
     }
 
     /// Writes the local store if that is due, and if it is possible now.

@@ -40,6 +40,7 @@ pub(super) struct Misplaced {
 }
 
 /// See the module's documentation.
+#[derive(Default)]
 pub(super) struct KeySample {
     pub(super) partitions: i32,
     pub(super) topics: Vec<SampledTopic>,
@@ -65,14 +66,7 @@ pub(super) struct SampledTopic {
 impl KeySample {
     pub(super) fn new(topics: &[Arc<str>], partitions: i32) -> Self {
         let topic = |name| SampledTopic::new(name, partitions, topics.len());
-        Self {
-            partitions,
-            topics: topics.iter().cloned().map(topic).collect(),
-            places: HashMap::default(),
-            disagreement: None,
-            is_partial: false,
-            has_chosen_partitions: false,
-        }
+        Self { partitions, topics: topics.iter().cloned().map(topic).collect(), ..Self::default() }
     }
 
     pub(super) fn has_room(&self, at: KeyPlace) -> bool {

@@ -104,16 +104,8 @@ impl LocalStore for MemoryStore {
 impl PartitionState {
     /// Creates an empty state in memory, which no changelog has.
     pub(crate) fn in_memory(partition: i32) -> Self {
-        let changelog = Changelog {
-            pipeline: String::new(),
-            stage: String::new(),
-            topic: "".into(),
-            partition,
-            reads_as: String::new(),
-            is_strict: false,
-        };
-        let bounds =
-            ChangelogBounds { topic_id: String::new(), start_offset: 0, stable_offset: 0, end_offset: 0 };
+        let changelog = Changelog { partition, ..Changelog::default() };
+        let bounds = ChangelogBounds::default();
         let store = Box::new(MemoryStore(Arc::default()));
         LocalCopy::new(changelog, Form::Changelog, &bounds, store, &Arc::default(), &SystemClock::shared())
             .and_then(|copy| Self::new(Arc::new(copy), BTreeMap::new(), BTreeMap::new()))

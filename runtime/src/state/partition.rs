@@ -42,6 +42,7 @@ pub(crate) struct PartitionState {
     sent_bytes: AtomicUsize,
 }
 
+#[derive(Default)]
 struct Memory {
     gathered: Changes,
     /// With the numbers of their units.
@@ -101,17 +102,11 @@ impl PartitionState {
             ControlFlow::Continue(())
         })?;
         let memory = Mutex::new(Memory {
-            gathered: Changes::default(),
-            sent: VecDeque::new(),
-            sent_count: 0,
-            end: None,
-            event_time: None,
-            written_time: None,
-            is_time_asked: false,
             formats,
             quiet_until: [i64::MIN; TimerClock::ALL.len()],
             timers_from: TimerClock::ALL.map(|clock| clock.keys(0, None).start),
             positions,
+            ..Memory::default()
         });
         let state =
             Self { copy, memory, tables, confirmed: AtomicU64::new(0), sent_bytes: AtomicUsize::new(0) };
@@ -177,15 +172,6 @@ impl PartitionState {
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
         self.copy.scan(&self.memory.lock().layers(&[changes]), range, each)
-    }
-
-    /// Passes the entries that others see to `each`.
-    pub(super) fn scan_committed(
-        &self,
-        range: Range<Vec<u8>>,
-        each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
-    ) -> Result<(), StateError> {
-        self.committed().scan(&[], range, each)
     }
 
     /// Adds the changes of a batch to those of the next unit. `event_time` is the event time after it, if that has moved.

@@ -69,7 +69,6 @@ enum Slot {
 pub(crate) struct StageStates {
     copies: Arc<Copies>,
     placement: Arc<dyn Placement>,
-    clock: SharedClock,
     /// That of partition 0.
     changelog: Changelog,
     slots: Mutex<BTreeMap<i32, Slot>>,
@@ -90,18 +89,11 @@ impl StageStates {
         tables: Vec<StageTable>,
     ) -> Self {
         let (placement, followers) = (Arc::clone(&backend.placement), TaskTracker::new());
-        let copies = Arc::new(Copies::new(backend, Arc::clone(&clock)));
-        let tables = Arc::new(Tables::new(
-            tables,
-            Arc::clone(&copies),
-            Arc::clone(&placement),
-            Arc::clone(&clock),
-            followers.clone(),
-        ));
+        let copies = Arc::new(Copies::new(backend, clock));
+        let tables = Arc::new(Tables::new(tables, Arc::clone(&copies), followers.clone()));
         Self {
             copies,
             placement,
-            clock,
             changelog,
             slots: Mutex::default(),
             tables,
@@ -279,13 +271,8 @@ impl StageStates {
     }
 
     fn start_standby(&self, partition: i32) -> Standby {
-        let (tables, of) = (Arc::clone(&self.tables), self.changelog(partition));
-        let open_tables = move || {
-            let (tables, of) = (Arc::clone(&tables), of.clone());
-            async move { tables.open(&of).await }
-        };
         let (copies, restores) = (Arc::clone(&self.copies), Arc::clone(&self.restores));
-        Standby::start(copies, restores, self.changelog(partition), open_tables, &self.followers)
+        Standby::start(copies, restores, self.changelog(partition), Arc::clone(&self.tables), &self.followers)
     }
 
     /// Saves the states that have many unsaved changes, or old ones. Skips states without changes, unless `is_for_all`.
@@ -403,23 +390,19 @@ impl StageStates {
     ) -> Result<Option<Vec<StateEntry>>, StateError> {
         check_store(store).map_err(StateError::Fatal)?;
         let Some(state) = self.of(partition) else { return Ok(None) };
-        let (mut found, now_ms) = (Vec::new(), self.clock.wall_ms());
-        state.scan_committed(range_of(store, start, None), &mut |key, entry| {
+        let (mut found, now_ms) = (Vec::new(), self.copies.clock.wall_ms());
+        state.committed().scan(&[], range_of(store, start, None), &mut |key, entry| {
             if found.len() >= at_most {
                 return ControlFlow::Break(());
             }
             if entry.is_alive(now_ms) {
-                found.push(state_entry(partition, within(store, key), entry.clone()));
+                let Entry { bytes: value, format, expires_ms } = entry.clone();
+                found.push(StateEntry { partition, key: within(store, key), value, format, expires_ms });
             }
             ControlFlow::Continue(())
         })?;
         Ok(Some(found))
     }
-}
-
-fn state_entry(partition: i32, key: Vec<u8>, entry: Entry) -> StateEntry {
-    let Entry { bytes: value, format, expires_ms } = entry;
-    StateEntry { partition, key, value, format, expires_ms }
 }
 
 /// Frees the slot of a partition, unless its state is open.

@@ -1,7 +1,6 @@
 //! A standby: a copy of a partition that another node works on. It follows the changelog and the tables, so that this node
 //! can take the partition over at once.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use super::blocking::blocking;
 use super::changelog::Form;
 use super::copies::Copies;
 use super::copy::Progress;
-use super::table::Table;
+use super::table::{Table, Tables};
 
 /// The wait after an error, before the copies are opened again.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
@@ -56,19 +55,19 @@ pub struct StateStandby {
 }
 
 impl Standby {
-    /// Starts to follow a partition, when it has a permit of `restores` to catch up. `open_tables` returns the tables that the partition needs.
-    pub(super) fn start<F: Future<Output = Result<BTreeMap<String, Table>, StateError>> + Send>(
+    /// Starts to follow a partition, when it has a permit of `restores` to catch up.
+    pub(super) fn start(
         copies: Arc<Copies>,
         restores: Arc<Semaphore>,
         of: Changelog,
-        open_tables: impl Fn() -> F + Send + Sync + 'static,
+        tables: Arc<Tables>,
         tasks: &TaskTracker,
     ) -> Self {
         let (status, stop) = (Arc::<Status>::default(), CancellationToken::new());
         let reported = Arc::clone(&status);
         tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
             loop {
-                let Err(error) = follow(&copies, &restores, &of, open_tables(), &reported).await;
+                let Err(error) = follow(&copies, &restores, &of, &tables, &reported).await;
                 let before = std::mem::replace(&mut *reported.phase.lock(), Phase::Failed(error.clone()));
                 if before != Phase::Failed(error.clone()) {
                     let Changelog { pipeline, stage, partition, .. } = &of;
@@ -95,17 +94,18 @@ async fn follow(
     copies: &Copies,
     restores: &Semaphore,
     of: &Changelog,
-    tables: impl Future<Output = Result<BTreeMap<String, Table>, StateError>>,
+    tables: &Tables,
     status: &Status,
 ) -> Result<Infallible, StateError> {
     let turn = restores.acquire().await;
-    let tables = Arc::new(tables.await?);
+    let tables = Arc::new(tables.open(of).await?);
     let copy = copies.open(of, Form::Changelog, &status.progress).await?;
     drop(turn);
     *status.phase.lock() = Phase::Following;
     let mut from = copy.next_offset().await?;
     loop {
-        from = copy.follow_from(&**copies.changelogs(), from).await?;
+        from = copy.read_from(&**copies.changelogs(), from).await?;
+        copy.save_in_time().await?;
         if !tables.is_empty() {
             let tables = Arc::clone(&tables);
             blocking(move || tables.values().try_for_each(Table::check)).await?;

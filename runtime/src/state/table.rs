@@ -8,7 +8,7 @@ use std::time::Duration;
 
 pub use millstream_api::stage::TableCopy;
 use millstream_description::{CHANGE_HEADER, Origin};
-use millstream_port::{Changelog, Placement, StateError, TABLE_SEPARATOR};
+use millstream_port::{Changelog, StateError, TABLE_SEPARATOR};
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
@@ -21,7 +21,6 @@ use super::key::behind_all;
 use super::key_survey::{Progress, read};
 use super::table_part::TablePart;
 use super::table_rows;
-use crate::clock::SharedClock;
 
 /// A copy that was complete this recently is not compared with its topic again. A rebalance opens it for each partition of the
 /// stage.
@@ -56,7 +55,6 @@ type Parts = Mutex<Vec<Arc<TablePart>>>;
 pub(super) struct Tables {
     declared: Vec<StageTable>,
     copies: Arc<Copies>,
-    placement: Arc<dyn Placement>,
     /// By topic and partition.
     parts: Mutex<BTreeMap<PartKey, Arc<tokio::sync::Mutex<OpenPart>>>>,
     /// The same parts, also while they are opened and read.
@@ -67,7 +65,6 @@ pub(super) struct Tables {
     stalls: Mutex<BTreeMap<PartKey, String>>,
     /// The partitions without a copy have no TRUNCATE before these places.
     searched: tokio::sync::Mutex<BTreeMap<PartKey, Progress>>,
-    clock: SharedClock,
     /// They follow the topics.
     tasks: TaskTracker,
 }
@@ -83,23 +80,15 @@ struct OpenPart {
 }
 
 impl Tables {
-    pub(super) fn new(
-        declared: Vec<StageTable>,
-        copies: Arc<Copies>,
-        placement: Arc<dyn Placement>,
-        clock: SharedClock,
-        tasks: TaskTracker,
-    ) -> Self {
+    pub(super) fn new(declared: Vec<StageTable>, copies: Arc<Copies>, tasks: TaskTracker) -> Self {
         Self {
             declared,
             copies,
-            placement,
             parts: Mutex::default(),
             started: Mutex::default(),
             whole: Mutex::default(),
             stalls: Mutex::default(),
             searched: tokio::sync::Mutex::default(),
-            clock,
             tasks,
         }
     }
@@ -156,12 +145,15 @@ impl Tables {
         stage: &Changelog,
         copied: &[Arc<TablePart>],
     ) -> Result<bool, StateError> {
-        let Some(count @ 2..) = self.placement.partitions(&table.topic) else { return Ok(false) };
+        let Some(count @ 2..) = self.copies.backend.placement.partitions(&table.topic) else {
+            return Ok(false);
+        };
         let mut is_found = copied.iter().any(|part| !part.truncates.borrow().is_empty());
         let is_elsewhere = |at: &i32| copied.iter().all(|part| part.copy.of().partition != *at);
         let rest: Vec<i32> = (0..count).filter(is_elsewhere).collect();
         // A compacted topic takes no record without a key.
-        let policy = || self.placement.config(&table.topic, "cleanup.policy").unwrap_or_default();
+        let policy =
+            || self.copies.backend.placement.config(&table.topic, "cleanup.policy").unwrap_or_default();
         if rest.is_empty() || policy().contains("compact") {
             return Ok(is_found);
         }
@@ -206,7 +198,7 @@ impl Tables {
     }
 
     async fn add_partitions_of(&self, table: &StageTable, stage: &Changelog) -> Result<(), StateError> {
-        let count = self.placement.partitions(&table.topic).unwrap_or(0);
+        let count = self.copies.backend.placement.partitions(&table.topic).unwrap_or(0);
         let is_short = |parts: &Parts| parts.lock().len() < count.unsigned_abs() as usize;
         let short: Vec<Arc<Parts>> = self
             .whole
@@ -258,7 +250,7 @@ impl Tables {
     ) -> Result<std::ops::Range<i32>, StateError> {
         let count = |topic: &str| {
             let missing = || StateError::Unavailable(format!("topic {topic:?} does not exist"));
-            self.placement.partitions(topic).ok_or_else(missing)
+            self.copies.backend.placement.partitions(topic).ok_or_else(missing)
         };
         let StageTable { name, topic, is_partitioned } = table;
         let partitions = count(topic)?;
@@ -297,7 +289,7 @@ impl Tables {
         needs_filter: bool,
     ) -> Result<Arc<TablePart>, StateError> {
         let place = self.place_of(table, partition);
-        let (mut open, now) = (place.lock().await, self.clock.monotonic());
+        let (mut open, now) = (place.lock().await, self.copies.clock.monotonic());
         if let Some(part) = open.part.upgrade() {
             let copy = Arc::clone(&part.copy);
             if blocking(move || copy.check()).await.is_ok() {

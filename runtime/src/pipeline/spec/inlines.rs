@@ -1,7 +1,5 @@
 //! Ingests and views: parts of a pipeline that transform a topic's records when they are produced or consumed.
 
-use millstream_record::Compression;
-
 use super::super::fields::Fields;
 use super::super::node::{Node, Value};
 use super::super::problem::{Place, Problems};
@@ -9,7 +7,6 @@ use super::{OnErrorSpec, StageDefinition, check_name, check_topic_name, on_error
 use crate::batch::Position;
 use crate::inline::OnFailure;
 use crate::limits::PARALLELISM_MAX;
-use crate::stage::{Delivery, RetryPolicy};
 
 /// Default of the maximum time by which an ingest delays the response to a producer.
 pub(in super::super) const INGEST_BUDGET_MS: i64 = 100;
@@ -116,8 +113,6 @@ fn finish(
     let topic = topic?;
     Some(StageDefinition {
         name: name.to_owned(),
-        was: None,
-        stored_as: None,
         place,
         position,
         inline: Some(InlineOptions {
@@ -125,21 +120,12 @@ fn finish(
             on_failure,
             skips_by_default: false,
         }),
-        runner: None,
-        repartition: None,
-        reading: super::Reading::default(),
         from: vec![topic.clone()],
         plugins,
-        tables: Vec::new(),
-        standby: 0,
-        time: crate::time::StageTime::default(),
         to: vec![topic],
-        group: String::new(),
         parallelism: u32::try_from(parallelism).unwrap_or(1),
         on_error,
-        retry: RetryPolicy::default(),
-        compression: Compression::None,
-        delivery: Delivery::default(),
+        ..StageDefinition::default()
     })
 }
 

@@ -10,10 +10,9 @@ use super::{
     OnErrorSpec, StageDefinition, check_group, check_name, compression, delivery, entries,
     on_error as on_error_of, plugin_uses, topics_of,
 };
-use crate::batch::Position;
 use crate::grants::{Grants, HostGrantError, RunnerKind};
 use crate::limits::PARALLELISM_MAX;
-use crate::stage::{Delivery, RetryPolicy};
+use crate::stage::Delivery;
 
 /// Maximum number of hosts that are granted to one plugin.
 const HOSTS_MAX: usize = 64;
@@ -87,25 +86,18 @@ pub(super) fn runner(
     Some(StageDefinition {
         name: name.to_owned(),
         was,
-        stored_as: None,
         place,
-        position: Position::Stream,
-        inline: None,
         runner: Some(kind),
-        repartition: None,
         reading,
         from,
         plugins,
-        tables: Vec::new(),
-        standby: 0,
-        time: crate::time::StageTime::default(),
         to,
         group,
         parallelism: parallelism.and_then(|parallelism| u32::try_from(parallelism).ok()).unwrap_or(1),
         on_error: on_error?,
-        retry: RetryPolicy::default(),
         compression,
         delivery,
+        ..StageDefinition::default()
     })
 }
 

@@ -26,6 +26,7 @@ const CODEC_SLACK_SHARE: usize = 256;
 const REPARTITION_COMPRESSED_BYTES_MIN: usize = 16 * 1024;
 
 /// Gathers records into batches. A topic is identified by its index.
+#[derive(Default)]
 pub(crate) struct Assembler {
     topics: Vec<Open>,
     compression: Compression,

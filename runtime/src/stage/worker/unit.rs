@@ -55,6 +55,7 @@ pub(crate) struct UnitCounts {
 }
 
 /// Gathers the results of batches for the next unit.
+#[derive(Default)]
 pub(in crate::stage) struct UnitBuilder {
     topology: Arc<Topology>,
     compression: Compression,
@@ -77,20 +78,8 @@ pub(in crate::stage) struct UnitBuilder {
 
 impl UnitBuilder {
     pub(in crate::stage) fn new(topology: Arc<Topology>, compression: Compression) -> Self {
-        Self {
-            assembler: Assembler::new(&topology.outputs, compression),
-            topology,
-            compression,
-            outputs: Vec::new(),
-            next_offsets: BTreeMap::new(),
-            jobs: 0,
-            counts: UnitCounts::default(),
-            bytes_read: 0,
-            begun: None,
-            states: BTreeMap::new(),
-            state_bytes: 0,
-            previous: None,
-        }
+        let assembler = Assembler::new(&topology.outputs, compression);
+        Self { assembler, topology, compression, ..Self::default() }
     }
 
     /// Adds the changes of state of a batch. Returns the state.
@@ -169,7 +158,7 @@ impl UnitBuilder {
         let next = Self::new(Arc::clone(&self.topology), self.compression);
         let mut done = std::mem::replace(self, next);
         let in_flight = self.previous.insert(CancellationToken::new()).clone().drop_guard();
-        done.close_assembler(Assembler::new(&[], Compression::None));
+        done.close_assembler(Assembler::default());
         let mut changes = Vec::new();
         for state in done.states.values() {
             let Some((sent, batches)) = state.send(done.compression, now_ms) else { continue };
