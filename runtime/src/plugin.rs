@@ -49,7 +49,7 @@ pub use instance::{Instance, InstanceConfig, StageNames};
 pub use log::{LogLevel, PluginLog, TracingLog};
 pub use log_buffer::{ANSWER_LINES_MAX, LineFilter, LineOrigin, LogLine, LogLines, PluginLogs};
 
-pub(crate) use call::{Call, crash, timed};
+pub(crate) use call::{classify, timed, within};
 pub(crate) use capabilities::{OpenFile, SecretHandle};
 pub(crate) use cpu_share::{CpuAccount, CpuAccounts};
 pub(crate) use description::describe;

@@ -20,41 +20,20 @@ use crate::outputs::cut;
 const FRAMES_MAX: usize = 12;
 /// The epoch interrupts a guest that computes. This additional timeout stops a guest that waits in a host call. The
 /// grace period lets the epoch interrupt first.
-pub(super) const TIMEOUT_GRACE: Duration = Duration::from_millis(50);
+const TIMEOUT_GRACE: Duration = Duration::from_millis(50);
 
-/// Result of a call.
-pub(crate) enum Call<T> {
-    Returned(T),
-    Failed(wasmtime::Error),
-    TimedOut,
-}
-
-impl<T> Call<T> {
-    /// Returns the error of a call that did not return, or `None` if the call timed out.
-    pub(super) fn into_failure(self) -> Option<wasmtime::Error> {
-        match self {
-            Self::Failed(error) => Some(error),
-            Self::TimedOut => None,
-            Self::Returned(_) => unreachable!("only calls that did not return are asked"),
-        }
-    }
-}
-
-/// Runs `call` with a time limit. Waits for a core or a schema, and reads of state, do not count.
+/// Runs `call` with a time limit, after which it fails as if the epoch had interrupted it.
 pub(crate) async fn timed<T>(
     budget: Duration,
     place: &mut Place,
     call: impl Future<Output = wasmtime::Result<T>>,
-) -> Call<T> {
-    match within(budget + TIMEOUT_GRACE, place, call).await {
-        Some(Ok(value)) => Call::Returned(value),
-        Some(Err(error)) => Call::Failed(error),
-        None => Call::TimedOut,
-    }
+) -> wasmtime::Result<T> {
+    within(budget, place, call).await.unwrap_or_else(|| Err(Trap::Interrupt.into()))
 }
 
-/// Returns `None` if `work` takes longer than `time`. Waits for a core or a schema, and reads of state, do not count.
-pub(super) async fn within<T>(time: Duration, place: &mut Place, work: impl Future<Output = T>) -> Option<T> {
+/// Returns `None` if `work` takes longer than `time` and the grace. Waits for a core or a schema, and reads of state, do not count.
+pub(crate) async fn within<T>(time: Duration, place: &mut Place, work: impl Future<Output = T>) -> Option<T> {
+    let time = time + TIMEOUT_GRACE;
     let mut work = pin!(work);
     let held = place.held();
     let mut computing = place.computing();
@@ -73,8 +52,8 @@ pub(super) async fn within<T>(time: Duration, place: &mut Place, work: impl Futu
 }
 
 /// Converts a failed call into the error that the stage handles.
-pub(super) fn classify(
-    failure: Option<wasmtime::Error>,
+pub(crate) fn classify(
+    error: &wasmtime::Error,
     store: &mut Store<StoreData>,
     budget: Duration,
 ) -> PluginError {
@@ -84,15 +63,11 @@ pub(super) fn classify(
     }
     let (stderr_tail, denied) = (state.take_stderr_tail(), state.limiter.take_denied());
     let stderr_tail = stderr_tail.map(|words| state.mask(&words));
-    match (failure, denied) {
-        (Some(error), denied) => crash(&error, stderr_tail, denied, budget),
-        (None, Some(Denied::Shared(limit))) => PluginError::NodeMemory { limit },
-        (None, _) => PluginError::Timeout { budget },
-    }
+    crash(error, stderr_tail, denied, budget)
 }
 
 /// Converts a call's error, the end of the plugin's standard error and a refused memory request into a plugin error.
-pub(crate) fn crash(
+pub(super) fn crash(
     error: &wasmtime::Error,
     stderr_tail: Option<String>,
     denied: Option<Denied>,

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use wasmtime::Store;
 use wasmtime::component::{Instance, InstancePre};
 
-use super::call::{Call, classify, timed};
+use super::call::{classify, timed};
 use super::instance::{InstanceConfig, store};
 use super::{ComponentPre, Plugin, Pre, StoreData, Ticks};
 use crate::engine::Place;
@@ -72,8 +72,8 @@ impl Plugin {
         let mut place = self.engine.cores.place();
         let mut store = store(&self.engine, config, Ticks::new(place.held(), budget));
         match timed(budget, &mut place, pre.instantiate_async(&mut store)).await {
-            Call::Returned(instance) => Ok((store, instance, place)),
-            failed => Err(classify(failed.into_failure(), &mut store, budget).to_string()),
+            Ok(instance) => Ok((store, instance, place)),
+            Err(error) => Err(classify(&error, &mut store, budget).to_string()),
         }
     }
 
@@ -107,18 +107,16 @@ pub(crate) async fn describe(
 }
 
 fn answer<T: DeserializeOwned>(
-    call: Call<Result<String, String>>,
+    call: wasmtime::Result<Result<String, String>>,
     store: &mut Store<StoreData>,
     budget: Duration,
 ) -> Result<T, String> {
     let read = match call {
-        Call::Returned(Ok(json)) if json.len() > BYTES_MAX => {
+        Ok(Ok(json)) if json.len() > BYTES_MAX => {
             Err(format!("it has {} bytes, more than {BYTES_MAX}", json.len()))
         }
-        Call::Returned(json) => {
-            json.and_then(|json| serde_json::from_str(&json).map_err(|error| error.to_string()))
-        }
-        failed => Err(classify(failed.into_failure(), store, budget).to_string()),
+        Ok(json) => json.and_then(|json| serde_json::from_str(&json).map_err(|error| error.to_string())),
+        Err(error) => Err(classify(&error, store, budget).to_string()),
     };
     read.map_err(|reason| cut(&store.data().host().mask(&reason)))
 }

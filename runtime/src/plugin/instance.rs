@@ -9,7 +9,7 @@ use wasmtime::Store;
 use super::bindings::transform::BatchOutput as TypedOutput;
 use super::bindings::types::{BatchError, RejectedRecord};
 use super::bindings::{BatchOutput as PackedOutput, BatchTransformer, Transformer};
-use super::call::{Call, batch_info, classify, timed};
+use super::call::{batch_info, classify, timed};
 use super::capabilities::Capabilities;
 use super::error::{PluginError, StartError};
 use super::host::{Denied, HostState};
@@ -184,17 +184,17 @@ impl Guest {
         let mut store = store(engine, config, ticks);
         let started = timed(budget, place, start(&mut store, pre)).await;
         match started {
-            Call::Returned((exports, Ok(()))) => {
+            Ok((exports, Ok(()))) => {
                 let state = store.data_mut().host_mut();
                 state.limiter.started();
                 state.ticks.set_budget(limits.call_timeout());
                 Ok(Self::Component { store, exports })
             }
-            Call::Returned((_, Err(reason))) => {
+            Ok((_, Err(reason))) => {
                 Err(StartError::ConfigRefused { reason: cut(&store.data().host().mask(&reason)) })
             }
-            Call::Failed(error) if StartError::is_no_room(&error) => Err(StartError::no_room(&error)),
-            failed => Err(StartError::failed(classify(failed.into_failure(), &mut store, budget))),
+            Err(error) if StartError::is_no_room(&error) => Err(StartError::no_room(&error)),
+            Err(error) => Err(StartError::failed(classify(&error, &mut store, budget))),
         }
     }
 }
@@ -311,12 +311,12 @@ impl Exports {
 }
 
 fn returned_answer(
-    returned: Call<Result<Answer, BatchError>>,
+    returned: wasmtime::Result<Result<Answer, BatchError>>,
     store: &mut Store<StoreData>,
     budget: Duration,
 ) -> Result<Answer, PluginError> {
     // A plugin that survives a refused memory request reports the failure in one of these ways.
-    if let Call::Returned(answer) = &returned
+    if let Ok(answer) = &returned
         && !answer.as_ref().is_ok_and(|answer| answer.rejected().is_empty())
         && let Some(Denied::Shared(limit)) = store.data_mut().host_mut().limiter.take_denied()
     {
@@ -324,9 +324,9 @@ fn returned_answer(
     }
     let shown = |message: &str| cut(&store.data().host().mask(message));
     match returned {
-        Call::Returned(Ok(answer)) => Ok(answer),
-        Call::Returned(Err(BatchError::Retry(message))) => Err(PluginError::Retry(shown(&message))),
-        Call::Returned(Err(BatchError::Stop(message))) => Err(PluginError::Stop(shown(&message))),
-        failed => Err(classify(failed.into_failure(), store, budget)),
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(BatchError::Retry(message))) => Err(PluginError::Retry(shown(&message))),
+        Ok(Err(BatchError::Stop(message))) => Err(PluginError::Stop(shown(&message))),
+        Err(error) => Err(classify(&error, store, budget)),
     }
 }

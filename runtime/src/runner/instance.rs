@@ -31,8 +31,8 @@ use crate::limits::PluginLimits;
 use crate::outputs::cut;
 use crate::plugin::bindings::{self, RunError, Runner, RunnerPre};
 use crate::plugin::{
-    Call, HostState, InstanceConfig, InstanceUsage, Plugin, PluginError, RunnerData, StartError, StoreData,
-    Ticks, Turn, crash, limited_store, link_schemas, timed,
+    HostState, InstanceConfig, InstanceUsage, Plugin, PluginError, RunnerData, StartError, StoreData, Ticks,
+    Turn, classify, limited_store, link_schemas, within,
 };
 
 /// A turn is the work between two waits. A plugin that never waits has a turn counted at this age, so that metrics show
@@ -101,8 +101,8 @@ impl RunnerInstance {
         };
         let mut store = limited_store(plugin.engine(), StoreData::Runner(Box::new(state)), &limits);
         let budget = limits.init_timeout();
-        let error = match timed(budget, &mut place, instantiate(&mut store, pre, is_only_described)).await {
-            Call::Returned((instance, exports, Ok(()))) => {
+        let error = match within(budget, &mut place, instantiate(&mut store, pre, is_only_described)).await {
+            Some(Ok((instance, exports, Ok(())))) => {
                 let host = store.data_mut().host_mut();
                 host.limiter.started();
                 host.ticks.set_budget(limits.call_timeout());
@@ -110,12 +110,12 @@ impl RunnerInstance {
                 let engine = Arc::clone(plugin.engine());
                 return Ok(Self { store, place, instance, exports, limits, _engine: engine });
             }
-            Call::Returned((_, _, Err(reason))) => {
+            Some(Ok((_, _, Err(reason)))) => {
                 StartError::ConfigRefused { reason: cut(&store.data().host().mask(&reason)) }
             }
-            Call::Failed(error) if StartError::is_no_room(&error) => StartError::no_room(&error),
-            Call::Failed(error) => StartError::failed(failed(&error, &mut store, budget)),
-            Call::TimedOut => StartError::failed(PluginError::Timeout { budget }),
+            Some(Err(error)) if StartError::is_no_room(&error) => StartError::no_room(&error),
+            Some(Err(error)) => StartError::failed(classify(&error, &mut store, budget)),
+            None => StartError::failed(PluginError::Timeout { budget }),
         };
         Err((Box::new(into_state(store.into_data()).session), error))
     }
@@ -147,7 +147,7 @@ impl RunnerInstance {
             Err(error) => {
                 state_mut(self.store.data_mut()).end_turn(true);
                 let budget = self.limits.call_timeout();
-                RunEnd::Crashed(failed(&error, &mut self.store, budget))
+                RunEnd::Crashed(classify(&error, &mut self.store, budget))
             }
         }
     }
@@ -175,13 +175,6 @@ async fn instantiate(
     let config = Arc::clone(&store.data().host().config);
     let answer = exports.millstream_plugin_run().call_init(&mut *store, &config).await?;
     Ok((instance, exports, answer))
-}
-
-fn failed(error: &wasmtime::Error, store: &mut Store<StoreData>, budget: Duration) -> PluginError {
-    let host = store.data_mut().host_mut();
-    let (last_words, denied) = (host.take_stderr_tail(), host.limiter.take_denied());
-    let last_words = last_words.map(|words| host.mask(&words));
-    crash(error, last_words, denied, budget)
 }
 
 /// Returns the state of a source or sink. Only they are linked with functions that call this.

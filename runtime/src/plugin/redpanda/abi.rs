@@ -18,20 +18,8 @@ const INVALID_WRITE: i32 = -3;
 
 /// Value of the fields that Kafka leaves unset: leader epoch, producer id, producer epoch and base sequence.
 const NONE: i32 = -1;
-
-/// Addresses in the guest's memory, to which the fields of a batch's header are written.
-struct HeaderPlaces {
-    base_offset: u32,
-    record_count: u32,
-    partition_leader_epoch: u32,
-    attributes: u32,
-    last_offset_delta: u32,
-    base_timestamp: u32,
-    max_timestamp: u32,
-    producer_id: u32,
-    producer_epoch: u32,
-    base_sequence: u32,
-}
+/// Attribute of a batch whose records have the broker's append time.
+const APPEND_TIME: i16 = 0x08;
 
 /// A range of the guest's memory.
 #[derive(Clone, Copy)]
@@ -46,19 +34,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<State>) -> Result<()> {
     }
     type Places = (u32, u32, u32, u32, u32, u32, u32, u32, u32, u32);
     linker.func_wrap_async(TRANSFORM, "read_batch_header", |caller: Caller<'_, State>, places: Places| {
-        let places = HeaderPlaces {
-            base_offset: places.0,
-            record_count: places.1,
-            partition_leader_epoch: places.2,
-            attributes: places.3,
-            last_offset_delta: places.4,
-            base_timestamp: places.5,
-            max_timestamp: places.6,
-            producer_id: places.7,
-            producer_epoch: places.8,
-            base_sequence: places.9,
-        };
-        Box::new(read_batch_header(caller, places))
+        Box::new(read_batch_header(caller, places.into()))
     })?;
     linker.func_wrap(
         TRANSFORM,
@@ -82,7 +58,8 @@ pub(super) fn add_to_linker(linker: &mut Linker<State>) -> Result<()> {
 }
 
 /// Returns the previous batch to the host, waits for the next one, and returns the size of its longest record.
-async fn read_batch_header(mut caller: Caller<'_, State>, places: HeaderPlaces) -> Result<i32> {
+/// `places` are the addresses for the fields of the header. The guest learns nothing about the leader and the producer.
+async fn read_batch_header(mut caller: Caller<'_, State>, places: [u32; 10]) -> Result<i32> {
     let state = caller.data_mut();
     if state.memory.is_none() {
         return Err(too_early());
@@ -91,38 +68,45 @@ async fn read_batch_header(mut caller: Caller<'_, State>, places: HeaderPlaces) 
     let job = handoff.next(state.job.take(), memory_bytes).await;
     // The time limit of a batch starts when the guest receives it.
     caller.data_mut().begin_time(job.budget);
-    let header = job.header();
+    let input = &job.input;
+    let attributes = if input.append_time.is_some() { APPEND_TIME } else { 0 };
+    let max_timestamp = input.records.iter().map(|record| record.timestamp).max();
+    let record_bytes_max = input.records.iter().map(|record| input.body(record).len()).max();
+    let fields: [&[u8]; 10] = [
+        &input.base_offset.to_le_bytes(),
+        &input.count().to_le_bytes(),
+        &NONE.to_le_bytes(), // leader epoch
+        &attributes.to_le_bytes(),
+        &input.records.last().map_or(0, |record| record.offset_delta).to_le_bytes(),
+        &input.base_timestamp.to_le_bytes(),
+        &max_timestamp.unwrap_or(input.base_timestamp).to_le_bytes(),
+        &i64::from(NONE).to_le_bytes(), // producer id
+        &(-1_i16).to_le_bytes(),        // producer epoch
+        &NONE.to_le_bytes(),            // base sequence
+    ];
     let (mut memory, state) = parts(&mut caller)?;
     state.begin(job);
-    memory.put(places.base_offset, &header.base_offset.to_le_bytes())?;
-    memory.put(places.record_count, &header.record_count.to_le_bytes())?;
-    memory.put(places.partition_leader_epoch, &NONE.to_le_bytes())?;
-    memory.put(places.attributes, &header.attributes.to_le_bytes())?;
-    memory.put(places.last_offset_delta, &header.last_offset_delta.to_le_bytes())?;
-    memory.put(places.base_timestamp, &header.base_timestamp.to_le_bytes())?;
-    memory.put(places.max_timestamp, &header.max_timestamp.to_le_bytes())?;
-    memory.put(places.producer_id, &i64::from(NONE).to_le_bytes())?;
-    memory.put(places.producer_epoch, &(-1_i16).to_le_bytes())?;
-    memory.put(places.base_sequence, &NONE.to_le_bytes())?;
-    Ok(header.record_bytes_max)
+    places.into_iter().zip(fields).try_for_each(|(place, field)| memory.put(place, field))?;
+    Ok(i32::try_from(record_bytes_max.unwrap_or(0)).expect("a record's length is an i32"))
 }
 
 /// Copies key, value and headers of the next record into `buffer`, and returns their length in bytes.
 fn read_next_record(mut caller: Caller<'_, State>, places: [u32; 3], buffer: Buffer) -> Result<i32> {
     let (mut memory, state) = parts(&mut caller)?;
     let Some(job) = state.job.as_mut() else { return Ok(NO_ACTIVE_TRANSFORM) };
-    let Some(record) = job.unread() else { return Ok(NO_ACTIVE_TRANSFORM) };
-    if (buffer.length as usize) < record.body.len() {
+    let Some(record) = job.input.records.get(job.next) else { return Ok(NO_ACTIVE_TRANSFORM) };
+    let body = job.input.body(record);
+    if (buffer.length as usize) < body.len() {
         return Ok(INVALID_BUFFER);
     }
     let [attributes, timestamp, offset] = places;
     // Kafka defines no record attributes yet.
     memory.put(attributes, &[0])?;
     memory.put(timestamp, &record.timestamp.to_le_bytes())?;
-    memory.put(offset, &record.offset.to_le_bytes())?;
-    memory.put(buffer.at, record.body)?;
-    let length = i32::try_from(record.body.len()).expect("a record's length is an i32");
-    job.advance();
+    memory.put(offset, &job.input.offset(record).to_le_bytes())?;
+    memory.put(buffer.at, body)?;
+    let length = i32::try_from(body.len()).expect("a record's length is an i32");
+    job.next += 1;
     Ok(length)
 }
 

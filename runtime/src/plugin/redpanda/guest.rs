@@ -17,7 +17,7 @@ use crate::batch::InputBatch;
 use crate::engine::{EngineState, MEMORY, Place, START};
 use crate::limits::PluginLimits;
 use crate::outputs::{OutputError, OutputRules, Transformed};
-use crate::plugin::call::{TIMEOUT_GRACE, crash, within};
+use crate::plugin::call::{crash, within};
 use crate::plugin::error::{PluginError, StartError};
 use crate::plugin::host::{Denied, Limiter};
 use crate::plugin::instance::InstanceConfig;
@@ -95,9 +95,7 @@ impl Guest {
         let mut guest = Self { main: Some(Box::pin(main(store, pre.0.clone()))), handoff, limits };
         match guest.proceed(place, budget).await {
             Ok(_) => Ok(guest),
-            Err(Some(Ended { error, .. })) if StartError::is_no_room(&error) => {
-                Err(StartError::no_room(&error))
-            }
+            Err(Ended { error, .. }) if StartError::is_no_room(&error) => Err(StartError::no_room(&error)),
             Err(ended) => Err(StartError::failed(guest.failure(ended, budget))),
         }
     }
@@ -112,14 +110,9 @@ impl Guest {
     ) -> Result<(), PluginError> {
         let budget = self.limits.call_timeout();
         self.handoff.offer(Box::new(Job::new(input, rules, budget, std::mem::take(out))));
-        match self.proceed(place, budget).await {
-            Ok(done) => {
-                let done = done.expect("a guest puts down the batch that it has taken");
-                *out = done.into_outputs();
-                Ok(())
-            }
-            Err(ended) => Err(self.failure(ended, budget)),
-        }
+        let done = self.proceed(place, budget).await.map_err(|ended| self.failure(ended, budget))?;
+        *out = done.expect("a guest puts down the batch that it has taken").out;
+        Ok(())
     }
 
     /// Returns the size of the guest's linear memory.
@@ -128,31 +121,23 @@ impl Guest {
     }
 
     /// Runs the guest until it waits for a batch, and returns the batch that it has finished. The guest is gone after
-    /// an error. The error is `None` after a timeout.
-    async fn proceed(
-        &mut self,
-        place: &mut Place,
-        budget: Duration,
-    ) -> Result<Option<Box<Job>>, Option<Ended>> {
+    /// an error.
+    async fn proceed(&mut self, place: &mut Place, budget: Duration) -> Result<Option<Box<Job>>, Ended> {
         let main = self.main.as_mut().expect("an instance that failed is discarded");
         let step = poll_fn(|context| match main.as_mut().poll(context) {
             Poll::Ready(ended) => Poll::Ready(Err(ended)),
             Poll::Pending => self.handoff.collect().map_or(Poll::Pending, |done| Poll::Ready(Ok(done))),
         });
-        let step = match within(budget + TIMEOUT_GRACE, place, step).await {
-            Some(step) => step.map_err(Some),
-            None => Err(None),
-        };
+        let late = || Err(Ended { error: wasmtime::Trap::Interrupt.into(), stderr_tail: None, denied: None });
+        let step = within(budget, place, step).await.unwrap_or_else(late);
         if step.is_err() {
             self.main = None;
         }
         step
     }
 
-    fn failure(&self, ended: Option<Ended>, budget: Duration) -> PluginError {
-        let Some(Ended { error, stderr_tail, denied }) = ended else {
-            return PluginError::Timeout { budget };
-        };
+    fn failure(&self, ended: Ended, budget: Duration) -> PluginError {
+        let Ended { error, stderr_tail, denied } = ended;
         match error.downcast_ref::<OutputError>() {
             Some(invalid) => PluginError::InvalidOutput(invalid.clone()),
             None => crash(&error, stderr_tail, denied, budget),

@@ -3,53 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use millstream_record::varint::take_varint;
 use millstream_record::{RecordBody, RecordFault};
 
-use crate::batch::{InputBatch, InputRecord, Span};
+use crate::batch::{InputBatch, Span};
 use crate::outputs::{OutputError, OutputRecord, OutputRules, Transformed, cut, topic_index};
 
 /// Key of the only option of a write: the topic's name, preceded by its length.
 const TOPIC_OPTION: u8 = 0x01;
 /// The key, a varint, and the longest name that a topic can have.
 const OPTIONS_BYTES_MAX: usize = 1 + 5 + 249;
-/// Attribute of a batch whose records have the broker's append time.
-const APPEND_TIME: i16 = 0x08;
 
 /// See the module's documentation.
 pub(super) struct Job {
-    section: Bytes,
-    records: Vec<InputRecord>,
-    base_offset: i64,
-    base_timestamp: i64,
-    append_time: Option<i64>,
-    /// Index of the next record to read.
-    next: usize,
+    pub(super) input: InputBatch,
+    /// Index of the next record to read. Outputs belong to the one before.
+    pub(super) next: usize,
     pub(super) budget: Duration,
     topics: Vec<Arc<str>>,
     outputs_max: usize,
     output_bytes_max: usize,
-    out: Transformed,
-}
-
-/// The fields of a batch's header that the guest gets. It learns nothing about the leader and the producer.
-pub(super) struct Header {
-    pub(super) base_offset: i64,
-    pub(super) record_count: i32,
-    pub(super) attributes: i16,
-    pub(super) last_offset_delta: i32,
-    pub(super) base_timestamp: i64,
-    pub(super) max_timestamp: i64,
-    /// Length of the longest record body.
-    pub(super) record_bytes_max: i32,
-}
-
-/// The next record to read.
-pub(super) struct Unread<'a> {
-    pub(super) offset: i64,
-    pub(super) timestamp: i64,
-    pub(super) body: &'a [u8],
+    pub(super) out: Transformed,
 }
 
 /// The reason why a record was not written.
@@ -79,11 +53,7 @@ impl Job {
         out: Transformed,
     ) -> Self {
         Self {
-            section: input.section.clone(),
-            records: input.records.clone(),
-            base_offset: input.base_offset,
-            base_timestamp: input.base_timestamp,
-            append_time: input.append_time,
+            input: input.clone(),
             next: 0,
             budget,
             topics: rules.topics.to_vec(),
@@ -92,42 +62,6 @@ impl Job {
             output_bytes_max: rules.output_bytes_max.max(input.section.len()),
             out,
         }
-    }
-
-    pub(super) fn into_outputs(self) -> Transformed {
-        self.out
-    }
-
-    pub(super) fn header(&self) -> Header {
-        let last = self.records.last();
-        let body = |record: &InputRecord| record.body.of(&self.section).len();
-        let record_bytes_max = self.records.iter().map(body).max().unwrap_or_default();
-        let timestamps = self.records.iter().map(|record| record.timestamp);
-        let count = |count: usize| i32::try_from(count).expect("a batch's records are counted by an i32");
-        Header {
-            base_offset: self.base_offset,
-            record_count: count(self.records.len()),
-            attributes: if self.append_time.is_some() { APPEND_TIME } else { 0 },
-            last_offset_delta: last.map_or(0, |record| record.offset_delta),
-            base_timestamp: self.base_timestamp,
-            max_timestamp: timestamps.max().unwrap_or(self.base_timestamp),
-            record_bytes_max: count(record_bytes_max),
-        }
-    }
-
-    /// Returns the next record to read, or `None` after the last one.
-    pub(super) fn unread(&self) -> Option<Unread<'_>> {
-        let record = self.records.get(self.next)?;
-        Some(Unread {
-            offset: self.base_offset.saturating_add(i64::from(record.offset_delta)),
-            timestamp: record.timestamp,
-            body: record.body.of(&self.section),
-        })
-    }
-
-    /// Marks the record as read. Later outputs belong to it.
-    pub(super) fn advance(&mut self) {
-        self.next += 1;
     }
 
     /// Accepts an output for the record that was read last.

@@ -8,10 +8,10 @@ use wasmtime::Result;
 use wasmtime::component::{HasSelf, Linker};
 
 use super::imports::partition;
-use super::{RunnerInstance, RunnerState, failed, state_mut};
+use super::{RunnerInstance, RunnerState, state_mut};
 use crate::grants::RunnerKind;
 use crate::outputs::cut;
-use crate::plugin::{Call, StoreData, timed};
+use crate::plugin::{StoreData, classify, timed, within};
 use crate::printable::printable;
 use crate::runner::finding::{Finding, FindingLevel};
 use crate::runner::session::SessionError;
@@ -117,7 +117,7 @@ impl RunnerInstance {
         };
         let stops = self.begin_check();
         let call = exports.millstream_connector_diagnostics().call_check(&mut self.store);
-        let called = within_check_time(stops, timed(CHECK_END, &mut self.place, call)).await;
+        let called = within_check_time(stops, within(CHECK_END, &mut self.place, call)).await;
         match self.end_check(called) {
             Ok(findings) => findings.map(|findings| self.shown(findings)),
             Err(reason) => Some(vec![Finding::error(format!("the check failed: {reason}"))]),
@@ -132,14 +132,9 @@ impl RunnerInstance {
     }
 
     /// Returns the answer of a check, or the reason why it has none.
-    pub(super) fn end_check<T>(&mut self, called: Call<T>) -> Result<T, String> {
-        match called {
-            Call::Returned(answer) => Ok(answer),
-            Call::Failed(error) => {
-                Err(failed(&error, &mut self.store, self.limits.call_timeout()).to_string())
-            }
-            Call::TimedOut => Err(format!("it did not end within {CHECK_TIME_MAX:?}")),
-        }
+    pub(super) fn end_check<T>(&mut self, called: Option<Result<T>>) -> Result<T, String> {
+        let called = called.ok_or_else(|| format!("it did not end within {CHECK_TIME_MAX:?}"))?;
+        called.map_err(|error| classify(&error, &mut self.store, self.limits.call_timeout()).to_string())
     }
 
     fn shown(&self, mut findings: Vec<diagnostics::Finding>) -> Vec<Finding> {
@@ -161,9 +156,7 @@ impl RunnerInstance {
     pub(crate) async fn stop_warning(&mut self) -> Option<String> {
         let exports = Connector::new(&mut self.store, &self.instance).ok()?;
         let call = exports.millstream_connector_diagnostics().call_stop_warning(&mut self.store);
-        let Call::Returned(warning) = timed(self.limits.call_timeout(), &mut self.place, call).await else {
-            return None;
-        };
+        let warning = timed(self.limits.call_timeout(), &mut self.place, call).await.ok()?;
         Some(cut(&self.store.data().host().mask(&warning?)))
     }
 }

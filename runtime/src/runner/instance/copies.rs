@@ -3,7 +3,7 @@
 use super::RunnerInstance;
 use super::connector::{CHECK_END, within_check_time};
 use crate::outputs::cut;
-use crate::plugin::{Call, timed};
+use crate::plugin::{timed, within};
 
 mod bindings {
     wasmtime::component::bindgen!({
@@ -24,9 +24,7 @@ impl RunnerInstance {
     pub(crate) async fn captured_tables(&mut self) -> Option<Vec<CapturedTable>> {
         let exports = Copier::new(&mut self.store, &self.instance).ok()?;
         let call = exports.millstream_copies_tables().call_captured(&mut self.store);
-        let Call::Returned(tables) = timed(self.limits.call_timeout(), &mut self.place, call).await else {
-            return None;
-        };
+        let tables = timed(self.limits.call_timeout(), &mut self.place, call).await.ok()?;
         let is_short = |CapturedTable { schema, name, topic }: &CapturedTable| {
             [schema, name, topic].iter().all(|text| text.len() <= NAME_BYTES_MAX)
         };
@@ -38,7 +36,7 @@ impl RunnerInstance {
         let exports = Copier::new(&mut self.store, &self.instance).map_err(|error| error.to_string())?;
         let stops = self.begin_check();
         let call = exports.millstream_copies_tables().call_refusal(&mut self.store, feeds);
-        let called = within_check_time(stops, timed(CHECK_END, &mut self.place, call)).await;
+        let called = within_check_time(stops, within(CHECK_END, &mut self.place, call)).await;
         let answer = self.end_check(called)?;
         let shown = |text: String| cut(&self.store.data().host().mask(&text));
         answer.map(|refusal| refusal.map(shown)).map_err(shown)
