@@ -33,7 +33,7 @@ pub use finding::{Finding, FindingLevel};
 pub use instance::copies::{CapturedTable, Feed};
 pub use positions::{POSITIONS_TOPIC, position_tombstone};
 
-pub(crate) use check::{captured_tables, check, check_connection, describe, refusal, stop_warning};
+pub(crate) use check::{describe, start};
 pub(crate) use instance::link_runner;
 pub(crate) use output_queue::OutputQueue;
 pub(crate) use port_task::run_runner;

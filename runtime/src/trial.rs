@@ -12,7 +12,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_record::{BatchBuilder, Header, RecordBatch, RecordBody};
 
-use self::state::TrialClock;
 use crate::batch::{InputBatch, Position};
 use crate::clock::{Clock as _, SharedClock};
 use crate::grants::{Grants, RunnerKind};
@@ -24,6 +23,7 @@ use crate::state::{PartitionState, TimerClock, timers_of};
 
 pub use run::{RunTrial, RunTrialEnd, RunTrialMessage, RunTrialOutcome};
 pub use stage::{NotPassed, StageTrial};
+pub(crate) use state::TrialClock;
 pub use state::TrialEntry;
 
 /// Bytes of the records that one call may get.
@@ -192,14 +192,15 @@ fn input(batch: &TrialBatch) -> Result<InputBatch, TrialError> {
 fn encoded(batch: &TrialBatch) -> Result<Bytes, TrialError> {
     let TrialBatch { base_offset, records, .. } = batch;
     let mut builder = BatchBuilder::new(BATCH_BYTES_MAX).base_offset(*base_offset);
-    for TrialRecord { timestamp, key, value, headers } in records {
-        let headers =
-            headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() });
-        let headers: Vec<Header<'_>> = headers.collect();
-        let appended = builder.append(*timestamp, key.as_deref(), value.as_deref(), headers);
-        appended.map_err(|_| TrialError::TooLarge)?;
-    }
+    records.iter().try_for_each(|record| append(&mut builder, record)).map_err(|_| TrialError::TooLarge)?;
     Ok(builder.finish().expect("an uncompressed batch has nothing that can fail").into())
+}
+
+pub(crate) fn append(batch: &mut BatchBuilder, record: &TrialRecord) -> Result<(), String> {
+    let TrialRecord { timestamp, key, value, headers } = record;
+    let headers = headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() });
+    let headers: Vec<Header<'_>> = headers.collect();
+    batch.append(*timestamp, key.as_deref(), value.as_deref(), headers).map_err(|error| error.to_string())
 }
 
 pub(crate) fn record(timestamp: i64, body: RecordBody<'_>) -> TrialRecord {

@@ -29,7 +29,14 @@ pub fn check_connections(
     clock: &SharedClock,
     stop: &CancellationToken,
 ) -> io::Result<Vec<Option<Vec<Finding>>>> {
-    block_on(join_all(runners.iter().map(|stage| runner::check_connection(stage, environment, clock))), stop)
+    let checks = runners.iter().map(|stage| async {
+        let plugin = stage.plugins.first().filter(|plugin| plugin.plugin.has_diagnostics())?;
+        match runner::start(stage, plugin, environment, clock).await {
+            Ok(mut instance) => instance.check_connection().await,
+            Err(error) => Some(vec![Finding::error(error.to_string())]),
+        }
+    });
+    block_on(join_all(checks), stop)
 }
 
 /// Asks a transform what it does to the state of an earlier version.
@@ -56,8 +63,15 @@ pub fn captured_tables(
     clock: &SharedClock,
     stop: &CancellationToken,
 ) -> io::Result<Vec<CapturedTable>> {
-    block_on(runner::captured_tables(source, environment, clock), stop)?
-        .ok_or_else(|| io::Error::other("a source fails to name its tables"))
+    let asked = async {
+        match source.plugins.first().filter(|plugin| plugin.plugin.knows_copies()) {
+            Some(plugin) => {
+                runner::start(source, plugin, environment, clock).await.ok()?.captured_tables().await
+            }
+            None => Some(Vec::new()),
+        }
+    };
+    block_on(asked, stop)?.ok_or_else(|| io::Error::other("a source fails to name its tables"))
 }
 
 /// Asks these sinks about their feeds, all at the same time. Returns the refusal of each, or the reason why it can't tell.
@@ -67,10 +81,12 @@ pub fn refusals(
     clock: &SharedClock,
     stop: &CancellationToken,
 ) -> io::Result<Vec<Result<Option<String>, String>>> {
-    block_on(
-        join_all(sinks.iter().map(|(sink, feeds)| runner::refusal(sink, feeds, environment, clock))),
-        stop,
-    )
+    let asked = sinks.iter().map(|(sink, feeds)| async {
+        let Some(plugin) = sink.plugins.first() else { return Ok(None) };
+        let started = runner::start(sink, plugin, environment, clock).await;
+        started.map_err(|error| error.to_string())?.refusal(feeds).await
+    });
+    block_on(join_all(asked), stop)
 }
 
 /// Returns the sources and sinks of `spec` whose plugins load. Loads no other plugins.
@@ -101,8 +117,11 @@ pub fn stop_warnings(
     let asked = async {
         let mut warnings = Vec::new();
         for stage in runners {
-            let warning = runner::stop_warning(stage, environment, clock).await;
-            warnings.extend(warning.map(|warning| (stage.name.clone(), warning)));
+            if let Some(plugin) = stage.plugins.first().filter(|plugin| plugin.plugin.has_diagnostics())
+                && let Ok(mut instance) = runner::start(stage, plugin, environment, clock).await
+            {
+                warnings.extend(instance.stop_warning().await.map(|warning| (stage.name.clone(), warning)));
+            }
         }
         warnings
     };

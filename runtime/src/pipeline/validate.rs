@@ -382,7 +382,7 @@ fn check_configs(
         for (plugin, used) in stage.plugins.iter().zip(&definition.plugins).chain(canary) {
             let started = async {
                 match &stage.runner {
-                    Some(_) => runner::check(stage, plugin, environment, clock).await,
+                    Some(_) => runner::start(stage, plugin, environment, clock).await.map(drop),
                     None => {
                         let capabilities =
                             Capabilities::for_trial(plugin.grants.clone(), environment.clone());

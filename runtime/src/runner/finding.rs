@@ -19,7 +19,7 @@ pub enum FindingLevel {
 }
 
 impl Finding {
-    pub(super) fn error(text: String) -> Self {
+    pub(crate) fn error(text: String) -> Self {
         Self { level: FindingLevel::Error, text }
     }
 }

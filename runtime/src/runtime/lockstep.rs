@@ -9,7 +9,6 @@
 //!
 //! Sources and sinks don't run. Each stage has one task, and retries without a wait. Ingests and views have no time budget.
 
-mod clock;
 mod flows;
 mod topics;
 
@@ -19,7 +18,6 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use prometheus_client::registry::Registry;
 
-use self::clock::LockstepClock;
 use self::flows::MemoryFlows;
 pub use self::topics::StoredRecord;
 use self::topics::Topics;
@@ -33,7 +31,8 @@ use crate::stage::memory::MemoryCluster;
 use crate::stage::{RuntimeMetrics, StageShared, StageSpec, StageState, StageStatus, SteppedStage};
 use crate::state::{MemoryStores, StateBackend, StateError};
 use crate::time::Flows as _;
-use crate::trial::{TrialEntry, TrialRecord};
+use crate::time::Now;
+use crate::trial::{TrialClock, TrialEntry, TrialRecord};
 
 /// A time that passes is divided into this many parts at least, so that inputs become idle and windows close on the way.
 const TICKS: u64 = 50;
@@ -46,7 +45,7 @@ const BUDGET: Duration = Duration::from_secs(120);
 /// See the module's documentation. Use it within a tokio runtime that has timers.
 pub struct Lockstep {
     runtime: Runtime,
-    clock: Arc<LockstepClock>,
+    clock: Arc<TrialClock>,
     flows: Arc<MemoryFlows>,
     topics: Topics,
     /// Each comes after those that write its inputs and tables.
@@ -71,7 +70,7 @@ impl Lockstep {
         now_ms: i64,
     ) -> LocalBoxFuture<'a, std::io::Result<Self>> {
         Box::pin(async move {
-            let clock = Arc::new(LockstepClock::new(now_ms));
+            let clock = Arc::new(TrialClock::standing(now_ms));
             let cluster = MemoryCluster::new(clock.clone());
             let flows = Arc::new(MemoryFlows::new(spec, cluster.clone()));
             let (changelogs, stores) = (Arc::new(cluster.clone()), Arc::new(MemoryStores::default()));
@@ -149,7 +148,7 @@ impl Lockstep {
             while flows.lags(&shared.spec) {
                 stage.map_records(&write).await?;
             }
-            stage.fire_timers(clock.now(), &write).await
+            stage.fire_timers(Now { monotonic: clock.wall(), wall_ms: clock.wall_ms() }, &write).await
         };
         if let Err(failure) = work.await {
             shared.set_state(StageState::Failed(*failure));
@@ -168,7 +167,7 @@ impl Lockstep {
                 }
                 let tick = now_ms.saturating_add_unsigned((by_ms / TICKS).max(TICK_MS_MIN)).min(end_ms);
                 let timers = self.stages.iter().filter_map(|stage| stage.running.as_ref()?.next_timer());
-                self.clock.set(timers.fold(tick, i64::min).max(now_ms + 1));
+                self.clock.advance(timers.fold(tick, i64::min).max(now_ms + 1).abs_diff(now_ms));
                 self.settle().await;
             }
             Err(format!("timers are due at more than {STOPS_MAX} times: let less time pass"))

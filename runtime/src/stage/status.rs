@@ -7,6 +7,7 @@ pub use millstream_api::stage::Stage as StageStatus;
 use millstream_api::{name_of, stage as api};
 use millstream_port::TopicPartition;
 use parking_lot::Mutex;
+use prometheus_client::registry::Registry;
 use tokio::sync::mpsc;
 
 use super::deployment::track_record::PROVEN_RECORDS_MIN;
@@ -143,7 +144,7 @@ pub(crate) struct StageShared {
     /// The plugins' own metrics, by the plugin's index in the chain.
     plugin_metrics: Vec<Arc<PluginMetrics>>,
     clock: SharedClock,
-    logs: Arc<PluginLogs>,
+    pub(crate) logs: Arc<PluginLogs>,
     /// Taps that copy its records.
     pub(crate) taps: Arc<Taps>,
     /// Usage counters, by the plugin's index in the chain.
@@ -216,6 +217,13 @@ impl StageShared {
             status: Mutex::new(status),
             warnings: Warnings::default(),
         }
+    }
+
+    /// Creates a stage outside of a runtime. Its metrics are not exported, and nobody receives its events.
+    pub(crate) fn for_trial(spec: StageSpec, clock: &SharedClock, environment: Environment) -> Self {
+        let metrics = RuntimeMetrics::register(&mut Registry::default());
+        let logs = Arc::new(PluginLogs::new(Arc::clone(clock)));
+        Self::new(spec, &metrics, Arc::clone(clock), mpsc::channel(1).0, logs, environment)
     }
 
     /// Lets the stage keep state, if one of its plugins does so.

@@ -5,12 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
-use prometheus_client::registry::Registry;
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{TrialBatch, TrialError, TrialRecord, check_grants, encoded, record};
@@ -19,13 +15,12 @@ use crate::clock::SharedClock;
 use crate::environment::Environment;
 use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
-use crate::plugin::{ANSWER_LINES_MAX, LineFilter, Plugin, PluginLogs};
+use crate::plugin::{ANSWER_LINES_MAX, LineFilter, Plugin};
 use crate::runner::{POSITIONS_TOPIC, position_key, run_runner};
-use crate::stage::memory::MemoryCluster;
+use crate::stage::memory::{MemoryCluster, PortObserver};
 use crate::stage::{
-    AnyPort, Commit, CommittedOffset, Delivery, KeyUse, OnError, Polled, PortError, PortFactory, PortRequest,
-    RetryPolicy, RunnerSpec, RuntimeMetrics, SeekTo, StagePlugin, StagePort, StageShared, StageSpec,
-    StageState, TopicInfo, TopicPartition,
+    Commit, Delivery, KeyUse, OnError, RetryPolicy, RunnerSpec, StagePlugin, StageShared, StageSpec,
+    StageState,
 };
 
 /// The name of the pipeline, the stage and the plugin.
@@ -106,21 +101,14 @@ impl RunTrial {
 
     async fn run_once(self, plugin: Arc<Plugin>, clock: SharedClock) -> Result<RunTrialOutcome, TrialError> {
         check_grants(&plugin, Some(self.kind), !self.to.is_empty(), &self.grants)?;
-        let cluster = self.cluster(&clock)?;
+        let mut cluster = self.cluster(&clock)?;
         let expected = match self.kind {
             _ if !self.is_told_to_stop => Expected::End,
             RunnerKind::Source => Expected::Messages(self.messages),
             RunnerKind::Sink => Expected::Offset(self.input.base_offset + self.input.records.len() as i64),
         };
-        let logs = Arc::new(PluginLogs::new(Arc::clone(&clock)));
-        let metrics = RuntimeMetrics::register(&mut Registry::default());
-        let spec = self.spec(plugin);
-        let events = mpsc::channel(1).0;
-        let (own_clock, environment) = (Arc::clone(&clock), self.environment.clone());
-        let shared = StageShared::new(spec, &metrics, own_clock, events, Arc::clone(&logs), environment);
-        let shared = Arc::new(shared);
+        let shared = Arc::new(StageShared::for_trial(self.spec(plugin), &clock, self.environment.clone()));
         let observer = Arc::new(Observer {
-            cluster: cluster.clone(),
             shared: Arc::clone(&shared),
             expected,
             written: AtomicU64::new(0),
@@ -128,21 +116,18 @@ impl RunTrial {
             stop: CancellationToken::new(),
         });
         let began = clock.monotonic();
-        let factory = Arc::new(ObservedCluster(Arc::clone(&observer)));
+        cluster.observer = Some(observer.clone());
+        let factory = Arc::new(cluster.clone());
         let run = run_runner(shared, factory, 0, observer.stop.clone());
         let ((), end) = tokio::join!(run, observer.end(self.time_max));
         let group_offset = cluster.committed(GROUP, &self.input.topic, self.input.partition);
-        let kept = logs.newest(ANSWER_LINES_MAX, &LineFilter::default()).lines;
+        let kept = observer.shared.logs.newest(ANSWER_LINES_MAX, &LineFilter::default()).lines;
         let mut messages = Vec::new();
         for topic in &self.to {
             for partition in (0..).take(self.partitions) {
-                messages.extend(
-                    records(&cluster, topic, partition).into_iter().map(|record| RunTrialMessage {
-                        topic: topic.clone(),
-                        partition,
-                        record,
-                    }),
-                );
+                for record in records(&cluster, topic, partition) {
+                    messages.push(RunTrialMessage { topic: topic.clone(), partition, record });
+                }
             }
         }
         Ok(RunTrialOutcome {
@@ -249,7 +234,6 @@ enum Expected {
 
 /// Observes a run, and stops it after the expected work.
 struct Observer {
-    cluster: MemoryCluster,
     shared: Arc<StageShared>,
     expected: Expected,
     written: AtomicU64,
@@ -290,78 +274,25 @@ impl Observer {
             StageState::Starting | StageState::Running | StageState::Stopped | StageState::Paused => None,
         }
     }
+}
 
-    fn observe_memory(&self) {
+impl PortObserver for Observer {
+    fn called(&self) {
         let memory_bytes = self.shared.usage(0).status().memory_bytes;
         self.memory_bytes.fetch_max(memory_bytes, Ordering::Relaxed);
     }
-}
 
-/// The cluster of a trial run, which reports commits to the observer.
-struct ObservedCluster(Arc<Observer>);
-
-struct ObservedPort {
-    port: AnyPort,
-    observer: Arc<Observer>,
-}
-
-#[async_trait]
-impl PortFactory for ObservedCluster {
-    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
-        let port = self.0.cluster.open(request).await?;
-        Ok(Box::new(ObservedPort { port, observer: Arc::clone(&self.0) }))
-    }
-}
-
-#[async_trait]
-impl StagePort for ObservedPort {
-    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
-        self.observer.observe_memory();
-        self.port.poll(max_wait).await
-    }
-
-    async fn commit(&self, commit: Commit) -> Result<(), PortError> {
-        self.observer.observe_memory();
+    fn committed(&self, commit: &Commit) {
         let written: u64 = commit.outputs.iter().map(|batch| u64::from(batch.records)).sum();
-        let offset = commit.offsets.iter().map(|offset| offset.next_offset).max();
-        self.port.commit(commit).await?;
-        let written = self.observer.written.fetch_add(written, Ordering::Relaxed) + written;
-        let is_done = match self.observer.expected {
+        let written = self.written.fetch_add(written, Ordering::Relaxed) + written;
+        let is_done = match self.expected {
             Expected::End => false,
             Expected::Messages(expected) => written >= expected,
-            Expected::Offset(expected) => offset >= Some(expected),
+            Expected::Offset(expected) => commit.offsets.iter().any(|offset| offset.next_offset >= expected),
         };
         if is_done {
             // Cancelled before the plugin learns that the commit is done, so that it starts no more work.
-            self.observer.stop.cancel();
+            self.stop.cancel();
         }
-        Ok(())
-    }
-
-    async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError> {
-        self.port.describe_topics(topics).await
-    }
-
-    fn seek(&self, partition: &TopicPartition, to: SeekTo) {
-        self.port.seek(partition, to);
-    }
-
-    async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        self.port.committed(partitions).await
-    }
-
-    async fn last_commits(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
-        self.port.last_commits(partitions).await
-    }
-
-    async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
-        self.port.last_value(partition, key).await
-    }
-
-    async fn close(self: Box<Self>) {
-        self.port.close().await;
     }
 }

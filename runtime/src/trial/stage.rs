@@ -1,16 +1,11 @@
 //! Passes records through the plugins of a checked stage, as the stage would, and writes nothing.
 
-use std::sync::Arc;
-
 use millstream_record::RecordBody;
-use prometheus_client::registry::Registry;
-use tokio::sync::mpsc;
 
 use super::{TrialBatch, TrialOutput, input, record};
 use crate::clock::SharedClock;
 use crate::environment::Environment;
-use crate::plugin::PluginLogs;
-use crate::stage::{Chain, RuntimeMetrics, StageShared, StageSpec, with_source};
+use crate::stage::{Chain, StageShared, StageSpec, with_source};
 
 /// The instances of a stage whose plugins keep no state.
 pub struct StageTrial {
@@ -29,11 +24,7 @@ pub enum NotPassed {
 
 impl StageTrial {
     pub fn new(spec: StageSpec, environment: Environment, clock: &SharedClock) -> Self {
-        let logs = Arc::new(PluginLogs::new(Arc::clone(clock)));
-        let metrics = RuntimeMetrics::register(&mut Registry::default());
-        let events = mpsc::channel(1).0;
-        let shared = StageShared::new(spec, &metrics, Arc::clone(clock), events, logs, environment);
-        Self { shared, chain: None }
+        Self { shared: StageShared::for_trial(spec, clock, environment), chain: None }
     }
 
     /// Returns the outputs of a batch, or the first reason why one of its records is not passed.

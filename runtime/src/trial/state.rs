@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 
 use super::{Trial, TrialError, TrialOutcome};
 use crate::batch::InputBatch;
-use crate::clock::{Clock, SharedClock};
+use crate::clock::{Clock, SharedClock, SystemClock};
 use crate::plugin::PluginError;
 use crate::state::{
     PartitionState, StateCall, StateChanges, StateError, TIMER_CALLS_MAX, TIMERS_MAX, TimerClock,
@@ -19,21 +19,33 @@ use crate::state::{
 /// A key of a store, and its value.
 pub type TrialEntry = (Vec<u8>, Vec<u8>);
 
-/// A clock whose time of day can be put forward.
-pub(super) struct TrialClock {
+/// A clock whose time of day can be put forward. The limits on a plugin's time use the clocks below it.
+pub(crate) struct TrialClock {
+    stands_still: bool,
     clock: SharedClock,
     ahead_ms: AtomicU64,
 }
 
 impl TrialClock {
     pub(super) fn new(clock: SharedClock) -> Self {
-        Self { clock, ahead_ms: AtomicU64::new(0) }
+        Self { stands_still: false, clock, ahead_ms: AtomicU64::new(0) }
+    }
+
+    /// Creates a clock that shows `wall_ms` until it is put forward.
+    pub(crate) fn standing(wall_ms: i64) -> Self {
+        let ahead_ms = AtomicU64::new(u64::try_from(wall_ms).unwrap_or(0));
+        Self { stands_still: true, clock: SystemClock::shared(), ahead_ms }
+    }
+
+    pub(crate) fn advance(&self, by_ms: u64) {
+        self.ahead_ms.fetch_add(by_ms, Ordering::Relaxed);
     }
 }
 
 impl Clock for TrialClock {
     fn wall(&self) -> Duration {
-        self.clock.wall().saturating_add(Duration::from_millis(self.ahead_ms.load(Ordering::Relaxed)))
+        let base = if self.stands_still { Duration::ZERO } else { self.clock.wall() };
+        base.saturating_add(Duration::from_millis(self.ahead_ms.load(Ordering::Relaxed)))
     }
 
     fn monotonic(&self) -> Duration {
@@ -50,7 +62,7 @@ impl Trial {
     /// lifetime has passed.
     pub fn advance(&mut self, by_ms: u64) -> BoxFuture<'_, Result<TrialOutcome, TrialError>> {
         Box::pin(async move {
-            self.clock.ahead_ms.fetch_add(by_ms, Ordering::Relaxed);
+            self.clock.advance(by_ms);
             let partitions: Vec<i32> = self.states.iter().flat_map(BTreeMap::keys).copied().collect();
             let mut outcome = TrialOutcome::default();
             for partition in partitions {

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millstream_record::{
-    BatchBuilder, Header, RecordBatch, RecordBatchMut, RecordBody, RecordIter, TimestampType,
-};
+use millstream_record::{BatchBuilder, RecordBatch, RecordBatchMut, RecordBody, RecordIter, TimestampType};
 
 use crate::batch::Position;
 use crate::clock::SharedClock;
@@ -16,7 +14,7 @@ use crate::partitioner::partition_of_key;
 use crate::pipeline::TopicSpec;
 use crate::stage::memory::MemoryCluster;
 use crate::stage::{OutputBatch, REPARTITION_PREFIX, StageFailure, StageSpec, StageState, TopicRules};
-use crate::trial::TrialRecord;
+use crate::trial::{TrialRecord, append};
 
 /// The size at which a producer closes a batch: the default of Java's.
 const BATCH_BYTES: usize = 16 * 1024;
@@ -246,13 +244,6 @@ impl Topics {
 
 fn opened(batch: &[u8]) -> RecordBatch<'_> {
     RecordBatch::new(batch).expect("it was built here")
-}
-
-fn append(batch: &mut BatchBuilder, record: &TrialRecord) -> Result<(), String> {
-    let TrialRecord { timestamp, key, value, headers } = record;
-    let headers = headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() });
-    let headers: Vec<Header<'_>> = headers.collect();
-    batch.append(*timestamp, key.as_deref(), value.as_deref(), headers).map_err(|error| error.to_string())
 }
 
 /// Returns the batch that an ingest or a view has made of `batch`, or the reason why it has rejected a record.

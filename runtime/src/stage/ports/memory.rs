@@ -28,6 +28,15 @@ pub struct MemoryCluster {
     changed: watch::Sender<u64>,
     /// Decides which timestamps are too late.
     clock: SharedClock,
+    pub(crate) observer: Option<Arc<dyn PortObserver>>,
+}
+
+/// Watches the ports of a cluster.
+pub(crate) trait PortObserver: Send + Sync {
+    /// A poll or a commit begins.
+    fn called(&self);
+
+    fn committed(&self, commit: &Commit);
 }
 
 #[derive(Default)]
@@ -68,7 +77,7 @@ impl Default for MemoryCluster {
 
 impl MemoryCluster {
     pub fn new(clock: SharedClock) -> Self {
-        Self { state: Arc::default(), changed: watch::channel(0).0, clock }
+        Self { state: Arc::default(), changed: watch::channel(0).0, clock, observer: None }
     }
 
     fn notify(&self) {
@@ -309,6 +318,7 @@ impl Log {
 #[async_trait]
 impl StagePort for MemoryPort {
     async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
+        self.cluster.observer.iter().for_each(|observer| observer.called());
         let mut changed = self.cluster.changed.subscribe();
         let wait = async {
             loop {
@@ -325,6 +335,7 @@ impl StagePort for MemoryPort {
     }
 
     async fn commit(&self, commit: Commit) -> Result<(), PortError> {
+        self.cluster.observer.iter().for_each(|observer| observer.called());
         let is_held = {
             let mut state = self.cluster.state.lock();
             state.held += u64::from(state.is_held);
@@ -348,14 +359,15 @@ impl StagePort for MemoryPort {
                 state.refuse(output, self.cluster.clock.wall_ms())?;
                 state.append(&output.topic, output.partition, &output.bytes)?;
             }
-            for offset in commit.offsets {
+            for offset in &commit.offsets {
                 let partition =
                     TopicPartition { topic: Arc::clone(&offset.topic), partition: offset.partition };
-                state.offsets.insert((self.group.clone(), partition), offset);
+                state.offsets.insert((self.group.clone(), partition), offset.clone());
             }
             state.commits += 1;
         }
         self.cluster.notify();
+        self.cluster.observer.iter().for_each(|observer| observer.committed(&commit));
         lost
     }
 
@@ -389,12 +401,7 @@ impl StagePort for MemoryPort {
     }
 
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        let state = self.cluster.state.lock();
-        let of = |partition: &TopicPartition| {
-            let committed = state.offsets.get(&(self.group.clone(), partition.clone()))?;
-            Some(committed.next_offset)
-        };
-        Ok(partitions.iter().map(of).collect())
+        Ok(self.last_commits(partitions).await?.into_iter().map(|last| Some(last?.next_offset)).collect())
     }
 
     async fn last_commits(
