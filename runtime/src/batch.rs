@@ -4,9 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millstream_record::varint::{put_varint, varint_bytes};
 use millstream_record::{
-    BatchError, CrcMismatch, DecompressError, HeaderError, RecordBatch, RecordBody, RecordError, RecordIter,
-    TimestampType, UnknownCompression,
+    BatchError, CrcMismatch, DecompressError, Header, HeaderError, RecordBatch, RecordBody, RecordError,
+    RecordIter, TimestampType, UnknownCompression,
 };
 
 /// Maximum size of a batch's uncompressed records. No client with default settings produces a larger batch, so a
@@ -251,6 +252,34 @@ impl InputBatch {
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
+}
+
+/// Appends the body of a record, and returns its place.
+pub(crate) fn put_body<'h>(
+    payload: &mut Vec<u8>,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: impl Iterator<Item = Header<'h>> + Clone,
+) -> Span {
+    let start = payload.len();
+    put_bytes(payload, key);
+    put_bytes(payload, value);
+    put_varint(payload, length(headers.clone().count()));
+    for Header { key, value } in headers {
+        put_bytes(payload, Some(key));
+        put_bytes(payload, value);
+    }
+    Span::new(start, payload.len())
+}
+
+fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    payload.reserve(varint_bytes(i32::MAX) + bytes.map_or(0, <[u8]>::len));
+    put_varint(payload, bytes.map_or(-1, |bytes| length(bytes.len())));
+    payload.extend_from_slice(bytes.unwrap_or_default());
+}
+
+fn length(length: usize) -> i32 {
+    i32::try_from(length).expect("batches and the memory of plugins are below 2 GiB")
 }
 
 fn uncompressed_section(batch: &RecordBatch<'_>, owner: &Bytes) -> Result<Bytes, InputError> {

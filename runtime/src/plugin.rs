@@ -65,7 +65,7 @@ pub(crate) use state::INTERFACES as STATE_INTERFACES;
 pub(crate) use store::{RunnerData, StoreData};
 pub(crate) use ticks::Ticks;
 pub(crate) use turn::Turn;
-pub(crate) use typed::{message_bytes, put_body};
+pub(crate) use typed::message_bytes;
 pub(crate) use usage::{CallUsage, InstanceUsage, PluginUsage, VersionUsage};
 pub(crate) use usage_metrics::{UsageFamilies, family};
 pub(crate) use wasi::link as link_wasi;

@@ -3,13 +3,13 @@
 
 use std::borrow::Cow;
 
-use millstream_record::varint::{put_varint, varint_bytes};
+use millstream_record::Header;
 use wasmtime::Store;
 
 use super::bindings::transform::{BatchOutput, HeaderParam, HeaderResult, Message, MessageBody, Output};
 use super::bindings::{Transformer, types};
 use super::store::StoreData;
-use crate::batch::{InputBatch, InputRecord, Span};
+use crate::batch::{InputBatch, InputRecord, put_body};
 use crate::outputs::{
     OutputError, OutputFault, OutputRecord, OutputRules, Transformed, Undeclared, check_partition,
     check_timestamp, cut, topic_index,
@@ -123,51 +123,11 @@ fn take_output(
     let topic = output.topic.as_deref().and_then(|name| topic_index(name, rules.topics));
     let partition = output.partition.map(|partition| check_partition(partition.into())).transpose()?;
     let timestamp = output.timestamp.map(check_timestamp).transpose()?;
-    let body = output.body.as_ref().map(|body| pack(body, rules, payload)).transpose()?;
+    let body = output.body.as_ref().map(|MessageBody { key, value, headers }| {
+        let headers = headers.iter().map(|of| Header { key: of.key.as_bytes(), value: of.value.as_deref() });
+        put_body(payload, key.as_deref(), value.as_deref(), headers)
+    });
     Ok(OutputRecord { index: output.index, topic, partition, timestamp, body })
-}
-
-/// Writes a body in the encoding of a record.
-fn pack(body: &MessageBody, rules: &OutputRules<'_>, payload: &mut Vec<u8>) -> Result<Span, OutputFault> {
-    let start = payload.len();
-    let headers = body.headers.iter().map(|HeaderResult { key, value }| (key.as_str(), value.as_deref()));
-    put_body(payload, body.key.as_deref(), body.value.as_deref(), headers)?;
-    // A span is narrower than a buffer. The caller returns an error for an output of this size.
-    let end = payload.len().min(rules.output_bytes_max.saturating_add(start));
-    Ok(Span::new(start, end))
-}
-
-/// Writes key, value and headers in the encoding of a record.
-pub(crate) fn put_body<'a>(
-    payload: &mut Vec<u8>,
-    key: Option<&[u8]>,
-    value: Option<&[u8]>,
-    headers: impl ExactSizeIterator<Item = (&'a str, Option<&'a [u8]>)>,
-) -> Result<(), OutputFault> {
-    put_bytes(payload, key)?;
-    put_bytes(payload, value)?;
-    put_varint(payload, length(headers.len())?);
-    for (key, value) in headers {
-        put_bytes(payload, Some(key.as_bytes()))?;
-        put_bytes(payload, value)?;
-    }
-    Ok(())
-}
-
-fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) -> Result<(), OutputFault> {
-    let Some(bytes) = bytes else {
-        put_varint(payload, -1);
-        return Ok(());
-    };
-    let length = length(bytes.len())?;
-    payload.reserve(varint_bytes(length) + bytes.len());
-    put_varint(payload, length);
-    payload.extend_from_slice(bytes);
-    Ok(())
-}
-
-fn length(length: usize) -> Result<i32, OutputFault> {
-    i32::try_from(length).map_err(|_| OutputFault::Length(i32::MAX))
 }
 
 #[cfg(test)]

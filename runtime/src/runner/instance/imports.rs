@@ -7,14 +7,15 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_record::Header;
 use wasmtime::component::Resource;
 
 use super::RunnerState;
-use crate::batch::InputBatch;
+use crate::batch::{InputBatch, put_body};
 use crate::plugin::bindings::imports::{
     config, consumer, files, metrics, positions, producer, secrets, timers,
 };
-use crate::plugin::{OpenFile, SecretHandle, put_body};
+use crate::plugin::{OpenFile, SecretHandle};
 use crate::runner::outgoing::Outgoing;
 use crate::runner::session::SessionError;
 use crate::stage::TopicPartition;
@@ -98,11 +99,13 @@ impl producer::Host for RunnerState {
         self.check_schemas().await?;
         self.begin_call().await;
         let mut bodies = Vec::with_capacity(messages.len());
-        for (at, message) in messages.iter().enumerate() {
+        for message in &messages {
             let mut body = Vec::new();
-            let headers = message.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
-            let put = put_body(&mut body, message.key.as_deref(), message.value.as_deref(), headers);
-            put.map_err(|fault| producer::Error::Invalid(format!("{at}: {fault}")))?;
+            let headers = message
+                .headers
+                .iter()
+                .map(|of| Header { key: of.key.as_bytes(), value: of.value.as_deref() });
+            put_body(&mut body, message.key.as_deref(), message.value.as_deref(), headers);
             bodies.push(body);
         }
         let outgoing = messages.iter().zip(&bodies).map(|(message, body)| Outgoing {
@@ -294,7 +297,7 @@ fn all(partitions: &[consumer::TopicPartition]) -> Result<Vec<TopicPartition>, S
 fn messages(batch: &InputBatch) -> impl Iterator<Item = consumer::Message> {
     batch.records.iter().map(|record| {
         let (key, value, headers) = batch.fields(record).fields();
-        let header = |header: millstream_record::Header<'_>| consumer::Header {
+        let header = |header: Header<'_>| consumer::Header {
             key: String::from_utf8_lossy(header.key).into_owned(),
             value: header.value.map(<[u8]>::to_vec),
         };

@@ -6,9 +6,8 @@ use millstream_record::{Header, RecordBody};
 use millstream_value::table_in_envelope;
 
 use super::next_input;
-use crate::batch::{InputBatch, Span};
+use crate::batch::{InputBatch, Span, put_body};
 use crate::outputs::{OutputRecord, Transformed};
-use crate::stage::output::repartition::put_body;
 use crate::stage::spec::{Deletes, KeyUse};
 use crate::state::{is_envelope, is_truncate};
 

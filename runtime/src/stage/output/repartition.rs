@@ -10,10 +10,9 @@
 use std::sync::Arc;
 
 use millstream_description::ROW_HEADER;
-use millstream_record::varint::put_varint;
 use millstream_record::{Header, Headers};
 
-use crate::batch::{InputBatch, Source, Span};
+use crate::batch::{InputBatch, Source, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::chain::next_input;
 
@@ -82,31 +81,4 @@ pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
         out.outputs.push(OutputRecord { index, topic: None, partition: None, timestamp: None, body });
     }
     InputBatch { lineage: Vec::new(), ..next_input(&input, &out) }
-}
-
-/// Appends the body of a record, and returns its place.
-pub(in crate::stage) fn put_body<'h>(
-    payload: &mut Vec<u8>,
-    key: Option<&[u8]>,
-    value: Option<&[u8]>,
-    headers: impl Iterator<Item = Header<'h>> + Clone,
-) -> Span {
-    let start = payload.len();
-    put_bytes(payload, key);
-    put_bytes(payload, value);
-    put_varint(payload, length(headers.clone().count()));
-    for Header { key, value } in headers {
-        put_bytes(payload, Some(key));
-        put_bytes(payload, value);
-    }
-    Span::new(start, payload.len())
-}
-
-fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    put_varint(payload, bytes.map_or(-1, |bytes| length(bytes.len())));
-    payload.extend_from_slice(bytes.unwrap_or_default());
-}
-
-fn length(length: usize) -> i32 {
-    i32::try_from(length).expect("it was read from a record")
 }

@@ -1,14 +1,14 @@
 //! Encodes dead letters: the rejected record, with the reason in its headers. A dead letter always fits its topic. If
 //! the whole record does not fit, its value is cut, and a header says so.
 
-use millstream_record::varint::{put_varint, varint_bytes};
+use millstream_record::varint::varint_bytes;
 use millstream_record::{Header, Headers, RecordBatch};
 
 use super::headers::{
     BATCH_RECORDS, IN_STATE, OFFSET, PARTITION, PLUGIN, PLUGIN_SHA256, REASON, REPARTITIONED, STAGE,
     TIMESTAMP, TOPIC, TRUNCATED,
 };
-use crate::batch::{InputBatch, InputRecord};
+use crate::batch::{InputBatch, InputRecord, put_body};
 use crate::stage::spec::{StagePlugin, StageSpec};
 
 /// The offset in the headers of a record that was never stored.
@@ -153,19 +153,6 @@ fn encoded(
     added: &[Header<'_>],
 ) -> Vec<u8> {
     let mut out = Vec::new();
-    let put = |out: &mut Vec<u8>, bytes: Option<&[u8]>| {
-        let length =
-            bytes.map_or(-1, |bytes| i32::try_from(bytes.len()).expect("parts of a record fit an i32"));
-        put_varint(out, length);
-        out.extend_from_slice(bytes.unwrap_or_default());
-    };
-    put(&mut out, key);
-    put(&mut out, value);
-    let count = own.as_ref().map_or(0, ExactSizeIterator::len) + added.len();
-    put_varint(&mut out, i32::try_from(count).expect("headers are counted by an i32"));
-    for Header { key, value } in own.into_iter().flatten().chain(added.iter().copied()) {
-        put(&mut out, Some(key));
-        put(&mut out, value);
-    }
+    put_body(&mut out, key, value, own.into_iter().flatten().chain(added.iter().copied()));
     out
 }
