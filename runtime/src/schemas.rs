@@ -53,9 +53,11 @@ pub fn rule_refusal(id: u32, rule: &str) -> String {
 }
 
 /// The way in which a record names its schema.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 pub enum SchemaKey {
+    #[display("id {_0}")]
     Id(u32),
+    #[display("GUID {}", uuid::Uuid::from_bytes(*_0))]
     Guid([u8; 16]),
 }
 
@@ -122,18 +124,6 @@ impl SchemaFormat {
             Self::Avro => "avro",
             Self::Protobuf => "protobuf",
             Self::Json => "json",
-        }
-    }
-}
-
-impl fmt::Display for SchemaKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Id(id) => write!(f, "id {id}"),
-            Self::Guid(guid) => {
-                let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex::encode(&guid[part]));
-                write!(f, "GUID {}", parts.join("-"))
-            }
         }
     }
 }

@@ -8,8 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use millstream_port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, FetchedPartition, PortError, SeekTo, StateError,
     TABLE_SEPARATOR, TopicEnds, TopicPartition,
@@ -104,22 +103,19 @@ impl ClusterChangelogs {
     }
 }
 
+#[async_trait]
 impl Changelogs for ClusterChangelogs {
-    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
-        self.ask(of, Question::Bounds).boxed()
+    async fn bounds(&self, of: &Changelog) -> Result<ChangelogBounds, StateError> {
+        self.ask(of, Question::Bounds).await
     }
 
-    fn ends<'a>(
-        &'a self,
-        of: &'a Changelog,
-        partitions: &'a [i32],
-    ) -> BoxFuture<'a, Result<TopicEnds, StateError>> {
+    async fn ends(&self, of: &Changelog, partitions: &[i32]) -> Result<TopicEnds, StateError> {
         let of = Changelog { partition: ALL_PARTITIONS, ..of.clone() };
-        async move { self.ask(&of, |answer| Question::Ends(partitions.to_vec(), answer)).await }.boxed()
+        self.ask(&of, |answer| Question::Ends(partitions.to_vec(), answer)).await
     }
 
-    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
-        self.ask(of, move |answer| Question::Read(from, answer)).boxed()
+    async fn read(&self, of: &Changelog, from: i64) -> Result<ChangelogPart, StateError> {
+        self.ask(of, move |answer| Question::Read(from, answer)).await
     }
 }
 

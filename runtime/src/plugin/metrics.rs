@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+
+use super::usage_metrics::family;
 
 /// The labels of a series.
 pub(crate) type Labels = Vec<(&'static str, String)>;
@@ -39,25 +41,13 @@ type Names = Arc<Mutex<BTreeMap<String, Metric>>>;
 
 impl PluginMetricFamilies {
     pub(crate) fn register(registry: &mut Registry) -> Self {
-        let buckets = || Histogram::new(BUCKETS);
-        let families = Self {
-            counters: Family::default(),
-            gauges: Family::default(),
-            histograms: Family::new_with_constructor(buckets),
-            names: Arc::default(),
-            http_requests: Family::default(),
-        };
         let registry = registry.sub_registry_with_prefix("plugin");
-        registry.register("counter", "Counters that plugins keep themselves", families.counters.clone());
-        registry.register("gauge", "Gauges that plugins set themselves", families.gauges.clone());
-        registry.register(
-            "histogram",
-            "Histograms that plugins fill themselves",
-            families.histograms.clone(),
-        );
-        let requests = families.http_requests.clone();
-        registry.register("http_requests", "HTTP requests of plugins, by outcome", requests);
-        families
+        let counters = family(registry, "counter", "Counters that plugins keep themselves");
+        let gauges = family(registry, "gauge", "Gauges that plugins set themselves");
+        let histograms = Family::<Labels, Histogram>::new_with_constructor(|| Histogram::new(BUCKETS));
+        registry.register("histogram", "Histograms that plugins fill themselves", histograms.clone());
+        let http_requests = family(registry, "http_requests", "HTTP requests of plugins, by outcome");
+        Self { counters, gauges, histograms, names: Arc::default(), http_requests }
     }
 
     /// Removes the metrics of all plugins of `pipeline` that are not in use.
@@ -135,38 +125,32 @@ impl PluginMetrics {
 
     pub(crate) fn counter(&self, name: &str, by: u64) -> Result<(), MetricError> {
         let make = |labels: &Labels| Metric::Counter(self.families.counters.get_or_create(labels).clone());
-        self.with(name, make, |metric| match metric {
-            Metric::Counter(counter) => {
-                counter.inc_by(by);
-                true
-            }
-            _ => false,
-        })
+        let Metric::Counter(counter) = &*self.find(name, make)? else {
+            return Err(MetricError::Kind(name.to_owned()));
+        };
+        counter.inc_by(by);
+        Ok(())
     }
 
     pub(crate) fn gauge(&self, name: &str, value: f64) -> Result<(), MetricError> {
         check_number(value)?;
         let make = |labels: &Labels| Metric::Gauge(self.families.gauges.get_or_create(labels).clone());
-        self.with(name, make, |metric| match metric {
-            Metric::Gauge(gauge) => {
-                gauge.set(value);
-                true
-            }
-            _ => false,
-        })
+        let Metric::Gauge(gauge) = &*self.find(name, make)? else {
+            return Err(MetricError::Kind(name.to_owned()));
+        };
+        gauge.set(value);
+        Ok(())
     }
 
     pub(crate) fn histogram(&self, name: &str, value: f64) -> Result<(), MetricError> {
         check_number(value)?;
         let make =
             |labels: &Labels| Metric::Histogram(self.families.histograms.get_or_create(labels).clone());
-        self.with(name, make, |metric| match metric {
-            Metric::Histogram(histogram) => {
-                histogram.observe(value);
-                true
-            }
-            _ => false,
-        })
+        let Metric::Histogram(histogram) = &*self.find(name, make)? else {
+            return Err(MetricError::Kind(name.to_owned()));
+        };
+        histogram.observe(value);
+        Ok(())
     }
 
     /// Counts a request of the plugin that was answered or failed. `outcome` is one of [`HTTP_OUTCOMES`].
@@ -176,14 +160,12 @@ impl PluginMetrics {
         self.families.http_requests.get_or_create(&labels).inc();
     }
 
-    /// Updates the metric `name`, which is created if it is new. `take` returns false if the metric is of another
-    /// kind.
-    fn with(
+    /// Returns the metric `name`, which is created if it is new.
+    fn find(
         &self,
         name: &str,
         make: impl FnOnce(&Labels) -> Metric,
-        take: impl FnOnce(&Metric) -> bool,
-    ) -> Result<(), MetricError> {
+    ) -> Result<MappedMutexGuard<'_, Metric>, MetricError> {
         let mut known = self.known.lock();
         if !known.contains_key(name) {
             let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
@@ -196,7 +178,7 @@ impl PluginMetrics {
             let labels = labels_of(&self.pipeline, &self.plugin, name);
             known.insert(name.to_owned(), make(&labels));
         }
-        if take(&known[name]) { Ok(()) } else { Err(MetricError::Kind(name.to_owned())) }
+        Ok(MutexGuard::map(known, |known| known.get_mut(name).expect("it is known by now")))
     }
 }
 

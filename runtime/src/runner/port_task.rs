@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +20,8 @@ const CLOSE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A session sends one request and waits for its answer.
 const REQUESTS_MAX: usize = 1;
 
-type Reply<T> = oneshot::Sender<Result<T, PortError>>;
+pub(super) type Answer<T> = Result<T, PortError>;
+pub(super) type Reply<T> = oneshot::Sender<Answer<T>>;
 
 /// A request of a session. Its answer is dropped if the session has stopped waiting.
 pub(super) enum Request {
@@ -68,7 +70,7 @@ pub(crate) async fn run_runner(
     task: u32,
     stop: CancellationToken,
 ) {
-    let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
+    let (requests, mut receiver) = mpsc::channel(REQUESTS_MAX);
     let session = Session::new(Arc::clone(&shared), task, requests);
     let thread = match thread::start(Arc::clone(&shared), session, task, stop.clone()) {
         Ok(thread) => thread,
@@ -82,12 +84,13 @@ pub(crate) async fn run_runner(
         stop: stop.clone(),
         request: shared.port_request(task),
         port: None,
-        receiver,
         undelivered: None,
     };
-    port_task.serve().await;
+    while let Some(request) = receiver.recv().await {
+        port_task.answer(request).await;
+    }
     port_task.close().await;
-    // The thread drops its sender of requests last, and `serve` returns only then, so this join does not block.
+    // The thread drops its sender of requests last, and the loop ends only then, so this join does not block.
     if thread.join().is_err() {
         let reason = "the thread panicked";
         shared.set_state(StageState::Failed(StageFailure::without_batch("worker", &reason)));
@@ -103,19 +106,12 @@ struct PortTask {
     request: PortRequest,
     /// None until a request needs it. It is closed when a poll fails, and when the subscription changes.
     port: Option<AnyPort>,
-    receiver: mpsc::Receiver<Request>,
     /// The result of a poll whose session had stopped waiting. The next poll returns it, because it may assign
     /// partitions.
     undelivered: Option<Result<Polled, PortError>>,
 }
 
 impl PortTask {
-    async fn serve(&mut self) {
-        while let Some(request) = self.receiver.recv().await {
-            self.answer(request).await;
-        }
-    }
-
     async fn answer(&mut self, request: Request) {
         match request {
             Request::Subscribe { topics, reply } => {
@@ -152,25 +148,12 @@ impl PortTask {
                 };
                 let _ = reply.send(committed);
             }
-            Request::Describe { topics, mut reply } => {
-                let described = match self.port().await {
-                    Ok(port) => tokio::select! {
-                        described = port.describe_topics(&topics) => described,
-                        () = reply.closed() => return,
-                    },
-                    Err(error) => Err(error),
-                };
-                let _ = reply.send(described);
+            Request::Describe { topics, reply } => {
+                unless_given_up(reply, self.port().await.map(|port| port.describe_topics(&topics))).await;
             }
-            Request::LastValue { partition, key, mut reply } => {
-                let found = match self.port().await {
-                    Ok(port) => tokio::select! {
-                        found = port.last_value(&partition, key.as_bytes()) => found,
-                        () = reply.closed() => return,
-                    },
-                    Err(error) => Err(error),
-                };
-                let _ = reply.send(found);
+            Request::LastValue { partition, key, reply } => {
+                let asked = self.port().await.map(|port| port.last_value(&partition, key.as_bytes()));
+                unless_given_up(reply, asked).await;
             }
         }
     }
@@ -212,5 +195,13 @@ impl PortTask {
         if let Some(port) = self.port.take() {
             let _ = tokio::time::timeout(CLOSE_WAIT_MAX, port.close()).await;
         }
+    }
+}
+
+/// Sends the answer of a port, unless the session stops waiting before.
+async fn unless_given_up<T>(mut reply: Reply<T>, asked: Answer<BoxFuture<'_, Answer<T>>>) {
+    tokio::select! {
+        answer = async { asked?.await } => drop(reply.send(answer)),
+        () = reply.closed() => {}
     }
 }

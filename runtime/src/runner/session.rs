@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::input_queue::InputQueue;
 use super::output_queue::OutputQueue;
 use super::poison::PoisonSearch;
-use super::port_task::Request;
+use super::port_task::{Answer, Reply, Request};
 use super::shutdown::Shutdown;
 use crate::batch::InputBatch;
 use crate::grants::RunnerKind;
@@ -335,17 +335,11 @@ impl Session {
         self.ask(|reply| Request::Seek { partition, to, reply }).await
     }
 
-    async fn ask<T>(
-        &mut self,
-        request: impl FnOnce(oneshot::Sender<std::result::Result<T, PortError>>) -> Request,
-    ) -> Result<T> {
+    async fn ask<T>(&mut self, request: impl FnOnce(Reply<T>) -> Request) -> Result<T> {
         self.ask_once(request).await.map_err(|error| self.refused(error))
     }
 
-    async fn ask_once<T>(
-        &self,
-        request: impl FnOnce(oneshot::Sender<std::result::Result<T, PortError>>) -> Request,
-    ) -> std::result::Result<T, PortError> {
+    async fn ask_once<T>(&self, request: impl FnOnce(Reply<T>) -> Request) -> Answer<T> {
         let gone = || PortError::Unavailable("the node is stopping".to_owned());
         let (reply, answer) = oneshot::channel();
         self.requests.send(request(reply)).await.map_err(|_| gone())?;

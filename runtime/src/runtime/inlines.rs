@@ -95,9 +95,7 @@ impl Inlines {
     }
 
     fn take(&self, wanted: impl Fn(&StageKey) -> bool) -> Vec<RunningInline> {
-        let mut running = self.0.lock();
-        let keys: Vec<StageKey> = running.keys().filter(|key| wanted(key)).cloned().collect();
-        keys.iter().filter_map(|key| running.remove(key)).collect()
+        self.0.lock().extract_if(.., |key, _| wanted(key)).map(|(_, running)| running).collect()
     }
 }
 

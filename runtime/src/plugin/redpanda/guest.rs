@@ -55,7 +55,7 @@ pub(super) struct State {
     pub(super) memory: Option<Memory>,
     /// The last function of the schema registry that the guest called since it received its batch, or since its
     /// start.
-    registry_call: Option<&'static str>,
+    pub(super) registry_call: Option<&'static str>,
 }
 
 impl Guest {
@@ -183,10 +183,6 @@ impl State {
         self.limiter.take_denied();
         self.stderr.forget_last_lines();
         self.job = Some(job);
-    }
-
-    pub(super) fn registry_called(&mut self, function: &'static str) {
-        self.registry_call = Some(function);
     }
 
     /// Returns the last lines written to standard error, and a hint if a call of the schema registry may have caused

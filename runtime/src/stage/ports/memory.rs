@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use millstream_port::{
     AnyPort, Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
     PortRequest, SeekTo, StagePort, TopicInfo, TopicPartition, TopicRules,
@@ -430,23 +429,20 @@ impl StagePort for MemoryPort {
 }
 
 /// Any topic of this cluster can be a changelog.
+#[async_trait]
 impl Changelogs for MemoryCluster {
-    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
-        Box::pin(async {
-            let end_offset = self.log_of(of, |log| log.end)?;
-            let topic_id = of.topic.to_string();
-            Ok(ChangelogBounds { topic_id, start_offset: 0, stable_offset: end_offset, end_offset })
-        })
+    async fn bounds(&self, of: &Changelog) -> Result<ChangelogBounds, StateError> {
+        let end_offset = self.log_of(of, |log| log.end)?;
+        let topic_id = of.topic.to_string();
+        Ok(ChangelogBounds { topic_id, start_offset: 0, stable_offset: end_offset, end_offset })
     }
 
-    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
-        Box::pin(async move {
-            let arrived = self.until(|cluster| cluster.log_of(of, |log| log.end > from).unwrap_or(true));
-            let _ = tokio::time::timeout(Duration::from_secs(1), arrived).await;
-            let fetched = self.log_of(of, |log| log.fetch(from))?;
-            let (batches, next_offset) = fetched.unwrap_or((Bytes::new(), from));
-            Ok(ChangelogPart { batches, next_offset })
-        })
+    async fn read(&self, of: &Changelog, from: i64) -> Result<ChangelogPart, StateError> {
+        let arrived = self.until(|cluster| cluster.log_of(of, |log| log.end > from).unwrap_or(true));
+        let _ = tokio::time::timeout(Duration::from_secs(1), arrived).await;
+        let fetched = self.log_of(of, |log| log.fetch(from))?;
+        let (batches, next_offset) = fetched.unwrap_or((Bytes::new(), from));
+        Ok(ChangelogPart { batches, next_offset })
     }
 }
 

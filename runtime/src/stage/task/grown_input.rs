@@ -1,12 +1,14 @@
 //! An input that has more partitions than the state of its stage. Producers put most keys into other partitions then, where
 //! the state does not know them.
 
-use std::fmt;
-
 use crate::stage::output::repartition::REPARTITION_PREFIX;
 
 /// An input with more partitions than the state. `Display` shows the problem, without the remedy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display(
+    "the state of stage {stage:?} has {state_partitions} partition(s), but its input {topic} has {partitions} now, \
+     so keys have moved to other partitions"
+)]
 pub struct GrownInput {
     pub pipeline: String,
     pub stage: String,
@@ -37,17 +39,6 @@ impl GrownInput {
         format!(
             "to compute its state and its outputs again, {by}run `millstream pipeline pause {pipeline}`, `millstream \
              pipeline reset {pipeline}/{stage}.by --to beginning` and `millstream pipeline resume {pipeline}`"
-        )
-    }
-}
-
-impl fmt::Display for GrownInput {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stage, topic, partitions, state_partitions, .. } = self;
-        write!(
-            f,
-            "the state of stage {stage:?} has {state_partitions} partition(s), but its input {topic} has {partitions} now, \
-             so keys have moved to other partitions"
         )
     }
 }
