@@ -54,7 +54,7 @@ pub struct Inline {
     /// Serial number of the binding, in the order of their starts.
     number: u64,
     spec: Arc<InlineSpec>,
-    shared: Arc<StageShared>,
+    pub(crate) shared: Arc<StageShared>,
     jobs: mpsc::Sender<Job>,
 }
 
@@ -70,10 +70,6 @@ pub(crate) struct RunningInline {
 impl Inline {
     pub fn spec(&self) -> &Arc<InlineSpec> {
         &self.spec
-    }
-
-    pub(crate) fn shared(&self) -> &Arc<StageShared> {
-        &self.shared
     }
 
     /// Returns a number that identifies the binding and its deployed versions. A batch that was transformed under

@@ -73,12 +73,12 @@ pub(crate) use wasi::link as link_wasi;
 /// A compiled and linked component or module that follows its contract.
 #[derive(Clone)]
 pub struct Plugin {
-    engine: Arc<EngineState>,
+    pub(crate) engine: Arc<EngineState>,
     sha256: [u8; 32],
     /// The imported interfaces that a plugin may use only if the pipeline grants them.
     needs: BTreeSet<Capability>,
     has_state: bool,
-    has_timers: bool,
+    pub(crate) has_timers: bool,
     reads_schemas: bool,
     pre: Pre,
 }
@@ -147,7 +147,7 @@ impl Plugin {
         match &self.pre {
             Pre::Component(ComponentPre::TransformBatch(_)) => PluginForm::TransformBatch,
             Pre::Component(ComponentPre::Transform(_)) => PluginForm::Transform,
-            Pre::Component(ComponentPre::V0_1(pre)) => match pre.interface() {
+            Pre::Component(ComponentPre::V0_1(pre)) => match pre.interface {
                 Interface::TransformBatch => PluginForm::TransformBatch,
                 Interface::Transform => PluginForm::Transform,
             },
@@ -213,10 +213,6 @@ impl Plugin {
         })
     }
 
-    pub(crate) fn engine(&self) -> &Arc<EngineState> {
-        &self.engine
-    }
-
     /// Returns the imported interfaces that the plugin may use only if the pipeline grants them.
     pub fn needs(&self) -> &BTreeSet<Capability> {
         &self.needs
@@ -235,10 +231,6 @@ impl Plugin {
     /// True if the plugin imports the schema registry.
     pub fn reads_schemas(&self) -> bool {
         self.reads_schemas
-    }
-
-    pub(crate) fn has_timers(&self) -> bool {
-        self.has_timers
     }
 
     /// Returns the hash of the plugin's file, which identifies the plugin's version.

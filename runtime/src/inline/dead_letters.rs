@@ -133,7 +133,7 @@ impl Writer {
     }
 
     async fn describe(&mut self) -> Result<(), DeadLetterError> {
-        let now = self.shared.clock().monotonic();
+        let now = self.shared.clock.monotonic();
         let Some(names) = self.writing.unknown(now).map(Vec::from) else { return Ok(()) };
         let infos = self.port().await?.describe_topics(&names).await?;
         self.writing.describe(infos, now).map_err(DeadLetterError::Retry)
@@ -149,7 +149,7 @@ impl Writer {
         let original = Original::unstored(&batch.input, rejection.origin);
         let plugin = rejection.plugin.and_then(|index| batch.plugins.get(index));
         let cause = Cause::of(&self.shared.spec, &rejection.reason, plugin);
-        self.writing.letter(&original, &cause, self.shared.clock().wall_ms()).map_err(DeadLetterError::Fatal)
+        self.writing.letter(&original, &cause, self.shared.clock.wall_ms()).map_err(DeadLetterError::Fatal)
     }
 
     async fn write_all(&mut self, batches: &[RejectedBatch]) -> Result<(), DeadLetterError> {

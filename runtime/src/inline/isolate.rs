@@ -94,7 +94,7 @@ impl Worker {
         if writes_letters {
             rejections.extend(found);
         }
-        let deadline = self.context.shared.clock().monotonic() + SEARCH_TIME_MAX;
+        let deadline = self.context.shared.clock.monotonic() + SEARCH_TIME_MAX;
         let mut crashes = 0;
         while let Some(range) = halving.next_part() {
             let part = input.slice(range.clone());
@@ -124,7 +124,7 @@ impl Worker {
                 return Err(self.not_mapped(plugin, error));
             }
             crashes += 1;
-            if crashes > CRASHES_MAX && self.context.shared.clock().monotonic() > deadline {
+            if crashes > CRASHES_MAX && self.context.shared.clock.monotonic() > deadline {
                 return Err(
                     self.without_instances(format!("too many records of a batch crash the plugin: {error}"))
                 );

@@ -148,7 +148,7 @@ impl Worker {
         {
             return Err(InlineError::NotStarted(reason.clone()));
         }
-        let before = self.context.shared.clock().monotonic();
+        let before = self.context.shared.clock.monotonic();
         let swapped = self.chains.take().is_some();
         match start_chains(&self.context.shared, self.task).await {
             Ok(chains) => self.chains = Some(chains),
@@ -160,7 +160,7 @@ impl Worker {
             self.context
                 .shared
                 .metrics
-                .observe_swap(self.context.shared.clock().monotonic().saturating_sub(before));
+                .observe_swap(self.context.shared.clock.monotonic().saturating_sub(before));
         }
         Ok(())
     }
@@ -173,7 +173,7 @@ impl Worker {
     /// True if one of the current versions has used up its CPU share.
     fn is_throttled(&self) -> bool {
         let deployment = self.context.shared.deployments.current();
-        let now = self.context.shared.clock().monotonic();
+        let now = self.context.shared.clock.monotonic();
         deployment.versions().any(|plugin| self.context.shared.cpu_account(plugin).owed_until(now).is_some())
     }
 

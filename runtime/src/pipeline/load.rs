@@ -90,7 +90,7 @@ pub(super) struct LoadedVersion {
     number: u32,
     config: serde_json::Value,
     limits: PluginLimits,
-    grants: Grants,
+    pub(super) grants: Grants,
 }
 
 impl Loaded {
@@ -103,10 +103,6 @@ impl Loaded {
 impl LoadedVersion {
     pub(super) fn plugin(&self, used: &PluginUse) -> Arc<Plugin> {
         if used.step.lacks_state() { Arc::new(self.plugin.without_state()) } else { Arc::clone(&self.plugin) }
-    }
-
-    pub(super) fn grants(&self) -> &Grants {
-        &self.grants
     }
 
     /// Returns the version for messages, to be appended to the plugin's name.

@@ -134,7 +134,7 @@ fn check_grants(
 ) {
     for plugin in &spec.plugins {
         let granted: Vec<&Grants> = match loaded.get(plugin.name.as_str()) {
-            Some(loaded) => loaded.versions().map(LoadedVersion::grants).collect(),
+            Some(loaded) => loaded.versions().map(|version| &version.grants).collect(),
             None => vec![&plugin.grants],
         };
         let mut found: Vec<GrantProblem> = Vec::new();
@@ -335,7 +335,7 @@ fn check_role(
         problems.error(used.place, message, Some(remedy.to_owned()));
     }
     for capability in plugin.needs() {
-        if !capability.is_granted(stage.runner, !stage.to.is_empty(), version.grants()) {
+        if !capability.is_granted(stage.runner, !stage.to.is_empty(), &version.grants) {
             let message = format!(
                 "plugin {:?}{} imports {}, which is not granted in {what} {:?}",
                 used.name,

@@ -61,7 +61,7 @@ pub(crate) fn classify(
     if let Some(error) = state.state.take_failure() {
         return error;
     }
-    let (stderr_tail, denied) = (state.take_stderr_tail(), state.limiter.take_denied());
+    let (stderr_tail, denied) = (state.stderr.take_last_lines(), state.limiter.take_denied());
     let stderr_tail = stderr_tail.map(|words| state.mask(&words));
     crash(error, stderr_tail, denied, budget)
 }

@@ -107,7 +107,7 @@ impl secrets::HostSecret for HostState {
         let SecretHandle(name) = self.secret_of(&secret)?;
         let name = name.clone();
         let secret = self.capabilities.environment.secrets.read(&name).map_err(unavailable)?;
-        self.hide(&name, secret.as_bytes());
+        self.log.lock().hide(&name, secret.as_bytes());
         Ok(secret.as_bytes().to_vec())
     }
 

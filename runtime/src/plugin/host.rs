@@ -35,8 +35,8 @@ pub(crate) struct HostState {
     /// The plugin's configuration as JSON text.
     pub(crate) config: Arc<str>,
     pub(crate) capabilities: Capabilities,
-    log: Arc<Mutex<GuardedLog>>,
-    stderr: PluginStdio,
+    pub(crate) log: Arc<Mutex<GuardedLog>>,
+    pub(super) stderr: PluginStdio,
     pub(crate) limiter: Limiter,
     pub(crate) ticks: Ticks,
     pub(super) state: InstanceState,
@@ -70,11 +70,6 @@ impl HostState {
         self.log.lock().line(level, message);
     }
 
-    /// Returns the log, for messages about the plugin while the instance is not at hand.
-    pub(crate) fn log(&self) -> Arc<Mutex<GuardedLog>> {
-        Arc::clone(&self.log)
-    }
-
     /// Restarts the guest's time budget when a call begins or a host call ends. A memory request that was refused
     /// earlier must not explain a later failure.
     pub(crate) fn begin_time(&mut self) {
@@ -82,24 +77,9 @@ impl HostState {
         self.limiter.take_denied();
     }
 
-    /// Returns the table of the resources that the host holds for the guest.
-    pub(crate) fn table(&mut self) -> &mut ResourceTable {
-        &mut self.table
-    }
-
-    /// Masks this value of a secret in all later log lines.
-    pub(super) fn hide(&self, name: &str, secret: &[u8]) {
-        self.log.lock().hide(name, secret);
-    }
-
     /// Masks secrets in a text of the guest that people will read.
     pub(crate) fn mask(&self, text: &str) -> String {
         self.log.lock().mask(text).into_owned()
-    }
-
-    /// Returns the last lines that the plugin wrote to standard error, for instance a panic's message.
-    pub(crate) fn take_stderr_tail(&mut self) -> Option<String> {
-        self.stderr.take_last_lines()
     }
 }
 

@@ -187,7 +187,7 @@ impl Guest {
             Ok((exports, Ok(()))) => {
                 let state = store.data_mut().host_mut();
                 state.limiter.started();
-                state.ticks.set_budget(limits.call_timeout());
+                state.ticks.budget = limits.call_timeout();
                 Ok(Self::Component { store, exports })
             }
             Ok((_, Err(reason))) => {

@@ -196,7 +196,7 @@ impl HostState {
         let answered = match call.free_questions.checked_sub(1) {
             Some(left) => {
                 call.free_questions = left;
-                self.ticks.excuse(ANSWER_TIME_MAX, asked).await
+                self.ticks.held.excuse(ANSWER_TIME_MAX, asked).await
             }
             None => asked.await,
         };

@@ -100,7 +100,7 @@ impl stores::Host for HostState {
         store: String,
         keys: Vec<Vec<u8>>,
     ) -> Result<Result<Vec<Option<stores::Value>>, stores::Error>> {
-        let found = self.state.answer(|call| self.ticks.read_state(|| call.get(&store, &keys)))?;
+        let found = self.state.answer(|call| self.ticks.held.read_state(|| call.get(&store, &keys)))?;
         let value = |entry: crate::state::Entry| stores::Value { bytes: entry.bytes, format: entry.format };
         Ok(found.map(|found| found.into_iter().map(|entry| entry.map(value)).collect()))
     }
@@ -112,9 +112,9 @@ impl stores::Host for HostState {
         end: Option<Vec<u8>>,
         at_most: u32,
     ) -> Result<Result<Vec<stores::Entry>, stores::Error>> {
-        let found = self
-            .state
-            .answer(|call| self.ticks.read_state(|| call.scan(&store, &start, end.as_deref(), at_most)))?;
+        let found = self.state.answer(|call| {
+            self.ticks.held.read_state(|| call.scan(&store, &start, end.as_deref(), at_most))
+        })?;
         let entry = |(key, entry): (Vec<u8>, crate::state::Entry)| stores::Entry {
             key,
             value: stores::Value { bytes: entry.bytes, format: entry.format },

@@ -45,7 +45,7 @@ impl StoreData {
     }
 
     pub(crate) fn table(&mut self) -> &mut ResourceTable {
-        self.host_mut().table()
+        &mut self.host_mut().table
     }
 
     /// Returns the host state, and the turn if the plugin is a source or sink.

@@ -8,12 +8,12 @@ use wasmtime::{Result, Trap, UpdateDeadline};
 use crate::engine::HeldTime;
 
 pub(crate) struct Ticks {
-    held: Arc<HeldTime>,
+    pub(super) held: Arc<HeldTime>,
     /// Total time on a core when the present budget started.
     since: Duration,
     /// Total CPU time when the present budget started.
     cpu_since: Duration,
-    budget: Duration,
+    pub(crate) budget: Duration,
 }
 
 impl Ticks {
@@ -25,10 +25,6 @@ impl Ticks {
     /// Restarts the guest's time budget.
     pub(super) fn restart(&mut self) {
         (self.since, self.cpu_since) = (self.held.total(), self.held.total_cpu());
-    }
-
-    pub(crate) fn set_budget(&mut self, budget: Duration) {
-        self.budget = budget;
     }
 
     pub(crate) fn is_a_slice_used(&self) -> bool {
@@ -47,16 +43,6 @@ impl Ticks {
         }
         // A tick that comes just after the guest got its core belongs to the previous holder.
         Ok(if self.held.is_slice_over() { UpdateDeadline::Yield(1) } else { UpdateDeadline::Continue(1) })
-    }
-
-    /// Runs a read of state, whose time does not count as the guest's.
-    pub(super) fn read_state<T>(&self, read: impl FnOnce() -> T) -> T {
-        self.held.read_state(read)
-    }
-
-    /// Waits for `work`, which takes `time_max` at most. The time does not count as the guest's.
-    pub(super) async fn excuse<T>(&self, time_max: Duration, work: impl Future<Output = T>) -> T {
-        self.held.excuse(time_max, work).await
     }
 
     fn computed(&self) -> Duration {

@@ -152,15 +152,15 @@ impl InstanceUsage {
 
     /// True if `pay` would wait.
     pub(crate) fn is_in_debt(&self, clock: &SharedClock) -> bool {
-        self.owed_until(clock.monotonic()).is_some()
+        self.account.owed_until(clock.monotonic()).is_some()
     }
 
     /// Waits until the plugin's CPU share allows another call. Cancel safe.
     pub(crate) async fn pay(&self, clock: &SharedClock) {
         let mut now = clock.monotonic();
-        while let Some(until) = self.owed_until(now) {
+        while let Some(until) = self.account.owed_until(now) {
             // A changed limit of a prefix ends the debt early.
-            while now < until && self.owed_until(now).is_some() {
+            while now < until && self.account.owed_until(now).is_some() {
                 let before = now;
                 tokio::time::sleep(until.saturating_sub(now).min(CLOCK_CHECK_INTERVAL)).await;
                 now = clock.monotonic();
@@ -169,10 +169,6 @@ impl InstanceUsage {
                 self.usage.metrics.throttled.inc_by(waited.as_secs_f64());
             }
         }
-    }
-
-    fn owed_until(&self, now: Duration) -> Option<Duration> {
-        self.account.owed_until(now)
     }
 }
 

@@ -48,7 +48,7 @@ impl log::Host for HostState {
 #[derive(Clone)]
 pub(super) struct TransformPre {
     pre: InstancePre<StoreData>,
-    interface: Interface,
+    pub(super) interface: Interface,
     init: ComponentExportIndex,
     transform: ComponentExportIndex,
 }
@@ -73,10 +73,6 @@ impl TransformPre {
         };
         let (init, transform) = (function("init")?, function("transform")?);
         Ok(Self { pre, interface, init, transform })
-    }
-
-    pub(super) fn interface(&self) -> Interface {
-        self.interface
     }
 
     pub(super) async fn start(

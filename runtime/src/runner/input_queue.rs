@@ -129,11 +129,6 @@ impl InputQueue {
         self.inbox.is_empty()
     }
 
-    /// Forgets everything, because the membership has ended.
-    pub(super) fn reset(&mut self) {
-        *self = Self::default();
-    }
-
     pub(super) fn accept(&mut self, fetched: FetchedPartition) -> Result<(), Unreadable> {
         let FetchedPartition { topic, partition, position, log_start_offset, last_stable_offset, batches } =
             fetched;

@@ -83,12 +83,12 @@ impl RunnerInstance {
     ) -> std::result::Result<Self, (Box<Session>, StartError)> {
         let Some(pre) = plugin.runner() else { return Err((Box::new(session), StartError::Role)) };
         let (limits, clock) = (config.limits.clone(), Arc::clone(&config.clock));
-        let account = session.shared().cpu_account(session.plugin());
-        let usage = InstanceUsage::new(session.shared().usage(0), account, 0);
+        let account = session.shared.cpu_account(session.plugin());
+        let usage = InstanceUsage::new(session.shared.usage(0), account, 0);
         let turn = Turn::new(usage, clock);
-        let mut place = plugin.engine().cores.place();
+        let mut place = plugin.engine.cores.place();
         let ticks = Ticks::new(place.held(), limits.init_timeout());
-        let host = HostState::new(&plugin.engine().memory, config, ticks);
+        let host = HostState::new(&plugin.engine.memory, config, ticks);
         let state = RunnerState {
             http: Http::new(&session, &host, limits.http_requests_max),
             host,
@@ -99,15 +99,15 @@ impl RunnerInstance {
             is_running: false,
             turn,
         };
-        let mut store = limited_store(plugin.engine(), StoreData::Runner(Box::new(state)), &limits);
+        let mut store = limited_store(&plugin.engine, StoreData::Runner(Box::new(state)), &limits);
         let budget = limits.init_timeout();
         let error = match within(budget, &mut place, instantiate(&mut store, pre, is_only_described)).await {
             Some(Ok((instance, exports, Ok(())))) => {
                 let host = store.data_mut().host_mut();
                 host.limiter.started();
-                host.ticks.set_budget(limits.call_timeout());
+                host.ticks.budget = limits.call_timeout();
                 host.begin_time();
-                let engine = Arc::clone(plugin.engine());
+                let engine = Arc::clone(&plugin.engine);
                 return Ok(Self { store, place, instance, exports, limits, _engine: engine });
             }
             Some(Ok((_, _, Err(reason)))) => {
@@ -129,7 +129,7 @@ impl RunnerInstance {
     /// Calls the plugin's `run`. The guest yields at every tick, so this future can be dropped.
     pub(crate) async fn run(&mut self) -> RunEnd {
         let state = state_mut(self.store.data_mut());
-        state.http.begin();
+        state.http.requests.has_begun = true;
         state.is_running = true;
         // CPU time of earlier instances and of this one's start is paid for first.
         state.turn.charge();
@@ -226,7 +226,7 @@ impl RunnerState {
         self.count_long_turn();
         self.turn.charge();
         if self.turn.is_in_debt() {
-            if self.session.has_uncommitted() && self.host.ticks.is_half_left() {
+            if self.session.input.has_uncommitted() && self.host.ticks.is_half_left() {
                 return;
             }
             self.pay_cpu_debt().await;

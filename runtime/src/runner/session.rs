@@ -22,8 +22,8 @@ use super::shutdown::Shutdown;
 use crate::batch::InputBatch;
 use crate::grants::RunnerKind;
 use crate::stage::{
-    Commit, OutputBatch, PortError, RunnerSpec, SeekTo, StageFailure, StagePlugin, StageShared,
-    TopicPartition, UnitCounts,
+    Commit, OutputBatch, PortError, SeekTo, StageFailure, StagePlugin, StageShared, TopicPartition,
+    UnitCounts,
 };
 
 /// The longest single wait for records. A poll with a longer timeout repeats it.
@@ -43,10 +43,10 @@ type Result<T> = std::result::Result<T, SessionError>;
 
 /// The state of a source or sink beside its instance.
 pub(crate) struct Session {
-    shared: Arc<StageShared>,
+    pub(super) shared: Arc<StageShared>,
     task: u32,
     requests: mpsc::Sender<Request>,
-    input: InputQueue,
+    pub(super) input: InputQueue,
     /// The topics that the group member reads.
     subscribed: Vec<Arc<str>>,
     output: OutputQueue,
@@ -63,18 +63,18 @@ pub(crate) struct Session {
     /// The monotonic time from which a source is noted as caught up again.
     next_caught_up: Duration,
     /// True if the instance has committed, so that not all of its work is repeated after a crash.
-    has_progressed: bool,
+    pub(super) has_progressed: bool,
     /// Cancelled to stop the instance.
-    stop: CancellationToken,
-    shutdown: Shutdown,
+    pub(super) stop: CancellationToken,
+    pub(super) shutdown: Shutdown,
     /// The plugin that runs; none before the first instance.
     plugin: Option<StagePlugin>,
     /// Its name and version, for the metadata of commits.
     label: Arc<str>,
     /// A failure that stops the runner, because another instance would fail too.
-    fatal: Option<Box<StageFailure>>,
+    pub(super) fatal: Option<Box<StageFailure>>,
     /// The reason why another instance must take over from the saved position.
-    restart: Option<String>,
+    pub(super) restart: Option<String>,
     /// True if a source has loaded or saved a position. Then the next instance begins there, and sends again what this
     /// one has sent after it.
     keeps_positions: bool,
@@ -138,7 +138,7 @@ impl Session {
     /// attempt may work.
     pub(super) async fn begin(&mut self) -> Result<()> {
         // A source without positions does not send its messages again.
-        if self.spec().kind == RunnerKind::Sink || std::mem::take(&mut self.keeps_positions) {
+        if self.kind() == RunnerKind::Sink || std::mem::take(&mut self.keeps_positions) {
             self.output.forget();
         }
         self.counts = UnitCounts::default();
@@ -162,22 +162,9 @@ impl Session {
         Ok(())
     }
 
-    /// True if the last instance has committed offsets, or as a source has written messages.
-    pub(super) fn has_progressed(&self) -> bool {
-        self.has_progressed
-    }
-
-    pub(super) fn take_failure(&mut self) -> Option<Box<StageFailure>> {
-        self.fatal.take()
-    }
-
-    pub(super) fn take_restart(&mut self) -> Option<String> {
-        self.restart.take()
-    }
-
     /// Writes the last messages of a source that has returned. `is_done` is true if it will not run again.
     pub(super) async fn finish(&mut self, is_done: bool) -> Result<()> {
-        match self.spec().kind {
+        match self.kind() {
             // The next instance sends them again, from the saved position on.
             RunnerKind::Source if self.keeps_positions && !is_done => Ok(()),
             RunnerKind::Source => match self.flush().await {
@@ -195,30 +182,8 @@ impl Session {
         self.plugin.as_ref().expect("it is set before an instance comes")
     }
 
-    /// True if polled offsets are not committed.
-    pub(crate) fn has_uncommitted(&self) -> bool {
-        self.input.has_uncommitted()
-    }
-
-    fn spec(&self) -> &RunnerSpec {
-        self.shared.spec.runner.as_ref().expect("a session is a source's or a sink's")
-    }
-
-    pub(crate) fn shared(&self) -> &Arc<StageShared> {
-        &self.shared
-    }
-
-    /// Returns the token that stops the instance.
-    pub(crate) fn stop(&self) -> &CancellationToken {
-        &self.stop
-    }
-
-    pub(crate) fn shutdown(&self) -> &Shutdown {
-        &self.shutdown
-    }
-
     pub(crate) fn kind(&self) -> RunnerKind {
-        self.spec().kind
+        self.shared.spec.runner.as_ref().expect("a session is a source's or a sink's").kind
     }
 
     /// Shows the plugin's own status. `None` removes it.
@@ -318,7 +283,7 @@ impl Session {
     }
 
     fn count_progress(&mut self, counts: &UnitCounts, has_offsets: bool) {
-        let (has_progressed, records) = match self.spec().kind {
+        let (has_progressed, records) = match self.kind() {
             RunnerKind::Source => (true, counts.records_out),
             RunnerKind::Sink => (has_offsets, counts.records_in.saturating_sub(counts.records_rejected)),
         };

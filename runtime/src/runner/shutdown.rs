@@ -32,7 +32,7 @@ impl Shutdown {
     }
 
     pub(crate) fn is_extended(&self) -> bool {
-        self.asked().is_some()
+        self.asked.lock().is_some()
     }
 
     /// Returns the time from the stop to the termination.
@@ -47,11 +47,7 @@ impl Shutdown {
         tokio::time::sleep(RETURN_TIME).await;
     }
 
-    fn asked(&self) -> Option<Duration> {
-        *self.asked.lock()
-    }
-
     fn grace(&self) -> Duration {
-        self.asked().unwrap_or(GRACE_MIN).clamp(GRACE_MIN, GRACE_MAX)
+        self.asked.lock().unwrap_or(GRACE_MIN).clamp(GRACE_MIN, GRACE_MAX)
     }
 }

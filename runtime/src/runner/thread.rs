@@ -89,18 +89,18 @@ impl Runner {
                 self.session.as_mut().expect("no instance has it").forget_crashing();
                 self.lines = None;
             }
-            let started = self.shared.clock().monotonic();
+            let started = self.shared.clock.monotonic();
             let next = self.run_once(&deployment).await;
             self.session.iter().for_each(|session| session.set_report(None));
-            if self.shared.clock().monotonic().saturating_sub(started) > WORKED_TIME {
+            if self.shared.clock.monotonic().saturating_sub(started) > WORKED_TIME {
                 self.forget_crashes();
             }
-            if self.session.as_ref().is_some_and(Session::has_progressed) {
+            if self.session.as_ref().is_some_and(|session| session.has_progressed) {
                 self.backoff = BACKOFF_MIN;
             }
-            let restart = self.session.as_mut().and_then(Session::take_restart);
+            let restart = self.session.as_mut().and_then(|session| session.restart.take());
             let next = restart.map_or(next, |reason| Next::Later { reason });
-            let next = match self.session.as_mut().and_then(Session::take_failure) {
+            let next = match self.session.as_mut().and_then(|session| session.fatal.take()) {
                 Some(failure) => Next::End(StageState::Failed(*failure)),
                 None if self.stop.is_cancelled() => Next::End(StageState::Stopped),
                 None => next,
@@ -153,7 +153,7 @@ impl Runner {
         // It may take a while until the committed offsets are known. A stop does not wait for that.
         let begun = self.stop.run_until_cancelled(instance.session().begin()).await;
         // One time limit covers both the plugin's return after a stop and the write of its last messages.
-        let shutdown = instance.session().shutdown().clone();
+        let shutdown = instance.session().shutdown.clone();
         let overdue = overdue(Arc::clone(&self.shared), deployment.generation, token.clone(), &shutdown);
         let mut overdue = std::pin::pin!(overdue);
         let ended = match begun {

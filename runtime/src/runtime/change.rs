@@ -50,7 +50,7 @@ pub fn stays_finished(spec: &StageSpec) -> bool {
 
 pub(super) fn inline_change(running: &Inline, spec: &InlineSpec) -> Change {
     if running.spec().can_continue_as(spec) {
-        plugin_change(running.shared(), &spec.stage)
+        plugin_change(&running.shared, &spec.stage)
     } else {
         Change::Restart
     }

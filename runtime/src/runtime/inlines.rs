@@ -33,7 +33,7 @@ impl Inlines {
                 if change == Change::Keep {
                     applied.unchanged.push(name);
                 } else {
-                    swap::swap(running.shared(), &spec.stage).await;
+                    swap::swap(&running.shared, &spec.stage).await;
                     applied.swapped.push(name);
                 }
                 continue;
@@ -76,18 +76,18 @@ impl Inlines {
     }
 
     pub(super) fn status(&self) -> Vec<StageStatus> {
-        self.0.lock().values().map(|running| running.inline.shared().status()).collect()
+        self.0.lock().values().map(|running| running.inline.shared.status()).collect()
     }
 
     /// Returns the ingests and views of all other pipelines.
     pub(super) fn others(&self, pipeline: &str) -> Vec<Arc<StageShared>> {
         let running = self.0.lock();
         let others = running.iter().filter(|(key, _)| key.pipeline != pipeline);
-        others.map(|(_, running)| Arc::clone(running.inline.shared())).collect()
+        others.map(|(_, running)| Arc::clone(&running.inline.shared)).collect()
     }
 
     pub(super) fn shared(&self, pipeline: &str, name: &str) -> Option<Arc<StageShared>> {
-        self.find(pipeline, name).map(|running| Arc::clone(running.shared()))
+        self.find(pipeline, name).map(|running| Arc::clone(&running.shared))
     }
 
     pub(super) fn find(&self, pipeline: &str, name: &str) -> Option<Inline> {

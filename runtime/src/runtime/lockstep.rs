@@ -204,7 +204,7 @@ impl Lockstep {
 
     /// Returns the status of all stages, ingests and views. A view has failed if its consumers would get an error.
     pub fn status(&self) -> Vec<StageStatus> {
-        let inlines = self.inlines.iter().map(|running| running.inline.shared());
+        let inlines = self.inlines.iter().map(|running| &running.inline.shared);
         self.stages.iter().map(|stage| &stage.shared).chain(inlines).map(|shared| shared.status()).collect()
     }
 

@@ -49,14 +49,14 @@ pub(crate) struct Chain {
     last: Option<usize>,
     /// The stage's `time:`.
     field: Option<TimeField>,
-    stamps: Stamps,
+    pub(super) stamps: Stamps,
     /// The present time, if the last batch consists of timers.
     timers_ms: Option<i64>,
     /// The index of the plugin that keeps state, and the state of the stage's partitions.
     states: Option<(usize, Arc<StageStates>)>,
     key_check: Option<Arc<KeyCheck>>,
     /// The changes of the last batch, until it is appended.
-    changes: Option<StateChanges>,
+    pub(super) changes: Option<StateChanges>,
 }
 
 struct Link {
@@ -113,7 +113,7 @@ impl Chain {
         shared: &StageShared,
         plugins: &[StagePlugin],
     ) -> Result<Self, (usize, StartError)> {
-        let clock = shared.clock();
+        let clock = &shared.clock;
         let mut links = Vec::with_capacity(plugins.len());
         for (index, link) in plugins.iter().enumerate() {
             let mut config = shared.instance_config(index, link);
@@ -197,11 +197,6 @@ impl Chain {
         for link in &self.links {
             link.usage.pay(&self.clock).await;
         }
-    }
-
-    /// Returns the changes of state of the last batch.
-    pub(super) fn changes(&self) -> Option<&StateChanges> {
-        self.changes.as_ref()
     }
 
     /// Returns the plugin that has counted late records in the last batch, unless it has rejected them or its configuration has
@@ -423,17 +418,7 @@ impl Chain {
     }
 
     pub(super) fn has_timers(&self) -> bool {
-        self.states.as_ref().is_some_and(|(index, _)| self.links[*index].plugin.has_timers())
-    }
-
-    /// Returns the timestamps of the last batch.
-    pub(super) fn stamps(&self) -> &Stamps {
-        &self.stamps
-    }
-
-    /// Returns the changes of state that belong to the last batch.
-    pub(super) fn take_changes(&mut self) -> Option<StateChanges> {
-        self.changes.take()
+        self.states.as_ref().is_some_and(|(index, _)| self.links[*index].plugin.has_timers)
     }
 
     /// Returns the result of the last batch.

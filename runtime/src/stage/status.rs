@@ -143,7 +143,7 @@ pub(crate) struct StageShared {
     environment: Environment,
     /// The plugins' own metrics, by the plugin's index in the chain.
     plugin_metrics: Vec<Arc<PluginMetrics>>,
-    clock: SharedClock,
+    pub(crate) clock: SharedClock,
     pub(crate) logs: Arc<PluginLogs>,
     /// Taps that copy its records.
     pub(crate) taps: Arc<Taps>,
@@ -416,10 +416,6 @@ impl StageShared {
         }
     }
 
-    pub(crate) fn clock(&self) -> &SharedClock {
-        &self.clock
-    }
-
     pub(crate) fn state(&self) -> StageState {
         self.status.lock().state.clone()
     }
@@ -477,7 +473,7 @@ impl StageShared {
             batches_in: metrics.batches_in.get(),
             commits: metrics.commits.get(),
             errors: metrics.errors_total(),
-            lag: metrics.lag(),
+            lag: metrics.lag.get(),
             polled_offsets: status.polled_offsets.clone(),
             records_uncommitted: status.uncommitted.values().sum(),
             event_time_ms,

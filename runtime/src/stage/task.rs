@@ -69,7 +69,7 @@ pub(crate) async fn run_stage(
     let mut backoff = REOPEN_BACKOFF_MIN;
     let mut owned = Vec::new();
     loop {
-        let started = shared.clock().monotonic();
+        let started = shared.clock.monotonic();
         let ended = tokio::select! {
             biased;
             () = stop.cancelled() => Ended::Stopped,
@@ -79,7 +79,7 @@ pub(crate) async fn run_stage(
             },
         };
         // After a session that worked for a while, the wait is short again.
-        if shared.clock().monotonic().saturating_sub(started) > REOPEN_BACKOFF_MAX {
+        if shared.clock.monotonic().saturating_sub(started) > REOPEN_BACKOFF_MAX {
             backoff = REOPEN_BACKOFF_MIN;
         }
         match ended {
@@ -217,7 +217,7 @@ impl<'a> Session<'a> {
             port,
             worker,
             topology,
-            topology_read: shared.clock().monotonic(),
+            topology_read: shared.clock.monotonic(),
             poll: None,
             commit: None,
             committing: None,
@@ -361,7 +361,7 @@ impl<'a> Session<'a> {
             );
         }
         // This is checked even without records: a deleted topic brings none, and the stage must not seem to run.
-        let now = self.shared.clock().monotonic();
+        let now = self.shared.clock.monotonic();
         if !assigned.is_empty() || now.saturating_sub(self.topology_read) > TOPOLOGY_AGE_MAX {
             let read = topology(self.shared, self.port).await.map_err(ended_by)?;
             self.topology_read = now;

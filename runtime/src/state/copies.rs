@@ -11,7 +11,6 @@ use millstream_port::{Changelog, ChangelogBounds, Changelogs, StateError};
 use parking_lot::Mutex;
 
 use super::blocking::blocking;
-use super::budget::StateBudget;
 use super::changelog::Form;
 use super::copy::{LocalCopy, Progress};
 use super::local_store::StateBackend;
@@ -45,10 +44,6 @@ impl Copies {
 
     pub(super) fn changelogs(&self) -> &Arc<dyn Changelogs> {
         &self.backend.changelogs
-    }
-
-    pub(super) fn budget(&self) -> &StateBudget {
-        self.backend.stores.budget()
     }
 
     /// Returns a copy with all records that were committed when this was called. Waits for open transactions to end.
@@ -143,7 +138,7 @@ async fn close(mut place: tokio::sync::OwnedMutexGuard<Option<OpenCopy>>) {
         if let Some(OpenCopy { copy, .. }) = place.take()
             && let Err(error) = copy.save()
         {
-            log_unsaved(copy.of(), &error);
+            log_unsaved(&copy.of, &error);
         }
         Ok(())
     });

@@ -48,7 +48,7 @@ const TABLE_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 
 /// See the module's documentation.
 pub(super) struct LocalCopy {
-    of: Changelog,
+    pub(super) of: Changelog,
     topic_id: String,
     form: Form,
     store: Box<dyn LocalStore>,
@@ -146,10 +146,6 @@ impl LocalCopy {
             filter: KeyFilter::default(),
             writing: Mutex::default(),
         })
-    }
-
-    pub(super) fn of(&self) -> &Changelog {
-        &self.of
     }
 
     /// True unless the topic was created again. Never blocks.
@@ -382,11 +378,6 @@ impl LocalCopy {
         read(&[above, &memory.layers()].concat(), &*self.store)
     }
 
-    /// Returns the size of the local store. Never blocks.
-    pub(super) fn saved_size(&self) -> StoreSize {
-        self.account.stored()
-    }
-
     /// Returns the size of the plugin's keys, without the host's own. If many changes wait for the local store, they are
     /// left out, so that a reader does not hold up a busy stage. During a long write, this returns the last known size.
     pub(super) fn plugin_size(&self) -> Result<StoreSize, StateError> {
@@ -399,7 +390,7 @@ impl LocalCopy {
                 (Some(saved), _) => return Ok(saved),
                 (None, Some(writing)) => break writing,
                 (None, None) if is_busy || attempts > WRITE_WAITS_MAX => {
-                    return Ok(known.unwrap_or_else(|| self.saved_size()));
+                    return Ok(known.unwrap_or_else(|| self.account.stored()));
                 }
                 (None, None) => std::thread::sleep(WRITE_WAIT),
             }
@@ -420,7 +411,7 @@ impl LocalCopy {
     /// Returns the size of all keys. Unsaved changes are included if they are few, and if no write is under way.
     pub(super) fn whole_size(&self) -> StoreSize {
         let writing = self.writing.try_lock();
-        let saved = self.saved_size();
+        let saved = self.account.stored();
         match self.usable() {
             Ok(memory) if writing.is_some() && memory.recent.len() <= MEASURED_CHANGES_MAX => {
                 saved.after(&[&memory.recent], &*self.store, |_| true).unwrap_or(saved)
@@ -440,7 +431,7 @@ impl LocalCopy {
         };
         // Checked before the wait for another thread that writes.
         let is_wanted = is_due(&*self.usable()?);
-        if self.filter.is_due(self.saved_size())
+        if self.filter.is_due(self.account.stored())
             && let Some(_writing) = self.writing.try_lock()
         {
             self.filter.build(&*self.store, &self.account.budget)?;

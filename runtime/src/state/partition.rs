@@ -132,7 +132,7 @@ impl PartitionState {
     }
 
     pub(super) fn changelog(&self) -> &Changelog {
-        self.copy.of()
+        &self.copy.of
     }
 
     pub(crate) fn partition(&self) -> i32 {
@@ -352,7 +352,7 @@ impl PartitionState {
 
     /// Returns the size of what is committed, without the changes that the local store does not have yet.
     pub(super) fn saved_size(&self) -> StoreSize {
-        self.copy.saved_size()
+        self.copy.account.stored()
     }
 
     /// True if there are changes that the local store does not have. Never blocks.

@@ -15,7 +15,7 @@ pub(super) fn lack_of_room(
     changes: &Changes,
     growth: impl FnOnce() -> Result<u64, StateError>,
 ) -> Result<Option<String>, StateError> {
-    let (budget, pipeline) = (&copy.account.budget, &copy.of().pipeline);
+    let (budget, pipeline) = (&copy.account.budget, &copy.of.pipeline);
     if changes.is_empty() || budget.exceeded_limit(pipeline, changes.bytes() as u64).is_none() {
         return Ok(None);
     }

@@ -169,7 +169,7 @@ impl StageStates {
 
     /// Returns the reason why the local stores can't be written. Never blocks.
     pub(crate) fn warning(&self) -> Option<String> {
-        self.copies.budget().warning(&self.changelog.pipeline, &self.changelog.stage)
+        self.copies.backend.stores.budget().warning(&self.changelog.pipeline, &self.changelog.stage)
     }
 
     /// Takes the slot of a partition, unless another task has it. That ends a standby, and its copy is continued.

@@ -119,7 +119,7 @@ impl Tables {
             }
             // A TRUNCATE in any partition deletes rows of these.
             let others = if table.is_partitioned { self.started_parts(&table.topic) } else { Vec::new() };
-            partitions.extend(others.iter().map(|part| part.copy.of().partition));
+            partitions.extend(others.iter().map(|part| part.copy.of.partition));
             let partitions = Vec::from_iter(partitions);
             self.add_partitions_of(table, stage).await?;
             let ends = self.copies.changelogs().ends(&copy_of(table, 0, stage), &partitions).await?;
@@ -149,7 +149,7 @@ impl Tables {
             return Ok(false);
         };
         let mut is_found = copied.iter().any(|part| !part.truncates.borrow().is_empty());
-        let is_elsewhere = |at: &i32| copied.iter().all(|part| part.copy.of().partition != *at);
+        let is_elsewhere = |at: &i32| copied.iter().all(|part| part.copy.of.partition != *at);
         let rest: Vec<i32> = (0..count).filter(is_elsewhere).collect();
         // A compacted topic takes no record without a key.
         let policy =
@@ -295,7 +295,7 @@ impl Tables {
             if blocking(move || copy.check()).await.is_ok() {
                 // Its follower is far behind if this node was suspended.
                 if now.saturating_sub(open.complete_at) > COMPLETE_FOR {
-                    let bounds = self.copies.changelogs().bounds(part.copy.of()).await?;
+                    let bounds = self.copies.changelogs().bounds(&part.copy.of).await?;
                     self.reach(&part, &bounds.topic_id, bounds.end_offset).await?;
                     open.complete_at = now;
                 }
@@ -324,7 +324,7 @@ impl Tables {
     }
 
     async fn reach(&self, part: &TablePart, topic_id: &str, end: i64) -> Result<(), StateError> {
-        let Changelog { topic, partition, .. } = part.copy.of();
+        let Changelog { topic, partition, .. } = &part.copy.of;
         let wait = Wait { stalls: &self.stalls, key: (Arc::clone(topic), *partition) };
         part.reach(topic_id, end, |reason| drop(wait.stalls.lock().insert(wait.key.clone(), reason))).await
     }

@@ -68,7 +68,7 @@ impl TablePart {
         end: i64,
         stalled: impl Fn(String),
     ) -> Result<(), StateError> {
-        let Changelog { topic, partition, .. } = self.copy.of();
+        let Changelog { topic, partition, .. } = &self.copy.of;
         if !self.copy.is_of(topic_id) {
             return Err(self.damage(format!("topic {topic} was deleted and created again")).await);
         }
@@ -85,7 +85,7 @@ impl TablePart {
                 Err(_) => {}
             }
             let ChangelogBounds { start_offset, stable_offset, end_offset, .. } =
-                self.changelogs.bounds(self.copy.of()).await?;
+                self.changelogs.bounds(&self.copy.of).await?;
             if at < start_offset || end_offset < end {
                 return Err(self
                     .damage(format!("topic {topic} no longer has records that the copy lacks"))
@@ -122,7 +122,7 @@ async fn follow(changelogs: Arc<dyn Changelogs>, copy: Arc<LocalCopy>, reached: 
     let error = loop {
         match read_on(&*changelogs, &copy, &reached).await {
             Err(StateError::Unavailable(reason)) if copy.next_offset().await.is_ok() => {
-                tracing::debug!(topic = %copy.of().topic, reason, "a table can't be followed now");
+                tracing::debug!(topic = %copy.of.topic, reason, "a table can't be followed now");
                 tokio::time::sleep(RETRY_WAIT).await;
             }
             Err(error) => break error,

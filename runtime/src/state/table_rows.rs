@@ -100,7 +100,7 @@ impl Row {
         let mut numbers = &numbers[..];
         let (at, offset, table) = (numbers.get_i64(), numbers.get_i64(), NonZeroU32::new(numbers.get_u32()));
         let epoch = NonZeroU32::new(numbers.get_u32()).map(|series| (series, numbers.get_u32()));
-        let partition = if offset == i64::from(MOVED) { MOVED } else { of.of().partition };
+        let partition = if offset == i64::from(MOVED) { MOVED } else { of.of.partition };
         Ok(Self { value, origin: Origin { partition, offset, at, table, epoch } })
     }
 

@@ -173,7 +173,7 @@ impl State {
     /// Restarts the guest's time budget, with `budget` as its limit.
     pub(super) fn begin_time(&mut self, budget: Duration) {
         self.limiter.started();
-        self.ticks.set_budget(budget);
+        self.ticks.budget = budget;
         self.ticks.restart();
     }
 

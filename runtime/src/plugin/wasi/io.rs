@@ -25,7 +25,7 @@ macro_rules! waited {
         let (done, has_waited) = {
             let (host, mut turn) = $state.host_and_turn();
             let memory_bytes = host.limiter.memory_bytes();
-            let $table = host.table();
+            let $table = &mut host.table;
             let mut call = pin!($call);
             match std::future::poll_fn(|cx| Poll::Ready(call.as_mut().poll(cx))).await {
                 Poll::Ready(done) => (done, false),

@@ -46,7 +46,7 @@ pub(super) fn link(linker: &mut Linker<StoreData>) -> Result<()> {
 impl identity::Host for RunnerState {
     async fn get(&mut self) -> identity::Names {
         self.begin_short_call().await;
-        let spec = &self.session.shared().spec;
+        let spec = &self.session.shared.spec;
         let stored = spec.stored_name();
         identity::Names {
             cluster: self.host.capabilities.environment.cluster_id.to_string(),
@@ -102,7 +102,7 @@ impl status::Host for RunnerState {
 impl shutdown::Host for RunnerState {
     async fn finish_on_stop(&mut self, milliseconds: u32) {
         self.begin_short_call().await;
-        let shutdown = self.session.shutdown();
+        let shutdown = &self.session.shutdown;
         shutdown.extend(Duration::from_millis(milliseconds.into()));
         self.http.requests.stop = shutdown.cut_off.clone();
     }
@@ -127,8 +127,8 @@ impl RunnerInstance {
     /// Lets the plugin connect. Returns the tokens that tell it to stop.
     pub(super) fn begin_check(&mut self) -> [CancellationToken; 2] {
         let state = state_mut(self.store.data_mut());
-        state.http.begin();
-        [state.session.stop().clone(), state.session.shutdown().cut_off.clone()]
+        state.http.requests.has_begun = true;
+        [state.session.stop.clone(), state.session.shutdown.cut_off.clone()]
     }
 
     /// Returns the answer of a check, or the reason why it has none.

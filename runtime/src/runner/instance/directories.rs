@@ -41,7 +41,7 @@ impl Host for RunnerState {
 
     async fn owner(&mut self) -> String {
         self.begin_short_call().await;
-        let spec = &self.session.shared().spec;
+        let spec = &self.session.shared.spec;
         if spec.runner.as_ref().is_some_and(|runner| runner.kind == RunnerKind::Sink) {
             return spec.group.to_string();
         }
@@ -66,7 +66,7 @@ impl Host for RunnerState {
             return Err(Error::Invalid(format!("{FILES_MAX} files are open already")));
         }
         let file = self.in_directory(Access::Read, "open", &directory, path, Directory::open).await?;
-        let handle = self.host.table().push(OpenFile(Arc::new(file))).map_err(unavailable)?;
+        let handle = self.host.table.push(OpenFile(Arc::new(file))).map_err(unavailable)?;
         self.files_open += 1;
         Ok(handle)
     }
@@ -118,7 +118,7 @@ impl HostReader for RunnerState {
     }
 
     async fn drop(&mut self, reader: Resource<OpenFile>) -> wasmtime::Result<()> {
-        self.host.table().delete(reader)?;
+        self.host.table.delete(reader)?;
         self.files_open -= 1;
         Ok(())
     }
@@ -126,7 +126,7 @@ impl HostReader for RunnerState {
 
 impl RunnerState {
     fn reader(&mut self, reader: &Resource<OpenFile>) -> Result<Arc<File>> {
-        Ok(Arc::clone(&self.host.table().get(reader).map_err(unavailable)?.0))
+        Ok(Arc::clone(&self.host.table.get(reader).map_err(unavailable)?.0))
     }
 
     /// Runs `work` on a thread for blocking work. The wait does not count against the plugin's time limit.

@@ -48,7 +48,7 @@ impl Http {
     pub(super) fn new(session: &Session, host: &HostState, requests_max: u32) -> Self {
         let mut ctx = WasiHttpCtx::new();
         ctx.set_field_size_limit(HEAD_BYTES_MAX);
-        let spec = &session.shared().spec;
+        let spec = &session.shared.spec;
         let plugin = spec.plugins.first().map_or("", |plugin| &plugin.name);
         let requests = Requests {
             share: host.capabilities.environment.http.share(&spec.pipeline, plugin, requests_max),
@@ -56,24 +56,19 @@ impl Http {
             granted: host.capabilities.grants.http.clone(),
             references: References::default(),
             places: Arc::new(Semaphore::new(INSTANCE_REQUESTS_MAX)),
-            log: host.log(),
+            log: Arc::clone(&host.log),
             metrics: Arc::clone(&host.capabilities.metrics),
-            stop: session.stop().clone(),
+            stop: session.stop.clone(),
             has_begun: false,
         };
         Self { ctx, requests }
-    }
-
-    /// Allows requests, because the instance's `run` begins.
-    pub(super) fn begin(&mut self) {
-        self.requests.has_begun = true;
     }
 }
 
 impl WasiHttpView for StoreData {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
         let RunnerState { http: Http { ctx, requests }, host, .. } = state_mut(self);
-        WasiHttpCtxView { hooks: requests, table: host.table(), ctx }
+        WasiHttpCtxView { hooks: requests, table: &mut host.table, ctx }
     }
 }
 

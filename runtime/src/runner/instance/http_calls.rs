@@ -48,7 +48,7 @@ impl http::Host for RunnerState {
         let _ = self.session.flush().await;
         let half = self.host.limiter.memory_bytes_max() / 2;
         let bytes_max = usize::try_from(half).unwrap_or(usize::MAX).min(RESPONSE_BYTES_MAX);
-        let cut_off = self.session.shutdown().cut_off.clone();
+        let cut_off = self.session.shutdown.cut_off.clone();
         let answered = cut_off.run_until_cancelled(self.exchange(request, bytes_max, time_max)).await;
         self.turn.begin(0);
         match answered {

@@ -69,7 +69,7 @@ impl timers::Host for RunnerState {
 
     async fn stopping(&mut self) -> bool {
         self.begin_short_call().await;
-        self.session.stop().is_cancelled()
+        self.session.stop.is_cancelled()
     }
 }
 
@@ -274,7 +274,7 @@ impl consumer::Host for RunnerState {
 
     async fn assignment(&mut self) -> Vec<consumer::TopicPartition> {
         self.begin_short_call().await;
-        let owned = self.session.assignment().into_iter();
+        let owned = self.session.input.assignment().into_iter();
         owned
             .map(|TopicPartition { topic, partition }| consumer::TopicPartition {
                 topic: topic.to_string(),
@@ -337,7 +337,7 @@ impl files::Host for RunnerState {
         let (files, path) = (self.host.capabilities.environment.files.clone(), path.clone());
         let opened = blocking(move || files.open(&path)).await?;
         let file = opened.map_err(|error| files::Error::Unavailable(error.without_path()))?;
-        let handle = self.host.table().push(OpenFile(Arc::new(file)));
+        let handle = self.host.table.push(OpenFile(Arc::new(file)));
         let handle = handle.map_err(unavailable)?;
         self.files_open += 1;
         Ok(handle)
@@ -364,7 +364,7 @@ impl files::HostFile for RunnerState {
     }
 
     async fn drop(&mut self, file: Resource<OpenFile>) -> wasmtime::Result<()> {
-        self.host.table().delete(file)?;
+        self.host.table.delete(file)?;
         self.files_open -= 1;
         Ok(())
     }
@@ -372,7 +372,7 @@ impl files::HostFile for RunnerState {
 
 impl RunnerState {
     fn file(&mut self, file: &Resource<OpenFile>) -> Result<Arc<File>, files::Error> {
-        Ok(Arc::clone(&self.host.table().get(file).map_err(unavailable)?.0))
+        Ok(Arc::clone(&self.host.table.get(file).map_err(unavailable)?.0))
     }
 }
 

@@ -66,7 +66,7 @@ impl Host for RunnerState {
         let connected = until(&self.end_of_reading(), connecting).await;
         self.end_wait();
         let connection = Connection { tcp: connected?, tls_options };
-        self.host.table().push(connection).map_err(|error| Error::Invalid(error.to_string()))
+        self.host.table.push(connection).map_err(|error| Error::Invalid(error.to_string()))
     }
 }
 
@@ -81,7 +81,7 @@ impl HostConnection for RunnerState {
 
     async fn write(&mut self, of: Resource<Connection>, bytes: Vec<u8>, timeout_ms: u32) -> Result {
         self.begin_wait().await;
-        let end = self.session.shutdown().cut_off.clone();
+        let end = self.session.shutdown.cut_off.clone();
         let written = until(&end, self.connection(&of)?.tcp.write(&bytes, millis(timeout_ms))).await;
         self.end_wait();
         written
@@ -116,7 +116,7 @@ impl HostConnection for RunnerState {
     }
 
     async fn drop(&mut self, of: Resource<Connection>) -> wasmtime::Result<()> {
-        self.host.table().delete(of)?;
+        self.host.table.delete(of)?;
         Ok(())
     }
 }
@@ -139,15 +139,15 @@ impl RunnerState {
     /// Returns the token that ends the waits for a server. A source spends its idle time in them, so it must learn of a
     /// stop at once. A sink learns of it when it polls.
     fn end_of_reading(&self) -> CancellationToken {
-        let shutdown = self.session.shutdown();
+        let shutdown = &self.session.shutdown;
         match self.session.kind() == RunnerKind::Source && !shutdown.is_extended() {
-            true => self.session.stop().clone(),
+            true => self.session.stop.clone(),
             false => shutdown.cut_off.clone(),
         }
     }
 
     fn connection(&mut self, of: &Resource<Connection>) -> Result<&mut Connection> {
-        self.host.table().get_mut(of).map_err(|error| Error::Invalid(error.to_string()))
+        self.host.table.get_mut(of).map_err(|error| Error::Invalid(error.to_string()))
     }
 
     /// Ends the turn, because waiting for a server is not computing.

@@ -66,7 +66,7 @@ impl Session {
             self.poison.forget_all();
         }
         loop {
-            let now = self.shared.clock().monotonic();
+            let now = self.shared.clock.monotonic();
             self.poison.expire(now);
             // If the plugin crashes at the next record, the offset after that record is committed. So dead letters of
             // the records before it must be written first.
@@ -146,7 +146,7 @@ impl Session {
     /// Forgets all partitions, because the membership has ended. Other members may get them, and report their lag.
     fn forget_input(&mut self) {
         self.shared.metrics.forget_lags(&self.input.assignment());
-        self.input.reset();
+        self.input = Default::default();
     }
 
     /// Polls the group for changes of the assignment. Records that this fetches are dropped, and fetched again later.
@@ -286,10 +286,6 @@ impl Session {
             self.ask_seek(&partition, to).await?;
         }
         Ok(())
-    }
-
-    pub(crate) fn assignment(&self) -> Vec<TopicPartition> {
-        self.input.assignment()
     }
 
     pub(super) fn check_owned(&self, partition: &TopicPartition) -> Result<()> {

@@ -36,7 +36,7 @@ impl Session {
                 false => self.flush().await?,
             }
         }
-        self.output.send(messages, self.shared.clock().wall_ms())
+        self.output.send(messages, self.shared.clock.wall_ms())
     }
 
     /// Describes the output topics if that is due.
@@ -45,7 +45,7 @@ impl Session {
         if self.input.letter_bytes() > 0 {
             return Ok(());
         }
-        let now = self.shared.clock().monotonic();
+        let now = self.shared.clock.monotonic();
         let Some(unknown) = self.output.unknown(now).filter(|names| !names.is_empty()) else {
             return Ok(());
         };
@@ -67,7 +67,7 @@ impl Session {
     /// Lets look-ups begin, unless messages are still to be written.
     pub(crate) async fn note_caught_up(&mut self) {
         self.flush_before_wait().await;
-        let now = self.shared.clock().monotonic();
+        let now = self.shared.clock.monotonic();
         if self.has_begun && self.output.is_empty() && now >= self.next_caught_up {
             self.next_caught_up = now + CAUGHT_UP_INTERVAL;
             self.stop.run_until_cancelled(self.shared.note_caught_up()).await;
@@ -104,7 +104,7 @@ impl Session {
         let (key, TopicPartition { topic, partition }) = self.position_place().await?;
         let mut batch = BatchBuilder::new(usize::MAX);
         let header = Header { key: b"millstream.plugin", value: Some(self.label.as_bytes()) };
-        let now_ms = self.shared.clock().wall_ms();
+        let now_ms = self.shared.clock.wall_ms();
         let mut records = 0;
         let mut append = |key: &str, value| {
             records += 1;

@@ -207,7 +207,7 @@ impl Session {
         let plugin = self.plugin.as_ref().filter(|_| by_plugin);
         let cause = Cause::of(&self.shared.spec, reason, plugin);
         let is_held = self.has_progress_keys && self.shared.spec.delivery == Delivery::ExactlyOnce;
-        match self.output.letter(original, &cause, self.shared.clock().wall_ms()) {
+        match self.output.letter(original, &cause, self.shared.clock.wall_ms()) {
             Ok(letter) if is_held => self.input.hold_letter(&partition, original.offset, letter),
             Ok(letter) => self.output.put(letter),
             Err(refused) => {

@@ -198,7 +198,7 @@ impl Topics {
 
     /// Maps the new batches of all views. A view fails at a batch for which its consumers would get an error.
     pub(super) async fn update_views(&self) {
-        for view in self.inlines(Position::View).filter(|view| !view.shared().is_failed()) {
+        for view in self.inlines(Position::View).filter(|view| !view.shared.is_failed()) {
             let (name, source) = (&view.spec().name, &view.spec().stage.from[0]);
             let ends = self.cluster.end_offsets(name).into_iter().zip(self.cluster.end_offsets(source));
             for (partition, (shown, _)) in (0..).zip(ends).filter(|(_, (shown, end))| shown < end) {
@@ -209,7 +209,7 @@ impl Topics {
                         Ok(batch) => self.cluster.append(name, partition, &batch),
                         Err(reason) => {
                             let failure = StageFailure::without_batch("rejected", &reason);
-                            view.shared().set_state(StageState::Failed(failure));
+                            view.shared.set_state(StageState::Failed(failure));
                             break;
                         }
                     }

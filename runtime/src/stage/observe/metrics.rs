@@ -161,7 +161,7 @@ pub(crate) struct StageMetrics {
     series: Arc<Mutex<BTreeMap<(String, String), Series>>>,
     /// Errors of all kinds since the stage started.
     errors_total: AtomicU64,
-    lag: Gauge,
+    pub(in crate::stage) lag: Gauge,
     lags: Mutex<Lags>,
     swaps: Histogram,
     pub(in crate::stage) rollbacks: Counter,
@@ -209,10 +209,6 @@ impl StageMetrics {
 
     pub(in crate::stage) fn errors_total(&self) -> u64 {
         self.errors_total.load(Ordering::Relaxed)
-    }
-
-    pub(in crate::stage) fn lag(&self) -> i64 {
-        self.lag.get()
     }
 
     pub(crate) fn observe_swap(&self, time: Duration) {

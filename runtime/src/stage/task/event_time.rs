@@ -117,16 +117,16 @@ impl StageShared {
     pub(crate) async fn follow_event_time(self: Arc<Self>) -> Infallible {
         let Some(event_time) = &self.event_time else { return std::future::pending().await };
         let (mut tracker, mut logged) = (Tracker::default(), (self.metrics.records_late.get(), None));
-        let mut needed_at = self.clock().monotonic();
+        let mut needed_at = self.clock.monotonic();
         loop {
             let next_flush = event_time.flows.next_flush();
-            let now = Now { monotonic: self.clock().monotonic(), wall_ms: self.clock().wall_ms() };
+            let now = Now { monotonic: self.clock.monotonic(), wall_ms: self.clock.wall_ms() };
             let is_used = self.read_event_time(event_time, &mut tracker, now).await;
             self.log_late(event_time, &mut logged);
             if event_time.moment.borrow().flush.is_some() {
                 needed_at = now.monotonic;
             }
-            let is_slow = self.clock().monotonic().saturating_sub(now.monotonic) >= SLOW_READING;
+            let is_slow = self.clock.monotonic().saturating_sub(now.monotonic) >= SLOW_READING;
             let shortest = if is_slow {
                 SLOW_READING
             } else if is_used && !tracker.is_at_rest() {
@@ -141,7 +141,7 @@ impl StageShared {
             let earliest = Instant::now() + shortest;
             let needed = async {
                 event_time.needed.notified().await;
-                needed_at = self.clock().monotonic();
+                needed_at = self.clock.monotonic();
                 sleep_until(earliest).await;
             };
             tokio::select! {
@@ -186,7 +186,7 @@ impl StageShared {
 
     /// `logged` has the number of late records at the last line, and its time.
     fn log_late(&self, event_time: &EventTime, logged: &mut (u64, Option<Duration>)) {
-        let (late, now) = (self.metrics.records_late.get(), self.clock().monotonic());
+        let (late, now) = (self.metrics.records_late.get(), self.clock.monotonic());
         if late <= logged.0 || logged.1.is_some_and(|at| now.saturating_sub(at) < LATE_LOG_INTERVAL) {
             return;
         }

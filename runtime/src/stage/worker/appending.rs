@@ -20,7 +20,7 @@ impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
     /// records.
     pub(super) fn append(&mut self, input: &InputBatch) -> Result<usize, Box<StageFailure>> {
-        let now_ms = self.shared.clock().wall_ms();
+        let now_ms = self.shared.clock.wall_ms();
         let output = self.chains.of(input.partition).output(input);
         let refused = self.unit.assembler.check(&output, now_ms);
         let rejections = Rejection::first_of_each([output.rejected, &refused].concat());
@@ -89,7 +89,7 @@ impl BatchProcessor {
             OnError::DeadLetter(_) => {
                 let offset = position.max(batch.base_offset());
                 let original = Original::batch(&fetched.topic, fetched.partition, offset, batch);
-                let now_ms = self.shared.clock().wall_ms();
+                let now_ms = self.shared.clock.wall_ms();
                 let letter = self.letter(&original, &failed.reason, None, now_ms)?;
                 self.put_letters(vec![letter]);
             }

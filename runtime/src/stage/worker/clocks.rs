@@ -46,8 +46,8 @@ impl Clocks {
 impl BatchProcessor {
     /// Moves the clock of a partition by a batch that was mapped.
     pub(super) fn observe_times(&mut self, input: &InputBatch) {
-        let (chain, now_ms) = (self.chains.of(input.partition), self.shared.clock().wall_ms());
-        let stamps = chain.stamps();
+        let (chain, now_ms) = (self.chains.of(input.partition), self.shared.clock.wall_ms());
+        let stamps = &chain.stamps;
         let timers = timers_of(input);
         if chain.has_timers() && timers.iter().flatten().all(|timer| timer.clock == TimerClock::Event) {
             let output = chain.output(input);

@@ -80,7 +80,7 @@ impl BatchProcessor {
     fn reject(&mut self, part: &InputBatch, plugin: usize, error: &PluginError) -> Result<usize, Halt> {
         let reason: Arc<str> = error.to_string().into();
         let rejections = Rejection::of_all(part, Some(plugin), &reason);
-        let now_ms = self.shared.clock().wall_ms();
+        let now_ms = self.shared.clock.wall_ms();
         let letters = self.apply_on_error(part, &rejections, now_ms)?;
         self.put_letters(letters);
         if self.shared.taps.is_open() {
@@ -106,7 +106,7 @@ impl BatchProcessor {
             let partition = TopicPartition { topic: Arc::clone(&input.topic), partition: input.partition };
             self.move_to(&partition, input.offset(next));
         }
-        if self.unit.is_full(self.shared.clock().monotonic()) {
+        if self.unit.is_full(self.shared.clock.monotonic()) {
             self.send_unit(None).await;
         }
     }

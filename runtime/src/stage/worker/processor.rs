@@ -131,7 +131,7 @@ impl BatchProcessor {
                 biased;
                 () = finish.cancelled() => return Err(Halt::Asked),
                 room = self.unit.until_previous_committed().then(|()| units.reserve()), if !self.unit.is_empty() => match room {
-                    Ok(room) => room.send(self.unit.take(None, self.shared.clock().wall_ms())),
+                    Ok(room) => room.send(self.unit.take(None, self.shared.clock.wall_ms())),
                     // No one would commit later units.
                     Err(_) => finish.cancel(),
                 },
@@ -148,7 +148,7 @@ impl BatchProcessor {
         if self.unit.is_empty() && ending.is_none() {
             return;
         }
-        let unit = self.unit.take(ending, self.shared.clock().wall_ms());
+        let unit = self.unit.take(ending, self.shared.clock.wall_ms());
         if self.units.send(unit).await.is_err() {
             // No one would commit later units.
             self.finish.cancel();
@@ -162,11 +162,11 @@ impl BatchProcessor {
             return Ok(());
         }
         self.send_unit(None).await;
-        let before = self.shared.clock().monotonic();
+        let before = self.shared.clock.monotonic();
         while !self.shared.deployments.is_current(self.chains.generation()) {
             self.chains = start_chains(&self.shared, self.task).await?;
         }
-        self.shared.metrics.observe_swap(self.shared.clock().monotonic().saturating_sub(before));
+        self.shared.metrics.observe_swap(self.shared.clock.monotonic().saturating_sub(before));
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl BatchProcessor {
         self.clocks.restore(
             job.notes.clone(),
             self.shared.spec.time.field.is_some(),
-            self.shared.clock().wall_ms(),
+            self.shared.clock.wall_ms(),
         );
         // A slow plugin may need minutes for one job.
         job.fetched.iter().for_each(|fetched| self.report_lag(fetched, fetched.position));
@@ -197,7 +197,7 @@ impl BatchProcessor {
                 };
                 self.pay(partition.partition).await?;
                 self.switch_deployment().await?;
-                self.unit.begin_batch(self.shared.clock().monotonic());
+                self.unit.begin_batch(self.shared.clock.monotonic());
                 if let Some(state) = self.state_of(partition.partition) {
                     // A new group deletes the old state with its first offset, even if the plugin is not called.
                     self.unit.include(&state);
@@ -214,12 +214,12 @@ impl BatchProcessor {
                     self.fire_timers(&state, TimerClock::Event).await?;
                 }
                 self.report_lag(fetched, position);
-                if self.unit.is_full(self.shared.clock().monotonic()) {
+                if self.unit.is_full(self.shared.clock.monotonic()) {
                     self.send_unit(None).await;
                 }
             }
         }
-        self.unit.end_job();
+        self.unit.jobs += 1;
         self.fire_due_timers().await
     }
 

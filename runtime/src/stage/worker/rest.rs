@@ -84,7 +84,7 @@ impl Resting {
 
 async fn until_wall_time(shared: &StageShared, at: Option<i64>) {
     let Some(at) = at else { return pending().await };
-    while let wait_ms @ 1.. = at.saturating_sub(shared.clock().wall_ms()) {
+    while let wait_ms @ 1.. = at.saturating_sub(shared.clock.wall_ms()) {
         let wait = Duration::from_millis(wait_ms.unsigned_abs());
         tokio::time::sleep(if wait > 2 * WAIT_MAX { on_beat(WAIT_MAX) } else { wait.min(WAIT_MAX) }).await;
     }

@@ -38,7 +38,7 @@ impl BatchProcessor {
     }
 
     fn lack_of_state_room(&self, partition: i32) -> Result<Option<String>, Halt> {
-        let Some(changes) = self.chains.of(partition).changes() else { return Ok(None) };
+        let Some(changes) = &self.chains.of(partition).changes else { return Ok(None) };
         changes.lack_of_room().map_err(|error| Halt::NoRoom(error.to_string()))
     }
 }

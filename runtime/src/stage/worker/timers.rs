@@ -27,7 +27,7 @@ impl BatchProcessor {
 
     /// Adds the changes of state of a batch, whose results are appended, to the unit.
     pub(super) fn take_changes(&mut self, input: &InputBatch, rejected: &[Rejection]) {
-        let Some(mut changes) = self.chains.of_mut(input.partition).take_changes() else { return };
+        let Some(mut changes) = self.chains.of_mut(input.partition).changes.take() else { return };
         if timers_of(input).is_some() {
             return self.change_by_timers(changes);
         }
@@ -69,7 +69,7 @@ impl BatchProcessor {
             }
             let now = match clock {
                 TimerClock::Event => state.event_time().unwrap_or(i64::MIN),
-                TimerClock::Wall | TimerClock::Expiry => self.shared.clock().wall_ms(),
+                TimerClock::Wall | TimerClock::Expiry => self.shared.clock.wall_ms(),
             };
             let due = state.due(clock, now, TIMERS_MAX).map_err(|error| Halt::NoRoom(error.to_string()))?;
             let Some(input) = timer_batch(clock, state.partition(), &due) else { return Ok(()) };
@@ -77,7 +77,7 @@ impl BatchProcessor {
             if state.positions().is_empty() {
                 return Ok(());
             }
-            self.unit.begin_batch(self.shared.clock().monotonic());
+            self.unit.begin_batch(self.shared.clock.monotonic());
             if clock == TimerClock::Expiry {
                 let changes = StateChanges::expired(Arc::clone(state), &due, now);
                 let changes = changes.map_err(|error| Halt::NoRoom(error.to_string()))?;
@@ -88,7 +88,7 @@ impl BatchProcessor {
                 // Timers are not counted as input records.
                 self.work_part(&input, BatchCounts::default(), is_needed).await?;
             }
-            if self.unit.is_full(self.shared.clock().monotonic()) {
+            if self.unit.is_full(self.shared.clock.monotonic()) {
                 self.send_unit(None).await;
             }
         }
@@ -101,7 +101,7 @@ impl BatchProcessor {
             return std::future::pending().await;
         }
         loop {
-            let now = self.shared.clock().wall_ms();
+            let now = self.shared.clock.wall_ms();
             match self.next_timer().map(|next| next.saturating_sub(now)) {
                 Some(..=0) => return,
                 Some(wait) => {
@@ -122,8 +122,7 @@ impl BatchProcessor {
 
     /// True if the event time has moved since the timers were checked, or if a timer may be due.
     pub(in crate::stage) fn has_due_timers(&self) -> bool {
-        self.moment() != self.checked
-            || self.next_timer().is_some_and(|at| at <= self.shared.clock().wall_ms())
+        self.moment() != self.checked || self.next_timer().is_some_and(|at| at <= self.shared.clock.wall_ms())
     }
 
     /// Passes due timers to the plugin, and deletes values whose time has passed.

@@ -62,7 +62,8 @@ pub(in crate::stage) struct UnitBuilder {
     pub(in crate::stage) assembler: Assembler,
     outputs: Vec<OutputBatch>,
     next_offsets: BTreeMap<TopicPartition, (i64, Arc<str>)>,
-    jobs: usize,
+    /// The number of complete jobs.
+    pub(super) jobs: usize,
     counts: UnitCounts,
     /// Bytes of the input, uncompressed.
     bytes_read: usize,
@@ -126,10 +127,6 @@ impl UnitBuilder {
         metadata: Arc<str>,
     ) {
         self.next_offsets.insert(partition, (next_offset, metadata));
-    }
-
-    pub(in crate::stage) fn end_job(&mut self) {
-        self.jobs += 1;
     }
 
     /// True if the unit must be committed before more is added.
