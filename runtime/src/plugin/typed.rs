@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use millstream_record::Header;
 use wasmtime::Store;
 
-use super::bindings::transform::{BatchOutput, HeaderParam, HeaderResult, Message, MessageBody, Output};
+use super::bindings::transform::{BatchOutput, HeaderParam, Message, MessageBody, Output};
 use super::bindings::{Transformer, types};
 use super::store::StoreData;
 use crate::batch::{InputBatch, InputRecord, put_body};
@@ -137,6 +137,7 @@ mod tests {
     use millstream_record::{Header, RecordBody};
 
     use super::*;
+    use crate::plugin::bindings::transform::HeaderResult;
 
     fn output(index: u32) -> Output {
         Output { index, topic: None, partition: None, timestamp: None, body: None }

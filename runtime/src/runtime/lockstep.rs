@@ -30,8 +30,7 @@ use crate::plugin::{LineFilter, LogLine};
 use crate::stage::memory::MemoryCluster;
 use crate::stage::{RuntimeMetrics, StageShared, StageSpec, StageState, StageStatus, SteppedStage};
 use crate::state::{MemoryStores, StateBackend, StateError};
-use crate::time::Flows as _;
-use crate::time::Now;
+use crate::time::{Flows as _, Now};
 use crate::trial::{TrialClock, TrialEntry, TrialRecord};
 
 /// A time that passes is divided into this many parts at least, so that inputs become idle and windows close on the way.

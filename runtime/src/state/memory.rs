@@ -59,8 +59,6 @@ fn key(of: &Changelog) -> (String, i32) {
     (format!("{}/{}", of.pipeline, of.stage), of.partition)
 }
 
-impl MemoryStore {}
-
 impl LocalStore for MemoryStore {
     fn saved(&self) -> Result<Option<Saved>, StateError> {
         Ok(self.0.lock().saved)

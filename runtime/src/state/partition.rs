@@ -111,7 +111,7 @@ impl PartitionState {
         let state =
             Self { copy, memory, tables, confirmed: AtomicU64::new(0), sent_bytes: AtomicUsize::new(0) };
         let event_time = state.get(EVENT_TIME)?;
-        state.lock().event_time =
+        state.memory.lock().event_time =
             event_time.and_then(|entry| str::from_utf8(&entry.bytes).ok()?.parse().ok());
         Ok(state)
     }

@@ -42,8 +42,6 @@ enum Phase {
     Failed(StateError),
 }
 
-impl Status {}
-
 /// A copy of a partition that another node works on.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StateStandby {

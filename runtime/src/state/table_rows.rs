@@ -89,7 +89,7 @@ struct Row {
 }
 
 impl Row {
-    fn decode(mut entry: Entry, of: &LocalCopy) -> Result<Self, StateError> {
+    fn decode(mut entry: Entry, copy: &LocalCopy) -> Result<Self, StateError> {
         let Some((value, &[numbers @ .., kind])) = entry.bytes.split_last_chunk::<{ ORIGIN_BYTES + 1 }>()
         else {
             return Err(StateError::Damaged("it has a row without an origin".to_owned()));
@@ -100,7 +100,7 @@ impl Row {
         let mut numbers = &numbers[..];
         let (at, offset, table) = (numbers.get_i64(), numbers.get_i64(), NonZeroU32::new(numbers.get_u32()));
         let epoch = NonZeroU32::new(numbers.get_u32()).map(|series| (series, numbers.get_u32()));
-        let partition = if offset == i64::from(MOVED) { MOVED } else { of.of.partition };
+        let partition = if offset == i64::from(MOVED) { MOVED } else { copy.of.partition };
         Ok(Self { value, origin: Origin { partition, offset, at, table, epoch } })
     }
 

@@ -121,8 +121,8 @@ mod tests {
             let rules = OutputRules { record_count: 5, outputs_max: 6, output_bytes_max: 80, topics: &topics };
             let mut job = Job::new(&sample(5), &rules, Duration::ZERO, Transformed::default());
             for (read, body, options) in &writes {
-                if *read && job.unread().is_some() {
-                    job.advance();
+                if *read && job.input.records.get(job.next).is_some() {
+                    job.next += 1;
                 }
                 // Random bytes rarely parse as a record, so they are also written with a valid frame.
                 let framed = [&[1, 2 * body.len() as u8][..], body, &[0]].concat();
@@ -132,7 +132,7 @@ mod tests {
                     prop_assert_eq!(job.out.outputs.len(), before + usize::from(taken));
                 }
             }
-            let out = job.into_outputs();
+            let out = job.out;
             prop_assert!(out.outputs.len() <= rules.outputs_max && out.payload.len() <= 80);
             let mut previous = 0;
             for output in &out.outputs {

@@ -111,7 +111,7 @@ mod tests {
 
     impl PluginLog for Lines {
         fn line(&self, _: LogLevel, line: &str) {
-            self.0.lock().unwrap().push(line.to_owned());
+            self.0.lock().push(line.to_owned());
         }
     }
 
@@ -135,7 +135,7 @@ mod tests {
         }
         log.line(LogLevel::Warn, "boom");
         let expected = ["begins", "boom", "begins", "begins", "begins", "boom", "boom"];
-        assert_eq!(*lines.0.lock().unwrap(), expected, "what is written without a crash is written");
+        assert_eq!(*lines.0.lock(), expected, "what is written without a crash is written");
     }
 
     #[test]
@@ -149,6 +149,6 @@ mod tests {
         }
         log.begin_run();
         (0..3).for_each(|_| log.line(LogLevel::Warn, "boom"));
-        assert_eq!(*lines.0.lock().unwrap(), ["boom"; 3], "the first crash, and two that are no crash");
+        assert_eq!(*lines.0.lock(), ["boom"; 3], "the first crash, and two that are no crash");
     }
 }
