@@ -11,8 +11,8 @@ use crate::compression::Compression;
 use crate::crc::crc32c;
 use crate::layout::{self, CRC_COVERS_FROM, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAGIC, MAGIC_AT};
 use crate::layout::{NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP};
-use crate::record::{Header, RecordBody};
-use crate::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
+use crate::record::{Header, NewBody, RecordBody};
+use crate::varint::{clamped_i32, put_varint, put_varlong, varint_bytes, varlong_bytes};
 
 /// The most bytes that the records of a batch take before compression, whatever `bytes_max` is. With this limit, the
 /// batch fits its `i32` length, even with its header, and with a codec that makes random bytes longer.
@@ -174,24 +174,10 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: impl IntoIterator<Item = Header<'h>, IntoIter: Clone>,
     ) -> Result<(), AppendError> {
-        let headers = headers.into_iter();
-        let mut headers_count = 0;
-        let mut body_bytes = nullable_bytes(key).saturating_add(nullable_bytes(value));
-        for header in headers.clone() {
-            headers_count += 1;
-            body_bytes = body_bytes.saturating_add(nullable_bytes(Some(header.key)));
-            body_bytes = body_bytes.saturating_add(nullable_bytes(header.value));
-        }
-        body_bytes = body_bytes.saturating_add(varint_bytes(clamped_i32(headers_count)));
+        let body = NewBody::new(key, value, headers.into_iter());
         let offset_delta = self.next_offset_delta;
-        self.put_record_head(offset_delta, timestamp, body_bytes)?;
-        put_nullable(&mut self.batch, key);
-        put_nullable(&mut self.batch, value);
-        put_varint(&mut self.batch, clamped_i32(headers_count));
-        for header in headers {
-            put_nullable(&mut self.batch, Some(header.key));
-            put_nullable(&mut self.batch, header.value);
-        }
+        self.put_record_head(offset_delta, timestamp, body.bytes)?;
+        body.write(&mut self.batch);
         self.account(offset_delta, timestamp);
         Ok(())
     }
@@ -317,26 +303,4 @@ impl BatchBuilder {
         }
         Ok((mem::take(&mut self.batch), attributes))
     }
-}
-
-fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        None => put_varint(out, -1),
-        Some(bytes) => {
-            put_varint(out, clamped_i32(bytes.len()));
-            out.extend_from_slice(bytes);
-        }
-    }
-}
-
-fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
-    match bytes {
-        None => varint_bytes(-1),
-        Some(bytes) => varint_bytes(clamped_i32(bytes.len())).saturating_add(bytes.len()),
-    }
-}
-
-/// Converts a length for the wire. One that does not fit is detected by the record's size before it is written.
-fn clamped_i32(length: usize) -> i32 {
-    i32::try_from(length).unwrap_or(i32::MAX)
 }

@@ -10,15 +10,15 @@ use thiserror::Error;
 pub enum Compression {
     /// No compression.
     #[default]
-    None,
+    None = 0,
     /// RFC 1952.
-    Gzip,
+    Gzip = 1,
     /// Snappy, raw or in the framing of snappy-java.
-    Snappy,
+    Snappy = 2,
     /// An LZ4 frame.
-    Lz4,
+    Lz4 = 3,
     /// Zstandard.
-    Zstd,
+    Zstd = 4,
 }
 
 /// A codec that the format does not define.
@@ -33,13 +33,7 @@ impl Compression {
     /// Returns the number in a batch's attributes.
     #[must_use]
     pub const fn id(self) -> i16 {
-        match self {
-            Self::None => 0,
-            Self::Gzip => 1,
-            Self::Snappy => 2,
-            Self::Lz4 => 3,
-            Self::Zstd => 4,
-        }
+        self as i16
     }
 
     /// Returns the codec with this number.

@@ -48,4 +48,4 @@ pub use control::{ControlRecordError, ControlRecordType, EndTransactionMarker};
 pub use crc::{crc32c, crc32c_append};
 pub use layout::{HEADER_BYTES, LENGTH_PREFIX_BYTES, MAGIC, NO_SEQUENCE, PATCHED_PREFIX_BYTES};
 pub use layout::{NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP};
-pub use record::{Header, Headers, Record, RecordBody, RecordError, RecordFault, RecordIter};
+pub use record::{Header, Headers, NewBody, Record, RecordBody, RecordError, RecordFault, RecordIter};

@@ -8,7 +8,7 @@ mod headers;
 mod iter;
 mod parse;
 
-pub use body::RecordBody;
+pub use body::{NewBody, RecordBody};
 pub use headers::{Header, Headers};
 pub use iter::{Record, RecordIter};
 pub use parse::{RecordError, RecordFault};

@@ -129,6 +129,12 @@ fn unzigzag(value: u32) -> i32 {
     (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
 }
 
+/// Converts a length for the wire. One that does not fit is detected by the record's size before it is written.
+#[inline]
+pub(crate) fn clamped_i32(length: usize) -> i32 {
+    i32::try_from(length).unwrap_or(i32::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

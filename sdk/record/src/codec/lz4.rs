@@ -3,7 +3,6 @@
 //! The frame is parsed here, and lz4_flex decompresses only its blocks. Its own frame reader accepts a frame that is
 //! cut short, and allocates memory for the declared block size.
 
-use std::hash::Hasher;
 use std::io::{self, Write};
 use std::vec::Vec;
 
@@ -159,17 +158,11 @@ fn take_u32(rest: &mut &[u8]) -> Result<u32, DecompressError> {
 }
 
 fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], DecompressError> {
-    let (bytes, after) = rest.split_at_checked(length).ok_or(corrupt("cut short"))?;
-    *rest = after;
-    Ok(bytes)
+    rest.split_off(..length).ok_or(corrupt("cut short"))
 }
 
 pub(super) fn checksum(bytes: &[u8]) -> u32 {
-    let mut hasher = XxHash32::with_seed(0);
-    hasher.write(bytes);
-    // The hasher returns 32 bits in the 64 bits of the standard trait.
-    let [a, b, c, d, ..] = hasher.finish().to_le_bytes();
-    u32::from_le_bytes([a, b, c, d])
+    XxHash32::oneshot(0, bytes)
 }
 
 fn corrupt(fault: &'static str) -> DecompressError {

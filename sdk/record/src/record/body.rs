@@ -1,7 +1,10 @@
 //! The part of a record that does not depend on its place in a batch.
 
-use super::headers::Headers;
+use alloc::vec::Vec;
+
+use super::headers::{Header, Headers};
 use super::parse::{RecordFault, parse_body};
+use crate::varint::{clamped_i32, put_varint, varint_bytes};
 
 /// Key, value and headers, encoded and well-formed: all bytes of a record from its key's length on.
 ///
@@ -38,4 +41,54 @@ impl<'a> RecordBody<'a> {
             Err(_) => unreachable!("a body is checked before it is one"),
         }
     }
+}
+
+/// The fields of a body that is not encoded yet.
+#[derive(Debug)]
+pub struct NewBody<'a, H> {
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: H,
+    headers_count: i32,
+    /// The size of the encoded body.
+    pub bytes: usize,
+}
+
+impl<'a, 'h, H: Iterator<Item = Header<'h>> + Clone> NewBody<'a, H> {
+    /// Measures the fields.
+    #[inline]
+    pub fn new(key: Option<&'a [u8]>, value: Option<&'a [u8]>, headers: H) -> Self {
+        let mut headers_count = 0;
+        let mut bytes = nullable_bytes(key).saturating_add(nullable_bytes(value));
+        for header in headers.clone() {
+            headers_count += 1;
+            bytes = bytes.saturating_add(nullable_bytes(Some(header.key)));
+            bytes = bytes.saturating_add(nullable_bytes(header.value));
+        }
+        let headers_count = clamped_i32(headers_count);
+        Self { key, value, headers, headers_count, bytes: bytes.saturating_add(varint_bytes(headers_count)) }
+    }
+
+    /// Appends the encoded body, which must have less than 2 GiB.
+    #[inline]
+    pub fn write(self, out: &mut Vec<u8>) {
+        put_nullable(out, self.key);
+        put_nullable(out, self.value);
+        put_varint(out, self.headers_count);
+        for header in self.headers {
+            put_nullable(out, Some(header.key));
+            put_nullable(out, header.value);
+        }
+    }
+}
+
+#[inline(always)]
+fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    put_varint(out, bytes.map_or(-1, |bytes| clamped_i32(bytes.len())));
+    out.extend_from_slice(bytes.unwrap_or_default());
+}
+
+#[inline]
+fn nullable_bytes(bytes: Option<&[u8]>) -> usize {
+    bytes.map_or(varint_bytes(-1), |bytes| varint_bytes(clamped_i32(bytes.len())) + bytes.len())
 }
