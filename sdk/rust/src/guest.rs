@@ -14,9 +14,9 @@ pub mod state;
 pub(crate) mod tcp;
 mod typed;
 
-pub use batch::{BatchGuest, export_batch};
+pub use batch::BatchGuest;
 pub use bindings::{batch_transformer as batch_bindings, transformer as typed_bindings};
-pub use typed::{TypedGuest, export_typed};
+pub use typed::TypedGuest;
 
 use std::cell::RefCell;
 

@@ -5,21 +5,17 @@ use std::rc::Rc;
 use millstream_record::RecordIter;
 
 use crate::output::{Output, Packed, Sink, TypedOutput};
-use crate::record::{Batch, Message};
+use crate::record::Batch;
 use crate::state::{InstanceState, Records};
-use crate::{Error, Record, Result, Transform, registry};
+use crate::{Error, Message, Record, Result, Transform, registry};
 
 /// A transform without its type.
 pub(crate) trait Instance {
     /// The fast form: takes a records section, and returns packed outputs.
-    fn batch(&mut self, batch: &Batch, records: Vec<u8>) -> Result<(Vec<u8>, Vec<Rejected>)>;
+    fn batch(&mut self, batch: &Batch, records: Vec<u8>) -> Transformed<u8>;
 
     /// The plain form.
-    fn messages(
-        &mut self,
-        batch: &Batch,
-        messages: Vec<Message>,
-    ) -> Result<(Vec<TypedOutput>, Vec<Rejected>)>;
+    fn messages(&mut self, batch: &Batch, messages: Vec<Message>) -> Transformed<TypedOutput>;
 }
 
 /// A record that the transform could not process.
@@ -28,6 +24,9 @@ pub(crate) struct Rejected {
     pub(crate) index: u32,
     pub(crate) reason: String,
 }
+
+/// The outputs of a call, and the records that it has rejected.
+type Transformed<O> = Result<(Vec<O>, Vec<Rejected>)>;
 
 /// Makes an instance from the pipeline's configuration, which is `null` if there is none.
 pub(crate) fn instantiate<T: Transform>(config: &str) -> Result<Box<dyn Instance>> {
@@ -56,18 +55,14 @@ struct Held<T> {
 }
 
 impl<T: Transform> Instance for Held<T> {
-    fn batch(&mut self, batch: &Batch, records: Vec<u8>) -> Result<(Vec<u8>, Vec<Rejected>)> {
+    fn batch(&mut self, batch: &Batch, records: Vec<u8>) -> Transformed<u8> {
         let records = Rc::new(records);
         self.state.begin_call(|| Records::Packed(Rc::clone(&records)));
         let done = registry::in_batch(|| self.packed(batch, &records));
         self.state.end_call(done)
     }
 
-    fn messages(
-        &mut self,
-        batch: &Batch,
-        messages: Vec<Message>,
-    ) -> Result<(Vec<TypedOutput>, Vec<Rejected>)> {
+    fn messages(&mut self, batch: &Batch, messages: Vec<Message>) -> Transformed<TypedOutput> {
         let messages = Rc::new(messages);
         self.state.begin_call(|| Records::Typed(Rc::clone(&messages)));
         let done = registry::in_batch(|| self.typed(batch, &messages));
@@ -76,7 +71,7 @@ impl<T: Transform> Instance for Held<T> {
 }
 
 impl<T: Transform> Held<T> {
-    fn packed(&mut self, batch: &Batch, records: &[u8]) -> Result<(Vec<u8>, Vec<Rejected>)> {
+    fn packed(&mut self, batch: &Batch, records: &[u8]) -> Transformed<u8> {
         let mut out = Output::new(Sink::Packed(Packed::expecting(self.output_bytes)));
         let mut rejected = Vec::new();
         let mut position = 0;
@@ -86,26 +81,20 @@ impl<T: Transform> Held<T> {
             self.step(position, Record::from_packed(batch, index, record), &mut out, &mut rejected)?;
             position += length;
         }
-        match out.into_sink() {
-            Sink::Packed(packed) => {
-                let outputs = packed.finish();
-                self.output_bytes = outputs.len();
-                Ok((outputs, rejected))
-            }
-            Sink::Typed(_) => unreachable!("the sink stays what it was made"),
-        }
+        let Sink::Packed(packed) = out.into_sink() else { unreachable!("the sink stays what it was made") };
+        let outputs = packed.finish();
+        self.output_bytes = outputs.len();
+        Ok((outputs, rejected))
     }
 
-    fn typed(&mut self, batch: &Batch, messages: &[Message]) -> Result<(Vec<TypedOutput>, Vec<Rejected>)> {
+    fn typed(&mut self, batch: &Batch, messages: &[Message]) -> Transformed<TypedOutput> {
         let mut out = Output::new(Sink::Typed(Vec::new()));
         let mut rejected = Vec::new();
         for ((position, index), message) in (0..).zip(0..).zip(messages) {
             self.step(position, Record::from_typed(batch, index, message), &mut out, &mut rejected)?;
         }
-        match out.into_sink() {
-            Sink::Typed(outputs) => Ok((outputs, rejected)),
-            Sink::Packed(_) => unreachable!("the sink stays what it was made"),
-        }
+        let Sink::Typed(outputs) = out.into_sink() else { unreachable!("the sink stays what it was made") };
+        Ok((outputs, rejected))
     }
 
     /// Processes one record, which has this position in the batch. If it is rejected, its outputs are discarded, and

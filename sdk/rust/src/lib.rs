@@ -168,6 +168,7 @@ pub mod window;
 
 mod error;
 mod expected;
+mod exports;
 mod instance;
 mod json;
 mod output;
@@ -197,29 +198,6 @@ pub use schema::ConfigSchema;
 pub use state::{Clock, State, Timer, Timers};
 pub use transform::{NoConfig, Transform};
 
-// The code that `#[transform]` expands to. A plugin has exports only if there is a host to call them.
-#[cfg(target_family = "wasm")]
-#[doc(hidden)]
-pub use guest::{export_batch as __export_batch, export_typed as __export_typed};
-
-#[cfg(not(target_family = "wasm"))]
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_batch {
-    ($transform:ident) => {
-        const _: () = $crate::__is_transform::<$transform>();
-    };
-}
-
-#[cfg(not(target_family = "wasm"))]
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_typed {
-    ($transform:ident) => {
-        const _: () = $crate::__is_transform::<$transform>();
-    };
-}
-
 #[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 #[macro_export]
@@ -238,31 +216,5 @@ macro_rules! __export_run {
 }
 
 /// Uses a transform in native builds as its export does. Otherwise it would be dead code there.
-#[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub const fn __is_transform<T: Transform>() {}
-
-#[cfg(not(target_family = "wasm"))]
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_description {
-    ($describe:ident) => {
-        const _: () = {
-            let _: fn(_) -> $crate::Result<$crate::description::Description> = $describe;
-        };
-    };
-}
-
-#[cfg(not(target_family = "wasm"))]
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_comparison {
-    ($compare:ident) => {
-        const _: fn() = || {
-            let _: fn(
-                _,
-                $crate::description::Earlier<_>,
-            ) -> $crate::Result<Vec<$crate::description::Effect>> = $compare;
-        };
-    };
-}

@@ -3,6 +3,11 @@
 //! The host limits how many lines it accepts in a second, and how long they are. In native builds, lines go to the
 //! [`testing`](crate::testing) harness of the same thread.
 
+#[cfg(target_family = "wasm")]
+use crate::guest::log as write;
+#[cfg(not(target_family = "wasm"))]
+use crate::testing::log as write;
+
 /// Writes a line about a single record.
 pub fn trace(message: impl AsRef<str>) {
     write(Level::Trace, message.as_ref());
@@ -41,14 +46,4 @@ pub enum Level {
     Warn,
     /// See [`error`].
     Error,
-}
-
-#[cfg(target_family = "wasm")]
-fn write(level: Level, message: &str) {
-    crate::guest::log(level, message);
-}
-
-#[cfg(not(target_family = "wasm"))]
-fn write(level: Level, message: &str) {
-    crate::testing::log(level, message);
 }

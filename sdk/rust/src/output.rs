@@ -38,19 +38,11 @@ pub(crate) enum Mark {
 
 /// The parts of an output beside key, value and headers.
 #[derive(Clone, Copy, Debug)]
-struct Route<'r> {
-    index: u32,
-    topic: Option<&'r str>,
-    partition: Option<u32>,
-    timestamp: Option<i64>,
-}
-
-/// Key, value and headers of an output, before they are encoded.
-#[derive(Clone, Debug)]
-struct Body<'b, H> {
-    key: Option<&'b [u8]>,
-    value: Option<&'b [u8]>,
-    headers: H,
+pub(crate) struct Route<'r> {
+    pub(crate) index: u32,
+    pub(crate) topic: Option<&'r str>,
+    pub(crate) partition: Option<u32>,
+    pub(crate) timestamp: Option<i64>,
 }
 
 impl Output<'_> {
@@ -62,7 +54,9 @@ impl Output<'_> {
     pub fn keep(&mut self, record: &Record<'_>) {
         match &mut self.sink {
             Sink::Packed(packed) => packed.keep(record.index),
-            Sink::Typed(outputs) => outputs.push(TypedOutput::unchanged(&Route::of(record))),
+            Sink::Typed(outputs) => {
+                outputs.push(TypedOutput { index: record.index, ..TypedOutput::default() })
+            }
         }
     }
 
@@ -103,12 +97,6 @@ impl Output<'_> {
 
     pub(crate) fn into_sink(self) -> Sink {
         self.sink
-    }
-}
-
-impl Route<'_> {
-    fn of(record: &Record<'_>) -> Self {
-        Self { index: record.index, topic: None, partition: None, timestamp: None }
     }
 }
 

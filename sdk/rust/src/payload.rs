@@ -14,51 +14,29 @@ impl Payload<'_> {
     }
 }
 
-impl<'a> From<&'a [u8]> for Payload<'a> {
-    fn from(bytes: &'a [u8]) -> Self {
-        Self(Cow::Borrowed(bytes))
-    }
+macro_rules! payloads {
+    ($($type:ty => $to_cow:expr,)+) => {
+        $(impl<'a> From<$type> for Payload<'a> {
+            fn from(value: $type) -> Self {
+                Self($to_cow(value))
+            }
+        })+
+    };
+}
+
+payloads! {
+    &'a [u8] => Cow::Borrowed,
+    &'a Vec<u8> => Cow::from,
+    Vec<u8> => Cow::Owned,
+    Cow<'a, [u8]> => std::convert::identity,
+    &'a str => |text: &'a str| text.as_bytes().into(),
+    &'a String => |text: &'a String| text.as_bytes().into(),
+    String => |text: String| text.into_bytes().into(),
 }
 
 impl<'a, const N: usize> From<&'a [u8; N]> for Payload<'a> {
     fn from(bytes: &'a [u8; N]) -> Self {
         Self(Cow::Borrowed(bytes))
-    }
-}
-
-impl<'a> From<&'a Vec<u8>> for Payload<'a> {
-    fn from(bytes: &'a Vec<u8>) -> Self {
-        Self(Cow::Borrowed(bytes))
-    }
-}
-
-impl From<Vec<u8>> for Payload<'_> {
-    fn from(bytes: Vec<u8>) -> Self {
-        Self(Cow::Owned(bytes))
-    }
-}
-
-impl<'a> From<Cow<'a, [u8]>> for Payload<'a> {
-    fn from(bytes: Cow<'a, [u8]>) -> Self {
-        Self(bytes)
-    }
-}
-
-impl<'a> From<&'a str> for Payload<'a> {
-    fn from(text: &'a str) -> Self {
-        Self(Cow::Borrowed(text.as_bytes()))
-    }
-}
-
-impl<'a> From<&'a String> for Payload<'a> {
-    fn from(text: &'a String) -> Self {
-        Self(Cow::Borrowed(text.as_bytes()))
-    }
-}
-
-impl From<String> for Payload<'_> {
-    fn from(text: String) -> Self {
-        Self(Cow::Owned(text.into_bytes()))
     }
 }
 

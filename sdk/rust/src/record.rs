@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::registry::Destinations;
 use crate::state::{Clock, Timer};
-use crate::{JsonObject, Result};
+use crate::{JsonObject, Message, Result};
 
 /// The position of a transform in the flow of records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,16 +58,6 @@ enum Source<'a> {
     Typed(std::slice::Iter<'a, (String, Option<Vec<u8>>)>),
 }
 
-/// A record of the typed form, which owns its fields.
-#[derive(Clone, Debug)]
-pub(crate) struct Message {
-    pub(crate) offset: i64,
-    pub(crate) timestamp: i64,
-    pub(crate) key: Option<Vec<u8>>,
-    pub(crate) value: Option<Vec<u8>>,
-    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
-}
-
 impl<'a> Record<'a> {
     pub(crate) fn from_packed(batch: &'a Batch, index: u32, record: millstream_record::Record<'a>) -> Self {
         Self {
@@ -91,7 +81,7 @@ impl<'a> Record<'a> {
             timestamp: message.timestamp,
             key: message.key.as_deref(),
             value: message.value.as_deref(),
-            headers: Headers(Source::Typed(message.headers.iter())),
+            headers: Headers::of(&message.headers),
         }
     }
 
@@ -184,6 +174,12 @@ impl<'a> Record<'a> {
     pub fn json_object(&self) -> Result<JsonObject<'a>> {
         let text = self.text()?;
         JsonObject::parse(text.strip_prefix('\u{feff}').unwrap_or(text))
+    }
+}
+
+impl<'a> Headers<'a> {
+    pub(crate) fn of(headers: &'a [(String, Option<Vec<u8>>)]) -> Self {
+        Self(Source::Typed(headers.iter()))
     }
 }
 

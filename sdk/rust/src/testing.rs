@@ -102,13 +102,13 @@ enum Form {
 impl<T: Transform> Harness<T> {
     /// Makes an instance with this configuration, which is JSON. A pipeline without `config:` passes `null`.
     pub fn new(config: &str) -> Result<Self> {
-        Self::of_form(Form::Packed, config)
+        Self::on_host(memory::Host::default(), Form::Packed, config)
     }
 
     /// Makes an instance that is called in the plain form, as `#[transform(typed)]` exports it. The results should be
     /// the same.
     pub fn typed(config: &str) -> Result<Self> {
-        Self::of_form(Form::Typed, config)
+        Self::on_host(memory::Host::default(), Form::Typed, config)
     }
 
     /// Makes an instance with granted secrets, by their names.
@@ -118,10 +118,6 @@ impl<T: Transform> Harness<T> {
     ) -> Result<Self> {
         let secrets = secrets.into_iter().map(|(name, secret)| (name.to_owned(), secret.into())).collect();
         Self::on_host(memory::Host { secrets, ..memory::Host::default() }, Form::Packed, config)
-    }
-
-    fn of_form(form: Form, config: &str) -> Result<Self> {
-        Self::on_host(memory::Host::default(), form, config)
     }
 
     fn on_host(host: memory::Host, form: Form, config: &str) -> Result<Self> {
@@ -209,7 +205,7 @@ impl<T: Transform> Harness<T> {
         self.call(&topic, offset, &inputs, &[], &mut run)?;
         self.offsets.insert((topic, partition), offset + i64::try_from(inputs.len()).unwrap_or(i64::MAX));
         if !self.host.state.holds_event_time {
-            self.host.state.advance_event_time(inputs.iter().map(Input::timestamp_ms));
+            self.host.state.advance_event_time(inputs.iter().map(|input| input.timestamp));
         }
         self.fire_timers(&mut run)?;
         Ok(Outcome { log: LOG.take(), ..run.outcome })
@@ -239,12 +235,9 @@ impl<T: Transform> Harness<T> {
         LOG.with_borrow_mut(Vec::clear);
         let mut run = Run::default();
         let current = self.partition;
-        let fired = self
-            .host
-            .state
-            .numbers()
-            .into_iter()
-            .try_for_each(|partition| self.partition(partition).fire_timers(&mut run));
+        let partitions: Vec<u32> = self.host.state.partitions.keys().copied().collect();
+        let fired =
+            partitions.into_iter().try_for_each(|partition| self.partition(partition).fire_timers(&mut run));
         self.partition(current);
         fired?;
         Ok(Outcome { log: LOG.take(), ..run.outcome })
@@ -276,24 +269,31 @@ impl<T: Transform> Harness<T> {
             topic: topic.to_owned(),
             partition: self.partition,
             base_offset,
-            base_timestamp: inputs.first().map_or(0, Input::timestamp_ms),
+            base_timestamp: inputs.first().map_or(0, |input| input.timestamp),
             ..Batch::default()
         };
-        let before = self.host.state.before_call();
+        let before = self.host.state.partition().clone();
         self.host.state.remove_timers(timers);
         let host = mem::take(&mut self.host);
-        let (made, host) = memory::with(host, || made(self.form, self.instance.as_mut(), &batch, inputs));
+        let (made, host) = memory::with(host, || match self.form {
+            Form::Packed => {
+                let (packed, rejected) =
+                    self.instance.batch(&batch, input::section(inputs, batch.base_timestamp))?;
+                Ok((decode::packed(&packed), rejected))
+            }
+            Form::Typed => self.instance.messages(&batch, input::messages(inputs, base_offset)),
+        });
         self.host = host;
-        match made {
-            Ok((outputs, rejected)) => {
-                run.add(inputs.len(), outputs, rejected);
-                Ok(())
-            }
-            Err(error) => {
-                self.host.state.undo_call(before);
-                Err(error)
-            }
+        // A failed call is rolled back.
+        let (outputs, rejected) = made.inspect_err(|_| *self.host.state.partition() = before)?;
+        run.outcome
+            .outputs
+            .extend(outputs.into_iter().map(|output| decode::emitted(output, inputs, run.inputs)));
+        for Rejected { index, reason } in rejected {
+            run.outcome.rejected.push(Rejection { input: run.inputs + index as usize, reason });
         }
+        run.inputs += inputs.len();
+        Ok(())
     }
 
     /// Returns how often the state was read and written.
@@ -309,37 +309,6 @@ struct Run {
     /// The number of records and timers so far.
     inputs: usize,
     outcome: Outcome,
-}
-
-impl Run {
-    fn add(&mut self, inputs: usize, outputs: Vec<Emitted>, rejected: Vec<Rejected>) {
-        let first = self.inputs;
-        let outputs = outputs.into_iter().map(|output| Emitted { input: first + output.input, ..output });
-        self.outcome.outputs.extend(outputs);
-        let rejected = rejected
-            .into_iter()
-            .map(|rejected| Rejection { input: first + rejected.index as usize, reason: rejected.reason });
-        self.outcome.rejected.extend(rejected);
-        self.inputs += inputs;
-    }
-}
-
-fn made(
-    form: Form,
-    instance: &mut dyn Instance,
-    batch: &Batch,
-    inputs: &[Input],
-) -> Result<(Vec<Emitted>, Vec<Rejected>)> {
-    Ok(match form {
-        Form::Packed => {
-            let (packed, rejected) = instance.batch(batch, input::section(inputs, batch.base_timestamp))?;
-            (decode::packed(&packed, inputs), rejected)
-        }
-        Form::Typed => {
-            let (outputs, rejected) = instance.messages(batch, input::messages(inputs, batch.base_offset))?;
-            (decode::typed(outputs, inputs), rejected)
-        }
-    })
 }
 
 pub(crate) fn log(level: Level, message: &str) {

@@ -60,6 +60,7 @@ mod settings;
 mod span;
 mod stored;
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -100,7 +101,8 @@ pub struct Windows<T> {
     drops_late: bool,
     entries: State<Stored<T>>,
     pages: Pages<T>,
-    settings: State<Settings>,
+    /// Each record reads the settings, so clones share their memory.
+    settings: State<Rc<Settings>>,
     timers: Timers,
     /// The number of the last call that has reviewed entries.
     reviewed_in: u64,
@@ -241,8 +243,8 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
             return Ok(());
         }
         let mut settings = settings.clone();
-        settings.edit().latest_end = end;
-        self.settings.put(SETTINGS, settings)
+        settings.latest_end = end;
+        self.settings.put(SETTINGS, Rc::new(settings))
     }
 }
 

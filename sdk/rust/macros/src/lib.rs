@@ -133,24 +133,36 @@ fn of_function(function: &ItemFn, export: &Ident) -> Result<Tokens, Error> {
                         &Config`, `NAME: &mut State<…>` and `timers: &mut Timers`";
         return Err(Error::new(signature.inputs.span(), expected));
     };
-    let Parameters { config, arguments, opened } = Parameters::of(further)?;
-    let (fields, types, names) = opened;
+    let mut config = None;
+    let mut arguments = Vec::new();
+    let mut fields = Vec::new();
+    let mut opened = Vec::new();
+    for (index, parameter) in further.iter().enumerate() {
+        if let Some((name, of_type)) = opened_parameter(parameter)? {
+            let field = format_ident!("parameter_{index}");
+            arguments.push(quote!(&mut self.#field));
+            fields.push(quote!(#field: #of_type));
+            opened.push(quote!(#field: <#of_type as ::millstream_sdk::state::Parameter>::open(#name)?));
+        } else if config.replace(config_type(parameter)?).is_some() {
+            return Err(Error::new(parameter.span(), "a transform has one configuration"));
+        } else {
+            arguments.push(quote!(&self.config));
+        }
+    }
+    let config = config.unwrap_or_else(|| quote!(::millstream_sdk::NoConfig));
     Ok(quote! {
         #function
 
         // A struct with braces shares no namespace with the function.
         #[doc(hidden)]
         #[allow(non_camel_case_types, dead_code, reason = "named after the function; used where it is exported")]
-        #visibility struct #name { config: #config, #(#fields: #types),* }
+        #visibility struct #name { config: #config, #(#fields),* }
 
         impl ::millstream_sdk::Transform for #name {
             type Config = #config;
 
             fn new(config: #config) -> ::millstream_sdk::Result<Self> {
-                ::core::result::Result::Ok(Self {
-                    config,
-                    #(#fields: <#types as ::millstream_sdk::state::Parameter>::open(#names)?),*
-                })
+                ::core::result::Result::Ok(Self { config, #(#opened),* })
             }
 
             fn record(
@@ -165,37 +177,6 @@ fn of_function(function: &ItemFn, export: &Ident) -> Result<Tokens, Error> {
         ::millstream_sdk::__publish_schema!(#config);
         ::millstream_sdk::#export!(#name);
     })
-}
-
-/// The parameters of a transform function behind the first two.
-struct Parameters {
-    config: Tokens,
-    /// The arguments of the call.
-    arguments: Vec<Tokens>,
-    /// The fields that hold stores and timers, with their types and the names of the parameters.
-    opened: (Vec<Ident>, Vec<Type>, Vec<String>),
-}
-
-impl Parameters {
-    fn of(parameters: &[&FnArg]) -> Result<Self, Error> {
-        let mut config = None;
-        let (mut arguments, mut opened) = (Vec::new(), (Vec::new(), Vec::new(), Vec::new()));
-        for (index, parameter) in parameters.iter().enumerate() {
-            if let Some((name, opened_type)) = opened_parameter(parameter)? {
-                let field = format_ident!("parameter_{index}");
-                arguments.push(quote!(&mut self.#field));
-                opened.0.push(field);
-                opened.1.push(opened_type);
-                opened.2.push(name);
-            } else if config.replace(config_type(parameter)?).is_some() {
-                return Err(Error::new(parameter.span(), "a transform has one configuration"));
-            } else {
-                arguments.push(quote!(&self.config));
-            }
-        }
-        let config = config.unwrap_or_else(|| quote!(::millstream_sdk::NoConfig));
-        Ok(Self { config, arguments, opened })
-    }
 }
 
 /// Returns the name and the type of a parameter that is taken as `&mut`.

@@ -41,11 +41,8 @@ pub(super) fn transform_with<O>(
     };
     match with_instance(|instance| call(instance, &batch)) {
         Ok((outputs, rejected)) => {
-            let rejected = rejected
-                .into_iter()
-                .map(|rejected| RejectedRecord { index: rejected.index, reason: rejected.reason })
-                .collect();
-            Ok((outputs, rejected))
+            let converted = |Rejected { index, reason }| RejectedRecord { index, reason };
+            Ok((outputs, rejected.into_iter().map(converted).collect()))
         }
         Err(Error::Retry(reason)) => Err(BatchError::Retry(reason)),
         Err(error) => Err(BatchError::Stop(error.reason().to_owned())),
@@ -59,19 +56,3 @@ fn position(position: WitPosition) -> Position {
         WitPosition::View => Position::View,
     }
 }
-
-/// The code that `#[transform]` expands to.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_batch_component {
-    ($transform:ident) => {
-        const _: () = {
-            type Component = $crate::guest::BatchGuest<$transform>;
-            $crate::guest::batch_bindings::export_batch_guest!(
-                Component with_types_in $crate::guest::batch_bindings
-            );
-        };
-    };
-}
-
-pub use __export_batch_component as export_batch;

@@ -27,22 +27,3 @@ pub fn json<C: DeserializeOwned, E: DeserializeOwned>(
     serde_json::to_string(&effects.map_err(|error| error.reason().to_owned())?)
         .map_err(|error| error.to_string())
 }
-
-/// The code that `#[compare]` expands to.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_comparison {
-    ($compare:ident) => {
-        const _: () = {
-            struct Component;
-            impl $crate::guest::comparison::Guest for Component {
-                fn compare(config: String, earlier: String) -> ::core::result::Result<String, String> {
-                    $crate::guest::comparison::json(&config, &earlier, $compare)
-                }
-            }
-            $crate::guest::comparison::export_compared_world!(
-                Component with_types_in $crate::guest::comparison::bindings
-            );
-        };
-    };
-}

@@ -18,22 +18,3 @@ pub fn json<C: DeserializeOwned>(
         crate::instance::config(config).and_then(describe).map_err(|error| error.reason().to_owned())?;
     serde_json::to_string(&description).map_err(|error| error.to_string())
 }
-
-/// The code that `#[describe]` expands to.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_description {
-    ($describe:ident) => {
-        const _: () = {
-            struct Component;
-            impl $crate::guest::description::Guest for Component {
-                fn describe(config: String) -> ::core::result::Result<String, String> {
-                    $crate::guest::description::json(&config, $describe)
-                }
-            }
-            $crate::guest::description::export_described_world!(
-                Component with_types_in $crate::guest::description::bindings
-            );
-        };
-    };
-}

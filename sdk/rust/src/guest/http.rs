@@ -44,19 +44,19 @@ impl Deadline {
 
 fn exchange(request: &Request) -> Result<Response> {
     let url = Url::parse(request.url())?;
-    let (timeout, body_bytes_max) = request.limits();
+    let Request { timeout, body_bytes_max, .. } = *request;
     // Errors must not show a user and a password.
     let host = url.authority.rsplit('@').next().unwrap_or_default();
     let at = format!("{} {host}", request.method());
     let deadline = Deadline::new(timeout);
-    let pending = send(request, &url, timeout, &deadline).map_err(|error| told(&at, error))?;
+    let pending = send(request, &url, &deadline).map_err(|error| told(&at, error))?;
     let response = head(&pending, &deadline).map_err(|error| told(&at, error))?;
     let headers = response.headers().entries();
     let status = response.status();
     let unread = |()| Error::stop(format!("{at}: the body was taken already"));
     let body = response.consume().map_err(unread)?;
     let body = read(&body, body_bytes_max, &deadline).map_err(|error| told(&at, error))?;
-    Ok(Response::read(status, headers, body))
+    Ok(Response { status, headers, body })
 }
 
 /// Adds the method and the host of the request to its error.
@@ -68,14 +68,9 @@ fn told(at: &str, error: Error) -> Error {
     }
 }
 
-fn send(
-    request: &Request,
-    url: &Url<'_>,
-    timeout: Option<Duration>,
-    deadline: &Deadline,
-) -> Result<FutureIncomingResponse> {
+fn send(request: &Request, url: &Url<'_>, deadline: &Deadline) -> Result<FutureIncomingResponse> {
     let body = request.sent_body();
-    let mut headers = request.headers().to_vec();
+    let mut headers = request.headers.clone();
     if !body.is_empty() {
         headers.push(("Content-Length".to_owned(), body.len().to_string().into_bytes()));
     }
@@ -92,7 +87,7 @@ fn send(
         [] => None,
         _ => Some(outgoing.body().map_err(invalid("body"))?),
     };
-    let options = timeout.map(|timeout| {
+    let options = request.timeout.map(|timeout| {
         let options = RequestOptions::new();
         // A host that can't set these limits has its own.
         let _ = options.set_connect_timeout(Some(nanos(timeout)));

@@ -5,9 +5,8 @@ use std::marker::PhantomData;
 use super::batch::transform_with;
 use super::init;
 use super::typed_bindings::exports::millstream::plugin::transform as wit;
-use crate::Transform;
 use crate::output::{TypedBody, TypedOutput};
-use crate::record::Message;
+use crate::{Message, Transform};
 
 /// Exports a transform from a component.
 pub struct TypedGuest<T>(PhantomData<T>);
@@ -28,26 +27,15 @@ impl<T: Transform> wit::Guest for TypedGuest<T> {
 }
 
 impl From<wit::Message> for Message {
-    fn from(message: wit::Message) -> Self {
-        Self {
-            offset: message.offset,
-            timestamp: message.timestamp,
-            key: message.key,
-            value: message.value,
-            headers: message.headers.into_iter().map(|header| (header.key, header.value)).collect(),
-        }
+    fn from(wit::Message { offset, timestamp, key, value, headers }: wit::Message) -> Self {
+        let headers = headers.into_iter().map(|header| (header.key, header.value)).collect();
+        Self { offset, timestamp, key, value, headers, ..Self::default() }
     }
 }
 
 impl From<TypedOutput> for wit::Output {
-    fn from(output: TypedOutput) -> Self {
-        Self {
-            index: output.index,
-            topic: output.topic,
-            partition: output.partition,
-            timestamp: output.timestamp,
-            body: output.body.map(wit::MessageBody::from),
-        }
+    fn from(TypedOutput { index, topic, partition, timestamp, body }: TypedOutput) -> Self {
+        Self { index, topic, partition, timestamp, body: body.map(wit::MessageBody::from) }
     }
 }
 
@@ -57,19 +45,3 @@ impl From<TypedBody> for wit::MessageBody {
         Self { key: body.key, value: body.value, headers }
     }
 }
-
-/// The code that `#[transform(typed)]` expands to.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __export_typed_component {
-    ($transform:ident) => {
-        const _: () = {
-            type Component = $crate::guest::TypedGuest<$transform>;
-            $crate::guest::typed_bindings::export_typed_guest!(
-                Component with_types_in $crate::guest::typed_bindings
-            );
-        };
-    };
-}
-
-pub use __export_typed_component as export_typed;

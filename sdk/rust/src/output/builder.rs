@@ -1,13 +1,13 @@
 //! An output that is being built.
 
 use std::borrow::Cow;
-use std::iter;
 
-use millstream_record::Header;
+use millstream_record::{Header, NewBody};
 use serde::Serialize;
 
-use super::{Body, Route, Sink, TypedOutput};
-use crate::{Error, Headers, Payload, Record, Result};
+use super::packed::{BODY, put_body};
+use super::{Route, Sink, TypedBody, TypedOutput};
+use crate::{Error, Payload, Record, Result};
 
 /// Kafka's limit on the name of a topic.
 const TOPIC_BYTES_MAX: usize = 249;
@@ -21,7 +21,6 @@ pub struct RecordBuilder<'o, 'r> {
     input: &'r Record<'r>,
     key: Field<'r>,
     value: Field<'r>,
-    headers: Headers<'r>,
     headers_cleared: bool,
     headers_added: Vec<(Cow<'r, str>, Option<Payload<'r>>)>,
     topic: Option<Cow<'r, str>>,
@@ -47,7 +46,6 @@ impl<'o, 'r> RecordBuilder<'o, 'r> {
             input,
             key: Field::Input,
             value: Field::Input,
-            headers: input.headers(),
             headers_cleared: false,
             headers_added: Vec::new(),
             topic: None,
@@ -105,10 +103,10 @@ impl<'o, 'r> RecordBuilder<'o, 'r> {
 
     /// Removes the headers with this key: those of the input, and those that were added before.
     pub fn remove_header(mut self, key: &str) -> Self {
-        if !self.headers_cleared && self.headers.clone().any(|header| header.key == key.as_bytes()) {
+        if !self.headers_cleared && self.input.headers().any(|header| header.key == key.as_bytes()) {
             let copy =
                 |header: Header<'r>| (String::from_utf8_lossy(header.key), header.value.map(Payload::from));
-            self.headers_added.splice(..0, self.headers.clone().map(copy));
+            self.headers_added.splice(..0, self.input.headers().map(copy));
             self.headers_cleared = true;
         }
         self.headers_added.retain(|(added, _)| added != key);
@@ -155,22 +153,22 @@ impl<'o, 'r> RecordBuilder<'o, 'r> {
         check(&route)?;
         if self.is_unchanged() {
             match self.sink {
-                Sink::Packed(packed) => packed.unchanged(&route),
-                Sink::Typed(outputs) => outputs.push(TypedOutput::unchanged(&route)),
+                Sink::Packed(packed) => _ = packed.head(&route, 0),
+                Sink::Typed(outputs) => outputs.push(TypedOutput::new(route, None)),
             }
             return Ok(());
         }
-        let body = Body {
-            key: self.key.bytes(self.input.key, self.scratch),
-            value: self.value.bytes(self.input.value, self.scratch),
-            headers: AllHeaders {
-                input: (!self.headers_cleared).then(|| self.headers.clone()),
-                added: self.headers_added.iter(),
-            },
-        };
+        let key = self.key.bytes(self.input.key, self.scratch);
+        let value = self.value.bytes(self.input.value, self.scratch);
+        let kept = self.input.headers().take(if self.headers_cleared { 0 } else { usize::MAX });
+        let added = self.headers_added.iter().map(|(key, value)| (key.as_bytes(), value.as_ref()));
+        let headers =
+            kept.chain(added.map(|(key, value)| Header { key, value: value.map(Payload::as_bytes) }));
         match self.sink {
-            Sink::Packed(packed) => packed.changed(&route, body),
-            Sink::Typed(outputs) => outputs.push(TypedOutput::changed(&route, body)),
+            Sink::Packed(packed) => put_body(packed.head(&route, BODY), NewBody::new(key, value, headers)),
+            Sink::Typed(outputs) => {
+                outputs.push(TypedOutput::new(route, Some(TypedBody::new(key, value, headers))))
+            }
         }
         Ok(())
     }
@@ -178,7 +176,7 @@ impl<'o, 'r> RecordBuilder<'o, 'r> {
     fn is_unchanged(&self) -> bool {
         matches!((&self.key, &self.value), (Field::Input, Field::Input))
             && self.headers_added.is_empty()
-            && (!self.headers_cleared || self.headers.len() == 0)
+            && (!self.headers_cleared || self.input.headers().len() == 0)
     }
 }
 
@@ -192,32 +190,6 @@ impl Field<'_> {
         }
     }
 }
-
-/// The input's headers, followed by the added ones.
-#[derive(Clone)]
-struct AllHeaders<'b, 'r> {
-    input: Option<Headers<'r>>,
-    added: std::slice::Iter<'b, (Cow<'r, str>, Option<Payload<'r>>)>,
-}
-
-impl<'b, 'r: 'b> Iterator for AllHeaders<'b, 'r> {
-    type Item = Header<'b>;
-
-    fn next(&mut self) -> Option<Header<'b>> {
-        self.input.as_mut().and_then(Iterator::next).or_else(|| {
-            let (key, value) = self.added.next()?;
-            Some(Header { key: key.as_bytes(), value: value.as_ref().map(Payload::as_bytes) })
-        })
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        let count = self.input.as_ref().map_or(0, ExactSizeIterator::len) + self.added.len();
-        (count, Some(count))
-    }
-}
-
-impl<'b, 'r: 'b> ExactSizeIterator for AllHeaders<'b, 'r> {}
-impl<'b, 'r: 'b> iter::FusedIterator for AllHeaders<'b, 'r> {}
 
 fn check(route: &Route<'_>) -> Result<()> {
     if let Some(topic) = route.topic {

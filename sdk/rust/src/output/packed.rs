@@ -1,9 +1,9 @@
 //! Outputs of the contract's fast form, packed as `wit/0.2/transform-batch.wit` defines.
 
-use millstream_record::Header;
 use millstream_record::varint::{put_varint, put_varlong, varint_bytes};
+use millstream_record::{Header, NewBody};
 
-use super::{Body, Route};
+use super::Route;
 
 pub(crate) const BODY: u8 = 0x01;
 pub(crate) const TOPIC: u8 = 0x02;
@@ -38,14 +38,9 @@ struct Run {
     count: i32,
 }
 
-/// Returns the length of a field as Kafka writes it: -1 means null.
-fn length_of(bytes: Option<&[u8]>) -> i32 {
-    bytes.map_or(-1, |bytes| length(bytes.len()))
-}
-
 /// Converts a length. It fits, because a guest has at most 4 GiB of address space, and the host limits outputs to far
 /// less than 2 GiB.
-fn length(bytes: usize) -> i32 {
+pub(crate) fn length(bytes: usize) -> i32 {
     i32::try_from(bytes).expect("an output is larger than 2 GiB")
 }
 
@@ -90,49 +85,12 @@ impl Packed {
         }
     }
 
-    pub(super) fn unchanged(&mut self, route: &Route<'_>) {
-        self.head(route, 0);
-    }
-
-    pub(super) fn changed<'b>(
-        &mut self,
-        route: &Route<'_>,
-        body: Body<'b, impl ExactSizeIterator<Item = Header<'b>> + Clone>,
-    ) {
-        self.head(route, BODY);
-        let headers_count = length(body.headers.len());
-        let header_bytes: usize = body.headers.clone().map(|header| header_bytes(&header)).sum();
-        let body_bytes =
-            field_bytes(body.key) + field_bytes(body.value) + varint_bytes(headers_count) + header_bytes;
-        let out = &mut self.bytes;
-        out.reserve(body_bytes + varint_bytes(i32::MAX));
-        put_varint(out, length(body_bytes));
-        put_field(out, body.key);
-        put_field(out, body.value);
-        put_varint(out, headers_count);
-        for header in body.headers {
-            put_field(out, Some(header.key));
-            put_field(out, header.value);
-        }
-    }
-
-    fn head(&mut self, route: &Route<'_>, body: u8) {
+    /// Begins an output. If `body` is `BODY`, the caller appends a body to the returned bytes.
+    pub(super) fn head(&mut self, route: &Route<'_>, body: u8) -> &mut Vec<u8> {
         self.end_run();
-        let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-        let flags = body
-            | flag(route.topic.is_some(), TOPIC)
-            | flag(route.partition.is_some(), PARTITION)
-            | flag(route.timestamp.is_some(), TIMESTAMP);
-        self.flags_and_index(flags, route.index.cast_signed());
-        if let Some(topic) = route.topic {
-            put_field(&mut self.bytes, Some(topic.as_bytes()));
-        }
-        if let Some(partition) = route.partition {
-            put_varint(&mut self.bytes, partition.cast_signed());
-        }
-        if let Some(timestamp) = route.timestamp {
-            put_varlong(&mut self.bytes, timestamp);
-        }
+        self.flags_and_index(body | route.flags(), route.index.cast_signed());
+        route.put(&mut self.bytes);
+        &mut self.bytes
     }
 
     #[inline]
@@ -158,16 +116,33 @@ impl Packed {
     }
 }
 
-fn field_bytes(bytes: Option<&[u8]>) -> usize {
-    varint_bytes(length_of(bytes)) + bytes.map_or(0, <[u8]>::len)
+impl Route<'_> {
+    #[inline]
+    pub(crate) fn flags(&self) -> u8 {
+        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+        flag(self.topic.is_some(), TOPIC)
+            | flag(self.partition.is_some(), PARTITION)
+            | flag(self.timestamp.is_some(), TIMESTAMP)
+    }
+
+    /// Appends the fields that the flags announce.
+    #[inline]
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        if let Some(topic) = self.topic {
+            put_varint(out, length(topic.len()));
+            out.extend_from_slice(topic.as_bytes());
+        }
+        if let Some(partition) = self.partition {
+            put_varint(out, partition.cast_signed());
+        }
+        if let Some(timestamp) = self.timestamp {
+            put_varlong(out, timestamp);
+        }
+    }
 }
 
-fn header_bytes(header: &Header<'_>) -> usize {
-    field_bytes(Some(header.key)) + field_bytes(header.value)
-}
-
-#[inline(always)]
-fn put_field(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    put_varint(out, length_of(bytes));
-    out.extend_from_slice(bytes.unwrap_or_default());
+pub(crate) fn put_body<'h>(out: &mut Vec<u8>, body: NewBody<'_, impl Iterator<Item = Header<'h>> + Clone>) {
+    out.reserve(body.bytes + varint_bytes(i32::MAX));
+    put_varint(out, length(body.bytes));
+    body.write(out);
 }

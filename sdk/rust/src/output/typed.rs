@@ -2,10 +2,10 @@
 
 use millstream_record::Header;
 
-use super::{Body, Route};
+use super::Route;
 
 /// One output.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TypedOutput {
     pub(crate) index: u32,
     pub(crate) topic: Option<String>,
@@ -24,6 +24,15 @@ pub(crate) struct TypedBody {
 }
 
 impl TypedBody {
+    pub(crate) fn new<'h>(
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Iterator<Item = Header<'h>>,
+    ) -> Self {
+        let owned = |Header { key, value }| (String::from_utf8_lossy(key).into_owned(), value.map(Vec::from));
+        Self { key: key.map(Vec::from), value: value.map(Vec::from), headers: headers.map(owned).collect() }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         let headers = self.headers.iter().map(|(_, value)| value);
         size_of::<Self>() + headers.chain([&self.key, &self.value]).flatten().map(Vec::len).sum::<usize>()
@@ -31,25 +40,8 @@ impl TypedBody {
 }
 
 impl TypedOutput {
-    pub(super) fn unchanged(route: &Route<'_>) -> Self {
-        Self {
-            index: route.index,
-            topic: route.topic.map(str::to_owned),
-            partition: route.partition,
-            timestamp: route.timestamp,
-            body: None,
-        }
-    }
-
-    pub(super) fn changed<'b>(route: &Route<'_>, body: Body<'b, impl Iterator<Item = Header<'b>>>) -> Self {
-        let headers = body
-            .headers
-            .map(|header| {
-                (String::from_utf8_lossy(header.key).into_owned(), header.value.map(<[u8]>::to_vec))
-            })
-            .collect();
-        let body =
-            TypedBody { key: body.key.map(<[u8]>::to_vec), value: body.value.map(<[u8]>::to_vec), headers };
-        Self { body: Some(body), ..Self::unchanged(route) }
+    pub(super) fn new(route: Route<'_>, body: Option<TypedBody>) -> Self {
+        let Route { index, topic, partition, timestamp } = route;
+        Self { index, topic: topic.map(str::to_owned), partition, timestamp, body }
     }
 }

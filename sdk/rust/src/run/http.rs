@@ -37,19 +37,19 @@ const BODY_BYTES_MAX: usize = 1024 * 1024;
 pub struct Request {
     method: String,
     url: String,
-    headers: Vec<(String, Vec<u8>)>,
-    body: Vec<u8>,
-    timeout: Option<Duration>,
+    pub(crate) headers: Vec<(String, Vec<u8>)>,
+    pub(crate) body: Vec<u8>,
+    pub(crate) timeout: Option<Duration>,
     /// `None` if the response's body is discarded.
-    body_bytes_max: Option<usize>,
+    pub(crate) body_bytes_max: Option<usize>,
 }
 
 /// A response, read to its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
-    status: u16,
-    headers: Vec<(String, Vec<u8>)>,
-    body: Vec<u8>,
+    pub(crate) status: u16,
+    pub(crate) headers: Vec<(String, Vec<u8>)>,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Request {
@@ -276,24 +276,6 @@ impl<'a> Url<'a> {
             return Err(Error::stop("a URL names a host"));
         }
         Ok(Self { is_https, authority, path_with_query })
-    }
-}
-
-#[cfg(target_family = "wasm")]
-impl Request {
-    pub(crate) fn headers(&self) -> &[(String, Vec<u8>)] {
-        &self.headers
-    }
-
-    pub(crate) fn limits(&self) -> (Option<Duration>, Option<usize>) {
-        (self.timeout, self.body_bytes_max)
-    }
-}
-
-#[cfg(target_family = "wasm")]
-impl Response {
-    pub(crate) fn read(status: u16, headers: Vec<(String, Vec<u8>)>, body: Vec<u8>) -> Self {
-        Self { status, headers, body }
     }
 }
 

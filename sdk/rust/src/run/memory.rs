@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub(crate) use files::File;
 pub use files::Files;
+pub(crate) use files::{File, file_size, open_file, read_open_file};
 
 use super::connector::Figure;
 use super::directory::DirectoryResult;
@@ -97,6 +97,12 @@ pub(crate) fn host<T>(call: impl FnOnce(&mut Host) -> Result<T>) -> Result<T> {
     HOST.with_borrow_mut(call)
 }
 
+/// Makes a change that can't fail.
+fn change(change: impl FnOnce(&mut Host)) -> Result<()> {
+    HOST.with_borrow_mut(change);
+    Ok(())
+}
+
 impl Host {
     fn write(&mut self) {
         self.written.append(&mut self.sent);
@@ -105,10 +111,7 @@ impl Host {
 
 /// Removes the messages of all other topics from the input.
 pub(crate) fn subscribe(topics: &[&str]) -> Result<()> {
-    host(|host| {
-        host.input.retain(|message| topics.contains(&message.topic.as_str()));
-        Ok(())
-    })
+    change(|host| host.input.retain(|message| topics.contains(&message.topic.as_str())))
 }
 
 pub(crate) fn poll(max_records: u32, _timeout: Duration) -> Result<Vec<Message>> {
@@ -158,17 +161,11 @@ pub(crate) fn reject(partition: &Partition, offset: i64, reason: &str) -> Result
 }
 
 pub(crate) fn send(message: Outgoing) -> Result<()> {
-    host(|host| {
-        host.sent.push(message);
-        Ok(())
-    })
+    change(|host| host.sent.push(message))
 }
 
 pub(crate) fn flush() -> Result<()> {
-    host(|host| {
-        host.write();
-        Ok(())
-    })
+    change(Host::write)
 }
 
 /// Does nothing in memory. A test that needs to seek runs the plugin on a node.
@@ -232,35 +229,14 @@ pub(crate) fn http(request: &Request) -> Result<Response> {
     answer
 }
 
-pub(crate) fn open_file(name: &str) -> Result<File> {
-    host(|host| host.files.open(name))
-}
-
-pub(crate) fn file_size(file: &File) -> Result<u64> {
-    Ok(file.size())
-}
-
-pub(crate) fn read_open_file(file: &File, offset: u64, max: u32) -> Result<Vec<u8>> {
-    Ok(file.read(offset, max))
-}
-
 pub(crate) fn counter(name: &str, by: u64) -> Result<()> {
-    host(|host| {
-        *host.counters.entry(name.to_owned()).or_default() += by;
-        Ok(())
-    })
+    change(|host| *host.counters.entry(name.to_owned()).or_default() += by)
 }
 
 pub(crate) fn gauge(name: &str, value: f64) -> Result<()> {
-    host(|host| {
-        host.gauges.insert(name.to_owned(), value);
-        Ok(())
-    })
+    change(|host| _ = host.gauges.insert(name.to_owned(), value))
 }
 
 pub(crate) fn histogram(name: &str, value: f64) -> Result<()> {
-    host(|host| {
-        host.histograms.entry(name.to_owned()).or_default().push(value);
-        Ok(())
-    })
+    change(|host| host.histograms.entry(name.to_owned()).or_default().push(value))
 }

@@ -21,7 +21,7 @@ pub(super) struct Cache<T> {
     last: usize,
     /// The entries that the record `changed_by` has changed, as they were before.
     before: Vec<(usize, Entry<T>)>,
-    changed_by: u64,
+    pub(super) changed_by: u64,
     /// The number of the first record whose values were not read ahead.
     pub(super) read_until: u64,
 }
@@ -127,10 +127,6 @@ impl<T> Cache<T> {
         for (slot, entry) in self.before.drain(..).rev() {
             self.entries[slot] = entry;
         }
-    }
-
-    pub(super) fn changed_by(&self) -> u64 {
-        self.changed_by
     }
 
     /// Returns the changed entries: their keys, and their values unless they are deleted.

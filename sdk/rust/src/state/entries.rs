@@ -23,14 +23,13 @@ pub struct Entries<'a, T> {
 }
 
 impl<'a, T: Value> Entries<'a, T> {
-    pub(super) fn new(
-        store: &'a Store<T>,
-        start: Vec<u8>,
-        end: Option<Vec<u8>>,
-        changes: BTreeMap<Vec<u8>, Option<T>>,
-    ) -> Self {
+    pub(super) fn new(store: &'a Store<T>, start: &[u8], end: Option<Vec<u8>>) -> Self {
+        let is_in_range = |key: &[u8]| key >= start && end.as_deref().is_none_or(|end| key < end);
+        let cache = store.cache.borrow();
+        let changes = cache.changes().filter(|(key, _)| is_in_range(key));
+        let changes = changes.map(|(key, value)| (key.to_vec(), value.cloned())).collect();
         let page = VecDeque::new();
-        Self { store, changes, page, page_entries: PAGE_ENTRIES_FIRST, next_start: Some(start), end }
+        Self { store, changes, page, page_entries: PAGE_ENTRIES_FIRST, next_start: Some(start.to_vec()), end }
     }
 
     fn read_page(&mut self) -> Result<()> {

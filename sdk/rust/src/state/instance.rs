@@ -5,8 +5,7 @@ use std::rc::Rc;
 
 use millstream_record::RecordIter;
 
-use crate::record::Message;
-use crate::{Error, Result};
+use crate::{Error, Message, Result};
 
 /// The bytes of cached values after which all changes are passed to the host, even if the batch has more records.
 const CACHED_BYTES_MAX: usize = 8 << 20;
@@ -19,7 +18,9 @@ thread_local! {
 /// A store or the timers of an instance. It collects changes during a call.
 pub(super) trait Part {
     /// Returns the name of the store, or `None` for timers.
-    fn store(&self) -> Option<&str>;
+    fn store(&self) -> Option<&str> {
+        None
+    }
 
     /// Passes the changes to the host, and clears the cache.
     fn write(&self) -> Result<()>;
@@ -47,7 +48,7 @@ pub(super) struct Call {
     /// Counts the records of all calls, so that changes of earlier records are told from those of the current one.
     record: Cell<u64>,
     /// Counts the calls.
-    number: Cell<u64>,
+    pub(super) number: Cell<u64>,
     cached_bytes: Cell<usize>,
 }
 
@@ -148,10 +149,6 @@ impl Call {
 
     pub(super) fn is_of_current_record(&self, record: u64) -> bool {
         self.record.get() == record
-    }
-
-    pub(super) fn number(&self) -> u64 {
-        self.number.get()
     }
 
     pub(super) fn is_cache_full(&self) -> bool {

@@ -15,39 +15,21 @@ pub trait Key {
     fn key_bytes(&self) -> Option<&[u8]>;
 }
 
-impl Key for [u8] {
-    fn key_bytes(&self) -> Option<&[u8]> {
-        Some(self)
-    }
+macro_rules! keys {
+    ($($type:ty),+) => {
+        $(impl Key for $type {
+            fn key_bytes(&self) -> Option<&[u8]> {
+                Some(self[..].as_ref())
+            }
+        })+
+    };
 }
+
+keys!([u8], Vec<u8>, str, String, Cow<'_, str>);
 
 impl<const N: usize> Key for [u8; N] {
     fn key_bytes(&self) -> Option<&[u8]> {
         Some(self)
-    }
-}
-
-impl Key for Vec<u8> {
-    fn key_bytes(&self) -> Option<&[u8]> {
-        Some(self)
-    }
-}
-
-impl Key for str {
-    fn key_bytes(&self) -> Option<&[u8]> {
-        Some(self.as_bytes())
-    }
-}
-
-impl Key for String {
-    fn key_bytes(&self) -> Option<&[u8]> {
-        Some(self.as_bytes())
-    }
-}
-
-impl Key for Cow<'_, str> {
-    fn key_bytes(&self) -> Option<&[u8]> {
-        Some(self.as_bytes())
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Store<T> {
     name: String,
     format: Format<T>,
     call: Rc<Call>,
-    cache: RefCell<Cache<T>>,
+    pub(super) cache: RefCell<Cache<T>>,
     /// The number of keys that may be read together, by the size of the values so far.
     keys_max: Cell<usize>,
 }
@@ -169,12 +169,12 @@ impl<T: Value> State<T> {
     /// ```
     pub fn scan(&self, prefix: impl Key) -> Result<Entries<'_, T>> {
         let start = required(&prefix)?;
-        Ok(self.store.entries(start, end_of_prefix(start)))
+        Ok(Entries::new(&self.store, start, end_of_prefix(start)))
     }
 
     /// Returns the entries with keys from `start` on and before `end`, in the order of their keys.
     pub fn range(&self, start: impl Key, end: impl Key) -> Result<Entries<'_, T>> {
-        Ok(self.store.entries(required(&start)?, Some(required(&end)?.to_vec())))
+        Ok(Entries::new(&self.store, required(&start)?, Some(required(&end)?.to_vec())))
     }
 }
 
@@ -222,12 +222,12 @@ impl<T: Value> State<T> {
 
     /// Returns the entries with keys from `start` on.
     pub(crate) fn entries_from(&self, start: &[u8]) -> Entries<'_, T> {
-        self.store.entries(start, None)
+        Entries::new(&self.store, start, None)
     }
 
     /// Returns a number that is another one in each call.
     pub(crate) fn call_number(&self) -> u64 {
-        self.store.call.number()
+        self.store.call.number.get()
     }
 
     /// True if the current record should read no more than it needs.
@@ -330,14 +330,6 @@ impl<T: Value> Store<T> {
         })
     }
 
-    fn entries(&self, start: &[u8], end: Option<Vec<u8>>) -> Entries<'_, T> {
-        let is_in_range = |key: &[u8]| key >= start && end.as_deref().is_none_or(|end| key < end);
-        let cache = self.cache.borrow();
-        let changes = cache.changes().filter(|(key, _)| is_in_range(key));
-        let changes = changes.map(|(key, value)| (key.to_vec(), value.cloned())).collect();
-        Entries::new(self, start.to_vec(), end, changes)
-    }
-
     pub(super) fn scan(&self, start: &[u8], end: Option<&[u8]>, at_most: u32) -> Result<Vec<host::Entry>> {
         self.call.record()?;
         host::scan(&self.name, start, end, at_most).map_err(|error| self.failed(error))
@@ -396,7 +388,7 @@ impl<T: Value> Part for Store<T> {
 
     fn undo(&self) {
         let mut cache = self.cache.borrow_mut();
-        if self.call.is_of_current_record(cache.changed_by()) {
+        if self.call.is_of_current_record(cache.changed_by) {
             cache.undo();
         }
     }

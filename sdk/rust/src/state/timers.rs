@@ -78,6 +78,7 @@ pub struct Timers {
     queue: Rc<Queue>,
 }
 
+#[derive(Default)]
 struct Queue {
     call: Rc<Call>,
     /// Timers to set (true) or to cancel, in the order of the calls.
@@ -91,13 +92,7 @@ struct Queue {
 impl Timers {
     /// Opens the timers, in [`Transform::new`](crate::Transform::new).
     pub fn open() -> Result<Self> {
-        let queue = Call::attach(|call| Queue {
-            call,
-            changes: RefCell::default(),
-            before: Cell::default(),
-            changed_by: Cell::default(),
-            event_time: Cell::default(),
-        })?;
+        let queue = Call::attach(|call| Queue { call, ..Queue::default() })?;
         Ok(Self { queue })
     }
 
@@ -119,14 +114,9 @@ impl Timers {
     /// back. Records can be far ahead of it.
     pub fn event_time(&self) -> Result<Option<i64>> {
         self.queue.call.record()?;
-        match self.queue.event_time.get() {
-            Some(time) => Ok(time),
-            None => {
-                let time = host::event_time()?;
-                self.queue.event_time.set(Some(time));
-                Ok(time)
-            }
-        }
+        let time = self.queue.event_time.get().map_or_else(host::event_time, Ok)?;
+        self.queue.event_time.set(Some(time));
+        Ok(time)
     }
 
     /// Returns the time of the node's clock, in milliseconds since the Unix epoch. In tests, it is the clock of the
@@ -151,10 +141,6 @@ impl Queue {
 }
 
 impl Part for Queue {
-    fn store(&self) -> Option<&str> {
-        None
-    }
-
     fn write(&self) -> Result<()> {
         let mut changes = self.changes.take();
         if changes.iter().any(|(_, is_set)| !is_set) {

@@ -7,7 +7,7 @@ use super::{Emitted, Input};
 use crate::output::packed::{BODY, PARTITION, RUN, TIMESTAMP, TOPIC};
 use crate::output::{TypedBody, TypedOutput};
 
-pub(super) fn packed(mut packed: &[u8], inputs: &[Input]) -> Vec<Emitted> {
+pub(super) fn packed(mut packed: &[u8]) -> Vec<TypedOutput> {
     let mut outputs = Vec::new();
     let mut last_index = -1;
     while let [flags, rest @ ..] = packed {
@@ -15,60 +15,28 @@ pub(super) fn packed(mut packed: &[u8], inputs: &[Input]) -> Vec<Emitted> {
         let first = last_index + varint(&mut packed);
         let count = if flags & RUN == 0 { 1 } else { varint(&mut packed) };
         assert!(count >= 1, "an empty run");
-        let topic = (flags & TOPIC != 0).then(|| text(field(&mut packed)));
+        let topic = (flags & TOPIC != 0).then(|| String::from_utf8_lossy(field(&mut packed)).into_owned());
         let partition = (flags & PARTITION != 0).then(|| varint(&mut packed).cast_unsigned());
         let timestamp =
             (flags & TIMESTAMP != 0).then(|| take_varlong(&mut packed).expect("a timestamp is a varlong"));
-        let body = (flags & BODY != 0)
-            .then(|| RecordBody::parse(field(&mut packed)).expect("a body is like a record's"));
+        let body = (flags & BODY != 0).then(|| {
+            let body = RecordBody::parse(field(&mut packed)).expect("a body is like a record's");
+            let (key, value, headers) = body.fields();
+            TypedBody::new(key, value, headers)
+        });
         for index in first..first + count {
-            let index = usize::try_from(index).expect("an index is not negative");
-            let mut output = Emitted { topic: topic.clone(), partition, ..unchanged(index, &inputs[index]) };
-            output.timestamp = timestamp.unwrap_or(output.timestamp);
-            if let Some(body) = body {
-                set_body(&mut output, body);
-            }
-            outputs.push(output);
+            let index = u32::try_from(index).expect("an index is not negative");
+            outputs.push(TypedOutput {
+                index,
+                topic: topic.clone(),
+                partition,
+                timestamp,
+                body: body.clone(),
+            });
         }
         last_index = first + count - 1;
     }
     outputs
-}
-
-pub(super) fn typed(outputs: Vec<TypedOutput>, inputs: &[Input]) -> Vec<Emitted> {
-    let emitted = |output: TypedOutput| {
-        let TypedOutput { index, topic, partition, timestamp, body } = output;
-        let mut emitted = unchanged(index as usize, &inputs[index as usize]);
-        emitted = Emitted { topic, partition, timestamp: timestamp.unwrap_or(emitted.timestamp), ..emitted };
-        match body {
-            Some(TypedBody { key, value, headers }) => {
-                Emitted { unchanged: false, key, value, headers, ..emitted }
-            }
-            None => emitted,
-        }
-    };
-    outputs.into_iter().map(emitted).collect()
-}
-
-fn unchanged(index: usize, input: &Input) -> Emitted {
-    Emitted {
-        input: index,
-        unchanged: true,
-        topic: None,
-        partition: None,
-        timestamp: input.timestamp,
-        key: input.key.clone(),
-        value: input.value.clone(),
-        headers: input.headers.clone(),
-    }
-}
-
-fn set_body(output: &mut Emitted, body: RecordBody<'_>) {
-    let (key, value, headers) = body.fields();
-    output.unchanged = false;
-    output.key = key.map(<[u8]>::to_vec);
-    output.value = value.map(<[u8]>::to_vec);
-    output.headers = headers.map(|header| (text(header.key), header.value.map(<[u8]>::to_vec))).collect();
 }
 
 fn varint(packed: &mut &[u8]) -> i32 {
@@ -82,6 +50,12 @@ fn field<'a>(packed: &mut &'a [u8]) -> &'a [u8] {
     field
 }
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
+/// Completes an output from its input. `first` is the number of inputs in earlier calls.
+pub(super) fn emitted(output: TypedOutput, inputs: &[Input], first: usize) -> Emitted {
+    let TypedOutput { index, topic, partition, timestamp, body } = output;
+    let Input { key, value, headers, timestamp: of_input } = inputs[index as usize].clone();
+    let unchanged = body.is_none();
+    let TypedBody { key, value, headers } = body.unwrap_or(TypedBody { key, value, headers });
+    let timestamp = timestamp.unwrap_or(of_input);
+    Emitted { input: first + index as usize, unchanged, topic, partition, timestamp, key, value, headers }
 }

@@ -1,8 +1,10 @@
 //! Records to test with.
 
+use millstream_record::NewBody;
 use millstream_record::varint::{put_varint, put_varlong};
 
-use crate::record::Message;
+use crate::output::packed::length;
+use crate::{Headers, Message};
 
 /// A record to test with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,10 +55,6 @@ impl Input {
         self.timestamp = timestamp;
         self
     }
-
-    pub(super) fn timestamp_ms(&self) -> i64 {
-        self.timestamp
-    }
 }
 
 impl From<&str> for Input {
@@ -78,14 +76,9 @@ pub(super) fn section(inputs: &[Input], base_timestamp: i64) -> Vec<u8> {
         let mut record = vec![0];
         put_varlong(&mut record, input.timestamp - base_timestamp);
         put_varint(&mut record, offset_delta);
-        put_nullable(&mut record, input.key.as_deref());
-        put_nullable(&mut record, input.value.as_deref());
-        put_length(&mut record, input.headers.len());
-        for (key, value) in &input.headers {
-            put_nullable(&mut record, Some(key.as_bytes()));
-            put_nullable(&mut record, value.as_deref());
-        }
-        put_length(&mut section, record.len());
+        NewBody::new(input.key.as_deref(), input.value.as_deref(), Headers::of(&input.headers))
+            .write(&mut record);
+        put_varint(&mut section, length(record.len()));
         section.extend(record);
     }
     section
@@ -93,26 +86,9 @@ pub(super) fn section(inputs: &[Input], base_timestamp: i64) -> Vec<u8> {
 
 /// Returns the records for the plain form.
 pub(super) fn messages(inputs: &[Input], base_offset: i64) -> Vec<Message> {
-    let message = |(offset, input): (i64, &Input)| Message {
-        offset,
-        timestamp: input.timestamp,
-        key: input.key.clone(),
-        value: input.value.clone(),
-        headers: input.headers.clone(),
+    let message = |(offset, input): (i64, &Input)| {
+        let Input { key, value, headers, timestamp } = input.clone();
+        Message { offset, timestamp, key, value, headers, ..Message::default() }
     };
     (base_offset..).zip(inputs).map(message).collect()
-}
-
-fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        Some(bytes) => {
-            put_length(out, bytes.len());
-            out.extend_from_slice(bytes);
-        }
-        None => put_varint(out, -1),
-    }
-}
-
-fn put_length(out: &mut Vec<u8>, length: usize) {
-    put_varint(out, i32::try_from(length).expect("a test's record is smaller than 2 GiB"));
 }

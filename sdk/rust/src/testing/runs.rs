@@ -186,35 +186,22 @@ impl RunTest {
     }
 
     fn done(self, run: impl FnOnce() -> Result<()>, writes_rest: bool) -> RunDone {
-        let (result, host) = memory::with(self.0, run);
-        let Host {
-            mut sent,
-            mut written,
-            committed,
-            rejected,
-            position,
-            counters,
-            gauges,
-            histograms,
-            waits,
-            status,
-            ..
-        } = host;
+        let (result, mut host) = memory::with(self.0, run);
         if writes_rest {
-            written.append(&mut sent);
+            host.written.append(&mut host.sent);
         }
         let result = if result == Err(Error::Stopping) { Ok(()) } else { result };
         RunDone {
             result,
-            written,
-            position,
-            counters,
-            gauges,
-            histograms,
-            waits,
-            status,
-            committed,
-            rejected,
+            written: host.written,
+            position: host.position,
+            counters: host.counters,
+            gauges: host.gauges,
+            histograms: host.histograms,
+            waits: host.waits,
+            status: host.status,
+            committed: host.committed,
+            rejected: host.rejected,
         }
     }
 }

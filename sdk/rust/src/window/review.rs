@@ -3,6 +3,8 @@
 //! After a change of the grace, each open window needs another timer. Windows of format 0 need entries of their own. A
 //! review does both, for a part of the store in each call.
 
+use std::rc::Rc;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -17,17 +19,17 @@ const ENTRIES_MAX: usize = 2000;
 
 impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
     /// Returns the settings of the partition. Afterwards, the windows of `key` have the present format.
-    pub(super) fn settings_for(&mut self, key: &[u8]) -> Result<Settings> {
+    pub(super) fn settings_for(&mut self, key: &[u8]) -> Result<Rc<Settings>> {
         let mut settings = match self.settings.get(SETTINGS)? {
             Some(settings) if settings.review_from.is_none() && settings.are(&self.span, self.grace_ms) => {
                 return Ok(settings);
             }
-            Some(settings) => settings,
+            Some(settings) => Rc::unwrap_or_clone(settings),
             None => Settings::new(self.span.clone(), self.grace_ms),
         };
         if !settings.are(&self.span, self.grace_ms) {
             let before = settings.present_from();
-            settings.edit().change(&self.span, self.grace_ms, self.timers.event_time()?);
+            settings.change(&self.span, self.grace_ms, self.timers.event_time()?);
             if let Some(from) = settings.present_from().filter(|from| Some(*from) != before) {
                 log::info(format!("the windows have changed: the first new one begins at {from}"));
             }
@@ -41,18 +43,19 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
                 self.review_part(key, &mut settings)?;
             }
         }
-        self.settings.put(SETTINGS, settings.clone())?;
+        let settings = Rc::new(settings);
+        self.settings.put(SETTINGS, Rc::clone(&settings))?;
         Ok(settings)
     }
 
     /// Reviews the next entries. If more are left, a timer of `key` that is due at once makes sure of another call.
     fn review_part(&mut self, key: &[u8], settings: &mut Settings) -> Result<()> {
-        let from = settings.edit().review_from.take().unwrap_or_default();
+        let from = settings.review_from.take().unwrap_or_default();
         let entries = self.entries.entries_from(&from).take(ENTRIES_MAX + 1);
         let keys: Vec<Vec<u8>> = entries.map(|entry| entry.map(|(key, _)| key)).collect::<Result<_>>()?;
         for (index, entry_key) in keys.into_iter().enumerate() {
             if index == ENTRIES_MAX || (index > 0 && self.entries.is_cache_full()) {
-                settings.edit().review_from = Some(entry_key);
+                settings.review_from = Some(entry_key);
                 return self.timers.set(Clock::Event, key, 0);
             }
             match self.entries.get(&entry_key)? {
@@ -73,7 +76,7 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
     fn convert(&mut self, key: &[u8], windows: Vec<Window<T>>, settings: &mut Settings) -> Result<()> {
         self.entries.delete(key)?;
         let latest_end = windows.iter().map(|window| window.end).fold(settings.latest_end, i64::max);
-        settings.edit().latest_end = latest_end;
+        settings.latest_end = latest_end;
         let Some(span) = settings.first_span().filter(|span| !span.is_session()) else {
             return self.adopt_sessions(key, windows, settings);
         };

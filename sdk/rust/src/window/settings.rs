@@ -1,20 +1,14 @@
 //! The settings with which the windows of a partition were made, and their changes.
 
-use std::ops::{Deref, Range};
-use std::rc::Rc;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 use super::span::{Span, TIME_MAX};
 use crate::Result;
-use crate::state::Value;
-
-/// Each record reads the settings, so clones share their memory.
-#[derive(Clone)]
-pub(super) struct Settings(Rc<Fields>);
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Fields {
+pub(super) struct Settings {
     /// The spans that the windows have had, in the order of their times. There is at least one.
     eras: Vec<Era>,
     pub(super) grace_ms: i64,
@@ -41,21 +35,9 @@ impl Settings {
     /// Returns the settings of a partition that has none. It may have windows of format 0, so a review begins.
     pub(super) fn new(span: Span, grace_ms: i64) -> Self {
         let eras = vec![Era { from: None, span }];
-        Self(Rc::new(Fields {
-            eras,
-            grace_ms,
-            closed_until: None,
-            latest_end: 0,
-            review_from: Some(Vec::new()),
-        }))
+        Self { eras, grace_ms, closed_until: None, latest_end: 0, review_from: Some(Vec::new()) }
     }
 
-    pub(super) fn edit(&mut self) -> &mut Fields {
-        Rc::make_mut(&mut self.0)
-    }
-}
-
-impl Fields {
     /// True if these are the present settings.
     pub(super) fn are(&self, span: &Span, grace_ms: i64) -> bool {
         self.grace_ms == grace_ms && self.eras.last().is_some_and(|era| era.span == *span)
@@ -148,23 +130,5 @@ impl Fields {
     fn eras_at(&self, time: i64) -> impl Iterator<Item = (&Span, Option<i64>, Option<i64>)> {
         let begun = self.eras.iter().enumerate().rev().filter(move |(_, era)| era.from <= Some(time));
         begun.map(|(index, era)| (&era.span, era.from, self.eras.get(index + 1).and_then(|next| next.from)))
-    }
-}
-
-impl Deref for Settings {
-    type Target = Fields;
-
-    fn deref(&self) -> &Fields {
-        &self.0
-    }
-}
-
-impl Value for Settings {
-    fn encode(&self) -> Result<Vec<u8>, String> {
-        Fields::encode(self)
-    }
-
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
-        Fields::decode(bytes).map(|fields| Self(Rc::new(fields)))
     }
 }

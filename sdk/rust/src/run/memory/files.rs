@@ -39,23 +39,21 @@ impl Files {
     fn file(&mut self, name: &str) -> &File {
         self.0.entry(name.to_owned()).or_default().get_or_insert_default()
     }
-
-    pub(crate) fn open(&self, name: &str) -> Result<File> {
-        let file =
-            self.0.get(name).ok_or_else(|| Error::stop(format!("the test grants no file {name:?}")))?;
-        file.clone().ok_or_else(|| Error::retry(format!("the file {name:?} is not there")))
-    }
 }
 
-impl File {
-    pub(crate) fn size(&self) -> u64 {
-        self.0.borrow().len() as u64
-    }
+pub(crate) fn open_file(name: &str) -> Result<File> {
+    let file = super::HOST.with_borrow(|host| host.files.0.get(name).cloned());
+    let file = file.ok_or_else(|| Error::stop(format!("the test grants no file {name:?}")))?;
+    file.ok_or_else(|| Error::retry(format!("the file {name:?} is not there")))
+}
 
-    pub(crate) fn read(&self, offset: u64, max: u32) -> Vec<u8> {
-        let bytes = self.0.borrow();
-        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
-        let end = start.saturating_add(max as usize).min(bytes.len());
-        bytes[start..end].to_vec()
-    }
+pub(crate) fn file_size(file: &File) -> Result<u64> {
+    Ok(file.0.borrow().len() as u64)
+}
+
+pub(crate) fn read_open_file(file: &File, offset: u64, max: u32) -> Result<Vec<u8>> {
+    let bytes = file.0.borrow();
+    let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+    let end = start.saturating_add(max as usize).min(bytes.len());
+    Ok(bytes[start..end].to_vec())
 }

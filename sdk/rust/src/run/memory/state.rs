@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::host;
+use super::{change, host};
 use crate::state::{Clock, KeyedTimer};
 use crate::{Error, Result};
 
@@ -31,7 +31,7 @@ pub(crate) struct Change {
 /// The state of all partitions.
 #[derive(Default)]
 pub(crate) struct Partitions {
-    partitions: BTreeMap<u32, Partition>,
+    pub(crate) partitions: BTreeMap<u32, Partition>,
     /// The tables of the stage, which all partitions share.
     tables: BTreeMap<String, BTreeMap<Vec<u8>, Stored>>,
     /// The partition whose records are processed.
@@ -47,7 +47,7 @@ pub(crate) struct Partitions {
 }
 
 #[derive(Clone, Default)]
-struct Partition {
+pub(crate) struct Partition {
     stores: BTreeMap<String, BTreeMap<Vec<u8>, Stored>>,
     timers: BTreeSet<KeyedTimer>,
     event_time: Option<i64>,
@@ -59,11 +59,8 @@ struct Stored {
     expires: Option<i64>,
 }
 
-/// The state of a partition before a call.
-pub(crate) struct Before(Partition);
-
 impl Partitions {
-    fn partition(&mut self) -> &mut Partition {
+    pub(crate) fn partition(&mut self) -> &mut Partition {
         self.partitions.entry(self.current).or_default()
     }
 
@@ -86,15 +83,6 @@ impl Partitions {
         alive.map(|(key, stored)| (key.as_slice(), stored.value.bytes.as_slice()))
     }
 
-    pub(crate) fn before_call(&mut self) -> Before {
-        Before(self.partition().clone())
-    }
-
-    /// Rolls back the changes of a failed call.
-    pub(crate) fn undo_call(&mut self, before: Before) {
-        *self.partition() = before.0;
-    }
-
     pub(crate) fn advance_event_time(&mut self, timestamps: impl Iterator<Item = i64>) {
         let partition = self.partition();
         partition.event_time = partition.event_time.into_iter().chain(timestamps).max();
@@ -114,11 +102,6 @@ impl Partitions {
         for timer in timers {
             self.partition().timers.remove(timer);
         }
-    }
-
-    /// Returns the partitions that have state or timers.
-    pub(crate) fn numbers(&self) -> Vec<u32> {
-        self.partitions.keys().copied().collect()
     }
 }
 
@@ -194,17 +177,11 @@ pub(crate) fn write(store: &str, changes: &[Change]) -> Result<()> {
 }
 
 pub(crate) fn set_timers(timers: Vec<KeyedTimer>) -> Result<()> {
-    host(|host| {
-        host.state.partition().timers.extend(timers);
-        Ok(())
-    })
+    change(|host| host.state.partition().timers.extend(timers))
 }
 
 pub(crate) fn cancel_timers(timers: Vec<KeyedTimer>) -> Result<()> {
-    host(|host| {
-        host.state.remove_timers(&timers);
-        Ok(())
-    })
+    change(|host| host.state.remove_timers(&timers))
 }
 
 pub(crate) fn event_time() -> Result<Option<i64>> {

@@ -1,61 +1,26 @@
 //! Packs messages for `producer.send-packed`.
 
-use millstream_record::varint::{put_varint, put_varlong};
+use millstream_record::NewBody;
 
 use super::Outgoing;
-
-const BODY: u8 = 0x01;
-const TOPIC: u8 = 0x02;
-const PARTITION: u8 = 0x04;
-const TIMESTAMP: u8 = 0x08;
+use crate::Headers;
+use crate::output::Route;
+use crate::output::packed::{BODY, put_body};
 
 impl Outgoing {
     /// Appends the message in the encoding of `producer.send-packed`.
     pub(crate) fn pack(&self, packed: &mut Vec<u8>) {
         let Self { topic, partition, timestamp, key, value, headers } = self;
-        // Growing both buffers step by step would take longer than the rest. Headers are rare.
-        let bytes = [key, value].map(|bytes| bytes.as_ref().map_or(0, Vec::len)).iter().sum::<usize>() + 64;
-        packed.reserve(bytes + topic.as_ref().map_or(0, String::len));
-        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        let flags = BODY
-            | flag(topic.is_some(), TOPIC)
-            | flag(partition.is_some(), PARTITION)
-            | flag(timestamp.is_some(), TIMESTAMP);
-        packed.push(flags);
-        if let Some(topic) = topic {
-            put_bytes(packed, Some(topic.as_bytes()));
-        }
-        if let Some(partition) = partition {
-            // No topic has a partition whose number is out of range.
-            put_varint(packed, i32::try_from(*partition).unwrap_or(i32::MAX));
-        }
-        if let Some(timestamp) = timestamp {
-            put_varlong(packed, *timestamp);
-        }
-        let mut body = Vec::with_capacity(bytes);
-        put_bytes(&mut body, key.as_deref());
-        put_bytes(&mut body, value.as_deref());
-        put_varint(&mut body, length(headers.len()));
-        for (key, value) in headers {
-            put_bytes(&mut body, Some(key.as_bytes()));
-            put_bytes(&mut body, value.as_deref());
-        }
-        put_bytes(packed, Some(&body));
+        // No topic has a partition whose number is out of range.
+        let partition = partition.map(|partition| partition.min(i32::MAX.cast_unsigned()));
+        let route = Route { index: 0, topic: topic.as_deref(), partition, timestamp: *timestamp };
+        let body = NewBody::new(key.as_deref(), value.as_deref(), Headers::of(headers));
+        // Growing the buffer step by step would take longer than the rest.
+        packed.reserve(body.bytes + route.topic.map_or(0, str::len) + 64);
+        packed.push(BODY | route.flags());
+        route.put(packed);
+        put_body(packed, body);
     }
-}
-
-fn put_bytes(packed: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        None => put_varint(packed, -1),
-        Some(bytes) => {
-            put_varint(packed, length(bytes.len()));
-            packed.extend_from_slice(bytes);
-        }
-    }
-}
-
-fn length(length: usize) -> i32 {
-    i32::try_from(length).expect("a plugin has less than 2 GiB of memory")
 }
 
 #[cfg(test)]
