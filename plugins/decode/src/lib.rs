@@ -12,7 +12,7 @@ mod key;
 mod reader;
 mod version;
 
-use millstream_formats::{Decoder, Format};
+use millstream_formats::{Counting, Decoder, Format, Resolution};
 use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
 use record_schemas::{Cache, Part};
@@ -46,7 +46,7 @@ struct Config {
 struct Decode {
     schemas: Schemas,
     key_types: KeyTypes,
-    plain_json: Decoder,
+    plain_json: Resolution,
     key_reader: Option<Reader>,
     value_reader: Option<Reader>,
     /// True if the configuration says that keys have schemas.
@@ -83,7 +83,7 @@ impl Transform for Decode {
         Ok(Self {
             schemas: Cache::new(reader::parse),
             key_types: KeyTypes::new(),
-            plain_json: Decoder::parse(Format::Json, "{}", &[])?,
+            plain_json: Decoder::parse(Format::Json, "{}", &[])?.into(),
             has_key_schemas: config.key.is_some()
                 || config.key_subject.is_some()
                 || config.key_version.is_some(),
@@ -130,7 +130,7 @@ impl Decode {
             return reader.decode(record, frame, &mut self.schemas, &mut self.value).map(|()| true);
         }
         self.value.clear();
-        match self.plain_json.decode(&[], value, &mut self.value) {
+        match self.plain_json.decode(&[], Counting::Unknown, value, &mut self.value) {
             Ok(()) => Ok(false),
             Err(error) => {
                 Err(format!("it has no schema id, neither in front nor in a header; {error}").into())

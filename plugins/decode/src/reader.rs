@@ -146,8 +146,8 @@ impl Prepared {
     fn decode(&self, frame: Frame<'_>, counting: Counting, json: &mut Vec<u8>) -> Result {
         json.clear();
         let parts = frame.split(self.resolution.format());
-        let decoded = parts
-            .and_then(|(message, payload)| self.resolution.decode_counted(&message, counting, payload, json));
+        let decoded =
+            parts.and_then(|(message, payload)| self.resolution.decode(&message, counting, payload, json));
         decoded.map_err(|error| format!("{error} ({})", self.named).into())
     }
 }

@@ -18,12 +18,15 @@ mod union;
 
 use std::sync::OnceLock;
 
-use crate::error::{SchemaError, ValueError};
+use crate::error::SchemaError;
 use crate::json::Document;
-use crate::mismatch::Mismatch;
-pub(crate) use decode::decode;
+#[cfg(not(target_family = "wasm"))]
+pub(crate) use compatibility::check as incompatibilities;
+pub(crate) use decode::{decode, validate};
+pub(crate) use encode::encode;
 pub(crate) use names::camel_case;
 use resolve::Typed;
+pub(crate) use resolve::resolve;
 pub(crate) use steps::Plan;
 use types::{Type, Types};
 
@@ -54,31 +57,11 @@ impl Schema {
         print::print(self.document().root(), Some(&self.types))
     }
 
-    pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<String> {
-        compatibility::check((&self.root, &self.types), (&writer.root, &writer.types))
-    }
-
-    pub(crate) fn decode(&self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        decode(self.plan(), payload, out)
-    }
-
-    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), ValueError> {
-        decode::validate(self.plan(), payload)
-    }
-
-    pub(crate) fn encode(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        encode::encode(&self.root, &self.types, json, out)
-    }
-
-    pub(crate) fn resolve(&self, writer: &Self, mismatch: Mismatch) -> Result<Plan, SchemaError> {
-        resolve::resolve(self.typed(), writer.typed(), mismatch)
-    }
-
-    fn plan(&self) -> &Plan {
+    pub(crate) fn plan(&self) -> &Plan {
         self.plan.get_or_init(|| resolve::as_written(self.typed()))
     }
 
-    fn typed(&self) -> Typed<'_> {
+    pub(crate) fn typed(&self) -> Typed<'_> {
         Typed { ty: &self.root, types: &self.types }
     }
 

@@ -2,7 +2,7 @@
 
 use num_bigint::{BigInt, Sign};
 
-use crate::error::ValueError;
+use crate::error::{Result, ValueError};
 use crate::json::{self, Json, Number};
 use crate::limits::DECIMAL_DIGITS_MAX;
 
@@ -14,7 +14,7 @@ pub(crate) struct Decimal<'a>(Number<'a>);
 
 impl<'a> Decimal<'a> {
     /// Reads a number, also from a string.
-    pub(crate) fn read(json: Json<'a>) -> Result<Self, ValueError> {
+    pub(crate) fn read(json: Json<'a>) -> Result<Self> {
         let number = match json {
             Json::Number(text) | Json::String(text) => Number::parse(text),
             _ => None,
@@ -28,7 +28,7 @@ impl<'a> Decimal<'a> {
     }
 
     /// Returns the shortest bytes of the number times ten to the power of `scale`.
-    pub(crate) fn unscaled(&self, scale: i32, precision: Option<u32>) -> Result<Vec<u8>, ValueError> {
+    pub(crate) fn unscaled(&self, scale: i32, precision: Option<u32>) -> Result<Vec<u8>> {
         let number = self.0.significant();
         if number.is_zero() {
             return Ok(vec![0]);
@@ -50,17 +50,12 @@ impl<'a> Decimal<'a> {
 }
 
 /// Writes a number from which [`Decimal`] reads the same unscaled integer and the same scale.
-pub(crate) fn write(unscaled: &[u8], scale: i32, out: &mut Vec<u8>) -> Result<(), ValueError> {
+pub(crate) fn write(unscaled: &[u8], scale: i32, out: &mut Vec<u8>) -> Result {
     write_within(unscaled, scale, None, out)
 }
 
 /// Does the same as [`write`], but refuses more digits than `precision`.
-pub(crate) fn write_within(
-    unscaled: &[u8],
-    scale: i32,
-    precision: Option<u32>,
-    out: &mut Vec<u8>,
-) -> Result<(), ValueError> {
+pub(crate) fn write_within(unscaled: &[u8], scale: i32, precision: Option<u32>, out: &mut Vec<u8>) -> Result {
     let unscaled = shortest(unscaled);
     let is_negative = unscaled.first().is_some_and(|&byte| byte >= 0x80);
     if is_negative {
@@ -97,7 +92,7 @@ pub(crate) fn write_within(
 }
 
 #[inline(always)]
-fn check_digits(digits: u64, scale: i32, precision: Option<u32>) -> Result<(), ValueError> {
+fn check_digits(digits: u64, scale: i32, precision: Option<u32>) -> Result {
     match precision {
         Some(precision) if digits > precision.into() => Err(ValueError::new(format!(
             "the number is too large for a decimal with precision {precision} and scale {scale}"
@@ -127,7 +122,7 @@ mod tests {
         String::from_utf8(out).unwrap()
     }
 
-    fn unscaled(text: &str, scale: i32, precision: Option<u32>) -> Result<Vec<u8>, ValueError> {
+    fn unscaled(text: &str, scale: i32, precision: Option<u32>) -> Result<Vec<u8>> {
         Decimal::read(Json::Number(text))?.unscaled(scale, precision)
     }
 

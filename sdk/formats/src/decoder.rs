@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::error::{SchemaError, ValueError};
+use crate::error::{Result, SchemaError};
 use crate::format::Format;
 use crate::mismatch::Mismatch;
 use crate::protobuf::Counting;
@@ -51,26 +51,6 @@ impl Decoder {
         }
     }
 
-    /// Does the same as [`Schema::decode`](crate::Schema::decode).
-    pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        self.decode_counted(message, Counting::Unknown, payload, out)
-    }
-
-    /// Does the same as [`decode`](Self::decode), for a writer that counts in this way.
-    pub fn decode_counted(
-        &self,
-        message: &[u32],
-        counting: Counting,
-        payload: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Result<(), ValueError> {
-        all_or_nothing(out, |out| match &self.0 {
-            Decoding::Avro(schema) => schema.decode(payload, out),
-            Decoding::Protobuf(schema) => schema.decode(message, counting, payload, out),
-            Decoding::Json => copy_json(payload, out),
-        })
-    }
-
     /// Prepares to read the records of `writer` with this schema as the reader.
     ///
     /// Avro finds fields by names and aliases, and Protobuf by numbers. A field that the reader lacks is left out, and
@@ -78,7 +58,7 @@ impl Decoder {
     pub fn resolve(&self, writer: &Self, mismatch: Mismatch) -> Result<Resolution, SchemaError> {
         Ok(Resolution(match (&self.0, &writer.0) {
             (Decoding::Avro(reader), Decoding::Avro(writer)) => {
-                Resolving::Avro(reader.resolve(writer, mismatch)?)
+                Resolving::Avro(avro::resolve(reader.typed(), writer.typed(), mismatch)?)
             }
             (Decoding::Protobuf(reader), Decoding::Protobuf(writer)) => Resolving::Protobuf(
                 protobuf::Resolution::new(Arc::clone(reader), Arc::clone(writer), mismatch),
@@ -114,23 +94,17 @@ impl Resolution {
         names.as_ref().map(|(written, read)| (written.as_str(), read.as_str()))
     }
 
-    /// Does the same as [`Schema::decode`](crate::Schema::decode). `message` is a path in the writer's schema.
-    pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
-        self.decode_counted(message, Counting::Unknown, payload, out)
-    }
-
-    /// Does the same as [`decode`](Self::decode), for a writer that counts in this way.
-    pub fn decode_counted(
-        &self,
-        message: &[u32],
-        counting: Counting,
-        payload: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Result<(), ValueError> {
+    /// Does the same as [`Schema::decode`](crate::Schema::decode). `message` is a path in the writer's schema, and
+    /// `counting` says how the writer counts.
+    pub fn decode(&self, message: &[u32], counting: Counting, payload: &[u8], out: &mut Vec<u8>) -> Result {
         all_or_nothing(out, |out| match &self.0 {
             Resolving::Avro(plan) => avro::decode(plan, payload, out),
             Resolving::Protobuf(resolution) => resolution.decode(message, counting, payload, out),
-            Resolving::AsWritten(decoder) => decoder.decode_counted(message, counting, payload, out),
+            Resolving::AsWritten(writer) => match &writer.0 {
+                Decoding::Avro(schema) => avro::decode(schema.plan(), payload, out),
+                Decoding::Protobuf(schema) => schema.decode(message, counting, payload, out),
+                Decoding::Json => copy_json(payload, out),
+            },
         })
     }
 }

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+pub(crate) type Result<T = (), E = ValueError> = std::result::Result<T, E>;
+
 /// A text is not a valid schema. The message names the place.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{message}")]

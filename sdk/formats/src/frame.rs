@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use crate::error::ValueError;
+use crate::error::{Result, ValueError};
 use crate::format::Format;
 use crate::limits::LEVELS_MAX;
 use crate::varint;
@@ -44,7 +44,7 @@ pub struct Frame<'a> {
 impl<'a> Frame<'a> {
     /// Reads the id of a key or a value. `header` is the value of the record's last schema header for this part.
     /// Returns `None` if there is neither a header nor a prefix, as for plain JSON.
-    pub fn read(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Result<Option<Self>, ValueError> {
+    pub fn read(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Result<Option<Self>> {
         let Some(header) = header else {
             return Ok(read_id(bytes).map(|(id, rest)| Self { id, rest, bare: None }));
         };
@@ -61,7 +61,7 @@ impl<'a> Frame<'a> {
     }
 
     /// Returns the path of the Protobuf message, which is empty for other formats, and the payload.
-    pub fn split(&self, format: Format) -> Result<(Cow<'static, [u32]>, &'a [u8]), ValueError> {
+    pub fn split(&self, format: Format) -> Result<(Cow<'static, [u32]>, &'a [u8])> {
         let mut rest = self.rest;
         let message = match format {
             Format::Protobuf if self.bare.is_some() && rest.is_empty() => Cow::Borrowed(&[0][..]),

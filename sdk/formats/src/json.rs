@@ -5,7 +5,7 @@ mod document;
 mod scalars;
 
 pub(crate) use append::{Text, append, append_front};
-pub(crate) use document::{Document, Items, Json, Members};
+pub(crate) use document::{Document, Items, Json, Members, Style};
 pub(crate) use millstream_value::Number;
 pub(crate) use scalars::{
     expected, read_base64, read_f32, read_f64, read_integer, write_base64, write_f32, write_f64,

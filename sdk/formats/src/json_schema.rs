@@ -15,7 +15,7 @@ mod strings;
 mod tests;
 mod validate;
 
-use crate::error::{SchemaError, ValueError};
+use crate::error::{Result, SchemaError};
 use crate::json::{Document, Json, without_bom};
 use graph::Graph;
 
@@ -64,7 +64,7 @@ impl Schema {
         compatibility::check(&self.graph, &writer.graph)
     }
 
-    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), ValueError> {
+    pub(crate) fn validate(&self, payload: &[u8]) -> Result {
         validate::validate(&self.graph, Document::read(payload)?.root(), payload.len())
     }
 }

@@ -21,7 +21,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::FileDescriptor;
 
-use crate::error::{SchemaError, ValueError, shortened};
+use crate::error::{Result, SchemaError, shortened};
 use crate::json::Document;
 use crate::limits::SCHEMA_BYTES_MAX;
 use compile::Compiled;
@@ -128,21 +128,15 @@ impl Schema {
         counting: Counting,
         payload: &[u8],
         out: &mut Vec<u8>,
-    ) -> Result<(), ValueError> {
+    ) -> Result {
         decode::decode(&self.layout, self.message(path, counting, payload)?, payload, out)
     }
 
-    pub(crate) fn encode(
-        &self,
-        path: &[u32],
-        counting: Counting,
-        json: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Result<(), ValueError> {
+    pub(crate) fn encode(&self, path: &[u32], counting: Counting, json: &[u8], out: &mut Vec<u8>) -> Result {
         encode::encode(&self.layout, self.message_at(path, counting)?, Document::read(json)?.root(), out)
     }
 
-    pub(crate) fn validate(&self, path: &[u32], payload: &[u8]) -> Result<(), ValueError> {
+    pub(crate) fn validate(&self, path: &[u32], payload: &[u8]) -> Result {
         match self.layout.fitting(path, Counting::Unknown, payload)? {
             Candidates::One(message) => decode::declares_all(&self.layout, message, payload).map(drop),
             // The payload is valid as either message.
@@ -150,11 +144,11 @@ impl Schema {
         }
     }
 
-    fn message_at(&self, path: &[u32], counting: Counting) -> Result<usize, ValueError> {
+    fn message_at(&self, path: &[u32], counting: Counting) -> Result<usize> {
         self.layout.only(self.layout.at(path, counting)?)
     }
 
-    fn message(&self, path: &[u32], counting: Counting, payload: &[u8]) -> Result<usize, ValueError> {
+    fn message(&self, path: &[u32], counting: Counting, payload: &[u8]) -> Result<usize> {
         self.layout.only(self.layout.fitting(path, counting, payload)?)
     }
 }

@@ -1,6 +1,6 @@
 //! A parsed schema of any format, and the conversion of its records.
 
-use crate::error::{SchemaError, ValueError};
+use crate::error::{Result, SchemaError};
 use crate::format::Format;
 use crate::limits::{SCHEMA_BYTES_MAX, SCHEMAS_BYTES_MAX};
 use crate::protobuf::Counting;
@@ -62,15 +62,6 @@ impl Schema {
         }
     }
 
-    /// Returns the full name of the Protobuf message at a path, unless the path can name two.
-    #[must_use]
-    pub fn message_name(&self, message: &[u32]) -> Option<String> {
-        match &self.0 {
-            Parsed::Protobuf(schema) => schema.message_name(message, None),
-            Parsed::Avro(_) | Parsed::Json(_) => None,
-        }
-    }
-
     /// Returns the full name of the Protobuf message as which a payload is decoded.
     #[must_use]
     pub fn decoded_message_name(&self, message: &[u32], payload: &[u8]) -> Option<String> {
@@ -81,16 +72,16 @@ impl Schema {
     }
 
     /// Converts a payload to JSON. A payload of JSON Schema only has to be JSON.
-    pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    pub fn decode(&self, message: &[u32], payload: &[u8], out: &mut Vec<u8>) -> Result {
         all_or_nothing(out, |out| match &self.0 {
-            Parsed::Avro(schema) => schema.decode(payload, out),
+            Parsed::Avro(schema) => avro::decode(schema.plan(), payload, out),
             Parsed::Protobuf(schema) => schema.decode(message, Counting::Unknown, payload, out),
             Parsed::Json(_) => copy_json(payload, out),
         })
     }
 
     /// Converts JSON to a payload, without its prefix. It refuses a value that it would have to round or to drop.
-    pub fn encode(&self, message: &[u32], json: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    pub fn encode(&self, message: &[u32], json: &[u8], out: &mut Vec<u8>) -> Result {
         self.encode_counted(message, Counting::Unknown, json, out)
     }
 
@@ -101,19 +92,19 @@ impl Schema {
         counting: Counting,
         json: &[u8],
         out: &mut Vec<u8>,
-    ) -> Result<(), ValueError> {
+    ) -> Result {
         let json = json::without_bom(json);
         all_or_nothing(out, |out| match &self.0 {
-            Parsed::Avro(schema) => schema.encode(json, out),
+            Parsed::Avro(schema) => avro::encode(schema.typed(), json, out),
             Parsed::Protobuf(schema) => schema.encode(message, counting, json, out),
             Parsed::Json(schema) => schema.validate(json).map(|()| out.extend_from_slice(json)),
         })
     }
 
     /// Checks that a payload matches the schema.
-    pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), ValueError> {
+    pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result {
         match &self.0 {
-            Parsed::Avro(schema) => schema.validate(payload),
+            Parsed::Avro(schema) => avro::validate(schema.plan(), payload),
             Parsed::Protobuf(schema) => schema.validate(message, payload),
             Parsed::Json(schema) => schema.validate(json::without_bom(payload)),
         }
@@ -171,7 +162,9 @@ impl Schema {
     #[must_use]
     pub fn incompatibilities(&self, writer: &Self) -> Vec<String> {
         let mut reasons = match (&self.0, &writer.0) {
-            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => {
+                avro::incompatibilities(reader.typed(), writer.typed())
+            }
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.incompatibilities(writer),
             (Parsed::Json(reader), Parsed::Json(writer)) => reader.incompatibilities(writer),
             _ => vec![format!("the reader is {}, but the writer is {}", self.format(), writer.format())],
@@ -199,17 +192,14 @@ pub(crate) fn checked<'t>(text: &'t str, references: &[(String, String)]) -> Res
     Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
-pub(crate) fn copy_json(payload: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+pub(crate) fn copy_json(payload: &[u8], out: &mut Vec<u8>) -> Result {
     let payload = json::without_bom(payload);
     json::Document::read(payload)?;
     out.extend_from_slice(payload);
     Ok(())
 }
 
-pub(crate) fn all_or_nothing(
-    out: &mut Vec<u8>,
-    write: impl FnOnce(&mut Vec<u8>) -> Result<(), ValueError>,
-) -> Result<(), ValueError> {
+pub(crate) fn all_or_nothing(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result) -> Result {
     let start = out.len();
     write(out).inspect_err(|_| out.truncate(start))
 }

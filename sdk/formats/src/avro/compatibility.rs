@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::logical::Binary;
 use super::names;
+use super::resolve::Typed;
 use super::types::{Enum, Named, Record, Shape, Type, Types, Union};
 use crate::error::shortened;
 use crate::limits::INCOMPATIBILITIES_MAX;
@@ -26,10 +27,10 @@ struct Check<'s> {
     steps: usize,
 }
 
-pub(super) fn check(reader: (&Type, &Types), writer: (&Type, &Types)) -> Vec<String> {
+pub(crate) fn check(reader: Typed<'_>, writer: Typed<'_>) -> Vec<String> {
     let (seen, queue, reasons) = Default::default();
-    let mut check = Check { readers: reader.1, writers: writer.1, seen, queue, reasons, steps: 0 };
-    check.compare(reader.0, writer.0, "");
+    let mut check = Check { readers: reader.types, writers: writer.types, seen, queue, reasons, steps: 0 };
+    check.compare(reader.ty, writer.ty, "");
     while let Some((reader, writer, path)) = check.queue.pop_front().filter(|_| !check.is_exhausted()) {
         check.compare_named(reader, writer, &path);
     }

@@ -4,12 +4,10 @@
 
 use super::logical::{self, Binary};
 use super::steps::{Member, Members, Plan, Step, Wrapper};
-use crate::error::ValueError;
+use crate::error::{Result, ValueError};
 use crate::json::{self, Json};
 use crate::limits::{LEVELS_MAX, output_bytes_max};
 use crate::{decimal, varint};
-
-type Decoded<T = ()> = Result<T, ValueError>;
 
 struct Decoder<'d> {
     plan: &'d Plan,
@@ -22,19 +20,19 @@ struct Decoder<'d> {
     is_strict: bool,
 }
 
-pub(crate) fn decode(plan: &Plan, payload: &[u8], out: &mut Vec<u8>) -> Decoded {
+pub(crate) fn decode(plan: &Plan, payload: &[u8], out: &mut Vec<u8>) -> Result {
     let end = out.len().saturating_add(output_bytes_max(payload.len()));
     Decoder { plan, input: payload, out, end, is_strict: false }.payload()
 }
 
 /// Accepts only a payload that can be decoded, and encoded again.
-pub(super) fn validate(plan: &Plan, payload: &[u8]) -> Decoded {
+pub(crate) fn validate(plan: &Plan, payload: &[u8]) -> Result {
     let (out, end) = (&mut Vec::with_capacity(2 * payload.len() + 256), output_bytes_max(payload.len()));
     Decoder { plan, input: payload, out, end, is_strict: true }.payload()
 }
 
 impl<'d> Decoder<'d> {
-    fn payload(mut self) -> Decoded {
+    fn payload(mut self) -> Result {
         self.value(&self.plan.root, 0)?;
         match self.input.len() {
             0 => Ok(()),
@@ -45,13 +43,13 @@ impl<'d> Decoder<'d> {
     }
 
     /// `depth` counts the objects and arrays around the value.
-    fn value(&mut self, step: &'d Step, depth: usize) -> Decoded {
+    fn value(&mut self, step: &'d Step, depth: usize) -> Result {
         self.inlined_value(step, depth)
     }
 
     /// Converts the usual types without a call, which checks the stack and the time limit in a plugin.
     #[inline(always)]
-    fn inlined_value(&mut self, mut step: &'d Step, depth: usize) -> Decoded {
+    fn inlined_value(&mut self, mut step: &'d Step, depth: usize) -> Result {
         if let Step::Union(branches) = step {
             step = self.one_of(branches, "branch of the union")?;
         }
@@ -85,7 +83,7 @@ impl<'d> Decoder<'d> {
     }
 
     #[inline(never)]
-    fn rare_value(&mut self, step: &'d Step, depth: usize) -> Decoded {
+    fn rare_value(&mut self, step: &'d Step, depth: usize) -> Result {
         match step {
             // All digits stay, also those that a float would round.
             Step::WholeAsFraction => {
@@ -131,14 +129,14 @@ impl<'d> Decoder<'d> {
     }
 
     #[inline(never)]
-    fn items(&mut self, step: &'d Step, depth: usize) -> Decoded {
+    fn items(&mut self, step: &'d Step, depth: usize) -> Result {
         self.blocks(*b"[]", depth, |this, index, depth| {
             this.inlined_value(step, depth).map_err(|error| error.in_item(index))
         })
     }
 
     #[inline(never)]
-    fn record(&mut self, record: &'d Members, depth: usize) -> Decoded {
+    fn record(&mut self, record: &'d Members, depth: usize) -> Result {
         if record.is_empty {
             self.out.push(b'{');
         }
@@ -155,14 +153,14 @@ impl<'d> Decoder<'d> {
     }
 
     #[inline(always)]
-    fn member(&mut self, member: &'d Member, depth: usize) -> Decoded {
+    fn member(&mut self, member: &'d Member, depth: usize) -> Result {
         member.prefix.write(self.out);
         self.inlined_value(&member.step, depth).map_err(|error| error.in_field(&member.name))?;
         self.check_room(0)
     }
 
     #[inline(never)]
-    fn reordered(&mut self, members: &'d [Member], order: &[usize], depth: usize) -> Decoded {
+    fn reordered(&mut self, members: &'d [Member], order: &[usize], depth: usize) -> Result {
         let (start, mut ends) = (self.out.len(), Vec::with_capacity(members.len() + 1));
         ends.push(0);
         for member in members {
@@ -175,7 +173,7 @@ impl<'d> Decoder<'d> {
         Ok(())
     }
 
-    fn wrapped(&mut self, wrapper: &'d Wrapper, depth: usize) -> Decoded {
+    fn wrapped(&mut self, wrapper: &'d Wrapper, depth: usize) -> Result {
         if let Some(only_strings) = wrapper.only_strings {
             let (input, start) = (self.input, self.out.len());
             self.value(&wrapper.step, depth)?;
@@ -196,8 +194,8 @@ impl<'d> Decoder<'d> {
         &mut self,
         brackets: [u8; 2],
         depth: usize,
-        item: impl Fn(&mut Self, usize, usize) -> Decoded,
-    ) -> Decoded {
+        item: impl Fn(&mut Self, usize, usize) -> Result,
+    ) -> Result {
         let (depth, mut index) = (deeper(depth)?, 0);
         self.out.push(brackets[0]);
         loop {
@@ -229,7 +227,7 @@ impl<'d> Decoder<'d> {
         Ok(())
     }
 
-    fn binary(&mut self, binary: Binary, bytes: &'d [u8]) -> Decoded {
+    fn binary(&mut self, binary: Binary, bytes: &'d [u8]) -> Result {
         match binary {
             Binary::Plain => json::write_base64(bytes, self.out),
             Binary::Uuid => logical::write_uuid(bytes, self.out),
@@ -250,7 +248,7 @@ impl<'d> Decoder<'d> {
     }
 
     #[inline(always)]
-    fn check_room(&self, more: u64) -> Decoded {
+    fn check_room(&self, more: u64) -> Result {
         match self.out.len() as u64 + more <= self.end as u64 {
             true => Ok(()),
             false => Err(ValueError::new("the record is too large as JSON: write fewer items in one record")),
@@ -258,26 +256,26 @@ impl<'d> Decoder<'d> {
     }
 
     #[inline(always)]
-    fn long(&mut self) -> Decoded<i64> {
+    fn long(&mut self) -> Result<i64> {
         varint::read(&mut self.input)
             .ok_or_else(|| ValueError::new("the record ends too early, or has a number of more than 64 bits"))
     }
 
     #[inline(always)]
-    fn int(&mut self) -> Decoded<i32> {
+    fn int(&mut self) -> Result<i32> {
         let number = self.long()?;
         i32::try_from(number).map_err(|_| ValueError::new(format!("{number} is out of the range of an int")))
     }
 
     #[inline(always)]
-    fn one_of<'t, T>(&mut self, all: &'t [T], name: &str) -> Decoded<&'t T> {
+    fn one_of<'t, T>(&mut self, all: &'t [T], name: &str) -> Result<&'t T> {
         let index = self.long()?;
         let found = usize::try_from(index).ok().and_then(|index| all.get(index));
         found.ok_or_else(|| ValueError::new(format!("no {name} has the index {index}")))
     }
 
     #[inline(always)]
-    fn length(&mut self) -> Decoded<usize> {
+    fn length(&mut self) -> Result<usize> {
         let (length, left) = (self.long()?, self.input.len());
         let fitting = usize::try_from(length).ok().filter(|&length| length <= left);
         fitting.ok_or_else(|| {
@@ -286,29 +284,29 @@ impl<'d> Decoder<'d> {
     }
 
     #[inline(always)]
-    fn take(&mut self, count: usize) -> Decoded<&'d [u8]> {
+    fn take(&mut self, count: usize) -> Result<&'d [u8]> {
         self.input.split_off(..count).ok_or_else(|| ValueError::new("the record ends too early"))
     }
 
     #[inline(always)]
-    fn array<const N: usize>(&mut self) -> Decoded<[u8; N]> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         Ok(self.take(N)?.try_into().expect("the length is N"))
     }
 
     #[inline(always)]
-    fn bytes(&mut self) -> Decoded<&'d [u8]> {
+    fn bytes(&mut self) -> Result<&'d [u8]> {
         let length = self.length()?;
         self.take(length)
     }
 
     #[inline(always)]
-    fn string(&mut self) -> Decoded<&'d str> {
+    fn string(&mut self) -> Result<&'d str> {
         std::str::from_utf8(self.bytes()?).map_err(|_| ValueError::new("the string is not UTF-8"))
     }
 }
 
 #[inline(always)]
-fn deeper(depth: usize) -> Decoded<usize> {
+fn deeper(depth: usize) -> Result<usize> {
     match depth < LEVELS_MAX {
         true => Ok(depth + 1),
         false => Err(ValueError::new(format!("the record is nested more than {LEVELS_MAX} levels deep"))),

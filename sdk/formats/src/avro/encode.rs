@@ -4,17 +4,16 @@ use std::collections::BTreeMap;
 
 use super::logical::{self, Binary, Whole};
 use super::names;
+use super::resolve::Typed;
 use super::types::{Enum, Field, Record, Shape, Type, Types, Union, kind};
 use crate::decimal::Decimal;
-use crate::error::{SchemaError, ValueError, shortened};
+use crate::error::{Result, SchemaError, ValueError, shortened};
 use crate::json::{self, Document, Json, Members};
 use crate::limits::{LEVELS_MAX, SCHEMA_BYTES_MAX, output_bytes_max};
 use crate::varint;
 
 /// The default of each field by the places of its record and of itself, and true unless a reference defines it.
 pub(super) type Defaults<'a> = BTreeMap<(usize, usize), (Json<'a>, bool)>;
-
-type Encoded = Result<(), ValueError>;
 
 /// The work of a branch that does not fit, which makes an error message.
 const MISS_WORK: usize = 32;
@@ -28,9 +27,9 @@ struct Encoder<'e> {
     fuel: usize,
 }
 
-pub(super) fn encode(root: &Type, types: &Types, json: &[u8], out: &mut Vec<u8>) -> Encoded {
+pub(crate) fn encode(Typed { ty, types }: Typed<'_>, json: &[u8], out: &mut Vec<u8>) -> Result {
     let document = Document::read(json)?;
-    Encoder { types, out, defaults: None, fuel: output_bytes_max(json.len()) }.value(root, document.root(), 0)
+    Encoder { types, out, defaults: None, fuel: output_bytes_max(json.len()) }.value(ty, document.root(), 0)
 }
 
 /// Gives each field the bytes of its default. Returns the error of the first default that does not fit.
@@ -71,7 +70,7 @@ pub(super) fn prepare_defaults(
 
 impl Encoder<'_> {
     /// `depth` counts the records, arrays and maps around the value. Only defaults can be deeper than their JSON.
-    fn value(&mut self, ty: &Type, json: Json<'_>, depth: usize) -> Encoded {
+    fn value(&mut self, ty: &Type, json: Json<'_>, depth: usize) -> Result {
         self.spend(match json {
             Json::Number(text) | Json::String(text) => 1 + text.len() / 4,
             _ => 1,
@@ -117,7 +116,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn named(&mut self, place: usize, json: Json<'_>, depth: usize) -> Encoded {
+    fn named(&mut self, place: usize, json: Json<'_>, depth: usize) -> Result {
         match (&self.types.named[place].shape, json) {
             (Shape::Record(record), Json::Object(members)) => {
                 self.record(record, place, members, depth + 1)?
@@ -143,8 +142,8 @@ impl Encoder<'_> {
     fn block<T>(
         &mut self,
         items: impl ExactSizeIterator<Item = T>,
-        write: impl Fn(&mut Self, T) -> Encoded,
-    ) -> Encoded {
+        write: impl Fn(&mut Self, T) -> Result,
+    ) -> Result {
         if items.len() > 0 {
             varint::write(items.len() as i64, self.out);
         }
@@ -155,7 +154,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn record(&mut self, record: &Record, place: usize, mut members: Members<'_>, depth: usize) -> Encoded {
+    fn record(&mut self, record: &Record, place: usize, mut members: Members<'_>, depth: usize) -> Result {
         // Members in the order of the schema need no look-up.
         let mut done = 0;
         for field in &record.fields {
@@ -187,7 +186,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn missing(&mut self, field: &Field, depth: usize) -> Encoded {
+    fn missing(&mut self, field: &Field, depth: usize) -> Result {
         if let Some(bytes) = &field.default {
             self.spend(bytes.len())?;
             self.out.extend_from_slice(bytes);
@@ -201,7 +200,7 @@ impl Encoder<'_> {
     }
 
     /// Tries the union's own form first, then the other form, and then other spellings such as a number in a string.
-    fn union(&mut self, union: &Union, json: Json<'_>, depth: usize) -> Encoded {
+    fn union(&mut self, union: &Union, json: Json<'_>, depth: usize) -> Result {
         let kind = kind_of(json);
         let is_default = self.defaults.is_some();
         let wrapped = match json {
@@ -245,7 +244,7 @@ impl Encoder<'_> {
     }
 
     /// Returns the bytes of a value. A decimal is as long as `size`, if that is given.
-    fn binary(&mut self, binary: Binary, json: Json<'_>, size: Option<usize>) -> Result<Vec<u8>, ValueError> {
+    fn binary(&mut self, binary: Binary, json: Json<'_>, size: Option<usize>) -> Result<Vec<u8>> {
         let text = || json.as_str().ok_or_else(|| json::expected("bytes in a string", json));
         match binary {
             _ if self.defaults.is_some() => {
@@ -273,7 +272,7 @@ impl Encoder<'_> {
     }
 
     /// Returns the unscaled bytes and the scale. Without a precision and a scale, the number keeps its own.
-    fn decimal(&mut self, json: Json<'_>, of_type: Option<(u32, i32)>) -> Result<(Vec<u8>, i32), ValueError> {
+    fn decimal(&mut self, json: Json<'_>, of_type: Option<(u32, i32)>) -> Result<(Vec<u8>, i32)> {
         let decimal = Decimal::read(json)?;
         let (precision, scale) =
             of_type.map_or((None, decimal.scale()), |(digits, scale)| (Some(digits), scale));
@@ -283,7 +282,7 @@ impl Encoder<'_> {
     }
 
     #[inline]
-    fn spend(&mut self, work: usize) -> Encoded {
+    fn spend(&mut self, work: usize) -> Result {
         self.fuel = self.fuel.saturating_sub(work);
         match self.fuel {
             0 => Err(ValueError::new(
@@ -315,7 +314,7 @@ fn kind_of(json: Json<'_>) -> u8 {
     }
 }
 
-fn symbol(enumeration: &Enum, json: Json<'_>) -> Result<usize, ValueError> {
+fn symbol(enumeration: &Enum, json: Json<'_>) -> Result<usize> {
     json.as_str().and_then(|symbol| enumeration.places.get(symbol).copied()).ok_or_else(|| {
         let wanted = format!("one of {}", names::listed(enumeration.symbols.iter().map(String::as_str)));
         match json {

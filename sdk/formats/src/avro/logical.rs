@@ -1,6 +1,6 @@
 //! Logical types, and their text in JSON. One that is unknown or invalid is ignored, as the specification says.
 
-use crate::error::ValueError;
+use crate::error::{Result, ValueError};
 use crate::json::{self, Json, Members, Number};
 use crate::time;
 
@@ -143,7 +143,7 @@ impl Whole {
     }
 
     /// Reads the text, or the number itself. `name` is "an int" or "a long".
-    pub(super) fn read<T: TryFrom<i128>>(self, json: Json<'_>, name: &str) -> Result<T, ValueError> {
+    pub(super) fn read<T: TryFrom<i128>>(self, json: Json<'_>, name: &str) -> Result<T> {
         let text = match json {
             _ if self == Self::Plain => return json::read_integer(json, name),
             Json::String(text) if Number::parse(text).is_none() => text,
@@ -186,7 +186,7 @@ impl Whole {
     }
 }
 
-fn units(seconds: i64, nanos: u32, digits: u32) -> Result<i128, ValueError> {
+fn units(seconds: i64, nanos: u32, digits: u32) -> Result<i128> {
     let unit = 10_u32.pow(9 - digits);
     if !nanos.is_multiple_of(unit) {
         return Err(ValueError::new(format!("the type keeps only {digits} digits after the seconds")));
@@ -231,7 +231,7 @@ pub(super) fn write_uuid(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Reads a UUID with or without its dashes.
-pub(super) fn read_uuid(json: Json<'_>) -> Result<[u8; 16], ValueError> {
+pub(super) fn read_uuid(json: Json<'_>) -> Result<[u8; 16]> {
     let read = |text: &[u8]| {
         let has_dashes = text.len() == 36 && DASHES.iter().all(|&place| text[place] == b'-');
         let mut digits = text.iter().filter(|&&byte| !has_dashes || byte != b'-');
@@ -251,7 +251,7 @@ pub(super) fn write_duration(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Reads a duration of ISO 8601, with any of its units.
-pub(super) fn read_duration(json: Json<'_>) -> Result<[u8; 12], ValueError> {
+pub(super) fn read_duration(json: Json<'_>) -> Result<[u8; 12]> {
     let read = |text: &str| {
         let text = text.strip_prefix('P').filter(|text| !text.is_empty() && !text.ends_with('T'))?;
         let (date, time) = text.split_once('T').unwrap_or((text, ""));

@@ -99,7 +99,11 @@ impl Printer<'_> {
     }
 
     fn attribute(&mut self, json: Json<'_>) {
-        if self.normal.is_some() { json.write_sorted(&mut self.out) } else { json.write(&mut self.out) }
+        if self.normal.is_some() {
+            json.write_in(json::Style::Sorted, &mut self.out)
+        } else {
+            json.write(&mut self.out)
+        }
     }
 
     /// Prints an object. If a name occurs more than once, only its last member is printed.

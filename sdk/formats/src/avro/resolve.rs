@@ -20,7 +20,7 @@ const STEP_WORK: usize = 64;
 
 /// A type, and the named types of its schema.
 #[derive(Clone, Copy)]
-pub(super) struct Typed<'s> {
+pub(crate) struct Typed<'s> {
     pub(super) ty: &'s Type,
     pub(super) types: &'s Types,
 }
@@ -41,7 +41,7 @@ pub(super) fn as_written(schema: Typed<'_>) -> Plan {
     plan(schema, schema, Mismatch::Refuse, usize::MAX).expect("the work has no limit")
 }
 
-pub(super) fn resolve(reader: Typed<'_>, writer: Typed<'_>, mismatch: Mismatch) -> Result<Plan, SchemaError> {
+pub(crate) fn resolve(reader: Typed<'_>, writer: Typed<'_>, mismatch: Mismatch) -> Result<Plan, SchemaError> {
     plan(reader, writer, mismatch, WORK_MAX)
         .ok_or_else(|| SchemaError::new("the two schemas are too complex to resolve"))
 }

@@ -1,10 +1,12 @@
 //! Reads a JSON text into one flat list of tokens, which a cursor then visits in any order.
 
+use std::collections::BTreeMap;
+
 use millstream_value::search::{CONTROL, first};
 use millstream_value::{scan, unescape};
 
 use super::scalars::write_string;
-use crate::error::ValueError;
+use crate::error::{Result, ValueError};
 use crate::limits::LEVELS_MAX;
 
 /// A valid JSON text.
@@ -63,8 +65,17 @@ type Expected = &'static str;
 /// Stands in the place of an [`Expected`] if the text is nested too deeply.
 const TOO_DEEP: Expected = "";
 
+#[derive(Clone, Copy)]
+pub(crate) enum Style {
+    AsWritten,
+    /// Members are sorted by their names.
+    Sorted,
+    /// Also, only the last member of a name stays, and the function spells the numbers.
+    Canonical(fn(&str) -> String),
+}
+
 impl<'t> Document<'t> {
-    pub(crate) fn read(bytes: &'t [u8]) -> Result<Self, ValueError> {
+    pub(crate) fn read(bytes: &'t [u8]) -> Result<Self> {
         let text = std::str::from_utf8(bytes).map_err(|error| {
             ValueError::new(format!("not valid JSON: byte {} is not UTF-8", error.valid_up_to() + 1))
         })?;
@@ -114,39 +125,37 @@ impl<'a> Json<'a> {
 
     /// Writes the value without blanks.
     pub(crate) fn write(self, out: &mut Vec<u8>) {
-        self.write_in_order(false, out);
+        self.write_in(Style::AsWritten, out);
     }
 
-    /// Writes the value without blanks, and the members of objects by their names.
-    pub(crate) fn write_sorted(self, out: &mut Vec<u8>) {
-        self.write_in_order(true, out);
-    }
-
-    fn write_in_order(self, is_sorted: bool, out: &mut Vec<u8>) {
-        match self {
-            Self::Null => out.extend_from_slice(b"null"),
-            Self::Bool(flag) => out.extend_from_slice(if flag { b"true" } else { b"false" }),
-            Self::Number(text) => out.extend_from_slice(text.as_bytes()),
-            Self::String(text) => write_string(text, out),
-            Self::Array(items) => {
+    pub(crate) fn write_in(self, style: Style, out: &mut Vec<u8>) {
+        match (self, style) {
+            (Self::Null, _) => out.extend_from_slice(b"null"),
+            (Self::Bool(flag), _) => out.extend_from_slice(if flag { b"true" } else { b"false" }),
+            (Self::Number(text), Style::Canonical(spell)) => out.extend_from_slice(spell(text).as_bytes()),
+            (Self::Number(text), _) => out.extend_from_slice(text.as_bytes()),
+            (Self::String(text), _) => write_string(text, out),
+            (Self::Array(items), _) => {
                 out.push(b'[');
                 for (index, item) in items.enumerate() {
                     out.extend((index > 0).then_some(b','));
-                    item.write_in_order(is_sorted, out);
+                    item.write_in(style, out);
                 }
                 out.push(b']');
             }
-            Self::Object(members) => {
+            (Self::Object(members), _) => {
                 let mut members: Vec<_> = members.collect();
-                if is_sorted {
-                    members.sort_by_key(|(name, _)| *name);
+                match style {
+                    Style::AsWritten => {}
+                    Style::Sorted => members.sort_by_key(|(name, _)| *name),
+                    Style::Canonical(_) => members = BTreeMap::from_iter(members).into_iter().collect(),
                 }
                 out.push(b'{');
                 for (index, (name, value)) in members.into_iter().enumerate() {
                     out.extend((index > 0).then_some(b','));
                     write_string(name, out);
                     out.push(b':');
-                    value.write_in_order(is_sorted, out);
+                    value.write_in(style, out);
                 }
                 out.push(b'}');
             }

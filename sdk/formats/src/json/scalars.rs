@@ -8,7 +8,7 @@ use serde_json::ser::{CompactFormatter, Formatter};
 
 use super::append::{append, append_front};
 use super::document::Json;
-use crate::error::{ValueError, shortened};
+use crate::error::{Result, ValueError, shortened};
 use millstream_value::Number;
 
 /// Returns the error for a value of another kind. It shows no string, which may be personal data.
@@ -61,7 +61,7 @@ fn special_bytes(bytes: &[u8]) -> u64 {
 }
 
 /// Writes bytes as a string, if they are UTF-8.
-pub(crate) fn write_utf8(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+pub(crate) fn write_utf8(bytes: &[u8], out: &mut Vec<u8>) -> Result {
     let special = special_bytes(bytes);
     if special != 0 {
         let text = std::str::from_utf8(bytes).map_err(|_| ValueError::new("the string is not UTF-8"))?;
@@ -103,7 +103,7 @@ pub(crate) fn write_integer(number: impl itoa::Integer, out: &mut Vec<u8>) {
 }
 
 /// Reads a whole number, also as `"12"`, `12.0` or `1e3`. `name` is the type with its article, such as "an int".
-pub(crate) fn read_integer<T: TryFrom<i128>>(json: Json<'_>, name: &str) -> Result<T, ValueError> {
+pub(crate) fn read_integer<T: TryFrom<i128>>(json: Json<'_>, name: &str) -> Result<T> {
     let (Json::Number(text) | Json::String(text)) = json else { return Err(expected(name, json)) };
     let number = match text.parse::<i64>() {
         Ok(number) => Some(number.into()),
@@ -166,16 +166,16 @@ pub(crate) fn write_f32(number: f32, out: &mut Vec<u8>) {
 }
 
 /// Reads the nearest double. It refuses a number that is out of range, and an integer that would lose digits.
-pub(crate) fn read_f64(json: Json<'_>) -> Result<f64, ValueError> {
+pub(crate) fn read_f64(json: Json<'_>) -> Result<f64> {
     read_float(json, "a double", write_f64)
 }
 
 /// Reads the nearest float, as [`read_f64`] does.
-pub(crate) fn read_f32(json: Json<'_>) -> Result<f32, ValueError> {
+pub(crate) fn read_f32(json: Json<'_>) -> Result<f32> {
     read_float(json, "a float", write_f32)
 }
 
-fn read_float<F>(json: Json<'_>, name: &str, write: fn(F, &mut Vec<u8>)) -> Result<F, ValueError>
+fn read_float<F>(json: Json<'_>, name: &str, write: fn(F, &mut Vec<u8>)) -> Result<F>
 where
     F: Copy + FromStr + Into<f64>,
 {
@@ -213,7 +213,7 @@ pub(crate) fn write_base64(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Reads base64 in either alphabet, with or without padding.
-pub(crate) fn read_base64(text: &str) -> Result<Vec<u8>, ValueError> {
+pub(crate) fn read_base64(text: &str) -> Result<Vec<u8>> {
     let text = text.trim_end_matches('=');
     let bytes = STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text));
     bytes.map_err(|_| ValueError::new("expected bytes in base64, found another string"))

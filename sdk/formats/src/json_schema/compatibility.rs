@@ -42,7 +42,7 @@ pub(super) fn check(reader: &Graph, writer: &Graph) -> Vec<String> {
     }
 }
 
-type Proof = Result<(), Vec<ValueError>>;
+type Proof<T = ()> = Result<T, Vec<ValueError>>;
 
 fn refuse(reason: impl Into<String>) -> Proof {
     Err(vec![ValueError::new(reason)])
@@ -263,12 +263,7 @@ impl<'g> Prover<'g> {
     }
 
     /// Returns the position of a branch that accepts all of the written values.
-    fn find_branch(
-        &mut self,
-        written: &Written,
-        branches: &[Link],
-        keyword: &str,
-    ) -> Result<usize, Vec<ValueError>> {
+    fn find_branch(&mut self, written: &Written, branches: &[Link], keyword: &str) -> Proof<usize> {
         let mut failures = Vec::new();
         let mut order: Vec<_> = (0..branches.len()).collect();
         // A branch mostly stays at its position.

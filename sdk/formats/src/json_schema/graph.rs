@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::number::Number;
 use super::strings::Matcher;
-use crate::json::{Json, write_string};
+use crate::json::{Json, Style};
 
 /// The node that accepts every value.
 pub(super) const ANY: usize = 0;
@@ -215,31 +215,6 @@ pub(super) fn type_names(types: Types) -> String {
 /// Returns a text that is the same for equal values: members are sorted, and each number has one spelling.
 pub(super) fn canonical(json: Json) -> String {
     let mut text = Vec::new();
-    write_canonical(json, &mut text);
+    json.write_in(Style::Canonical(|number| Number::new(number).to_string()), &mut text);
     String::from_utf8(text).unwrap_or_default()
-}
-
-fn write_canonical(json: Json, out: &mut Vec<u8>) {
-    match json {
-        Json::Number(text) => out.extend(Number::new(text).to_string().bytes()),
-        Json::Array(items) => {
-            out.push(b'[');
-            for (index, item) in items.enumerate() {
-                out.extend((index > 0).then_some(b','));
-                write_canonical(item, out);
-            }
-            out.push(b']');
-        }
-        Json::Object(members) => {
-            out.push(b'{');
-            for (index, (name, value)) in members.collect::<BTreeMap<_, _>>().into_iter().enumerate() {
-                out.extend((index > 0).then_some(b','));
-                write_string(name, out);
-                out.push(b':');
-                write_canonical(value, out);
-            }
-            out.push(b'}');
-        }
-        _ => json.write(out),
-    }
 }

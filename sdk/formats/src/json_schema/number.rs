@@ -54,18 +54,12 @@ impl Number {
     }
 }
 
-impl Ord for Number {
-    fn cmp(&self, other: &Self) -> Ordering {
+impl PartialOrd for Number {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         let sign =
             |number: &Self| i8::from(!number.digits.is_empty()) * if number.is_negative { -1 } else { 1 };
         let by_size = (self.point, &self.digits).cmp(&(other.point, &other.digits));
-        sign(self).cmp(&sign(other)).then(if self.is_negative { by_size.reverse() } else { by_size })
-    }
-}
-
-impl PartialOrd for Number {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
+        Some(sign(self).cmp(&sign(other)).then(if self.is_negative { by_size.reverse() } else { by_size }))
     }
 }
 

@@ -12,6 +12,7 @@ use crate::json::Json;
 
 const URL_BYTES_MAX: usize = 2048;
 
+#[derive(Default)]
 pub(super) struct Places<'a> {
     places: Vec<Place<'a>>,
     resources: Vec<Resource<'a>>,
@@ -41,9 +42,7 @@ struct Resource<'a> {
 
 impl<'a> Places<'a> {
     pub(super) fn new(schema: Json<'a>, references: &[(&str, Json<'a>)]) -> Result<Self, String> {
-        let (by_url, dynamic_anchors) = (HashMap::new(), HashMap::new());
-        let mut places =
-            Self { places: Vec::new(), resources: Vec::new(), by_url, dynamic_anchors, own: Vec::new() };
+        let mut places = Self::default();
         let (mut checker, own_draft) = (draft::Checker::new(), draft::of(schema, Draft::V7));
         places.own = places.add_text("", schema, own_draft, &mut checker)?;
         let base = places.resources[places.places[0].resource].url.clone();

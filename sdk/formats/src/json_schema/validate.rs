@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::graph::{ALL_TYPES, ANY, Count, Graph, Link, NOTHING, Rules, canonical, type_names, type_of};
 use super::number::Number;
 use super::strings::Matcher;
-use crate::error::{ValueError, shortened};
+use crate::error::{Result, ValueError, shortened};
 use crate::json::{Items, Json, Members, expected};
 
 /// Most subschemas that are applied within each other.
@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 520;
 const STEPS_MIN: usize = 1 << 20;
 const STEPS_PER_BYTE: usize = 64;
 
-pub(super) fn validate(graph: &Graph, json: Json, bytes: usize) -> Result<(), ValueError> {
+pub(super) fn validate(graph: &Graph, json: Json, bytes: usize) -> Result {
     let steps = bytes.saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_MIN);
     match Validator::new(graph, steps).check(graph.root, json, None) {
         Ok(()) => return Ok(()),
@@ -33,6 +33,8 @@ enum Stop {
     /// Ends the validation, also within `not` or `anyOf`.
     Undecided(ValueError),
 }
+
+type Checked<T = ()> = Result<T, Stop>;
 
 impl Stop {
     fn within(self, step: impl FnOnce(ValueError) -> ValueError) -> Self {
@@ -63,7 +65,7 @@ impl<'g> Validator<'g> {
         self.attempt(id, json, None).ok().map(|outcome| outcome.is_ok())
     }
 
-    fn check(&mut self, id: usize, json: Json, evaluated: Evaluated) -> Result<(), Stop> {
+    fn check(&mut self, id: usize, json: Json, evaluated: Evaluated) -> Checked {
         if id == ANY {
             return Ok(());
         }
@@ -90,19 +92,19 @@ impl<'g> Validator<'g> {
         result
     }
 
-    fn spend(&mut self, steps: usize) -> Result<(), Stop> {
+    fn spend(&mut self, steps: usize) -> Checked {
         const REASON: &str =
             "the record takes too much work to validate: use fewer allOf, anyOf and oneOf in each other";
         self.steps_left = self.steps_left.saturating_sub(steps);
         if self.steps_left == 0 { Err(Stop::Undecided(ValueError::new(REASON))) } else { Ok(()) }
     }
 
-    fn mismatch(&self, error: impl FnOnce() -> ValueError) -> Result<(), Stop> {
+    fn mismatch(&self, error: impl FnOnce() -> ValueError) -> Checked {
         Err(Stop::Mismatch(self.explains.then(error)))
     }
 
     /// Checks the keywords that have no subschema.
-    fn check_value(&mut self, rules: &Rules, json: Json) -> Result<(), Stop> {
+    fn check_value(&mut self, rules: &Rules, json: Json) -> Checked {
         if let Json::Number(text) | Json::String(text) = json {
             self.spend(text.len() / 32)?;
         }
@@ -133,12 +135,12 @@ impl<'g> Validator<'g> {
         }
     }
 
-    fn canonical(&mut self, json: Json) -> Result<String, Stop> {
+    fn canonical(&mut self, json: Json) -> Checked<String> {
         let text = canonical(json);
         self.spend(1 + text.len() / 4).map(|()| text)
     }
 
-    fn check_count(&self, limits: Count, count: usize, unit: &str) -> Result<(), Stop> {
+    fn check_count(&self, limits: Count, count: usize, unit: &str) -> Checked {
         match limits.broken_by(Count::exactly(count)) {
             Some(limit) => {
                 self.mismatch(|| ValueError::new(format!("expected {limit} {unit}, found {count}")))
@@ -147,7 +149,7 @@ impl<'g> Validator<'g> {
         }
     }
 
-    fn check_number(&self, rules: &Rules, number: &Number) -> Result<(), Stop> {
+    fn check_number(&self, rules: &Rules, number: &Number) -> Checked {
         let error = |rule: String| {
             ValueError::new(format!("expected {rule}, found {}", shortened(&number.to_string())))
         };
@@ -162,7 +164,7 @@ impl<'g> Validator<'g> {
         }
     }
 
-    fn check_string(&mut self, rules: &Rules, text: &str) -> Result<(), Stop> {
+    fn check_string(&mut self, rules: &Rules, text: &str) -> Checked {
         if rules.length != Count::default() {
             self.check_count(rules.length, text.chars().count(), "characters")?;
         }
@@ -176,7 +178,7 @@ impl<'g> Validator<'g> {
         Ok(())
     }
 
-    fn matches(&mut self, matcher: &Matcher, text: &str) -> Result<bool, Stop> {
+    fn matches(&mut self, matcher: &Matcher, text: &str) -> Checked<bool> {
         self.spend(matcher.steps(text))?;
         matcher.matches(text).ok_or_else(|| {
             let pattern = matcher.describe();
@@ -186,7 +188,7 @@ impl<'g> Validator<'g> {
         })
     }
 
-    fn check_array(&mut self, rules: &Rules, items: Items) -> Result<(), Stop> {
+    fn check_array(&mut self, rules: &Rules, items: Items) -> Checked {
         self.check_count(rules.item_count, items.len(), "items")?;
         if rules.has_unique_items {
             let mut seen = HashMap::new();
@@ -200,7 +202,7 @@ impl<'g> Validator<'g> {
         Ok(())
     }
 
-    fn check_object(&mut self, rules: &Rules, members: Members) -> Result<(), Stop> {
+    fn check_object(&mut self, rules: &Rules, members: Members) -> Checked {
         self.check_count(rules.property_count, members.len(), "properties")?;
         if rules.required.is_empty() && rules.dependent_required.is_empty() {
             return Ok(());
@@ -223,7 +225,7 @@ impl<'g> Validator<'g> {
         }
     }
 
-    fn check_unevaluated(&mut self, rules: &Rules, link: Link, json: Json) -> Result<(), Stop> {
+    fn check_unevaluated(&mut self, rules: &Rules, link: Link, json: Json) -> Checked {
         let parts: Vec<_> = match json {
             Json::Array(items) => items.map(|item| (None, item)).collect(),
             Json::Object(members) => members.map(|(name, value)| (Some(name), value)).collect(),
@@ -242,7 +244,7 @@ impl<'g> Validator<'g> {
     }
 
     /// Checks the keywords that have subschemas.
-    fn check_parts(&mut self, rules: &Rules, json: Json, mut evaluated: Evaluated) -> Result<(), Stop> {
+    fn check_parts(&mut self, rules: &Rules, json: Json, mut evaluated: Evaluated) -> Checked {
         match json {
             Json::Array(items) => self.check_items(rules, items, evaluated.as_deref_mut())?,
             Json::Object(members) => self.check_members(rules, members, evaluated.as_deref_mut())?,
@@ -279,7 +281,7 @@ impl<'g> Validator<'g> {
         id: usize,
         json: Json,
         evaluated: Evaluated,
-    ) -> Result<Result<(), Option<ValueError>>, Stop> {
+    ) -> Checked<Result<(), Option<ValueError>>> {
         let mut own = evaluated.as_deref().map(<[bool]>::to_vec);
         self.spend(1 + own.as_ref().map_or(0, |own| own.len() / 32))?;
         match self.check(id, json, own.as_deref_mut()) {
@@ -301,7 +303,7 @@ impl<'g> Validator<'g> {
         enough: usize,
         json: Json,
         mut evaluated: Evaluated,
-    ) -> Result<usize, Stop> {
+    ) -> Checked<usize> {
         let (mut count, mut errors) = (0, Vec::new());
         for link in branches {
             match self.attempt(link.0, json, evaluated.as_deref_mut())? {
@@ -329,7 +331,7 @@ impl<'g> Validator<'g> {
         errors.into_iter().rev().max_by_key(rank).map(|(_, error)| error)
     }
 
-    fn check_items(&mut self, rules: &Rules, items: Items, mut evaluated: Evaluated) -> Result<(), Stop> {
+    fn check_items(&mut self, rules: &Rules, items: Items, mut evaluated: Evaluated) -> Checked {
         let mut mark = |index: usize| evaluated.iter_mut().for_each(|evaluated| evaluated[index] = true);
         for (index, item) in items.enumerate() {
             let Some(id) = rules.item(index) else { break };
@@ -348,12 +350,7 @@ impl<'g> Validator<'g> {
         self.check_count(limits, count, "items that match `contains`")
     }
 
-    fn check_members(
-        &mut self,
-        rules: &Rules,
-        members: Members,
-        mut evaluated: Evaluated,
-    ) -> Result<(), Stop> {
+    fn check_members(&mut self, rules: &Rules, members: Members, mut evaluated: Evaluated) -> Checked {
         // Scalars come first: a wrong branch of a recursive oneOf then fails before it descends.
         for takes_scalars in [true, false] {
             for (index, (name, value)) in members.enumerate() {
@@ -377,7 +374,7 @@ impl<'g> Validator<'g> {
     }
 
     /// Returns true if a subschema applies to the member.
-    fn check_member(&mut self, rules: &Rules, name: &str, value: Json) -> Result<bool, Stop> {
+    fn check_member(&mut self, rules: &Rules, name: &str, value: Json) -> Checked<bool> {
         self.spend(1)?;
         if let Some(link) = rules.property_names
             && self.attempt(link.0, Json::String(name), None)?.is_err()

@@ -13,7 +13,7 @@ use protox::file::File;
 use super::guard::{self, Guard};
 use super::unresolved::{self, META_FILE};
 use super::{builtin, wire};
-use crate::error::ValueError;
+use crate::error::Result;
 
 /// The file name of the schema itself. Confluent's registry gives it the same.
 const ROOT: &str = "default";
@@ -45,7 +45,7 @@ pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<Co
         && source.file.message_type.iter().any(|message| message.name() == "FileDescriptorSet")
         && let Some(file) = builtin::file("google/protobuf/descriptor.proto")
     {
-        source = Source::from(file);
+        source = Source { file, encoded: None, has_lines: false };
     } else {
         compiler.guard.check(&source.file)?;
     }
@@ -66,12 +66,6 @@ struct Source {
     /// The file as it was sent, if that was binary: `file` lacks the custom options.
     encoded: Option<Vec<u8>>,
     has_lines: bool,
-}
-
-impl From<FileDescriptorProto> for Source {
-    fn from(file: FileDescriptorProto) -> Self {
-        Self { file, encoded: None, has_lines: false }
-    }
 }
 
 impl Source {
@@ -127,7 +121,7 @@ fn shorten_defaults(fields: &mut [FieldDescriptorProto], messages: &mut [Descrip
 }
 
 /// Returns a descriptor without its comments and positions, which prost-reflect would trust.
-fn without_source_info(mut descriptor: &[u8]) -> Result<Vec<u8>, ValueError> {
+fn without_source_info(mut descriptor: &[u8]) -> Result<Vec<u8>> {
     const SOURCE_CODE_INFO: u32 = 9;
     let mut kept = Vec::new();
     while !descriptor.is_empty() {
@@ -164,7 +158,7 @@ impl Compiler<'_> {
         }
         // A reference does not replace a built-in file: the JSON form relies on the fields of these.
         let source = match (builtin::file(name), self.references.get(name)) {
-            (Some(file), _) => Source::from(file),
+            (Some(file), _) => Source { file, encoded: None, has_lines: false },
             (None, Some(text)) => Source::read(name, text)
                 .and_then(|source| self.guard.check(&source.file).map(|()| source))
                 .map_err(|error| format!("import {name:?}: {error}"))?,

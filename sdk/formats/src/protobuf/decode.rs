@@ -9,7 +9,7 @@ use super::layout::{
     Field, Form, Layout, Message, Shape, TIMESTAMP_SECONDS, TYPE_MEMBER, Type, UNKNOWN_MEMBER,
 };
 use super::wire::{self, Raw, Wire};
-use crate::error::ValueError;
+use crate::error::{Result, ValueError};
 use crate::json::{write_base64, write_f32, write_f64, write_integer, write_string};
 use crate::limits::{LEVELS_MAX, output_bytes_max};
 use crate::{decimal, time};
@@ -17,27 +17,17 @@ use crate::{decimal, time};
 /// The position of a field that the schema does not declare. Its bytes include its tag.
 const UNKNOWN: usize = usize::MAX;
 
-pub(super) fn decode(
-    layout: &Layout,
-    message: usize,
-    payload: &[u8],
-    out: &mut Vec<u8>,
-) -> Result<(), ValueError> {
+pub(super) fn decode(layout: &Layout, message: usize, payload: &[u8], out: &mut Vec<u8>) -> Result {
     run(layout, message, payload, out, true).map(drop)
 }
 
 /// Checks a payload. Returns false if it has a field that the schema does not declare.
-pub(super) fn declares_all(layout: &Layout, message: usize, payload: &[u8]) -> Result<bool, ValueError> {
+pub(super) fn declares_all(layout: &Layout, message: usize, payload: &[u8]) -> Result<bool> {
     run(layout, message, payload, &mut Vec::new(), true)
 }
 
 /// Leaves out the fields that the schema does not declare.
-pub(super) fn decode_known(
-    layout: &Layout,
-    message: usize,
-    payload: &[u8],
-    out: &mut Vec<u8>,
-) -> Result<(), ValueError> {
+pub(super) fn decode_known(layout: &Layout, message: usize, payload: &[u8], out: &mut Vec<u8>) -> Result {
     run(layout, message, payload, out, false).map(drop)
 }
 
@@ -48,7 +38,7 @@ fn run(
     payload: &[u8],
     out: &mut Vec<u8>,
     keeps_unknown: bool,
-) -> Result<bool, ValueError> {
+) -> Result<bool> {
     let end_max = out.len() + output_bytes_max(payload.len());
     let mut items = Vec::with_capacity(32);
     items.push(Item { field: 0, is_packed: false, raw: Raw { number: 0, bytes: payload } });
@@ -81,7 +71,7 @@ struct Decoder<'a, 'o> {
 
 impl<'a> Decoder<'a, '_> {
     /// Writes the message that results from merging all `parts`.
-    fn write_message(&mut self, message: usize, parts: Items, depth: usize) -> Result<(), ValueError> {
+    fn write_message(&mut self, message: usize, parts: Items, depth: usize) -> Result {
         if depth > LEVELS_MAX {
             return Err(wire::too_deep());
         }
@@ -94,7 +84,7 @@ impl<'a> Decoder<'a, '_> {
         self.check_size()
     }
 
-    fn check_size(&self) -> Result<(), ValueError> {
+    fn check_size(&self) -> Result {
         if self.out.len() > self.end_max {
             return Err(ValueError::new("the record is too large as JSON: split it into several records"));
         }
@@ -102,7 +92,7 @@ impl<'a> Decoder<'a, '_> {
     }
 
     /// Appends the items of a message, sorted by field.
-    fn split(&mut self, message: &Message, parts: Items) -> Result<Items, ValueError> {
+    fn split(&mut self, message: &Message, parts: Items) -> Result<Items> {
         let (start, mut in_oneofs) = (self.items.len(), 0);
         for part in parts {
             let mut bytes = self.items[part].raw.bytes;
@@ -168,7 +158,7 @@ impl<'a> Decoder<'a, '_> {
         self.items[items].last().map(|item| item.raw).unwrap_or_default()
     }
 
-    fn write_object(&mut self, message: &Message, mut rest: Items, depth: usize) -> Result<(), ValueError> {
+    fn write_object(&mut self, message: &Message, mut rest: Items, depth: usize) -> Result {
         self.out.push(b'{');
         for (position, field) in message.fields.iter().enumerate() {
             let count = self.items[rest.clone()].iter().take_while(|item| item.field == position).count();
@@ -209,7 +199,7 @@ impl<'a> Decoder<'a, '_> {
         self.out.push(bracket);
     }
 
-    fn write_field(&mut self, field: &Field, items: Items, depth: usize) -> Result<(), ValueError> {
+    fn write_field(&mut self, field: &Field, items: Items, depth: usize) -> Result {
         match (field.shape, field.kind) {
             (Shape::List | Shape::Packed | Shape::Map, _) if depth >= LEVELS_MAX => Err(wire::too_deep()),
             (Shape::Map, Type::Message(entry)) => self.write_map(entry, items, depth + 1),
@@ -225,14 +215,14 @@ impl<'a> Decoder<'a, '_> {
         }
     }
 
-    fn write_single(&mut self, kind: Type, items: Items, depth: usize) -> Result<(), ValueError> {
+    fn write_single(&mut self, kind: Type, items: Items, depth: usize) -> Result {
         match kind {
             Type::Message(message) | Type::Group(message) => self.write_message(message, items, depth + 1),
             _ => self.write_scalar(kind, self.last(items)),
         }
     }
 
-    fn write_list(&mut self, field: &Field, items: Items, depth: usize) -> Result<(), ValueError> {
+    fn write_list(&mut self, field: &Field, items: Items, depth: usize) -> Result {
         self.out.push(b'[');
         let mut index = 0;
         for position in items {
@@ -256,7 +246,7 @@ impl<'a> Decoder<'a, '_> {
     }
 
     /// Writes the entries sorted by key. Of two with one key, the last counts.
-    fn write_map(&mut self, entry: usize, items: Items, depth: usize) -> Result<(), ValueError> {
+    fn write_map(&mut self, entry: usize, items: Items, depth: usize) -> Result {
         let entry = &self.layout.messages[entry];
         let (key_kind, value_kind) = (entry.fields[0].kind, entry.fields[1].kind);
         let (start, mut entries) = (self.items.len(), Vec::with_capacity(items.len()));
@@ -284,7 +274,7 @@ impl<'a> Decoder<'a, '_> {
         Ok(())
     }
 
-    fn write_scalar(&mut self, kind: Type, raw: Raw) -> Result<(), ValueError> {
+    fn write_scalar(&mut self, kind: Type, raw: Raw) -> Result {
         match kind {
             Type::Double => write_f64(f64::from_bits(raw.number), self.out),
             Type::Float => write_f32(f32::from_bits(raw.number as u32), self.out),
@@ -307,12 +297,7 @@ impl<'a> Decoder<'a, '_> {
     }
 
     /// Writes the short form of a well-known type. Returns false if that form can't hold the value.
-    fn write_well_known(
-        &mut self,
-        message: &Message,
-        items: Items,
-        depth: usize,
-    ) -> Result<bool, ValueError> {
+    fn write_well_known(&mut self, message: &Message, items: Items, depth: usize) -> Result<bool> {
         let first = self.items[items.clone()].first().map(|item| item.field);
         let has_unknown = !self.of_field(&items, UNKNOWN).is_empty();
         match (message.form, first) {
@@ -358,7 +343,7 @@ impl<'a> Decoder<'a, '_> {
         Ok(true)
     }
 
-    fn write_any(&mut self, items: &Items, depth: usize) -> Result<bool, ValueError> {
+    fn write_any(&mut self, items: &Items, depth: usize) -> Result<bool> {
         let url = text(self.last(self.of_field(items, 0)).bytes)?;
         let Some(message) = self.layout.of_url(url) else { return Ok(false) };
         self.out.push(b'{');
@@ -416,7 +401,7 @@ fn write_time(form: Form, fields: [i64; 4], out: &mut Vec<u8>) -> bool {
 }
 
 /// Returns the value of a whole number of any type.
-fn integer(kind: Type, raw: u64) -> Result<i128, ValueError> {
+fn integer(kind: Type, raw: u64) -> Result<i128> {
     let fits = match kind {
         // Some libraries write a negative int32 with 32 bits, and the others with 64.
         Type::Int32 | Type::Enum(_) => u32::try_from(raw).is_ok() || i32::try_from(raw as i64).is_ok(),
@@ -433,6 +418,6 @@ fn integer(kind: Type, raw: u64) -> Result<i128, ValueError> {
     })
 }
 
-fn text(bytes: &[u8]) -> Result<&str, ValueError> {
+fn text(bytes: &[u8]) -> Result<&str> {
     std::str::from_utf8(bytes).map_err(|_| ValueError::new("the string is not UTF-8"))
 }

@@ -7,17 +7,12 @@ use super::layout::{
 };
 use super::wire::{self, Wire, insert_length, write_bytes, write_tag, write_varint};
 use crate::decimal::Decimal;
-use crate::error::{ValueError, shortened};
+use crate::error::{Result, ValueError, shortened};
 use crate::json::{Json, Members, expected, read_base64, read_f32, read_f64, read_integer};
 use crate::limits::LEVELS_MAX;
 use crate::time;
 
-pub(super) fn encode(
-    layout: &Layout,
-    message: usize,
-    json: Json,
-    out: &mut Vec<u8>,
-) -> Result<(), ValueError> {
+pub(super) fn encode(layout: &Layout, message: usize, json: Json, out: &mut Vec<u8>) -> Result {
     Encoder { layout, out }.write_message(message, json, 1)
 }
 
@@ -27,7 +22,7 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn write_message(&mut self, message: usize, json: Json, depth: usize) -> Result<(), ValueError> {
+    fn write_message(&mut self, message: usize, json: Json, depth: usize) -> Result {
         if depth > LEVELS_MAX {
             return Err(wire::too_deep());
         }
@@ -70,7 +65,7 @@ impl Encoder<'_> {
         message: &Message,
         members: impl Iterator<Item = (&'j str, Json<'j>)>,
         depth: usize,
-    ) -> Result<(), ValueError> {
+    ) -> Result {
         let (mut values, mut unknown) = (Vec::with_capacity(members.size_hint().0), Vec::new());
         for (name, json) in members {
             match message.by_name.get(name) {
@@ -115,7 +110,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn write_field(&mut self, field: &Field, json: Json, depth: usize) -> Result<(), ValueError> {
+    fn write_field(&mut self, field: &Field, json: Json, depth: usize) -> Result {
         let start = self.out.len();
         match (field.shape, field.kind, json) {
             (Shape::List | Shape::Packed | Shape::Map, ..) if depth >= LEVELS_MAX => {
@@ -149,13 +144,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn write_map(
-        &mut self,
-        number: u32,
-        entry: usize,
-        members: Members,
-        depth: usize,
-    ) -> Result<(), ValueError> {
+    fn write_map(&mut self, number: u32, entry: usize, members: Members, depth: usize) -> Result {
         let (fields, mut keys) = (&self.layout.messages[entry].fields, HashSet::new());
         for (key, json) in members {
             write_tag(number, Wire::Delimited, self.out);
@@ -171,7 +160,7 @@ impl Encoder<'_> {
     }
 
     /// Returns the position of the value, after its tag.
-    fn write_tagged(&mut self, field: &Field, json: Json, depth: usize) -> Result<usize, ValueError> {
+    fn write_tagged(&mut self, field: &Field, json: Json, depth: usize) -> Result<usize> {
         write_tag(field.number, field.kind.wire(), self.out);
         let start = self.out.len();
         self.write_value(field.kind, json, depth)?;
@@ -181,7 +170,7 @@ impl Encoder<'_> {
         Ok(start)
     }
 
-    fn write_value(&mut self, kind: Type, json: Json, depth: usize) -> Result<(), ValueError> {
+    fn write_value(&mut self, kind: Type, json: Json, depth: usize) -> Result {
         match (kind, json) {
             (Type::Message(message), _) => {
                 let start = self.out.len();
@@ -203,7 +192,7 @@ impl Encoder<'_> {
     }
 
     /// Returns a number, a boolean or an enum as the number that is written.
-    fn bits(&self, kind: Type, json: Json) -> Result<u64, ValueError> {
+    fn bits(&self, kind: Type, json: Json) -> Result<u64> {
         let zigzag = |number: i64| ((number << 1) ^ (number >> 63)) as u64;
         Ok(match (kind, json) {
             (Type::Double, _) => read_f64(json)?.to_bits(),
@@ -228,7 +217,7 @@ impl Encoder<'_> {
         })
     }
 
-    fn write_any(&mut self, members: Members, depth: usize) -> Result<(), ValueError> {
+    fn write_any(&mut self, members: Members, depth: usize) -> Result {
         let found = match members.get(TYPE_MEMBER) {
             Some(Json::String(url)) => self.layout.of_url(url).map(|message| (url, message)),
             _ => None,
@@ -263,7 +252,7 @@ impl Encoder<'_> {
 }
 
 /// Returns the fields that the schema did not declare when the record was decoded.
-fn read_unknown(message: &Message, json: Json) -> Result<Vec<u8>, ValueError> {
+fn read_unknown(message: &Message, json: Json) -> Result<Vec<u8>> {
     let Json::String(text) = json else { return Err(expected("a string in base64", json)) };
     let bytes = read_base64(text)?;
     let mut rest = bytes.as_slice();
@@ -289,7 +278,7 @@ fn write_numbers(first: u32, values: &[i64], out: &mut Vec<u8>) {
 }
 
 /// The precision is that of the value, as Confluent's serializers write it.
-fn write_decimal(json: Json, out: &mut Vec<u8>) -> Result<(), ValueError> {
+fn write_decimal(json: Json, out: &mut Vec<u8>) -> Result {
     let decimal = Decimal::read(json)?;
     write_tag(1, Wire::Delimited, out);
     write_bytes(&decimal.unscaled(decimal.scale(), None)?, out);
@@ -301,7 +290,7 @@ fn write_decimal(json: Json, out: &mut Vec<u8>) -> Result<(), ValueError> {
 }
 
 /// Returns the fields of a message that JSON has as a time.
-fn read_time(form: Form, json: Json) -> Result<[i64; 4], ValueError> {
+fn read_time(form: Form, json: Json) -> Result<[i64; 4]> {
     const TIMESTAMP: &str = "a time such as \"2024-01-31T12:00:00Z\", or milliseconds since 1970";
     let text = json.as_str().unwrap_or_default();
     let (fields, expectation) = match form {

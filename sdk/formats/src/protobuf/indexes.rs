@@ -5,7 +5,7 @@
 
 use super::decode;
 use super::layout::{Form, Layout};
-use crate::error::{ValueError, shortened};
+use crate::error::{Result, ValueError, shortened};
 
 const REMEDY: &str = "declare nested messages before all maps, or set the plugin's `count_map_entries`";
 
@@ -40,7 +40,7 @@ pub(super) enum Candidates {
 
 impl Layout {
     /// Returns the messages at a path. An empty path is the first message.
-    pub(super) fn at(&self, path: &[u32], counting: Counting) -> Result<Candidates, ValueError> {
+    pub(super) fn at(&self, path: &[u32], counting: Counting) -> Result<Candidates> {
         let (first, rest) = path.split_first().unwrap_or((&0, &[]));
         let find = |way: Counting| {
             let top =
@@ -60,12 +60,7 @@ impl Layout {
     }
 
     /// Returns the messages at a path that fit the payload best. One that declares all its fields fits better.
-    pub(super) fn fitting(
-        &self,
-        path: &[u32],
-        counting: Counting,
-        payload: &[u8],
-    ) -> Result<Candidates, ValueError> {
+    pub(super) fn fitting(&self, path: &[u32], counting: Counting, payload: &[u8]) -> Result<Candidates> {
         let both = match self.at(path, counting)? {
             Candidates::Two(both) => both,
             one => return Ok(one),
@@ -79,7 +74,7 @@ impl Layout {
     }
 
     /// Refuses to guess between two messages.
-    pub(super) fn only(&self, candidates: Candidates) -> Result<usize, ValueError> {
+    pub(super) fn only(&self, candidates: Candidates) -> Result<usize> {
         match candidates {
             Candidates::One(message) => Ok(message),
             Candidates::Two(both) => {

@@ -3,7 +3,7 @@
 //! It has no comments, its type names are absolute, and imports, options, fields and reserved numbers are sorted.
 //! Messages keep their order, because a record names its message by position.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::Label;
@@ -113,7 +113,7 @@ impl Printer<'_> {
         self.print_options(&file.options());
         let mut messages = self.declared(file.messages());
         self.print_extensions(file.extensions().collect(), &mut messages);
-        messages.print_rest(self);
+        messages.iter().flatten().for_each(|message| self.print_message(message));
         file.enums().for_each(|declared| self.print_enum(&declared));
         file.services().for_each(|service| self.print_service(&service));
     }
@@ -123,9 +123,17 @@ impl Printer<'_> {
             (self.declares_entries || !message.is_map_entry())
                 && !self.groups.contains(&format!(".{}", message.full_name()))
         };
-        Declared(
-            messages.map(|message| is_declared(&message).then_some(message)).collect::<Vec<_>>().into_iter(),
-        )
+        messages.map(|message| is_declared(&message).then_some(message)).collect()
+    }
+
+    fn print_to_next_gap(&mut self, messages: &mut Declared) {
+        while let Some(Some(message)) = messages.pop_front() {
+            self.print_message(&message);
+        }
+    }
+
+    fn print_message(&mut self, message: &MessageDescriptor) {
+        self.block(&format!("message {}", message.name()), |printer| printer.print_body(message));
     }
 
     fn print_body(&mut self, message: &MessageDescriptor) {
@@ -138,7 +146,7 @@ impl Printer<'_> {
             match field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional()) {
                 None => {
                     if (field.is_map() && !self.declares_entries) || field.is_group() {
-                        nested.print_to_next_gap(self);
+                        self.print_to_next_gap(&mut nested);
                     }
                     self.print_own_field(&field);
                 }
@@ -146,14 +154,14 @@ impl Printer<'_> {
                     oneof
                         .fields()
                         .filter(FieldDescriptor::is_group)
-                        .for_each(|_| nested.print_to_next_gap(self));
+                        .for_each(|_| self.print_to_next_gap(&mut nested));
                     self.print_oneof(&oneof);
                 }
                 Some(_) => {}
             }
         }
         self.print_extensions(message.child_extensions().collect(), &mut nested);
-        nested.print_rest(self);
+        nested.iter().flatten().for_each(|message| self.print_message(message));
         message.child_enums().for_each(|declared| self.print_enum(&declared));
         let proto = message.descriptor_proto();
         let extensions = proto.extension_range.iter().map(|range| (range.start(), range.end() - 1));
@@ -186,7 +194,7 @@ impl Printer<'_> {
         extensions.sort_by_key(|field| (field.containing_message().full_name().to_owned(), field.number()));
         for field in extensions {
             if field.is_group() {
-                siblings.print_to_next_gap(self);
+                self.print_to_next_gap(siblings);
             }
             self.block(&format!("extend .{}", field.containing_message().full_name()), |printer| {
                 printer.print_field(&Field {
@@ -300,24 +308,6 @@ impl Printer<'_> {
     }
 }
 
-/// The messages of a scope that are not printed yet. A gap is the position of a map's entry or of a group: these are
-/// declared by their field.
-struct Declared(std::vec::IntoIter<Option<MessageDescriptor>>);
-
-impl Declared {
-    fn print_to_next_gap(&mut self, printer: &mut Printer) {
-        while let Some(Some(message)) = self.0.next() {
-            printer.block(&format!("message {}", message.name()), |printer| printer.print_body(&message));
-        }
-    }
-
-    fn print_rest(&mut self, printer: &mut Printer) {
-        while self.0.len() > 0 {
-            self.print_to_next_gap(printer);
-        }
-    }
-}
-
 /// Returns the name and the text of each value in a message. A repeated field comes once for each of its values.
 fn members(message: &DynamicMessage, extension: &dyn Fn(&str) -> String) -> Vec<(String, String)> {
     let fields = message.fields().map(|(field, content)| match field.kind() {
@@ -391,3 +381,6 @@ fn quoted(bytes: &[u8]) -> String {
     }
     text + "\""
 }
+
+/// Messages that are yet to be printed, in their order. `None` is a map entry or a group, which its field declares.
+type Declared = VecDeque<Option<MessageDescriptor>>;

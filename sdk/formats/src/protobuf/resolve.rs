@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::layout::{Field, Layout, Message, Shape, Type};
 use super::{Counting, Schema, decode};
-use crate::error::{ValueError, shortened};
+use crate::error::{Result, ValueError, shortened};
 use crate::mismatch::Mismatch;
 
 pub(crate) struct Resolution {
@@ -67,7 +67,7 @@ impl Resolution {
         counting: Counting,
         payload: &[u8],
         out: &mut Vec<u8>,
-    ) -> Result<(), ValueError> {
+    ) -> Result {
         let written = self.writer.message(path, counting, payload)?;
         match (&self.messages[written], self.mismatch) {
             (Ok(message), _) => decode::decode_known(&self.reader.layout, *message, payload, out),

@@ -1,6 +1,6 @@
 //! The binary form: tags, varints, and values with a length.
 
-use crate::error::ValueError;
+use crate::error::{Result, ValueError};
 use crate::limits::LEVELS_MAX;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -20,7 +20,7 @@ pub(super) struct Raw<'a> {
     pub(super) bytes: &'a [u8],
 }
 
-pub(super) fn read_tag(bytes: &mut &[u8]) -> Result<(u32, Wire), ValueError> {
+pub(super) fn read_tag(bytes: &mut &[u8]) -> Result<(u32, Wire)> {
     const WIRES: [Wire; 6] =
         [Wire::Varint, Wire::Fixed64, Wire::Delimited, Wire::Group, Wire::GroupEnd, Wire::Fixed32];
     let tag = read_varint(bytes)?;
@@ -31,7 +31,7 @@ pub(super) fn read_tag(bytes: &mut &[u8]) -> Result<(u32, Wire), ValueError> {
 }
 
 /// Takes the value that follows the tag of field `number`.
-pub(super) fn read_value<'a>(number: u32, wire: Wire, bytes: &mut &'a [u8]) -> Result<Raw<'a>, ValueError> {
+pub(super) fn read_value<'a>(number: u32, wire: Wire, bytes: &mut &'a [u8]) -> Result<Raw<'a>> {
     let of_number = |number| Raw { number, bytes: &[] };
     let little_endian =
         |bytes: &[u8]| bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte));
@@ -47,7 +47,7 @@ pub(super) fn read_value<'a>(number: u32, wire: Wire, bytes: &mut &'a [u8]) -> R
     }
 }
 
-fn read_group<'a>(number: u32, bytes: &mut &'a [u8]) -> Result<&'a [u8], ValueError> {
+fn read_group<'a>(number: u32, bytes: &mut &'a [u8]) -> Result<&'a [u8]> {
     let (all, mut open) = (*bytes, vec![number]);
     while open.len() <= LEVELS_MAX {
         let length = all.len() - bytes.len();
@@ -69,7 +69,7 @@ pub(super) fn too_deep() -> ValueError {
     ValueError::new(format!("the record is nested more than {LEVELS_MAX} levels deep"))
 }
 
-fn take<'a>(length: u64, bytes: &mut &'a [u8]) -> Result<&'a [u8], ValueError> {
+fn take<'a>(length: u64, bytes: &mut &'a [u8]) -> Result<&'a [u8]> {
     let left = bytes.len();
     let taken = usize::try_from(length).ok().and_then(|length| bytes.split_off(..length));
     taken.ok_or_else(|| {
@@ -77,7 +77,7 @@ fn take<'a>(length: u64, bytes: &mut &'a [u8]) -> Result<&'a [u8], ValueError> {
     })
 }
 
-fn read_varint(bytes: &mut &[u8]) -> Result<u64, ValueError> {
+fn read_varint(bytes: &mut &[u8]) -> Result<u64> {
     let mut number = 0;
     for (index, &byte) in bytes.iter().enumerate() {
         if index == 9 && byte > 1 {

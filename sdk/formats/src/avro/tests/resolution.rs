@@ -1,7 +1,7 @@
 //! Records of a writer's schema in the shape of a reader's.
 
 use super::{encoded, record, schema};
-use crate::{Decoder, Format, Mismatch, Resolution};
+use crate::{Counting, Decoder, Format, Mismatch, Resolution};
 
 fn resolution(reader: &str, writer: &str, mismatch: Mismatch) -> Resolution {
     let parse = |text: &str| Decoder::parse(Format::Avro, &text.replace('\'', "\""), &[]).unwrap();
@@ -11,7 +11,7 @@ fn resolution(reader: &str, writer: &str, mismatch: Mismatch) -> Resolution {
 /// Returns the JSON that the reader makes of the writer's JSON, or the error.
 fn read(reader: &str, writer: &str, json: &str, mismatch: Mismatch) -> String {
     let (payload, mut out) = (encoded(&schema(writer), &json.replace('\'', "\"")).unwrap(), Vec::new());
-    match resolution(reader, writer, mismatch).decode(&[], &payload, &mut out) {
+    match resolution(reader, writer, mismatch).decode(&[], Counting::Unknown, &payload, &mut out) {
         Ok(()) => String::from_utf8(out).unwrap().replace('"', "'"),
         Err(error) => error.to_string(),
     }
@@ -85,6 +85,6 @@ fn skipped_values_count_towards_the_limit() {
         resolution(&list(&[]), &list(&["a: {'type': 'array', 'items': 'null'}"]), Mismatch::Refuse);
     // Each of 63 items has 131,072 nulls.
     let payload = [&b"\x7e"[..], &b"\x80\x80\x10\0".repeat(63), b"\0"].concat();
-    let error = resolution.decode(&[], &payload, &mut Vec::new()).unwrap_err();
+    let error = resolution.decode(&[], Counting::Unknown, &payload, &mut Vec::new()).unwrap_err();
     assert!(error.reason().contains("too large as JSON"), "{error}");
 }
