@@ -10,6 +10,8 @@ use millstream_sdk::window::{Period, Zone, configured_period as period, configur
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::totals::Kind;
+
 /// Most entries of a top list.
 const TOP_MAX: usize = 1000;
 
@@ -109,21 +111,18 @@ pub(crate) enum Span {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Function {
     Count,
-    CountOf(String),
-    Sum(String),
-    Min(String),
-    Max(String),
     Average(String),
+    /// The count, the sum, the minimum or the maximum of a field, or the number of its different values.
+    Total(Kind, String),
+    /// The first or the last value of a field.
+    Edge(Kind, String, Nulls),
     Percentile(f64, String),
-    Distinct(String),
     /// The values of a field with the most records, or with the greatest sums of another field.
     Top {
         length: usize,
         of: String,
         sum: Option<String>,
     },
-    First(String, Nulls),
-    Last(String, Nulls),
 }
 
 /// Decides whether a record without the field can be the first or the last one.
@@ -225,15 +224,10 @@ impl Function {
         match self {
             Self::Count => Vec::new(),
             Self::Top { of, sum, .. } => [of].into_iter().chain(sum).map(String::as_str).collect(),
-            Self::CountOf(path)
-            | Self::Sum(path)
-            | Self::Min(path)
-            | Self::Max(path)
+            Self::Total(_, path)
             | Self::Average(path)
             | Self::Percentile(_, path)
-            | Self::Distinct(path)
-            | Self::First(path, _)
-            | Self::Last(path, _) => vec![path],
+            | Self::Edge(_, path, _) => vec![path],
         }
     }
 }
@@ -293,29 +287,18 @@ fn function(value: &Value) -> Result<Function, String> {
         Value::Object(_) => {}
         _ => return Err(format!("it is {value}: {ADVICE}")),
     }
-    let FunctionFields {
-        count,
-        mut sum,
-        min,
-        max,
-        average,
-        percentile,
-        distinct,
-        top,
-        first,
-        last,
-        nulls,
-        mut of,
-    } = FunctionFields::deserialize(value).map_err(|error| error.to_string())?;
-    if nulls.is_some() && first.is_none() && last.is_none() {
+    let mut fields = FunctionFields::deserialize(value).map_err(|error| error.to_string())?;
+    if fields.nulls.is_some() && fields.first.is_none() && fields.last.is_none() {
         return Err("`nulls` needs `first` or `last`".to_owned());
     }
-    let top = top.map(|length| match of.take() {
-        Some(of) if (1..=TOP_MAX).contains(&length) => Ok(Function::Top { length, of, sum: sum.take() }),
+    let top = fields.top.map(|length| match fields.of.take() {
+        Some(of) if (1..=TOP_MAX).contains(&length) => {
+            Ok(Function::Top { length, of, sum: fields.sum.take() })
+        }
         Some(_) => Err(format!("`top` is {length}: use 1 to {TOP_MAX}")),
         None => Err("a top list needs a field: write it like {top: 10, of: FIELD}".to_owned()),
     });
-    let percentile = match (percentile, of) {
+    let percentile = match (fields.percentile, fields.of) {
         (Some(percent), Some(field)) if (0.0..=100.0).contains(&percent) => {
             Some(Function::Percentile(percent, field))
         }
@@ -324,16 +307,16 @@ fn function(value: &Value) -> Result<Function, String> {
         _ => return Err("a percentile needs a field: write it like {percentile: 99, of: FIELD}".to_owned()),
     };
     let functions = [
-        count.map(Function::CountOf),
-        sum.map(Function::Sum),
-        min.map(Function::Min),
-        max.map(Function::Max),
-        average.map(Function::Average),
+        fields.count.map(|path| Function::Total(Kind::Count, path)),
+        fields.sum.map(|path| Function::Total(Kind::Sum, path)),
+        fields.min.map(|path| Function::Total(Kind::Min, path)),
+        fields.max.map(|path| Function::Total(Kind::Max, path)),
+        fields.average.map(Function::Average),
         percentile,
-        distinct.map(Function::Distinct),
+        fields.distinct.map(|path| Function::Total(Kind::Distinct, path)),
         top.transpose()?,
-        first.map(|path| Function::First(path, nulls.unwrap_or_default())),
-        last.map(|path| Function::Last(path, nulls.unwrap_or_default())),
+        fields.first.map(|path| Function::Edge(Kind::First, path, fields.nulls.unwrap_or_default())),
+        fields.last.map(|path| Function::Edge(Kind::Last, path, fields.nulls.unwrap_or_default())),
     ];
     let mut functions = functions.into_iter().flatten();
     match (functions.next(), functions.next()) {

@@ -6,6 +6,7 @@ use millstream_sdk::description::{Description, GroupField, Groups, Growth, Kind,
 use millstream_sdk::{Error, Result, describe};
 
 use crate::config::{Changes, Config, Emit, Function, GroupBy, Plan};
+use crate::totals::Kind::Distinct;
 
 /// A longer list of paths could make the description too large.
 const FIELD_BYTES_MAX: usize = 1024;
@@ -40,7 +41,9 @@ fn description(config: Config) -> Result<Description> {
         grows_with: Some(if window.is_some() { Growth::Windows } else { Growth::Groups }),
         waits: Waits::ForTime,
         delay_ms: window.map_or(0, |window| window.grace.as_millis().try_into().unwrap_or(u64::MAX)),
-        is_slow: values.values().any(|value| matches!(value, Function::Distinct(_) | Function::Top { .. })),
+        is_slow: values
+            .values()
+            .any(|value| matches!(value, Function::Total(Distinct, _) | Function::Top { .. })),
         reads: Reads::Json,
         state: Some("aggregate".to_owned()),
         window_ms,

@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, JsonFields, find_byte};
+use millstream_sdk::{JsonFields, find_byte};
+use record_identity::canonical;
 use serde_json::value::RawValue;
 
 use crate::config::GroupBy;
@@ -164,12 +165,9 @@ fn put_canonical(key: &mut String, value: Option<&str>, path: &str) -> Result<()
         [b'{' | b'[', ..] => {
             return Err(format!("{path} is an array or an object, which can't be a group").into());
         }
-        [b'"', ..] if json.contains('\\') => {
-            let text: String = serde_json::from_str(json).map_err(|error| format!("{path}: {error}"))?;
-            write!(key, "{}", serde_json::Value::from(text))?;
-        }
-        [b'-', ..] => put_number(key, json)?,
-        [b'0'..=b'9', rest @ ..] if !rest.iter().all(u8::is_ascii_digit) => put_number(key, json)?,
+        [b'"', ..] if json.contains('\\') => put_first(key, json, usize::MAX, path)?,
+        [b'-', ..] => key.push_str(&canonical(json)?),
+        [b'0'..=b'9', rest @ ..] if !rest.iter().all(u8::is_ascii_digit) => key.push_str(&canonical(json)?),
         _ => key.push_str(json),
     }
     Ok(())
@@ -180,13 +178,5 @@ fn put_first(key: &mut String, json: &str, first: usize, path: &str) -> Result<(
     let text: String = serde_json::from_str(json).map_err(|error| format!("{path}: {error}"))?;
     let start: String = text.chars().take(first).collect();
     write!(key, "{}", serde_json::Value::from(start))?;
-    Ok(())
-}
-
-fn put_number(key: &mut String, json: &str) -> Result<()> {
-    match Decimal::parse(json) {
-        Some(number) => write!(key, "{number}")?,
-        None => key.push_str(json),
-    }
     Ok(())
 }

@@ -29,22 +29,14 @@ impl Json {
         let unescaped = inner.contains('\\').then(|| serde_json::from_str::<String>(&self.0).ok());
         Some(unescaped.flatten().map_or(inner.into(), Into::into))
     }
-}
 
-impl Ord for Json {
-    fn cmp(&self, other: &Self) -> Ordering {
+    pub(crate) fn compare(&self, other: &Self) -> Ordering {
         /// Puts `None` last.
         fn by<T: Ord>(one: Option<T>, other: Option<T>) -> Ordering {
             (one.is_none(), one).cmp(&(other.is_none(), other))
         }
         let numbers = by(Number::parse(&self.0), Number::parse(&other.0));
         numbers.then_with(|| by(self.text(), other.text())).then_with(|| self.0.cmp(&other.0))
-    }
-}
-
-impl PartialOrd for Json {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
     }
 }
 

@@ -116,7 +116,7 @@ impl Transform for Aggregate {
         let Plan { by, window, emit, changes, values } = config.check().map_err(Error::stop)?;
         let mut fields = JsonFields::default();
         let groups = Groups::new(by.clone(), &mut fields).map_err(Error::stop)?;
-        let mut summary = Summary::new(&values, &mut fields).map_err(Error::stop)?;
+        let mut summary = Summary::new(&values, &mut fields).map_err(|error| Error::stop(error.reason()))?;
         let has_sessions = matches!(window, Some(WindowPlan { span: Span::Session { .. }, .. }));
         if !summary.fit(STORED_BYTES_MAX, if has_sessions { SESSIONS_TOGETHER } else { 1 })
             && window.is_some()

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use millstream_sdk::prelude::*;
-use millstream_sdk::state::{Bytes, Format, Value};
+use millstream_sdk::state::{Bytes, Format};
 use serde::{Deserialize, Serialize};
 use table_rows::changed;
 
@@ -18,7 +18,8 @@ const SETTINGS: &str = "settings";
 
 pub(crate) struct MadeWith {
     present: Settings,
-    store: State<Shared>,
+    /// Each record reads the settings, so clones share their memory.
+    store: State<Rc<Settings>>,
     /// The store of totals if there is a window, and otherwise that of windows.
     unused: State<Bytes>,
 }
@@ -33,10 +34,6 @@ struct Settings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     forms: Option<[bool; 2]>,
 }
-
-/// Each record reads the settings, so clones share their memory.
-#[derive(Clone)]
-struct Shared(Rc<Settings>);
 
 impl MadeWith {
     pub(crate) fn open(
@@ -56,7 +53,7 @@ impl MadeWith {
 
     /// Notes a group of events. Returns false if all groups have its form, which saves the search for its twin.
     pub(crate) fn may_have_twin(&mut self, group: &Ambiguous<'_>, totals: &State<Totals>) -> Result<bool> {
-        let Some(Shared(stored)) = self.store.get(SETTINGS)? else { return Ok(true) };
+        let Some(stored) = self.store.get(SETTINGS)? else { return Ok(true) };
         let has_any = |first: char, end: char| {
             let mut groups =
                 totals.range(format!("{}{first}", group.start), format!("{}{end}", group.start))?;
@@ -68,10 +65,7 @@ impl MadeWith {
         };
         forms[usize::from(group.is_text)] = true;
         if stored.forms != Some(forms) {
-            self.store.put(
-                SETTINGS,
-                Shared(Rc::new(Settings { forms: Some(forms), ..Settings::clone(&stored) })),
-            )?;
+            self.store.put(SETTINGS, Rc::new(Settings { forms: Some(forms), ..Settings::clone(&stored) }))?;
         }
         Ok(forms[usize::from(!group.is_text)])
     }
@@ -81,26 +75,16 @@ impl MadeWith {
         let present = &self.present;
         let other_window = || changed(if present.has_window { "no `window`" } else { "a `window`" });
         match self.store.get(SETTINGS)? {
-            Some(Shared(stored)) if stored.by != present.by => return Err(changed("another `by`")),
-            Some(Shared(stored)) if stored.has_window != present.has_window => return Err(other_window()),
-            Some(Shared(stored)) if stored.has_held_back || !present.has_held_back => {
+            Some(stored) if stored.by != present.by => return Err(changed("another `by`")),
+            Some(stored) if stored.has_window != present.has_window => return Err(other_window()),
+            Some(stored) if stored.has_held_back || !present.has_held_back => {
                 return Ok(stored.has_held_back);
             }
             None if table.is_used()? => return Err(changed("`read: table`")),
             None if self.unused.scan("")?.next().transpose()?.is_some() => return Err(other_window()),
             Some(_) | None => {}
         }
-        self.store.put(SETTINGS, Shared(Rc::new(present.clone())))?;
+        self.store.put(SETTINGS, Rc::new(present.clone()))?;
         Ok(present.has_held_back)
-    }
-}
-
-impl Value for Shared {
-    fn encode(&self) -> Result<Vec<u8>, String> {
-        self.0.encode()
-    }
-
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
-        Settings::decode(bytes).map(|settings| Self(Rc::new(settings)))
     }
 }

@@ -69,7 +69,7 @@ impl Members {
             self.leaders.remove(place);
         }
         let is_ahead =
-            |(leader, of): &(Json, Number)| of.cmp(&weight).then_with(|| value.cmp(leader)).is_gt();
+            |(leader, of): &(Json, Number)| of.cmp(&weight).then_with(|| value.compare(leader)).is_gt();
         self.leaders.insert(self.leaders.partition_point(is_ahead), (value.clone(), weight));
         match self.set {
             Some(set) => sets.weights.put(key(set, value), weight)?,

@@ -94,23 +94,16 @@ enum Source {
 }
 
 impl Summary {
-    pub(crate) fn new(values: &BTreeMap<String, Function>, fields: &mut JsonFields) -> Result<Self, String> {
+    pub(crate) fn new(values: &BTreeMap<String, Function>, fields: &mut JsonFields) -> Result<Self> {
         let mut summary = Self::default();
         for (name, function) in values {
             let mut measure = |kind, path: &str| summary.measure(kind, path, fields);
             let source = match function {
-                Function::Count => Source::Total(summary.count()),
-                Function::CountOf(path) => Source::Total(measure(Kind::Count, path)?),
-                Function::Sum(path) => Source::Total(measure(Kind::Sum, path)?),
-                Function::Min(path) => Source::Total(measure(Kind::Min, path)?),
-                Function::Max(path) => Source::Total(measure(Kind::Max, path)?),
+                Function::Count => Source::Total(summary.place(Kind::Count, None, None)),
+                Function::Total(kind, path) => Source::Total(measure(*kind, path)?),
                 Function::Average(path) => Source::Average(measure(Kind::Sum, path)?),
-                Function::Distinct(path) => Source::Total(measure(Kind::Distinct, path)?),
-                Function::First(path, nulls) => {
-                    Source::Total(summary.edge(Kind::First, path, *nulls, fields)?)
-                }
-                Function::Last(path, nulls) => {
-                    Source::Total(summary.edge(Kind::Last, path, *nulls, fields)?)
+                Function::Edge(kind, path, nulls) => {
+                    Source::Total(summary.edge(*kind, path, *nulls, fields)?)
                 }
                 Function::Top { length, of, sum } => {
                     Source::Top(summary.top(*length, of, sum.as_deref(), fields)?)
@@ -332,13 +325,8 @@ impl Summary {
         conformed
     }
 
-    /// Returns the place of the count of all records.
-    fn count(&mut self) -> usize {
-        self.place(Kind::Count, None, None)
-    }
-
     /// Returns the place of what is kept of a field.
-    fn measure(&mut self, kind: Kind, path: &str, fields: &mut JsonFields) -> Result<usize, String> {
+    fn measure(&mut self, kind: Kind, path: &str, fields: &mut JsonFields) -> Result<usize> {
         let field = fields.add(path)?;
         if matches!(kind, Kind::Sum | Kind::Min | Kind::Max | Kind::Histogram) {
             self.numeric.insert(field, path.to_owned());
@@ -347,13 +335,7 @@ impl Summary {
     }
 
     /// Returns the place of the first or the last value of a field.
-    fn edge(
-        &mut self,
-        kind: Kind,
-        path: &str,
-        nulls: Nulls,
-        fields: &mut JsonFields,
-    ) -> Result<usize, String> {
+    fn edge(&mut self, kind: Kind, path: &str, nulls: Nulls, fields: &mut JsonFields) -> Result<usize> {
         let name = format!("{path}{}", if nulls == Nulls::Keep { " or null" } else { "" });
         let place = self.place(kind, Some(fields.add(path)?), Some(&name));
         self.measures[place].nulls = nulls;
@@ -361,13 +343,7 @@ impl Summary {
     }
 
     /// Returns the place of a top list. Its name has its length, because a longer list can't continue a shorter one.
-    fn top(
-        &mut self,
-        length: usize,
-        of: &str,
-        sum: Option<&str>,
-        fields: &mut JsonFields,
-    ) -> Result<usize, String> {
+    fn top(&mut self, length: usize, of: &str, sum: Option<&str>, fields: &mut JsonFields) -> Result<usize> {
         let name =
             sum.map_or_else(|| format!("{length} of {of}"), |sum| format!("{length} by {sum} of {of}"));
         let place = self.place(Kind::Top, Some(fields.add(of)?), Some(&name));

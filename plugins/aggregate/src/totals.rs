@@ -3,10 +3,11 @@
 //! They are a JSON object like `{"count":12,"sum(size)":{"sum":5120,"count":11},"max(size)":4096}`. In format 0, they
 //! were a text like `1f3a9c02#12 8d00be41+5120/11`, with a hash for each name.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::rc::Rc;
 
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
+use serde::de::{Deserializer, Error, MapAccess, Visitor};
 use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -86,31 +87,22 @@ impl Totals {
     }
 }
 
-impl Kind {
-    const ALL: [Self; 9] = [
-        Self::Count,
-        Self::Sum,
-        Self::Min,
-        Self::Max,
-        Self::Histogram,
-        Self::Distinct,
-        Self::Top,
-        Self::First,
-        Self::Last,
-    ];
+/// Each kind with its word, in the order of the variants.
+const WORDS: [(Kind, &str); 9] = [
+    (Kind::Count, "count"),
+    (Kind::Sum, "sum"),
+    (Kind::Min, "min"),
+    (Kind::Max, "max"),
+    (Kind::Histogram, "histogram"),
+    (Kind::Distinct, "distinct"),
+    (Kind::Top, "top"),
+    (Kind::First, "first"),
+    (Kind::Last, "last"),
+];
 
+impl Kind {
     fn word(self) -> &'static str {
-        match self {
-            Self::Count => "count",
-            Self::Sum => "sum",
-            Self::Min => "min",
-            Self::Max => "max",
-            Self::Histogram => "histogram",
-            Self::Distinct => "distinct",
-            Self::Top => "top",
-            Self::First => "first",
-            Self::Last => "last",
-        }
+        WORDS[self as usize].1
     }
 
     /// Returns the name of a total of this field, or of whole records: `sum(size)`, `count`.
@@ -201,29 +193,6 @@ impl<'de> Deserialize<'de> for Totals {
     }
 }
 
-/// Reads the name of a total, without a `String` in between.
-struct Name;
-
-impl<'de> DeserializeSeed<'de> for Name {
-    type Value = Rc<str>;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Rc<str>, D::Error> {
-        deserializer.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for Name {
-    type Value = Rc<str>;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a name")
-    }
-
-    fn visit_str<E: Error>(self, name: &str) -> Result<Rc<str>, E> {
-        Ok(name.into())
-    }
-}
-
 struct TotalsVisitor;
 
 impl<'de> Visitor<'de> for TotalsVisitor {
@@ -241,8 +210,8 @@ impl<'de> Visitor<'de> for TotalsVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Totals, A::Error> {
         let mut all = Vec::with_capacity(1);
         let mut is_written = false;
-        while let Some(name) = map.next_key_seed(Name)? {
-            let amount = match Kind::ALL.into_iter().find(|kind| name.starts_with(kind.word())) {
+        while let Some(Name(name)) = map.next_key()? {
+            let amount = match WORDS.iter().find(|(_, word)| name.starts_with(word)).map(|(kind, _)| kind) {
                 Some(Kind::Count) => Amount::Count(map.next_value()?),
                 Some(Kind::Sum) => Amount::Sum(map.next_value()?),
                 Some(Kind::Min) => Amount::Min(map.next_value()?),
@@ -260,8 +229,13 @@ impl<'de> Visitor<'de> for TotalsVisitor {
                 }
                 None => return Err(Error::custom(format_args!("{name:?} is not a total"))),
             };
-            all.push(Total { name, amount });
+            all.push(Total { name: name.into(), amount });
         }
         Ok(Totals { all: Rc::new(all), is_written })
     }
 }
+
+/// The name of a total. It is copied only once, unless it has escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);

@@ -88,7 +88,10 @@ impl Config {
         if first.1 == second.1 {
             return Err(format!("`topics` names {:?} twice: a join needs two topics", first.1));
         }
-        let unmatched = self.unmatched.as_ref().map_or(Ok(Vec::new()), names)?;
+        let unmatched = self.unmatched.as_ref().map_or(Ok(Vec::new()), |value| {
+            let names = By::deserialize(value).map(By::paths);
+            names.map_err(|_| format!("`unmatched` is {value}: use names of `topics`, like [orders]"))
+        })?;
         if let Some(unknown) = unmatched.iter().find(|name| **name != first.0 && **name != second.0) {
             let (first, second) = (&first.0, &second.0);
             return Err(format!("`unmatched` names {unknown:?}: use {first:?}, {second:?} or both"));
@@ -200,29 +203,15 @@ impl Plan {
 
 /// Reads two topics with their names in the output.
 fn topics(value: &Value) -> Result<[(String, String); 2], String> {
+    let pair = |name: &str, topic: &Value| Some((name.to_owned(), topic.as_str()?.to_owned()));
     let topics: Option<Vec<(String, String)>> = match value {
-        Value::Array(topics) => topics
-            .iter()
-            .map(|topic| topic.as_str().map(|topic| (topic.to_owned(), topic.to_owned())))
-            .collect(),
-        Value::Object(topics) => {
-            topics.iter().map(|(name, topic)| Some((name.clone(), topic.as_str()?.to_owned()))).collect()
-        }
+        Value::Array(topics) => topics.iter().map(|topic| pair(topic.as_str()?, topic)).collect(),
+        Value::Object(topics) => topics.iter().map(|(name, topic)| pair(name, topic)).collect(),
         _ => None,
     };
     topics.and_then(|topics| topics.try_into().ok()).ok_or_else(|| {
         format!("`topics` is {value}: use two topics, like [orders, payments] or {{order: orders, payment: payments}}")
     })
-}
-
-/// Reads one name, or a list.
-fn names(value: &Value) -> Result<Vec<String>, String> {
-    let names = match value {
-        Value::String(name) => Some(vec![name.clone()]),
-        Value::Array(names) => names.iter().map(|name| name.as_str().map(str::to_owned)).collect(),
-        _ => None,
-    };
-    names.ok_or_else(|| format!("`unmatched` is {value}: use names of `topics`, like [orders]"))
 }
 
 /// Reads a time in milliseconds.

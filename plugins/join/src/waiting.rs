@@ -8,7 +8,7 @@ use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 
 use millstream_sdk::prelude::*;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 /// The size of a part.
@@ -22,7 +22,8 @@ const PARTS_DELETED_MAX: usize = 8;
 const RECORD_BYTES_MAX: usize = 900_000;
 
 /// A record's value as it stands in the output.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
 pub(crate) struct Json(Rc<RawValue>);
 
 /// A record that waits.
@@ -55,8 +56,10 @@ pub(crate) struct Place {
 }
 
 /// The waiting records of a key, by topic.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Queues(BTreeMap<String, Queue>);
+pub(crate) struct Queues<'k> {
+    key: &'k [u8],
+    by_topic: BTreeMap<String, Queue>,
+}
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Queue {
@@ -80,12 +83,9 @@ struct Part {
     to: i64,
 }
 
-/// The key and the topic of a queue.
-type QueueName<'a> = (&'a [u8], &'a str);
-
 /// The stores.
 pub(crate) struct Waiting {
-    queues: State<Queues>,
+    queues: State<BTreeMap<String, Queue>>,
     parts: State<Vec<Held>>,
     unfinished: State<Unfinished>,
 }
@@ -99,25 +99,25 @@ impl Waiting {
         })
     }
 
-    pub(crate) fn queues(&self, key: &[u8]) -> Result<Queues> {
-        Ok(self.queues.get(key)?.unwrap_or_default())
+    pub(crate) fn queues<'k>(&self, key: &'k [u8]) -> Result<Queues<'k>> {
+        Ok(Queues { key, by_topic: self.queues.get(key)?.unwrap_or_default() })
     }
 
-    pub(crate) fn put(&mut self, key: &[u8], queues: Queues) -> Result<()> {
-        if queues.0.is_empty() { self.queues.delete(key) } else { self.queues.put(key, queues) }
+    pub(crate) fn put(&mut self, Queues { key, by_topic }: Queues) -> Result {
+        if by_topic.is_empty() { self.queues.delete(key) } else { self.queues.put(key, by_topic) }
     }
 
     /// Calls `each` with the records from `next` on whose time is in a range, and keeps its changes of `matched`. If
     /// `each` returns false, so does this function, and `next` is the place of that record.
     pub(crate) fn visit(
         &mut self,
-        name: QueueName<'_>,
+        topic: &str,
         queues: &mut Queues,
         times: &RangeInclusive<i64>,
         next: &mut Place,
         mut each: impl FnMut(&mut Held) -> Result<bool>,
     ) -> Result<bool> {
-        let Some(queue) = queues.0.get_mut(name.1) else { return Ok(true) };
+        let Some(queue) = queues.by_topic.get_mut(topic) else { return Ok(true) };
         let first = *next;
         let mut visit = |part: u64, records: &mut [Held]| -> Result<bool> {
             let skipped = if part == first.part { first.index } else { 0 };
@@ -134,7 +134,7 @@ impl Waiting {
             if part.number < first.part || part.from > *times.end() || part.to < *times.start() {
                 continue;
             }
-            let part_key = numbered(name, part.number);
+            let part_key = numbered(queues.key, topic, part.number);
             let mut records = self.parts.get(&part_key)?.unwrap_or_default();
             let matched_before = matched(&records);
             let is_complete = visit(part.number, &mut records)?;
@@ -151,93 +151,80 @@ impl Waiting {
     /// Calls `each` with all records of a queue.
     pub(crate) fn visit_all(
         &mut self,
-        name: QueueName<'_>,
+        topic: &str,
         queues: &mut Queues,
         mut each: impl FnMut(&mut Held),
-    ) -> Result<()> {
+    ) -> Result {
         let each = |held: &mut Held| {
             each(held);
             Ok(true)
         };
-        self.visit(name, queues, &(0..=i64::MAX), &mut Place::default(), each).map(drop)
+        self.visit(topic, queues, &(0..=i64::MAX), &mut Place::default(), each).map(drop)
     }
 
     /// Adds a record to the end of a queue.
-    pub(crate) fn add(&mut self, name: QueueName<'_>, queues: &mut Queues, held: Held) -> Result<()> {
+    pub(crate) fn add(&mut self, topic: &str, queues: &mut Queues, held: Held) -> Result {
         let bytes = held.value.text().len();
-        let queue = queues.of(name.1);
+        let key = queues.key;
+        let queue = queues.of(topic);
         let newest_bytes: usize = queue.newest.iter().map(|held| held.value.text().len()).sum();
         if queue.newest.len() >= PART_RECORDS || newest_bytes + bytes > PART_BYTES {
-            self.close_part(name, queue)?;
+            self.close_part(key, topic, queue)?;
         }
         queue.newest.push(held);
         if bytes > PART_BYTES {
-            self.close_part(name, queue)?;
+            self.close_part(key, topic, queue)?;
         }
         Ok(())
     }
 
     /// Moves the newest records to a part of their own.
-    fn close_part(&mut self, name: QueueName<'_>, queue: &mut Queue) -> Result<()> {
+    fn close_part(&mut self, key: &[u8], topic: &str, queue: &mut Queue) -> Result {
         let Some((from, to)) = span(&queue.newest) else { return Ok(()) };
         let number = queue.next_part();
-        self.parts.put(numbered(name, number), std::mem::take(&mut queue.newest))?;
+        self.parts.put(numbered(key, topic, number), std::mem::take(&mut queue.newest))?;
         queue.parts.push(Part { number, from, to });
         Ok(())
     }
 
-    pub(crate) fn add_unfinished(
-        &mut self,
-        name: QueueName<'_>,
-        queues: &mut Queues,
-        record: Unfinished,
-    ) -> Result<()> {
-        let numbers = &mut queues.of(name.1).unfinished;
-        numbers.end += 1;
-        self.unfinished.put(numbered(name, numbers.end - 1), record)
+    pub(crate) fn add_unfinished(&mut self, topic: &str, queues: &mut Queues, record: Unfinished) -> Result {
+        let number = queues.of(topic).unfinished.end;
+        queues.of(topic).unfinished.end += 1;
+        self.unfinished.put(numbered(queues.key, topic, number), record)
     }
 
-    pub(crate) fn first_unfinished(
-        &self,
-        name: QueueName<'_>,
-        queues: &mut Queues,
-    ) -> Result<Option<Unfinished>> {
-        let first = queues.of(name.1).unfinished.clone().next();
-        first.map_or(Ok(None), |number| self.unfinished.get(numbered(name, number)))
+    pub(crate) fn first_unfinished(&self, topic: &str, queues: &mut Queues) -> Result<Option<Unfinished>> {
+        let first = queues.of(topic).unfinished.clone().next();
+        first.map_or(Ok(None), |number| self.unfinished.get(numbered(queues.key, topic, number)))
     }
 
     pub(crate) fn put_first_unfinished(
         &mut self,
-        name: QueueName<'_>,
+        topic: &str,
         queues: &mut Queues,
         record: Unfinished,
-    ) -> Result<()> {
-        self.unfinished.put(numbered(name, queues.of(name.1).unfinished.start), record)
+    ) -> Result {
+        self.unfinished.put(numbered(queues.key, topic, queues.of(topic).unfinished.start), record)
     }
 
     /// Lets the first unfinished record wait.
-    pub(crate) fn finish_first(
-        &mut self,
-        name: QueueName<'_>,
-        queues: &mut Queues,
-        held: Held,
-    ) -> Result<()> {
-        if let Some(number) = queues.of(name.1).unfinished.next() {
-            self.unfinished.delete(numbered(name, number))?;
+    pub(crate) fn finish_first(&mut self, topic: &str, queues: &mut Queues, held: Held) -> Result {
+        if let Some(number) = queues.of(topic).unfinished.next() {
+            self.unfinished.delete(numbered(queues.key, topic, number))?;
         }
-        self.add(name, queues, held)
+        self.add(topic, queues, held)
     }
 
     /// Deletes the records of a queue from before `time`, until `each` returns false for one. No record of the key may
     /// be unfinished, because places change.
     pub(crate) fn delete_before(
         &mut self,
-        name: QueueName<'_>,
+        topic: &str,
         queues: &mut Queues,
         time: i64,
         mut each: impl FnMut(&Held) -> Result<bool>,
-    ) -> Result<()> {
-        let Some(mut queue) = queues.0.remove(name.1) else { return Ok(()) };
+    ) -> Result {
+        let Some(mut queue) = queues.by_topic.remove(topic) else { return Ok(()) };
         let mut goes_on = true;
         let mut parts_left = PARTS_DELETED_MAX;
         for part in std::mem::take(&mut queue.parts) {
@@ -245,7 +232,7 @@ impl Waiting {
                 queue.parts.push(part);
                 continue;
             }
-            let part_key = numbered(name, part.number);
+            let part_key = numbered(queues.key, topic, part.number);
             let mut records = self.parts.get(&part_key)?.unwrap_or_default();
             goes_on = delete_from(&mut records, time, &mut each)?;
             parts_left -= 1;
@@ -262,31 +249,31 @@ impl Waiting {
             delete_from(&mut queue.newest, time, &mut each)?;
         }
         if queue.earliest().is_some() {
-            queues.0.insert(name.1.to_owned(), queue);
+            queues.by_topic.insert(topic.to_owned(), queue);
         }
         Ok(())
     }
 }
 
-impl Queues {
+impl Queues<'_> {
     pub(crate) fn topics(&self) -> Vec<String> {
-        self.0.keys().cloned().collect()
+        self.by_topic.keys().cloned().collect()
     }
 
     /// Returns the earliest timestamp of a record that waits.
     pub(crate) fn earliest(&self) -> Option<i64> {
-        self.0.values().filter_map(Queue::earliest).min()
+        self.by_topic.values().filter_map(Queue::earliest).min()
     }
 
     /// Rejects a value that can't wait.
-    pub(crate) fn check_room(&self, key: &[u8], topic: &str, value: &Json) -> Result<()> {
+    pub(crate) fn check_room(&self, topic: &str, value: &Json) -> Result {
         let bytes = value.text().len();
-        if bytes + key.len() > RECORD_BYTES_MAX {
+        if bytes + self.key.len() > RECORD_BYTES_MAX {
             return Err(Error::reject(format!(
                 "it has {bytes} bytes; {RECORD_BYTES_MAX} can wait for a partner"
             )));
         }
-        if self.0.get(topic).is_some_and(|queue| queue.parts.len() >= PARTS_MAX) {
+        if self.by_topic.get(topic).is_some_and(|queue| queue.parts.len() >= PARTS_MAX) {
             return Err(Error::reject("too many records with its key wait for a partner"));
         }
         Ok(())
@@ -294,11 +281,13 @@ impl Queues {
 
     /// Returns true if the records of a topic have all their notes of partners. If not, the caller must add them.
     pub(crate) fn begin_notes(&mut self, topic: &str) -> bool {
-        self.0.get_mut(topic).is_none_or(|queue| std::mem::replace(&mut queue.notes_partners, true))
+        self.by_topic.get_mut(topic).is_none_or(|queue| std::mem::replace(&mut queue.notes_partners, true))
     }
 
     fn of(&mut self, topic: &str) -> &mut Queue {
-        self.0.entry(topic.to_owned()).or_insert_with(|| Queue { notes_partners: true, ..Queue::default() })
+        self.by_topic
+            .entry(topic.to_owned())
+            .or_insert_with(|| Queue { notes_partners: true, ..Queue::default() })
     }
 }
 
@@ -314,7 +303,7 @@ impl Queue {
 }
 
 /// Returns the key of a part or of an unfinished record.
-fn numbered((key, topic): QueueName<'_>, number: u64) -> Vec<u8> {
+fn numbered(key: &[u8], topic: &str, number: u64) -> Vec<u8> {
     [key, format!("/{topic}/{number}").as_bytes()].concat()
 }
 
@@ -355,17 +344,5 @@ impl Json {
 
     pub(crate) fn text(&self) -> &str {
         self.0.get()
-    }
-}
-
-impl Serialize for Json {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Json {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self(Box::<RawValue>::deserialize(deserializer)?.into()))
     }
 }

@@ -66,7 +66,7 @@ impl Window {
             return Ok(());
         }
         let mut queues = self.queues(key)?;
-        queues.check_room(key, &self.plan.sides[side].topic, &value)?;
+        queues.check_room(&self.plan.sides[side].topic, &value)?;
         if queues.earliest().is_none_or(|earliest| at < earliest) {
             self.timers.set(Clock::Event, key, self.plan.end_of_wait(at))?;
         }
@@ -78,15 +78,15 @@ impl Window {
         let is_finished = self.write_pairs(record, side, &mut queues, &mut new, out)?;
         let topic = &self.plan.sides[side].topic;
         if is_finished {
-            self.waiting.add((key, topic), &mut queues, new.held)?;
+            self.waiting.add(topic, &mut queues, new.held)?;
         } else {
             let headers = record.headers();
             new.headers
                 .extend(headers.map(|of| (String::from_utf8_lossy(of.key).into(), of.value.map(Vec::from))));
-            self.waiting.add_unfinished((key, topic), &mut queues, new)?;
+            self.waiting.add_unfinished(topic, &mut queues, new)?;
             continue_at_once(&mut self.timers, key)?;
         }
-        self.waiting.put(key, queues)
+        self.waiting.put(queues)
     }
 
     /// True if a record's own wait is over, or if a partner may have been deleted. Neither holds within `grace`.
@@ -108,7 +108,7 @@ impl Window {
         out: &mut Output<'_>,
     ) -> Result<bool> {
         let Self { plan, waiting, room, .. } = self;
-        let partners = (cause.key().unwrap_or_default(), plan.sides[1 - side].topic.as_str());
+        let partners = &plan.sides[1 - side].topic;
         waiting.visit(partners, queues, &plan.partner_times(held.at), next, |partner| {
             if !room.take(out) {
                 return Ok(false);
@@ -129,54 +129,47 @@ impl Window {
     fn on_timer(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let Some(key) = timer.key() else { return Ok(()) };
         let mut queues = self.queues(key)?;
-        if self.finish_records(timer, key, &mut queues, out)? {
-            self.end_waits(timer, key, &mut queues, out)?;
+        if self.finish_records(timer, &mut queues, out)? {
+            self.end_waits(timer, &mut queues, out)?;
             if let Some(earliest) = queues.earliest() {
                 self.timers.set(Clock::Event, key, self.plan.end_of_wait(earliest))?;
             }
         } else {
             continue_at_once(&mut self.timers, key)?;
         }
-        self.waiting.put(key, queues)
+        self.waiting.put(queues)
     }
 
     /// Writes further pairs of the unfinished records of a key. Returns true if none is left.
     fn finish_records(
         &mut self,
         timer: &Record<'_>,
-        key: &[u8],
         queues: &mut Queues,
         out: &mut Output<'_>,
     ) -> Result<bool> {
         for topic in queues.topics() {
-            while let Some(mut first) = self.waiting.first_unfinished((key, &topic), queues)? {
+            while let Some(mut first) = self.waiting.first_unfinished(&topic, queues)? {
                 if let Some(side) = self.plan.side_of(&topic)
                     && !self.write_pairs(timer, side, queues, &mut first, out)?
                 {
-                    self.waiting.put_first_unfinished((key, &topic), queues, first)?;
+                    self.waiting.put_first_unfinished(&topic, queues, first)?;
                     return Ok(false);
                 }
-                self.waiting.finish_first((key, &topic), queues, first.held)?;
+                self.waiting.finish_first(&topic, queues, first.held)?;
             }
         }
         Ok(true)
     }
 
     /// Deletes the records of a key whose time is over, and writes the unmatched ones, as far as there is room.
-    fn end_waits(
-        &mut self,
-        timer: &Record<'_>,
-        key: &[u8],
-        queues: &mut Queues,
-        out: &mut Output<'_>,
-    ) -> Result<()> {
+    fn end_waits(&mut self, timer: &Record<'_>, queues: &mut Queues, out: &mut Output<'_>) -> Result<()> {
         let waits_from = self.waits_from()?;
         let Self { plan, waiting, deleted, room, .. } = self;
         for topic in queues.topics() {
             let side = plan.side_of(&topic);
             let written_side = side.filter(|side| plan.sides[*side].writes_unmatched);
             let (mut count, mut latest) = (0, None);
-            waiting.delete_before((key, &topic), queues, waits_from, |held| {
+            waiting.delete_before(&topic, queues, waits_from, |held| {
                 if let Some(side) = written_side.filter(|_| !held.matched) {
                     if !room.take(out) {
                         return Ok(false);
@@ -205,7 +198,7 @@ impl Window {
 
     /// Reads the records of a key. Older releases noted partners only for the topics of `unmatched`, so a topic that
     /// may be new there gets these notes now.
-    fn queues(&mut self, key: &[u8]) -> Result<Queues> {
+    fn queues<'k>(&mut self, key: &'k [u8]) -> Result<Queues<'k>> {
         let mut queues = self.waiting.queues(key)?;
         for (side, other) in [(0, 1), (1, 0)] {
             let (side, other) = (&self.plan.sides[side], &self.plan.sides[other]);
@@ -213,9 +206,9 @@ impl Window {
                 continue;
             }
             let mut times = Vec::new();
-            self.waiting.visit_all((key, &other.topic), &mut queues, |held| times.push(held.at))?;
+            self.waiting.visit_all(&other.topic, &mut queues, |held| times.push(held.at))?;
             times.sort_unstable();
-            self.waiting.visit_all((key, &side.topic), &mut queues, |held| {
+            self.waiting.visit_all(&side.topic, &mut queues, |held| {
                 let wanted = self.plan.partner_times(held.at);
                 let first = times.get(times.partition_point(|at| at < wanted.start()));
                 held.matched |= first.is_some_and(|at| wanted.contains(at));
