@@ -202,7 +202,7 @@ fn without_duplicates(mut members: Vec<Member>) -> Vec<Member> {
         return members;
     }
     let mut places: Vec<_> = (0..members.len()).collect();
-    places.sort_by(|one, other| members[*one].0.cmp(&members[*other].0));
+    places.sort_by(|one, other| str::cmp(&members[*one].0, &members[*other].0));
     let mut is_kept = vec![true; members.len()];
     for pair in places.windows(2).rev() {
         if members[pair[0]].0 == members[pair[1]].0 {

@@ -31,6 +31,9 @@ enum Step {
 
 pub(super) struct TooLarge;
 
+/// The first of the steps that were added.
+type Compiled = Result<usize, TooLarge>;
+
 pub(super) struct Matcher {
     /// Each step, with the index of the next one.
     steps: Vec<(Step, usize)>,
@@ -40,6 +43,7 @@ pub(super) struct Matcher {
     pub(super) names: Vec<Option<Box<str>>>,
 }
 
+#[derive(Default)]
 struct Compiler {
     steps: Vec<(Step, usize)>,
     names: Vec<Option<Box<str>>>,
@@ -49,8 +53,7 @@ struct Compiler {
 
 impl Matcher {
     pub(super) fn new(expression: &Hir) -> Result<Self, TooLarge> {
-        let mut compiler =
-            Compiler { steps: vec![(Step::Match, 0)], names: Vec::new(), classes: HashMap::new() };
+        let mut compiler = Compiler { steps: vec![(Step::Match, 0)], ..Compiler::default() };
         let first = compiler.group(0, None, expression, 0)?;
         let is_anchored = expression.properties().look_set_prefix().contains(Look::Start);
         Ok(Self { steps: compiler.steps, first, is_anchored, names: compiler.names })
@@ -130,7 +133,7 @@ fn holds(look: Look, text: &str, at: usize) -> bool {
 
 /// Each function adds steps that lead to the step `next`, and returns the first of them.
 impl Compiler {
-    fn push(&mut self, step: Step, next: usize) -> Result<usize, TooLarge> {
+    fn push(&mut self, step: Step, next: usize) -> Compiled {
         if self.steps.len().saturating_mul(self.names.len()) > SIZE_MAX {
             return Err(TooLarge);
         }
@@ -138,7 +141,7 @@ impl Compiler {
         Ok(self.steps.len() - 1)
     }
 
-    fn expression(&mut self, expression: &Hir, next: usize) -> Result<usize, TooLarge> {
+    fn expression(&mut self, expression: &Hir, next: usize) -> Compiled {
         match expression.kind() {
             HirKind::Empty => Ok(next),
             HirKind::Literal(text) => String::from_utf8_lossy(&text.0)
@@ -169,13 +172,7 @@ impl Compiler {
         }
     }
 
-    fn group(
-        &mut self,
-        number: usize,
-        name: Option<Box<str>>,
-        inner: &Hir,
-        next: usize,
-    ) -> Result<usize, TooLarge> {
+    fn group(&mut self, number: usize, name: Option<Box<str>>, inner: &Hir, next: usize) -> Compiled {
         self.names.resize(self.names.len().max(number + 1), None);
         self.names[number] = name;
         let end = self.push(Step::Save(2 * number + 1), next)?;
@@ -183,7 +180,7 @@ impl Compiler {
         self.push(Step::Save(2 * number), first)
     }
 
-    fn repetition(&mut self, repetition: &Repetition, next: usize) -> Result<usize, TooLarge> {
+    fn repetition(&mut self, repetition: &Repetition, next: usize) -> Compiled {
         let Repetition { min, max, greedy, ref sub } = *repetition;
         let fork = |round| if greedy { (Step::Fork(next), round) } else { (Step::Fork(round), next) };
         let mut first = next;

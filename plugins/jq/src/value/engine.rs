@@ -47,29 +47,15 @@ impl ValT for Value {
 
     // jaq calls the next three for its own assignments. They differ from jq's, so programs are rewritten without them.
 
-    fn map_values<'a, I: Iterator<Item = ValX<'a, Self>>>(
-        self,
-        _: Opt,
-        _: impl Fn(Self) -> I,
-    ) -> ValX<'a, Self> {
+    fn map_values<'a, I>(self, _: Opt, _: impl Fn(Self) -> I) -> ValX<'a, Self> {
         Err(Error::path_expr(self).into())
     }
 
-    fn map_index<'a, I: Iterator<Item = ValX<'a, Self>>>(
-        self,
-        _: &Self,
-        _: Opt,
-        _: impl Fn(Self) -> I,
-    ) -> ValX<'a, Self> {
+    fn map_index<'a, I>(self, _: &Self, _: Opt, _: impl Fn(Self) -> I) -> ValX<'a, Self> {
         Err(Error::path_expr(self).into())
     }
 
-    fn map_range<'a, I: Iterator<Item = ValX<'a, Self>>>(
-        self,
-        _: Range<Option<&Self>>,
-        _: Opt,
-        _: impl Fn(Self) -> I,
-    ) -> ValX<'a, Self> {
+    fn map_range<'a, I>(self, _: Range<Option<&Self>>, _: Opt, _: impl Fn(Self) -> I) -> ValX<'a, Self> {
         Err(Error::path_expr(self).into())
     }
 

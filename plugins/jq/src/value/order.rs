@@ -11,14 +11,14 @@ impl Value {
     /// Returns the order for sorting. It is total: NaN equals itself, and comes before all other numbers.
     pub(crate) fn order(&self, other: &Self) -> Ordering {
         match (self, other) {
-            (Self::String(one), Self::String(other)) => one.cmp(other),
+            (Self::String(one), Self::String(other)) => str::cmp(one, other),
             (Self::Array(one), Self::Array(other)) => {
                 order_of_lists(one.items().iter(), other.items().iter())
             }
             (Self::Object(one), Self::Object(other)) => {
                 let one = sorted(one.items());
                 let other = sorted(other.items());
-                let names = one.iter().map(|(name, _)| name).cmp(other.iter().map(|(name, _)| name));
+                let names = one.iter().map(|(name, _)| &**name).cmp(other.iter().map(|(name, _)| &**name));
                 names.then_with(|| {
                     order_of_lists(one.iter().map(|(_, value)| value), other.iter().map(|(_, value)| value))
                 })
@@ -82,7 +82,7 @@ impl PartialEq for Value {
 
 fn sorted(members: &[Member]) -> Vec<&Member> {
     let mut members: Vec<_> = members.iter().collect();
-    members.sort_by_key(|(name, _)| name);
+    members.sort_by_key(|(name, _)| &**name);
     members
 }
 

@@ -107,13 +107,12 @@ impl Value {
 
     /// Deletes members or elements. The steps are sorted.
     fn delete(&mut self, steps: &[&Self]) -> Result<()> {
-        if let Some(step) = steps.iter().find(|step| {
-            !matches!(
-                (&*self, step),
-                (Self::Object(_), Self::String(_))
-                    | (Self::Array(_), Self::Number(_) | Self::Digits(_) | Self::Object(_))
-            )
-        }) {
+        let fits = |step: &Self| match step {
+            Self::String(_) => matches!(self, Self::Object(_)),
+            Self::Number(_) | Self::Digits(_) | Self::Object(_) => matches!(self, Self::Array(_)),
+            _ => false,
+        };
+        if let Some(step) = steps.iter().find(|step| !fits(step)) {
             return Err(Error::str(format_args!(
                 "Cannot delete {} of {}",
                 step.described(),
@@ -121,8 +120,11 @@ impl Value {
             )));
         }
         match self {
-            Self::Object(object) => Container::change(object, 0)
-                .retain(|(name, _)| steps.binary_search_by(|step| step.as_text().cmp(&Some(name))).is_err()),
+            Self::Object(object) => {
+                let find =
+                    |name: &str| steps.binary_search_by_key(&Some(name), |step| Some(&**step.as_text()?));
+                Container::change(object, 0).retain(|(name, _)| find(name).is_err());
+            }
             Self::Array(array) => {
                 let elements = Container::change(array, 0);
                 let mut is_kept = vec![true; elements.len()];

@@ -1,6 +1,5 @@
 //! A part of a shared string.
 
-use std::cmp::Ordering;
 use std::ops::Deref;
 use std::rc::Rc;
 
@@ -37,19 +36,5 @@ impl Deref for Text {
 impl PartialEq for Text {
     fn eq(&self, other: &Self) -> bool {
         self.end - self.start == other.end - other.start && **self == **other
-    }
-}
-
-impl Eq for Text {}
-
-impl PartialOrd for Text {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for Text {
-    fn cmp(&self, other: &Self) -> Ordering {
-        (**self).cmp(&**other)
     }
 }
