@@ -38,7 +38,7 @@ pub(crate) enum LineError {
 /// The rest of a line.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line<'a> {
-    rest: &'a [u8],
+    pub(crate) rest: &'a [u8],
 }
 
 impl<'a> Line<'a> {
@@ -49,10 +49,6 @@ impl<'a> Line<'a> {
 
     pub(crate) fn is_at_end(&self) -> bool {
         self.rest.is_empty()
-    }
-
-    pub(crate) fn remainder(self) -> &'a [u8] {
-        self.rest
     }
 
     /// Takes all bytes before the next `separator`, and skips the separator.

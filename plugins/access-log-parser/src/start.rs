@@ -26,7 +26,7 @@ impl<'a> Start<'a> {
     fn read(mut start: Line<'a>) -> Option<Self> {
         let (host, client) = host_and_client(&mut start)?;
         let ident = start.word("ident").ok()?;
-        let user = start.remainder();
+        let user = start.rest;
         let is_plain = !user.is_empty() && (ident == b"-" || !user.contains(&b' '));
         is_plain.then_some(Self { host, client, user })
     }

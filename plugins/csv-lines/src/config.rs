@@ -26,7 +26,7 @@ pub(crate) struct Config {
     pub(crate) key: Option<String>,
     /// A list of {column, gte, to}: the first that holds names the topic.
     #[serde(default)]
-    routes: Vec<RouteConfig>,
+    routes: Vec<Route>,
     /// "reject", the default, "drop" or "keep": rows like Total,12.
     #[serde(default)]
     pub(crate) totals: Totals,
@@ -54,10 +54,10 @@ pub(crate) enum Form {
 
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
-struct RouteConfig {
+pub(crate) struct Route {
     column: String,
-    gte: f64,
-    to: String,
+    pub(crate) gte: f64,
+    pub(crate) to: String,
 }
 
 /// The columns by position, with their settings.
@@ -65,13 +65,8 @@ pub(crate) struct Table {
     pub(crate) names: Vec<String>,
     pub(crate) are_numbers: Vec<bool>,
     pub(crate) key: Option<usize>,
-    pub(crate) routes: Vec<Route>,
-}
-
-pub(crate) struct Route {
-    pub(crate) column: usize,
-    pub(crate) gte: f64,
-    pub(crate) to: String,
+    /// Each route, with the place of its column.
+    pub(crate) routes: Vec<(usize, Route)>,
 }
 
 impl Config {
@@ -114,9 +109,7 @@ impl Config {
             place("numbers", name)?;
         }
         let key = self.key.as_ref().map(|name| place("key", name)).transpose()?;
-        let route = |RouteConfig { column, gte, to }: &RouteConfig| {
-            Ok(Route { column: place("routes", column)?, gte: *gte, to: to.clone() })
-        };
+        let route = |route: &Route| Ok((place("routes", &route.column)?, route.clone()));
         let routes = self.routes.iter().map(route).collect::<Result<_, String>>()?;
         let are_numbers = columns.iter().map(|name| self.numbers.contains(name)).collect();
         Ok(Table { names: columns.to_vec(), are_numbers, key, routes })

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use millstream_csv::{SEPARATORS, fields, is_same_name};
+use millstream_csv::{SEPARATORS, fields, is_same_name, used};
 
 use crate::cell::Cell;
 use crate::config::{Config, Table};
@@ -105,9 +105,7 @@ impl Layout {
         let columns = &self.table.names;
         let is_there = |column: &&String| fields.iter().any(|field| is_same_name(column, field));
         let is_number = |field: &Cow<'_, str>| {
-            field.contains(char::is_numeric)
-                && !field.contains(char::is_alphabetic)
-                && !columns.iter().any(|column| is_same_name(column, field))
+            millstream_csv::is_number(field) && !columns.iter().any(|column| is_same_name(column, field))
         };
         // Two columns tell most rows from a header.
         columns.iter().take(2).any(|column| is_there(&column))
@@ -175,11 +173,6 @@ fn is_related(one: &str, other: &str) -> bool {
     let (one, other) = (one.trim().to_lowercase(), other.trim().to_lowercase());
     let begins = |long: &str, short: &str| short.len() >= ABBREVIATION_MIN && long.starts_with(short);
     is_same_name(&one, &other) || begins(&one, &other) || begins(&other, &one)
-}
-
-/// Returns the number of fields without the empty ones at the end.
-pub(crate) fn used(fields: &[Cow<'_, str>]) -> usize {
-    fields.iter().rposition(|field| !field.trim().is_empty()).map_or(0, |last| last + 1)
 }
 
 pub(crate) fn separator_remedy(separator: char) -> String {

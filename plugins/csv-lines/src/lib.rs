@@ -33,8 +33,8 @@ mod separator;
 use std::borrow::Cow;
 
 use config::{Config, Form, Totals};
-use layout::{Layout, can_be_row, places, shown, used};
-use millstream_csv::{FIRST, HEADER, TITLE, candidates, fields, is_same_name};
+use layout::{Layout, can_be_row, places, shown};
+use millstream_csv::{FIRST, HEADER, TITLE, candidates, fields, is_same_name, used};
 use millstream_sdk::Position;
 use millstream_sdk::description::{Description, Keys};
 use millstream_sdk::prelude::*;
@@ -229,7 +229,7 @@ impl CsvLines {
             made = made.key(layout.field(fields, layout.places[key]));
         }
         let mut routes = layout.table.routes.iter();
-        if let Some(route) = routes.find(|route| row.cells[route.column].is_at_least(route.gte)) {
+        if let Some((_, route)) = routes.find(|(column, route)| row.cells[*column].is_at_least(route.gte)) {
             made = made.topic(&route.to);
         }
         made.emit()

@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use millstream_csv::SEPARATORS;
+use millstream_csv::{SEPARATORS, used};
 use serde::{Serialize, Serializer};
 
 use crate::cell::Cell;
-use crate::layout::{Layout, separator_remedy, used};
+use crate::layout::{Layout, separator_remedy};
 use crate::separator::count;
 
 /// The labels of rows that sum up others.

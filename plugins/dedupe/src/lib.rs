@@ -9,10 +9,7 @@
 
 use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
-use millstream_sdk::window::configured_time;
-use record_gate::{
-    Candidate, Failing, Gate, Late, Memory, Order, Rule, Settings, Slot, Verdict, milliseconds,
-};
+use record_gate::{Candidate, Failing, Gate, Late, Memory, Order, Rule, Settings, Slot, Verdict, span_ms};
 use record_identity::{By, Missing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -56,10 +53,7 @@ impl Transform for Dedupe {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let ms = milliseconds(configured_time("within", &config.within))?;
-        if ms == 0 {
-            return Err(Error::stop("`within` is 0: use 1ms or more"));
-        }
+        let ms = span_ms("within", &config.within)?;
         let by = config.by.map_or_else(|| vec!["$key".to_owned()], By::paths);
         if by.is_empty() {
             return Err(Error::stop("`by` names no field: write it like id, [shop, id], $key or $value"));

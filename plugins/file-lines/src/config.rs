@@ -11,7 +11,6 @@ pub(crate) struct Config {
     /// The file's name among the plugin's grants.
     pub(crate) file: String,
     /// The granted name of the file that has the older lines after a rotation.
-    #[serde(default)]
     pub(crate) rotated: Option<String>,
     /// True waits for more at the end of the file.
     #[serde(default)]
@@ -20,13 +19,10 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) skip_lines: u64,
     /// True takes the names of the columns from the next line below any titles.
-    #[serde(default)]
     pub(crate) header: Option<bool>,
     /// True keeps a line break inside double quotes, as in CSV; the default for a table that is not followed.
-    #[serde(default)]
     pub(crate) quotes: Option<bool>,
     /// If true, each element of a JSON array is a record; if false, each line. By default, the file's beginning decides.
-    #[serde(default)]
     pub(crate) json: Option<bool>,
     /// The longest line, like 64KiB; 1000000 by default.
     #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
@@ -35,7 +31,6 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) long_lines: LongLines,
     /// False makes it an error if bytes that were read have changed. By default, such a file is read again.
-    #[serde(default)]
     pub(crate) read_again: Option<bool>,
 }
 

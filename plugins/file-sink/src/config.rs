@@ -13,14 +13,12 @@ const OPEN_FILES_MAX: usize = 1000;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     /// The name of the directory in `grants.write`. By default, the only one.
-    #[serde(default)]
     pub(crate) dir: Option<String>,
     /// The path of the files, to which the partition and a number are added. It may have {topic}, {key}, {value.FIELD},
     /// {header.NAME}, {date}, {year}, {month}, {day}, {hour} and {minute}.
     #[serde(default = "default_name", deserialize_with = "name")]
     pub(crate) name: String,
     /// The format of the files. By default, csv if there are `columns` or `name` ends with .csv or .tsv; otherwise jsonl.
-    #[serde(default)]
     pub(crate) format: Option<Format>,
     /// The fields that become the columns of CSV, like `id` or `customer.name`. By default, all fields of a record.
     #[serde(default)]

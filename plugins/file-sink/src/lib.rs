@@ -149,7 +149,7 @@ impl<'c> Writers<'c> {
             let Some(writer) = unless_fenced(self.writer(partition))? else { continue };
             // The journal forgets committed records. So a former owner must not write what it has polled long ago. A
             // later owner fences this writer, which makes one check enough. The commit fails unless this is the owner.
-            if !writer.has_written()
+            if !writer.has_written
                 && sink.committed(partition)?.is_some_and(|committed| committed > batch.first)
                 && !sink.commit_offsets(&[(partition.clone(), batch.first)])?
             {

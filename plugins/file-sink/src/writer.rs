@@ -28,7 +28,7 @@ pub(crate) struct Writer<'c> {
     files: Vec<OpenFile>,
     /// True if the journal on disk has records that are committed by now.
     has_committed: bool,
-    has_written: bool,
+    pub(crate) has_written: bool,
 }
 
 struct OpenFile {
@@ -95,10 +95,6 @@ impl<'c> Writer<'c> {
             copies.push(copy);
         }
         self.journal.save(&self.state, copies)
-    }
-
-    pub(crate) fn has_written(&self) -> bool {
-        self.has_written
     }
 
     /// Writes the rows that no earlier writer has written, and returns when they are on disk. After an error, the writer

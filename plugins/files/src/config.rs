@@ -11,7 +11,6 @@ use serde::{Deserialize, Deserializer};
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
     /// The name of the directory in `grants.read`. By default, the only one.
-    #[serde(default)]
     pub(crate) dir: Option<String>,
     /// The paths of the files below that directory, with `*`, `?`, `[a-z]`, and `**/` for any directories.
     #[serde(deserialize_with = "pattern")]
@@ -23,7 +22,6 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) follow: bool,
     /// For a gzip file that may be new or the rotation of a deleted one: true continues that one, false reads it whole.
-    #[serde(default)]
     pub(crate) rotated: Option<bool>,
     /// With `follow`, a last line without a line break is sent when its file has not changed for this time.
     #[serde(default = "last_line_wait_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
@@ -32,14 +30,11 @@ pub(crate) struct Config {
     #[serde(default)]
     skip_lines: u64,
     /// If true, the next line below any titles has the names of the columns, and is not sent as a record.
-    #[serde(default)]
     header: Option<bool>,
     /// If true, a line break inside double quotes is part of the line, as in CSV. The default for a table that is not
     /// followed.
-    #[serde(default)]
     quotes: Option<bool>,
     /// If true, each element of a JSON array is a record; if false, each line. By default, the file's beginning decides.
-    #[serde(default)]
     json: Option<bool>,
     /// The longest line, like 64KiB.
     #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
@@ -48,7 +43,6 @@ pub(crate) struct Config {
     #[serde(default)]
     long_lines: LongLines,
     /// False makes it an error if bytes that were read have changed. By default, such a file is read again.
-    #[serde(default)]
     pub(crate) read_again: Option<bool>,
 }
 

@@ -1,6 +1,5 @@
 //! The text of a file: its bytes, unpacked if they are gzip, and converted to UTF-8 if they are UTF-16.
 
-use std::fmt;
 use std::io::{self, BufReader, Cursor, Read};
 use std::rc::Rc;
 
@@ -167,16 +166,9 @@ struct Bytes {
     size: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the file was emptied")]
 struct Emptied;
-
-impl fmt::Display for Emptied {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the file was emptied")
-    }
-}
-
-impl std::error::Error for Emptied {}
 
 impl Read for Bytes {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

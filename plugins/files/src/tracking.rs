@@ -66,9 +66,7 @@ struct FreeMark {
 
 pub(crate) struct Tracker<'d> {
     directory: &'d Directory,
-    follow: bool,
-    rotated: Option<bool>,
-    read_again: Option<bool>,
+    config: &'d Config,
     /// In the order in which they are read.
     pub(crate) files: Vec<File>,
     /// The hashes of their paths.
@@ -95,20 +93,10 @@ impl File {
 }
 
 impl<'d> Tracker<'d> {
-    pub(crate) fn new(directory: &'d Directory, config: &Config, saved: Option<Vec<SavedMark>>) -> Self {
+    pub(crate) fn new(directory: &'d Directory, config: &'d Config, saved: Option<Vec<SavedMark>>) -> Self {
         let free =
             saved.into_iter().flatten().map(|(mark, origin)| FreeMark { mark, origin, freed: 0 }).collect();
-        let Config { follow, rotated, read_again, .. } = *config;
-        Self {
-            directory,
-            follow,
-            rotated,
-            read_again,
-            files: Vec::new(),
-            paths: HashSet::new(),
-            free,
-            checks: 0,
-        }
+        Self { directory, config, files: Vec::new(), paths: HashSet::new(), free, checks: 0 }
     }
 
     /// Opens a file, unless another one has taken its name.
@@ -210,7 +198,7 @@ impl<'d> Tracker<'d> {
     }
 
     fn has_settled(&self, at: usize) -> bool {
-        !self.follow || self.files[at].quiet_checks >= SETTLE_CHECKS
+        !self.config.follow || self.files[at].quiet_checks >= SETTLE_CHECKS
     }
 
     /// Returns true if a rotation may still write this gzip file, or remove its original.
@@ -249,7 +237,7 @@ impl<'d> Tracker<'d> {
             // A file that returns to its content of the time before last is read again.
             Some(origin) if origin.path == own.path && Some(free.freed) < last_freed => Some(false),
             Some(_) if Some(free.mark) != progress.mark => Some(false),
-            Some(origin) => origin.continues_in(&successor, &self.paths).or(self.rotated),
+            Some(origin) => origin.continues_in(&successor, &self.paths).or(self.config.rotated),
             // An older release may have saved it.
             None => Some([progress.mark, progress.edge_mark].contains(&Some(free.mark))),
         };
@@ -372,7 +360,7 @@ impl<'d> Tracker<'d> {
         }
         let path = self.files[at].origin().path;
         let was_read = |free: &FreeMark| free.origin.is_some_and(|origin| origin.path == path);
-        if self.read_again == Some(false) && self.free.iter().any(was_read) {
+        if self.config.read_again == Some(false) && self.free.iter().any(was_read) {
             return Err(Failure::Damaged(line_records::CHANGED.to_owned()));
         }
         self.files[at].status = Status::Unread;
@@ -394,7 +382,7 @@ impl<'d> Tracker<'d> {
                 && matches!(file.status, Status::New | Status::Moved | Status::Damaged(_))
         };
         if !self.files.iter().any(is_unknown) {
-            self.free.retain(|free| self.follow && self.checks < free.freed + LONG_CHECKS);
+            self.free.retain(|free| self.config.follow && self.checks < free.freed + LONG_CHECKS);
         }
     }
 

@@ -80,29 +80,17 @@ impl Condition {
     }
 
     /// Returns the only kind of operand for which the condition can hold, if there is one.
-    pub(crate) fn kind(&self) -> Option<Kind> {
+    pub(crate) fn kind(&self) -> Option<(&'static str, HasKind)> {
         match self {
             Self::Equals(_) | Self::NotEquals(_) | Self::In(_) | Self::Exists(_) => None,
-            Self::StartsWith(_) | Self::Regex(_) => Some(Kind::Text),
-            Self::Compare(..) => Some(Kind::Number),
+            Self::StartsWith(_) | Self::Regex(_) => Some(("text", |operand| operand.text().is_some())),
+            Self::Compare(..) => Some(("a number", |operand| operand.number().is_some())),
         }
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
-    Text,
-    Number,
-}
-
-impl Kind {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Text => "text",
-            Self::Number => "a number",
-        }
-    }
-}
+/// Returns true if a condition can apply to the operand.
+pub(crate) type HasKind = fn(&Operand<'_>) -> bool;
 
 impl<'a> Operand<'a> {
     pub(crate) fn field(json: &'a str) -> serde_json::Result<Self> {
@@ -110,13 +98,6 @@ impl<'a> Operand<'a> {
             Some(b'-' | b'0'..=b'9') => Ok(Self::Number(json)),
             Some(b'[' | b'{') => Ok(Self::Nested),
             _ => serde_json::from_str(json).map(Self::Field),
-        }
-    }
-
-    pub(crate) fn has_kind(&self, kind: Kind) -> bool {
-        match kind {
-            Kind::Text => self.text().is_some(),
-            Kind::Number => self.number().is_some(),
         }
     }
 

@@ -27,7 +27,7 @@ mod condition;
 mod config;
 mod patterns;
 
-use condition::{Condition, Kind, Operand};
+use condition::{Condition, HasKind, Operand};
 use config::{Action, Config};
 use millstream_sdk::description::{Description, Reads, Takes};
 use millstream_sdk::prelude::*;
@@ -39,7 +39,7 @@ struct Filter {
     action: Action,
     expected_subject: Expected,
     /// The kind of value that the conditions need in the subject.
-    expected_kind: Option<(Kind, Expected)>,
+    expected_kind: Option<(HasKind, Expected)>,
 }
 
 /// The part of a record that the conditions compare.
@@ -70,7 +70,7 @@ impl Transform for Filter {
         let (subject, conditions) = config.check().map_err(Error::stop)?;
         let name = config.subject_name();
         let kind = conditions.iter().find_map(Condition::kind);
-        let expected_kind = kind.map(|kind| (kind, Expected::named(format!("{} in {name}", kind.name()))));
+        let expected_kind = kind.map(|(kind, test)| (test, Expected::named(format!("{kind} in {name}"))));
         Ok(Self {
             subject,
             conditions,
@@ -105,8 +105,8 @@ impl Filter {
     fn matches(&self, operand: &Operand<'_>) -> bool {
         let exists = !matches!(operand, Operand::Nothing);
         self.expected_subject.note(exists);
-        if exists && let Some((kind, expected)) = &self.expected_kind {
-            expected.note(operand.has_kind(*kind));
+        if exists && let Some((has_kind, expected)) = &self.expected_kind {
+            expected.note(has_kind(operand));
         }
         self.conditions.iter().all(|condition| condition.holds(operand))
     }

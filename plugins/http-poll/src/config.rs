@@ -15,10 +15,8 @@ pub(crate) struct Config {
     #[serde(default = "default_interval_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     pub(crate) interval_ms: u64,
     /// The name of a granted secret, sent as a bearer token.
-    #[serde(default)]
     pub(crate) token: Option<String>,
     /// {user, password: {secret: NAME}}: Basic authentication.
-    #[serde(default)]
     pub(crate) basic_auth: Option<BasicAuth>,
     /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
     #[serde(default)]
@@ -39,10 +37,8 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) items: String,
     /// The path of the record's key in an element.
-    #[serde(default)]
     pub(crate) key: Option<String>,
     /// {parameter, pointer}: sends a value of the last element with the next request.
-    #[serde(default)]
     pub(crate) cursor: Option<Cursor>,
     /// "all", the default: follows Link: rel=next; or "first".
     #[serde(default)]

@@ -133,11 +133,9 @@ impl Poller<'_> {
 
     /// Sends the records of a page, and saves the position after that page in the same commit.
     fn produce(&mut self, source: &mut Source, url: &str, answer: &Answer) -> Result<Duration> {
-        let Config { items, key, cursor, .. } = self.config;
+        let cursor = &self.config.cursor;
         let response = &answer.response;
-        let pointer = cursor.as_ref().map(|cursor| cursor.pointer.as_str());
-        let pointers = split::Pointers { items, key: key.as_deref(), cursor: pointer };
-        let mut records = match split(response.body(), self.config.split, &pointers) {
+        let mut records = match split(response.body(), self.config) {
             Ok(records) => records,
             Err(reason) => return self.count_bad_answer(&reason),
         };

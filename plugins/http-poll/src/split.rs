@@ -4,6 +4,8 @@ use millstream_sdk::{ConfigSchema, FieldPath, check_json_nesting};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::config::Config;
+
 /// The part of a response that becomes a record.
 #[derive(Deserialize, Clone, Copy, Default, PartialEq, ConfigSchema)]
 #[serde(rename_all = "lowercase")]
@@ -17,13 +19,6 @@ pub(crate) enum Split {
     None,
 }
 
-/// The paths of values. An empty one means the whole answer or element.
-pub(crate) struct Pointers<'a> {
-    pub(crate) items: &'a str,
-    pub(crate) key: Option<&'a str>,
-    pub(crate) cursor: Option<&'a str>,
-}
-
 /// A part of the response, with its original bytes.
 pub(crate) struct Item<'a> {
     pub(crate) value: &'a [u8],
@@ -32,27 +27,23 @@ pub(crate) struct Item<'a> {
 }
 
 /// Splits a response. The error says why the response is invalid.
-pub(crate) fn split<'a>(
-    body: &'a [u8],
-    split: Split,
-    pointers: &Pointers<'_>,
-) -> Result<Vec<Item<'a>>, String> {
+pub(crate) fn split<'a>(body: &'a [u8], config: &Config) -> Result<Vec<Item<'a>>, String> {
     // Some servers begin the answer with a byte order mark, which is not JSON.
     let text = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
-    match split {
+    match config.split {
         _ if text.trim_ascii().is_empty() => Ok(Vec::new()),
-        Split::None => Ok(vec![item(body, serde_json::from_slice(text).ok(), pointers)?]),
+        Split::None => Ok(vec![item(body, serde_json::from_slice(text).ok(), config)?]),
         Split::Lines => {
             let lines = text.split(|&byte| byte == b'\n');
             let lines = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
             let lines = lines.filter(|line| !line.is_empty());
-            lines.map(|line| item(line, serde_json::from_slice(line).ok(), pointers)).collect()
+            lines.map(|line| item(line, serde_json::from_slice(line).ok(), config)).collect()
         }
         Split::Json => {
             let answer: &RawValue =
                 serde_json::from_slice(text).map_err(|error| format!("the answer is not JSON: {error}"))?;
-            let items = elements(answer, pointers.items)?;
-            items.into_iter().map(|json| item(json.get().as_bytes(), Some(json), pointers)).collect()
+            let items = elements(answer, &config.items)?;
+            items.into_iter().map(|json| item(json.get().as_bytes(), Some(json), config)).collect()
         }
     }
 }
@@ -96,7 +87,7 @@ fn has_elements(value: &RawValue) -> bool {
     false
 }
 
-fn item<'a>(value: &'a [u8], json: Option<&RawValue>, pointers: &Pointers<'_>) -> Result<Item<'a>, String> {
+fn item<'a>(value: &'a [u8], json: Option<&RawValue>, config: &Config) -> Result<Item<'a>, String> {
     let field = |path: Option<&str>| json.zip(path).map_or(Ok(None), |(json, path)| at(json, path));
     let text = |field: &str| match field {
         "null" => None,
@@ -105,11 +96,13 @@ fn item<'a>(value: &'a [u8], json: Option<&RawValue>, pointers: &Pointers<'_>) -
         other => Some(other.to_owned()),
     };
     // Some servers mark the last page with an empty cursor, which would request the first page.
-    let cursor = field(pointers.cursor)?.and_then(text).filter(|cursor| !cursor.is_empty());
-    Ok(Item { value, key: field(pointers.key)?.and_then(text), cursor })
+    let pointer = config.cursor.as_ref().map(|cursor| cursor.pointer.as_str());
+    let cursor = field(pointer)?.and_then(text).filter(|cursor| !cursor.is_empty());
+    Ok(Item { value, key: field(config.key.as_deref())?.and_then(text), cursor })
 }
 
 /// Returns the original text at a path. It is first read as a JSON pointer, whose first slash can be missing.
+/// An empty path means the whole answer or element.
 fn at<'a>(value: &'a RawValue, path: &str) -> Result<Option<&'a str>, String> {
     if path.is_empty() {
         return Ok(Some(value.get()));

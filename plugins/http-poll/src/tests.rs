@@ -115,8 +115,8 @@ fn paths_are_those_of_other_plugins_and_pointers_keep_their_meaning() {
         let (done, _) = run_with(&config, None, vec![ok(&format!(r#"{{"data": {{"list": [{item}]}}}}"#))]);
         assert_eq!(done.written, [Outgoing::new(item).key("7")], "{key}");
     }
-    let pointers = split::Pointers { items: "", key: Some("a.b"), cursor: None };
-    let reason = split(br#"[{"a": [{"b": 7}, {"b": 8}]}]"#, Split::Json, &pointers).err().unwrap();
+    let config = config(r#"{"key": "a.b"}"#);
+    let reason = split(br#"[{"a": [{"b": 7}, {"b": 8}]}]"#, &config).err().unwrap();
     assert!(reason.starts_with("the field a.b has 2 values"), "{reason}");
 }
 

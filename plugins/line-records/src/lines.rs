@@ -12,7 +12,7 @@ pub struct Line {
 }
 
 /// The line whose end was not read yet.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Lines {
     bytes_max: usize,
     /// If true, a line break in double quotes is part of the line.
@@ -30,15 +30,7 @@ pub struct Lines {
 
 impl Lines {
     pub fn new(bytes_max: usize, quotes: bool) -> Self {
-        Self {
-            bytes_max,
-            quotes,
-            at_returns: false,
-            json: None,
-            text: Vec::new(),
-            bytes: 0,
-            quote: Some(Quote::Start),
-        }
+        Self { bytes_max, quotes, quote: Some(Quote::Start), ..Self::default() }
     }
 
     /// Returns the number of bytes of the line that has not ended.

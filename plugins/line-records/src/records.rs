@@ -12,7 +12,7 @@ const MAX_LINE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const SAVED_HEADER_BYTES_MAX: usize = 60 * 1024;
 
 /// The keys of a plugin's `config:` that concern lines.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     pub follow: bool,
     pub skip_lines: u64,
@@ -37,7 +37,7 @@ pub enum LongLines {
 }
 
 /// The state of one file.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Records {
     options: Options,
     /// `None` until the file has enough bytes to tell.
@@ -64,14 +64,7 @@ impl Options {
 
 impl Records {
     pub fn new(options: Options) -> Self {
-        Self {
-            options,
-            framing: None,
-            header: None,
-            header_line: 0,
-            is_header_replaced: false,
-            first_line: None,
-        }
+        Self { options, ..Self::default() }
     }
 
     /// Returns the bytes that the header line adds to each record.

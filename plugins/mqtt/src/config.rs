@@ -20,16 +20,13 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) subscribe: Vec<String>,
     /// For a source: the id of its lasting session; by default it is made of the cluster's, pipeline's and source's names.
-    #[serde(default)]
     pub(crate) client_id: Option<String>,
     /// For a sink: the MQTT topic; {key} stands for the record's key, and {topic} for its Kafka topic.
-    #[serde(default)]
     pub(crate) publish: Option<String>,
     /// For a sink: makes the broker keep the last message of each topic.
     #[serde(default)]
     pub(crate) retain: bool,
     /// Turns the properties of MQTT 5 into headers, and headers into properties; true by default.
-    #[serde(default)]
     headers: Option<bool>,
 }
 
@@ -39,13 +36,10 @@ pub(crate) struct Settings {
     /// The broker's name or address; host and port must be granted.
     pub(crate) host: String,
     /// The broker's port; 8883 with TLS, and 1883 without.
-    #[serde(default)]
     port: Option<u16>,
     /// The name of the user.
-    #[serde(default)]
     pub(crate) user: Option<String>,
     /// {secret: NAME}: the granted secret with the user's password.
-    #[serde(default)]
     pub(crate) password: Option<Password>,
     /// Encrypts the connection and checks the broker's certificate; true by default, except for localhost and port 1883.
     #[serde(default, deserialize_with = "server_login::tls")]

@@ -169,7 +169,7 @@ impl<'a> Capture<'a> {
             self.publication.include(&mut self.sql, std::slice::from_ref(table))?;
             let added = self.publication.entries(&mut self.sql, std::slice::from_ref(table))?.pop().flatten();
             progress.entry = added.ok_or_else(|| self.publication.lacks(table))?.entry;
-            let now = self.sql.query(NOW_MS)?.pop().ok_or_else(Failure::malformed)?;
+            let now = self.sql.row(NOW_MS)?;
             watch::settle(self, at, Some(REMOVED.to_owned()), now.number(0)?)?;
         }
         Ok(())

@@ -61,8 +61,7 @@ pub(crate) struct Leaf {
 
 impl Catalog {
     pub(crate) fn read(sql: &mut Connection, tables: &[Table]) -> Result<Self> {
-        let horizon = sql.query("SELECT pg_snapshot_xmin(pg_current_snapshot())")?;
-        let horizon: u64 = horizon.first().ok_or_else(Failure::malformed)?.number(0)?;
+        let horizon: u64 = sql.row("SELECT pg_snapshot_xmin(pg_current_snapshot())")?.number(0)?;
         let mut catalog = Self { horizon: (horizon as u32).wrapping_sub(1), tables: BTreeMap::new() };
         let oids = tables.iter().map(|table| table.oid.to_string()).collect::<Vec<_>>().join(", ");
         catalog.read_columns(sql, tables, &oids)?;

@@ -2,9 +2,9 @@
 
 use millstream_sdk::run::connector::Check;
 use millstream_sdk::{Error, Result};
-use postgres_client::{Connection, Failure, identifier};
+use postgres_client::{Connection, identifier};
 
-use crate::config::{Config, Format};
+use crate::config::{Config, Format, Unchanged};
 use crate::publication::Publication;
 use crate::replication::Replication;
 use crate::slot::{Server, Slot, VERSION_FAILOVER};
@@ -84,7 +84,7 @@ fn check_table(
         let reason = format!(
             "table {label}: the user can't read all of it. Grant SELECT to {user}, and BYPASSRLS if it has row security"
         );
-        if config.snapshot || config.reads_unchanged_values() {
+        if config.snapshot || config.unchanged_values == Unchanged::Read {
             check.error(reason)
         } else {
             check.warning(reason)
@@ -141,12 +141,11 @@ fn check_resources(
         Some(slot) => check.ok(format!("the replication slot {name} keeps {} bytes of WAL", slot.kept_bytes)),
         None => {}
     }
-    let rows = sql.query(
+    let row = sql.row(
         "SELECT current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_replication_slots), \
            has_database_privilege(current_database(), 'CREATE'), current_setting('max_slot_wal_keep_size') = '-1', \
            current_setting('is_superuser')::boolean",
     )?;
-    let row = rows.first().ok_or_else(Failure::malformed)?;
     let (free, needed) = (row.number::<i64>(0)?, i64::from(slot.is_none()) + i64::from(config.snapshot));
     if free < needed {
         check.error(format!(

@@ -24,7 +24,6 @@ pub(crate) struct Config {
     #[serde(deserialize_with = "tables")]
     pub(crate) tables: Vec<TableConfig>,
     /// The topic of a table, like "shop.{schema}.{table}"; the first topic of `to` by default.
-    #[serde(default)]
     pub(crate) topic: Option<String>,
     /// "debezium", the default: {before, after, source, op}; or "rows".
     #[serde(default)]
@@ -33,7 +32,6 @@ pub(crate) struct Config {
     #[serde(default = "yes")]
     pub(crate) snapshot: bool,
     /// "record", "skip" or "stop" at a TRUNCATE; "record" by default, and "stop" for plain rows.
-    #[serde(default)]
     on_truncate: Option<OnTruncate>,
     /// "read", the default, "placeholder" or "stop", for large values that an UPDATE leaves unchanged.
     #[serde(default)]
@@ -45,10 +43,8 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) on_stale_rows: OnStaleRows,
     /// The name of the replication slot; by default, it is made from the names of pipeline and source.
-    #[serde(default)]
     slot: Option<String>,
     /// A publication that you keep yourself; by default, the source keeps one with the slot's name.
-    #[serde(default)]
     pub(crate) publication: Option<String>,
     /// The largest row or change, as text, like 16MiB; 4 MiB by default.
     #[serde(default = "default_max_row_bytes", deserialize_with = "millstream_sdk::units::bytes")]
@@ -61,7 +57,6 @@ pub(crate) struct TableConfig {
     /// The table as SQL names it, like public.orders or public."Orders".
     pub(crate) name: String,
     /// The topic of this table.
-    #[serde(default)]
     pub(crate) topic: Option<String>,
     /// Columns to leave out.
     #[serde(default)]
@@ -124,10 +119,6 @@ impl Config {
         } else {
             OnTruncate::Record
         })
-    }
-
-    pub(crate) fn reads_unchanged_values(&self) -> bool {
-        self.unchanged_values == Unchanged::Read
     }
 
     /// Returns false if nothing would follow from rows that change without events.

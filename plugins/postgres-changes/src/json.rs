@@ -3,9 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use millstream_sdk::find_byte;
+use millstream_value::search::{CONTROL, first};
 use postgres_client::Form;
-
-const ONES: u64 = u64::from_ne_bytes([1; 8]);
 
 /// Appends a value. A text that does not look as its form says becomes a string, so the result is always JSON.
 #[inline]
@@ -28,9 +27,10 @@ pub(crate) fn write_value(form: &Form, text: &[u8], out: &mut Vec<u8>) {
 
 /// Appends a string. The server sends only valid UTF-8.
 #[inline]
+#[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
 pub(crate) fn write_string(mut text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
-    while let Some(at) = first_to_escape(text) {
+    while let Some(at) = first::<2, CONTROL>(text, *b"\"\\") {
         out.extend_from_slice(&text[..at]);
         match text[at] {
             byte @ (b'"' | b'\\') => out.extend_from_slice(&[b'\\', byte]),
@@ -47,23 +47,6 @@ pub(crate) fn write_string(mut text: &[u8], out: &mut Vec<u8>) {
 
 pub(crate) fn write_number(number: impl itoa::Integer, out: &mut Vec<u8>) {
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
-}
-
-/// Looks at eight bytes at a time: each round of a loop costs a check of the plugin's time limit.
-#[inline]
-fn first_to_escape(text: &[u8]) -> Option<usize> {
-    // The lowest byte whose high bit is set in the result is the first one below `limit`.
-    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
-    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
-    let (words, rest) = text.as_chunks::<8>();
-    for (index, word) in words.iter().enumerate() {
-        let word = u64::from_le_bytes(*word);
-        let found = below(word, b' ') | equal(word, b'"') | equal(word, b'\\');
-        if found != 0 {
-            return Some(index * 8 + found.trailing_zeros() as usize / 8);
-        }
-    }
-    rest.iter().position(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).map(|at| words.len() * 8 + at)
 }
 
 #[inline]

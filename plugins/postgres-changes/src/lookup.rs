@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use millstream_sdk::{Error, Result};
-use postgres_client::{Connection, Failure, Kind, Row, identifier, literal};
+use postgres_client::{Connection, Kind, Row, identifier, literal};
 
 use crate::layout::Layout;
 use crate::pgoutput::Value;
@@ -45,8 +45,7 @@ pub(crate) fn is_reached(
         Some(Some(order)) => Ok(order == Ordering::Less),
         Some(None) => {
             let left = constants(bounds, key.iter().map(|text| &**text));
-            let rows = sql.query(&format!("SELECT {left} <= {}", last_key(bounds)))?;
-            Ok(rows.first().ok_or_else(Failure::malformed)?.flag(0))
+            Ok(sql.row(&format!("SELECT {left} <= {}", last_key(bounds)))?.flag(0))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The records that were sent and the position after them, which are saved together.
 
 use millstream_sdk::prelude::*;
-use postgres_client::{Connection, Epoch, Failure};
+use postgres_client::{Connection, Epoch};
 
 use crate::hash::hash;
 use crate::position::{Lsn, Position};
@@ -44,7 +44,7 @@ impl<'a> Outbox<'a> {
 
     /// Begins a series of epochs for each table that has none.
     pub(crate) fn begin_epochs(&mut self, sql: &mut Connection) -> Result<()> {
-        let seed = sql.query("SELECT gen_random_uuid()")?.pop().ok_or_else(Failure::malformed)?;
+        let seed = sql.row("SELECT gen_random_uuid()")?;
         for (oid, progress) in &mut self.position.tables {
             let series = hash(seed.text(0).bytes().chain(oid.to_le_bytes()));
             progress.epoch.get_or_insert_with(|| Epoch { series, ..Epoch::default() }.to_string());

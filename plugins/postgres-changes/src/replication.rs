@@ -35,10 +35,9 @@ impl Replication {
     pub(crate) fn open(config: &Config) -> Result<Self> {
         let mut connection = Connection::open_for_replication(&config.connection)?;
         connection.execute(&format!("{SESSION}; SET application_name = {}", literal(&source_name())))?;
-        let mut first = |sql| connection.query(sql)?.pop().ok_or_else(Failure::malformed);
-        let system = first("IDENTIFY_SYSTEM")?;
-        let session =
-            first("SELECT oid, pg_backend_pid() FROM pg_database WHERE datname = current_database()")?;
+        let system = connection.row("IDENTIFY_SYSTEM")?;
+        let session = connection
+            .row("SELECT oid, pg_backend_pid() FROM pg_database WHERE datname = current_database()")?;
         connection.limit_messages(config.max_row_bytes.max(64 << 10));
         Ok(Self {
             history: History::read(&mut connection, system.number(1)?)?,

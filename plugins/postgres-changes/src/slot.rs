@@ -1,7 +1,7 @@
 //! The replication slot, and the settings of the server that it needs.
 
 use millstream_sdk::{Error, Result};
-use postgres_client::{Connection, Failure, literal};
+use postgres_client::{Connection, literal};
 
 use crate::config::source_name;
 use crate::position::{Lsn, Position, RESET};
@@ -94,10 +94,9 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn read(sql: &mut Connection) -> Result<Self> {
-        let rows = sql.query(
+        let row = sql.row(
             "SELECT current_setting('server_version_num')::int / 10000, current_setting('wal_level'), pg_is_in_recovery()",
         )?;
-        let row = rows.first().ok_or_else(Failure::malformed)?;
         let mut problems = Vec::new();
         let version: u32 = row.number(0)?;
         if version < VERSION_MIN {

@@ -62,8 +62,7 @@ pub(crate) fn follow(capture: &mut Capture<'_>, end: Option<Lsn>) -> Result<()> 
     };
     // The slot is locked now, so nobody can move it after this check.
     capture.report(&status, None)?;
-    let written =
-        capture.sql.query("SELECT pg_current_wal_flush_lsn()")?.pop().ok_or_else(Failure::malformed)?;
+    let written = capture.sql.row("SELECT pg_current_wal_flush_lsn()")?;
     let written = Lsn::parse(written.text(0))?;
     let mut stream = Stream::default();
     loop {

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
-use postgres_client::Failure;
 
 use crate::capture::Capture;
 use crate::catalog::{Catalog, Entry};
@@ -34,8 +33,7 @@ impl Watch {
             return Ok(false);
         }
         let Catalog { horizon, tables: mut entries } = Catalog::read(&mut capture.sql, &capture.tables)?;
-        let end = capture.sql.query("SELECT pg_current_wal_lsn()")?;
-        let end = Lsn::parse(end.first().ok_or_else(Failure::malformed)?.text(0))?;
+        let end = Lsn::parse(capture.sql.row("SELECT pg_current_wal_lsn()")?.text(0))?;
         let mut waited = std::mem::take(&mut self.waiting);
         for at in 0..capture.tables.len() {
             let oid = capture.tables[at].oid;

@@ -132,6 +132,11 @@ impl Connection {
         self.rows()
     }
 
+    /// Returns the row of a query that has exactly one.
+    pub fn row(&mut self, sql: &str) -> Result<Row> {
+        self.query(sql)?.pop().ok_or_else(Failure::malformed)
+    }
+
     /// Runs one or more statements, and returns the number of rows that the last one has changed.
     pub fn execute(&mut self, sql: &str) -> Result<u64> {
         self.query(sql).map(|_| self.count)
@@ -151,7 +156,7 @@ impl Connection {
             match self.wire.receive()? {
                 b'G' => break,
                 b'E' => return Err(self.recover()),
-                b'Z' => return Err(Failure::new(Kind::Stop, "the statement is not a COPY FROM STDIN")),
+                b'Z' => return Err(Failure::stop("the statement is not a COPY FROM STDIN")),
                 _ => {}
             }
         }
@@ -205,32 +210,25 @@ impl Connection {
     /// Reads the rest of the answer.
     pub fn rows(&mut self) -> Result<Vec<Row>> {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        self.each(|body| {
+        loop {
+            let body = match self.read(self.wire.timeout)? {
+                Data::Bytes(body) => body,
+                Data::Started => return Err(Failure::malformed()),
+                Data::Pending => return Err(self.silence()),
+                Data::End => return Ok(rows),
+            };
             let row = Row::parse(body)?;
             bytes += body.len() + size_of::<Row>() * (1 + row.0.len());
             if bytes > RESULT_BYTES_MAX {
-                return Err(Failure::new(Kind::Stop, "the result of a query has more than 16 MiB"));
+                return Err(Failure::stop("the result of a query has more than 16 MiB"));
             }
             rows.push(row);
-            Ok(())
-        })?;
-        Ok(rows)
+        }
     }
 
     /// Returns the failure for a server that has been silent for too long.
     pub fn silence(&self) -> Failure {
         self.wire.silence()
-    }
-
-    fn each(&mut self, mut take: impl FnMut(&[u8]) -> Result) -> Result {
-        loop {
-            match self.read(self.wire.timeout)? {
-                Data::Bytes(body) => take(body)?,
-                Data::Started => return Err(Failure::malformed()),
-                Data::Pending => return Err(self.silence()),
-                Data::End => return Ok(()),
-            }
-        }
     }
 
     /// Returns the error that has just arrived, and reads on until the server is ready again.

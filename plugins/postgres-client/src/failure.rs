@@ -36,6 +36,10 @@ pub struct Failure {
 }
 
 impl Failure {
+    pub fn stop(message: impl Into<String>) -> Self {
+        Self::new(Kind::Stop, message)
+    }
+
     /// Returns a failure that is not an error message of the server.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
         Self { kind, code: String::new(), message: message.into(), context: String::new() }
@@ -43,10 +47,7 @@ impl Failure {
 
     /// Returns the failure for a message that breaks the protocol.
     pub fn malformed() -> Self {
-        Self::new(
-            Kind::Stop,
-            "the server does not follow the protocol of PostgreSQL: check `host` and `port`",
-        )
+        Self::stop("the server does not follow the protocol of PostgreSQL: check `host` and `port`")
     }
 
     /// Puts the step that has failed before the reason.

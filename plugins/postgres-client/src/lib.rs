@@ -17,6 +17,8 @@ pub use epoch::Epoch;
 pub use failure::{Failure, Kind, Result};
 pub use form::{Form, Types};
 pub use postgres_protocol::escape::escape_identifier as identifier;
+/// Quotes a text as a constant of SQL. A statement with a zero byte is refused when it is sent.
+pub use postgres_protocol::escape::escape_literal as literal;
 pub use row::{Reader, Row};
 pub use server_login::connection as read_settings;
 pub use settings::Settings;
@@ -38,8 +40,3 @@ pub const MOVED_HEADER: &str = "postgres.moved";
 
 /// The header of a delete from a partitioned table. PostgreSQL also sends one for a row that moves to another partition.
 pub const PARTITIONED_HEADER: &str = "postgres.partitioned";
-
-/// Quotes a text as a constant of SQL. A statement with a zero byte is refused when it is sent.
-pub fn literal(text: &str) -> String {
-    postgres_protocol::escape::escape_literal(text)
-}

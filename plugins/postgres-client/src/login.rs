@@ -6,7 +6,7 @@ use postgres_protocol::authentication::sasl::{
 };
 
 use crate::wire::Wire;
-use crate::{Failure, Kind, Reader, Result, Settings};
+use crate::{Failure, Reader, Result, Settings};
 
 const PROTOCOL_3: u32 = 3 << 16;
 /// The SQLSTATE of a login that pg_hba.conf does not allow.
@@ -24,10 +24,10 @@ const SASL_FINAL: u32 = 12;
 pub(crate) fn log_in(settings: &Settings, more: &[(&str, &str)]) -> Result<Wire> {
     let Settings { user, database, .. } = settings;
     if user.contains('\0') || database.contains('\0') {
-        return Err(Failure::new(Kind::Stop, "`user` and `database` can't have a zero byte"));
+        return Err(Failure::stop("`user` and `database` can't have a zero byte"));
     }
     let mut wire = Wire::connect(settings)?;
-    let uses_tls = settings.uses_tls() || wire.requires_tls();
+    let uses_tls = settings.uses_tls() || wire.socket.requires_tls();
     let certificate_hash = if uses_tls { wire.start_tls()? } else { None };
     let mut startup = PROTOCOL_3.to_be_bytes().to_vec();
     let usual = [
@@ -83,9 +83,8 @@ fn scram(wire: &mut Wire, offered: &[u8], password: &[u8], certificate_hash: Opt
     let mut scram = ScramSha256::new(password, binding);
     let length = (scram.message().len() as u32).to_be_bytes();
     wire.put(b'p', &[mechanism.as_bytes(), b"\0", &length, scram.message()])?;
-    let failed = |error| {
-        Failure::new(Kind::Stop, format!("the server does not prove that it knows the password: {error}"))
-    };
+    let failed =
+        |error| Failure::stop(format!("the server does not prove that it knows the password: {error}"));
     let (SASL_CONTINUE, challenge) = request(wire)? else { return Err(Failure::malformed()) };
     scram.update(&challenge).map_err(failed)?;
     wire.put(b'p', &[scram.message()])?;
@@ -108,10 +107,7 @@ fn request(wire: &mut Wire) -> Result<(u32, Vec<u8>)> {
 
 fn password(settings: &Settings) -> Result<Vec<u8>> {
     let Some(password) = &settings.password else {
-        return Err(Failure::new(
-            Kind::Stop,
-            "the server asks for a password: add `password: {secret: NAME}`",
-        ));
+        return Err(Failure::stop("the server asks for a password: add `password: {secret: NAME}`"));
     };
     Ok(password.reveal()?)
 }
@@ -119,5 +115,5 @@ fn password(settings: &Settings) -> Result<Vec<u8>> {
 fn unsupported() -> Failure {
     let reason = "the server asks for a kind of login that is not supported: allow scram-sha-256, md5 or password in \
                   pg_hba.conf";
-    Failure::new(Kind::Stop, reason)
+    Failure::stop(reason)
 }

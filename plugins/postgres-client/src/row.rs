@@ -84,9 +84,7 @@ impl<'a> Reader<'a> {
         if length == u32::MAX {
             return Ok(None);
         }
-        let (value, rest) = self.0.split_at_checked(length as usize).ok_or_else(Failure::malformed)?;
-        self.0 = rest;
-        Ok(Some(value))
+        self.0.split_off(..length as usize).map(Some).ok_or_else(Failure::malformed)
     }
 
     #[inline]

@@ -20,7 +20,6 @@ pub struct Settings {
     /// The name of the user.
     pub user: String,
     /// {secret: NAME}: the granted secret with the user's password.
-    #[serde(default)]
     pub(crate) password: Option<Password>,
     /// Encrypts the connection and checks the server's certificate; true by default, except for localhost.
     #[serde(default, deserialize_with = "server_login::tls")]

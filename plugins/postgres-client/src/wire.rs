@@ -19,7 +19,7 @@ const LOGIN_BYTES_MAX: usize = 64 << 10;
 const SSL_REQUEST: [u8; 4] = 80_877_103_u32.to_be_bytes();
 
 pub(crate) struct Wire {
-    socket: tcp::Connection,
+    pub(crate) socket: tcp::Connection,
     input: Vec<u8>,
     /// The place of the last message's body in `input`. The next message follows it.
     body: Range<usize>,
@@ -43,10 +43,6 @@ impl Wire {
         })
     }
 
-    pub(crate) fn requires_tls(&self) -> bool {
-        self.socket.requires_tls()
-    }
-
     /// Encrypts the connection. Returns the hash of the server's certificate.
     pub(crate) fn start_tls(&mut self) -> Result<Option<Vec<u8>>> {
         self.put_untagged(&[&SSL_REQUEST])?;
@@ -58,7 +54,7 @@ impl Wire {
             [b'N'] => {
                 let reason = "the server has no TLS: set `ssl = on` there, or `tls: false` in `connection` with a \
                               grant without `tls://`";
-                return Err(Failure::new(Kind::Stop, reason));
+                return Err(Failure::stop(reason));
             }
             [b'E'] => return Err(Failure::new(Kind::Retry, "the server takes no connection at the moment")),
             _ => return Err(Failure::malformed()),
@@ -74,8 +70,7 @@ impl Wire {
 
     pub(crate) fn put_untagged(&mut self, parts: &[&[u8]]) -> Result {
         let length = 4 + parts.iter().map(|part| part.len()).sum::<usize>();
-        let length =
-            i32::try_from(length).map_err(|_| Failure::new(Kind::Stop, "a message has more than 2 GiB"))?;
+        let length = i32::try_from(length).map_err(|_| Failure::stop("a message has more than 2 GiB"))?;
         self.output.extend(length.to_be_bytes());
         for part in parts {
             if self.output.len() + part.len() <= WRITE_BYTES {
@@ -156,10 +151,7 @@ impl Wire {
         match self.message_bytes_max {
             Some(max) if length > max => Failure {
                 code: TOO_LARGE.to_owned(),
-                ..Failure::new(
-                    Kind::Stop,
-                    format!("PostgreSQL sends {length} bytes at once, and the limit is {max}"),
-                )
+                ..Failure::stop(format!("PostgreSQL sends {length} bytes at once, and the limit is {max}"))
             },
             _ => Failure::malformed(),
         }

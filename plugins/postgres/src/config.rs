@@ -23,23 +23,19 @@ pub(crate) struct Config {
     /// The table, as NAME or SCHEMA.NAME, without quotes. NAME may have {topic}, and {schema} and {table} of the captured table.
     table: String,
     /// The schema of the table. With it, `table` may have dots.
-    #[serde(default)]
     schema: Option<String>,
     /// The way to write a row. By default, captured changes are applied, and other rows are inserted unless there is a `key`.
-    #[serde(default)]
     pub(crate) mode: Option<Mode>,
     /// The columns that identify a row. By default, the table's primary key.
     #[serde(default, deserialize_with = "one_or_many")]
     #[schema(OneOrMany<String>)]
     pub(crate) key: Vec<String>,
     /// The form of the records. By default, each record is looked at.
-    #[serde(default)]
     pub(crate) format: Option<Format>,
     /// Creates the table from the first record if it does not exist.
     #[serde(default)]
     pub(crate) create_table: bool,
     /// Adds a column for each new field. By default, true with `create_table`.
-    #[serde(default)]
     pub(crate) add_columns: Option<bool>,
     /// The handling of a field that has no column.
     #[serde(default)]
@@ -51,23 +47,18 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) empty_as_null: bool,
     /// The unit of times that are numbers: one for all columns except dates, or one for each column.
-    #[serde(default)]
     #[schema(Option<Either<Unit, BTreeMap<String, Unit>>>)]
     time_unit: Option<Units>,
     /// The form of decimals that are strings, in records without a schema.
-    #[serde(default)]
     pub(crate) decimals: Option<Decimals>,
     /// The handling of a TRUNCATE. By default, it is applied, but rejected if its order with the rows is unknown.
-    #[serde(default)]
     pub(crate) truncate: Option<Truncate>,
     /// Writes captured changes without foreign keys and triggers. By default, only where all related tables are copies and no trigger is affected.
-    #[serde(default)]
     pub(crate) replica: Option<bool>,
     /// The handling of a foreign key whose ON DELETE or ON UPDATE could act on the wrong rows of a copy.
     #[serde(default)]
     pub(crate) cascades: Cascades,
     /// The table in which the sink stores its offsets. By default, millstream_offsets in the schema of `table`.
-    #[serde(default)]
     offsets_table: Option<String>,
     /// The most records of one transaction; 25000 by default. A slow table gets fewer.
     #[serde(default = "default_max_records")]

@@ -42,7 +42,6 @@ pub(crate) struct Field {
     parameters: BTreeMap<String, String>,
     #[serde(default)]
     fields: Vec<Field>,
-    #[serde(default)]
     items: Option<Box<Field>>,
 }
 

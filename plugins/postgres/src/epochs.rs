@@ -11,9 +11,10 @@ use postgres_client::{Connection, Epoch, literal};
 
 use crate::batch::{Batch, Shape, Step, Verb, reshape};
 use crate::change::{OP_HEADER, Place, header};
-use crate::config::{Config, Truncate};
+use crate::config::Truncate;
 use crate::progress::{EARLY_INSERT_ROW, EARLY_KEY_ROW, EPOCH_ROW, Offsets};
 use crate::table::Table;
+use crate::transaction::Database;
 
 /// The first half of the advisory locks that keep writers out of a table while it is truncated.
 const LOCK_CLASS: i32 = 1_835_625_580;
@@ -41,13 +42,8 @@ struct State {
 }
 
 /// Removes the steps that a TRUNCATE has overtaken, and gives a journal to early rows and to TRUNCATEs.
-pub(crate) fn plan(
-    connection: &mut Connection,
-    offsets: &Offsets,
-    config: &Config,
-    batch: &mut Batch,
-    messages: &[Message],
-) -> Result<()> {
+pub(crate) fn plan(database: &mut Database<'_>, batch: &mut Batch, messages: &[Message]) -> Result<()> {
+    let Database { connection, offsets, config, .. } = database;
     let mut states = lock(connection, offsets, &batch.steps)?;
     let mut skipped = BTreeSet::new();
     for run in batch.steps.chunk_by_mut(Step::has_shape_of) {

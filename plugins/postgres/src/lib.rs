@@ -161,7 +161,7 @@ impl Writer<'_> {
         loop {
             let Some(incomplete) = self.write(sink, messages, OnBreach::Reorder)? else { return Ok(()) };
             messages = incomplete;
-            let waiting = self.database.waiting().clone();
+            let waiting = self.database.dangling.clone();
             match last_progress.filter(|_| last_waiting.is_subset(&waiting)) {
                 None => last_progress = Some((Instant::now(), messages.len())),
                 Some((since, count)) if waiting.is_empty() || since.elapsed() > REORDER_TIME => {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use millstream_sdk::run::{Partition, connector};
-use postgres_client::{Connection, Failure, Kind, Result, literal};
+use postgres_client::{Connection, Failure, Result, literal};
 
 use crate::catalog::{LOCK, not_a_row};
 
@@ -98,7 +98,7 @@ impl Offsets {
                  `table`. To allow the second one, DELETE FROM {} WHERE partition = -1",
                 self.table
             );
-            return Err(Failure::new(Kind::Stop, reason));
+            return Err(Failure::stop(reason));
         }
         self.sources.insert(source.clone());
         Ok(())

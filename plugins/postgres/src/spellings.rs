@@ -13,10 +13,11 @@ use postgres_client::{Connection, Failure, Kind, Row, literal};
 use crate::batch::{Batch, Shape, Step, Verb, reshape};
 use crate::change::Key;
 use crate::epochs::{key_hash, scope};
-use crate::progress::{Offsets, SHELVED_ROW};
+use crate::progress::SHELVED_ROW;
+use crate::statements::key_list;
 use crate::table::{BASE_TYPE, Table};
 use crate::ties::GRANT;
-use crate::value::push_literal;
+use crate::transaction::Database;
 
 /// The first half of the advisory locks that let one member at a time write a table with such keys.
 const LOCK_CLASS: i32 = 1_835_625_581;
@@ -74,12 +75,8 @@ impl Comparison {
 }
 
 /// Gives a shelf to the steps of each table in which two spellings meet. The locks are taken in the order of the names.
-pub(crate) fn plan(
-    connection: &mut Connection,
-    offsets: &Offsets,
-    batch: &mut Batch,
-    messages: &[Message],
-) -> Result<()> {
+pub(crate) fn plan(database: &mut Database<'_>, batch: &mut Batch, messages: &[Message]) -> Result<()> {
+    let Database { connection, offsets, .. } = database;
     let mut tables: BTreeMap<String, Vec<&mut [Step]>> = BTreeMap::new();
     for run in batch.steps.chunk_by_mut(Step::has_shape_of) {
         if is_concerned(&run[0].shape, &messages[run[0].record]) {
@@ -118,12 +115,7 @@ fn is_concerned(Shape { table, verb, is_captured, .. }: &Shape, message: &Messag
 /// Returns the key of the row that a step changes, as `(VALUE,…)`.
 fn key_values(step: &Step, lines: &str) -> String {
     let [_, key, _] = step.parts(lines);
-    let mut list = String::new();
-    for (_, value) in key {
-        list.push(if list.is_empty() { '(' } else { ',' });
-        push_literal(&mut list, value);
-    }
-    list + ")"
+    key_list(&key)
 }
 
 impl Shelf {

@@ -149,8 +149,8 @@ impl<'b> Requests<'b> {
                 let mut keys = HashSet::new();
                 let count =
                     columns.iter().rposition(|place| table.key.contains(place)).map_or(0, |last| last + 1);
-                let key = |step| -> Vec<&str> {
-                    let values = columns.iter().take(count).zip(self.values(step));
+                let key = |step: &Step| -> Vec<&str> {
+                    let values = columns.iter().take(count).zip(step.values(self.lines));
                     values.filter(|(place, _)| table.key.contains(place)).map(|(_, value)| value).collect()
                 };
                 alike.take(ROWS_MAX).take_while(|step| keys.insert(key(step))).count()
@@ -183,15 +183,11 @@ impl<'b> Requests<'b> {
         steps.iter().filter_map(|step| Some(write(step.shape.shelf.as_ref()?, step, self.lines))).collect()
     }
 
-    fn values(&self, step: &Step) -> impl Iterator<Item = &'b str> + use<'b> {
-        step.values(self.lines)
-    }
-
     /// Appends `(VALUE,…),(VALUE,…)`.
     fn rows(&self, sql: &mut String, steps: &[Step]) {
         for (index, step) in steps.iter().enumerate() {
             sql.push_str(if index == 0 { "(" } else { ",(" });
-            push_list(sql, self.values(step));
+            push_list(sql, step.values(self.lines));
             sql.push(')');
         }
     }
@@ -263,9 +259,7 @@ impl<'b> Requests<'b> {
             (_, Some(journal)) => {
                 let key = |step: &Step| {
                     let [.., key] = step.parts(self.lines);
-                    let mut list = String::from("(");
-                    push_list(&mut list, key.into_iter().map(|(_, value)| value));
-                    list + ")"
+                    key_list(&key)
                 };
                 for part in steps.chunks(if table.key.len() == 1 { ROWS_MAX } else { CONDITIONS_MAX }) {
                     sql.push_str(
@@ -338,4 +332,10 @@ fn push_list<'v>(sql: &mut String, values: impl Iterator<Item = &'v str>) {
         }
         push_literal(sql, value);
     }
+}
+
+pub(crate) fn key_list(key: &Pairs<'_>) -> String {
+    let mut list = String::from("(");
+    push_list(&mut list, key.iter().map(|(_, value)| *value));
+    list + ")"
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use postgres_client::{Connection, Failure, Form, Kind, Result, Row, Types, identifier, literal};
+use postgres_client::{Connection, Failure, Form, Result, Row, Types, identifier, literal};
 
 use crate::config::Config;
 use crate::spellings::Comparison;
@@ -177,7 +177,7 @@ impl Table {
         };
         let place = |name: &String| {
             let reason = format!("the table {} has no column {name:?}: check `key`", self.quoted);
-            self.place(name, 0).ok_or_else(|| Failure::new(Kind::Stop, reason))
+            self.place(name, 0).ok_or_else(|| Failure::stop(reason))
         };
         let mut key = config.key.iter().map(place).collect::<Result<Vec<_>>>()?;
         key.sort_unstable();

@@ -14,8 +14,8 @@ use crate::batch::{Batch, Step, Verb, reshape};
 use crate::change::{OP_HEADER, header, is_dropped};
 use crate::config::{Cascades, Config};
 use crate::copied::{self, Copied, Origin};
-use crate::progress::Offsets;
 use crate::table::Table;
+use crate::transaction::Database;
 
 pub(crate) const AS_REPLICA: &str = "SET LOCAL session_replication_role = replica;";
 pub(crate) const AS_USUAL: &str = "SET LOCAL session_replication_role TO DEFAULT;";
@@ -92,7 +92,7 @@ pub(crate) struct Copies {
 impl Ties {
     pub(crate) fn load(connection: &mut Connection, oid: u32) -> Result<Self, Failure> {
         let family = with_partitions(&oid.to_string());
-        let rows = connection.query(&format!(
+        let row = connection.row(&format!(
             "SELECT {}, count(*) > 0, bool_or(confrelid = {family}), bool_or(confrelid = {family} AND {CASCADES}), \
                EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = {family} AND NOT tgisinternal \
                  AND tgenabled IN ('O', 'R')) OR EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = {oid}), \
@@ -103,7 +103,6 @@ impl Ties {
              WHERE confrelid = {family} OR conrelid = {family} AND (contype = 'f' OR condeferrable)",
             root_name(&oid.to_string())
         ))?;
-        let row = rows.first().ok_or_else(Failure::malformed)?;
         Ok(Self {
             oid,
             name: row.text(0).to_owned(),
@@ -191,87 +190,76 @@ impl Enforced {
     }
 }
 
-impl Copies {
-    /// Registers the copies that a batch writes. This comes before its transaction.
-    pub(crate) fn register(
-        &mut self,
-        connection: &mut Connection,
-        offsets: &Offsets,
-        config: &Config,
-        batch: &Batch,
-        messages: &[Message],
-    ) -> Result<()> {
-        let steps = batch.steps.iter().filter(|step| is_concerned(step, config));
-        let origins: BTreeSet<_> = steps
-            .map(|step| {
-                (&step.shape.table.ties.name, &messages[step.record].topic, messages[step.record].partition)
-            })
-            .collect();
-        if self.right.is_none() && !origins.is_empty() {
-            self.right = Some(Right::find(connection)?);
-        }
-        if self.right == Some(Right::Denied) && config.replica == Some(true) {
-            return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
-        }
-        let new =
-            origins.into_iter().map(|(table, topic, partition)| (table.clone(), topic.clone(), partition));
-        let new: Vec<_> = new.filter(|origin| self.registered.insert(origin.clone())).collect();
-        copied::register(connection, &offsets.table, &new)
+/// Registers the copies that a batch writes. This comes before its transaction.
+pub(crate) fn register(database: &mut Database<'_>, batch: &Batch, messages: &[Message]) -> Result<()> {
+    let Database { connection, offsets, config, copies, .. } = database;
+    let steps = batch.steps.iter().filter(|step| is_concerned(step, config));
+    let origins: BTreeSet<_> = steps
+        .map(|step| {
+            (&step.shape.table.ties.name, &messages[step.record].topic, messages[step.record].partition)
+        })
+        .collect();
+    if copies.right.is_none() && !origins.is_empty() {
+        copies.right = Some(Right::find(connection)?);
     }
+    if copies.right == Some(Right::Denied) && config.replica == Some(true) {
+        return Err(Error::stop(format!("`replica` needs a right: {GRANT}")));
+    }
+    let new = origins.into_iter().map(|(table, topic, partition)| (table.clone(), topic.clone(), partition));
+    let new: Vec<_> = new.filter(|origin| copies.registered.insert(origin.clone())).collect();
+    copied::register(connection, &offsets.table, &new)
+}
 
-    /// Marks the steps that are written as a replica. Returns the other tables with captured changes and ties. No table
-    /// becomes a copy until the open transaction ends.
-    pub(crate) fn plan(
-        &self,
-        connection: &mut Connection,
-        offsets: &Offsets,
-        config: &Config,
-        batch: &mut Batch,
-        messages: &[Message],
-    ) -> Result<BTreeMap<String, Enforced>> {
-        let mut tables = BTreeMap::new();
-        for step in batch.steps.iter().filter(|step| is_concerned(step, config)) {
-            tables.insert(&step.shape.table.quoted, &*step.shape.table);
-        }
-        let mut enforced = BTreeMap::new();
-        let Some(right) = self.right.filter(|_| !tables.is_empty()) else { return Ok(enforced) };
-        let copied = match right.is_always_replica(config) {
-            true => Copied::new(),
-            false => copied::hold(connection, &offsets.table)?,
-        };
-        for (name, Table { ties, .. }) in tables {
-            let found = judge(connection, &copied, config, right, ties)?;
-            enforced.extend(found.map(|found| (name.clone(), found)));
-        }
-        for run in batch.steps.chunk_by_mut(Step::has_shape_of).filter(|run| is_concerned(&run[0], config)) {
-            let shape = &run[0].shape;
-            let found = enforced.get(&shape.table.quoted);
-            // The insert of a row that has moved may be in any partition.
-            let may_move = || run.iter().any(|step| may_have_moved(&shape.table, &messages[step.record]));
-            if let Some(found) = found
-                && matches!(shape.verb, Verb::Delete | Verb::Truncate)
-                && (found.endangers_copies || (found.is_spread && found.has_local_children && may_move()))
-            {
-                return Err(found.refusal(&shape.table, MAY_DIFFER));
-            }
-            if let Some(found) = found.filter(|found| found.has_children)
-                && run
-                    .iter()
-                    .map(|step| &messages[step.record])
-                    .any(|of| is_dropped(of) && header(of, OP_HEADER) != Some(b"d"))
-            {
-                return Err(
-                    found.refusal(&shape.table, "a stage has dropped a row that the source may still have")
-                );
-            }
-            reshape(run, |shape| {
-                shape.pinned = found.and_then(|found| found.pinned(&shape.table));
-                shape.is_replica = found.is_none();
-                shape.sets_role = shape.is_replica && right == Right::Granted;
-            });
-        }
-        Ok(enforced)
+/// Marks the steps that are written as a replica. Returns the other tables with captured changes and ties. No table
+/// becomes a copy until the open transaction ends.
+pub(crate) fn plan(
+    database: &mut Database<'_>,
+    batch: &mut Batch,
+    messages: &[Message],
+) -> Result<BTreeMap<String, Enforced>> {
+    let Database { connection, offsets, config, copies, .. } = database;
+    let mut tables = BTreeMap::new();
+    for step in batch.steps.iter().filter(|step| is_concerned(step, config)) {
+        tables.insert(&step.shape.table.quoted, &*step.shape.table);
     }
+    let mut enforced = BTreeMap::new();
+    let Some(right) = copies.right.filter(|_| !tables.is_empty()) else { return Ok(enforced) };
+    let copied = match right.is_always_replica(config) {
+        true => Copied::new(),
+        false => copied::hold(connection, &offsets.table)?,
+    };
+    for (name, Table { ties, .. }) in tables {
+        let found = judge(connection, &copied, config, right, ties)?;
+        enforced.extend(found.map(|found| (name.clone(), found)));
+    }
+    for run in batch.steps.chunk_by_mut(Step::has_shape_of).filter(|run| is_concerned(&run[0], config)) {
+        let shape = &run[0].shape;
+        let found = enforced.get(&shape.table.quoted);
+        // The insert of a row that has moved may be in any partition.
+        let may_move = || run.iter().any(|step| may_have_moved(&shape.table, &messages[step.record]));
+        if let Some(found) = found
+            && matches!(shape.verb, Verb::Delete | Verb::Truncate)
+            && (found.endangers_copies || (found.is_spread && found.has_local_children && may_move()))
+        {
+            return Err(found.refusal(&shape.table, MAY_DIFFER));
+        }
+        if let Some(found) = found.filter(|found| found.has_children)
+            && run
+                .iter()
+                .map(|step| &messages[step.record])
+                .any(|of| is_dropped(of) && header(of, OP_HEADER) != Some(b"d"))
+        {
+            return Err(
+                found.refusal(&shape.table, "a stage has dropped a row that the source may still have")
+            );
+        }
+        reshape(run, |shape| {
+            shape.pinned = found.and_then(|found| found.pinned(&shape.table));
+            shape.is_replica = found.is_none();
+            shape.sets_role = shape.is_replica && right == Right::Granted;
+        });
+    }
+    Ok(enforced)
 }
 
 /// Returns the updates whose rows a later step deletes or overwrites. A row with two foreign keys is captured after the

@@ -69,27 +69,26 @@ fn nanoseconds(json: &str, unit: Unit) -> Result<SignedDuration> {
     time.ok_or_else(|| Error::reject("the number is too large for a time, or finer than a nanosecond"))
 }
 
-/// Returns the text for a column of times, and true if the column loses a part of it.
-pub(crate) fn fit(text: Cow<'_, str>, class: Class) -> Result<(Cow<'_, str>, bool)> {
+/// Adapts the text to a column of times. Returns true if the column loses a part of it.
+pub(crate) fn fit(text: &mut Cow<'_, str>, class: Class) -> Result<bool> {
     match class {
-        Class::Interval { digits } => {
-            let is_rounded = fraction_digits(&text) > digits;
-            Ok((text, is_rounded))
-        }
+        Class::Interval { digits } => Ok(fraction_digits(text) > digits),
         Class::Time { has_zone, digits } => {
-            let (clock, zone) = split_clock(&text);
+            let (clock, zone) = split_clock(text);
             if !clock.contains(':') {
                 return Err(Error::reject("write a time of day in ISO 8601, like 15:04:05"));
             }
             if !has_zone && !is_utc(zone) && !matches!(zone, "AM" | "PM") {
                 return Err(Error::reject("the column would ignore the time zone: use the type timetz"));
             }
-            let is_rounded = fraction_digits(clock) > digits;
-            Ok((text, is_rounded))
+            Ok(fraction_digits(clock) > digits)
         }
         _ => {
-            let (changed, is_rounded) = fit_date(&text, class)?;
-            Ok((changed.map_or(text, Cow::Owned), is_rounded))
+            let (changed, is_rounded) = fit_date(text, class)?;
+            if let Some(changed) = changed {
+                *text = changed.into();
+            }
+            Ok(is_rounded)
         }
     }
 }

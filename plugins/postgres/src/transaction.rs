@@ -14,7 +14,7 @@ use crate::progress::{Offsets, Progress, WRITTEN_AHEAD};
 use crate::statements::Requests;
 use crate::table::is_equal;
 use crate::ties::{Copies, GRANT, interim_updates};
-use crate::{epochs, moves, reorder, spellings};
+use crate::{epochs, moves, reorder, spellings, ties};
 
 /// The server ends a transaction whose member is silent for this long. Its locks would hold up the next owner.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(45);
@@ -33,10 +33,10 @@ pub(crate) const ORDER: &str = "Records are in order only within a partition: to
                                 constraint from the copy, or use one topic with one partition";
 
 pub(crate) struct Database<'c> {
-    config: &'c Config,
+    pub(crate) config: &'c Config,
     pub(crate) connection: Connection,
-    offsets: Offsets,
-    copies: Copies,
+    pub(crate) offsets: Offsets,
+    pub(crate) copies: Copies,
     /// The statements that begin a transaction.
     begin: String,
     /// True if upserts were sent as a COPY since the savepoint.
@@ -46,8 +46,9 @@ pub(crate) struct Database<'c> {
     last_pause: u32,
     /// The values of the last step, if that was a delete.
     last_delete: String,
-    /// The records of this transaction that a foreign key has refused.
-    dangling: BTreeSet<usize>,
+    /// The records of this transaction that a foreign key has refused. After [`OnBreach::Reorder`], they wait for
+    /// other copied rows.
+    pub(crate) dangling: BTreeSet<usize>,
     /// The numbers of the rows that were written and deleted ahead of the next transaction.
     rows_ahead: [u64; 2],
 }
@@ -141,17 +142,16 @@ impl<'c> Database<'c> {
     ) -> Result<Begun> {
         let may_wait = on_breach != OnBreach::Reject;
         batch.sources.iter().try_for_each(|source| self.offsets.claim(&mut self.connection, source))?;
-        self.copies.register(&mut self.connection, &self.offsets, self.config, &batch, &messages)?;
+        ties::register(self, &batch, &messages)?;
         self.offsets.lock(&mut self.connection, &self.begin, &mut progress)?;
-        let enforced =
-            self.copies.plan(&mut self.connection, &self.offsets, self.config, &mut batch, &messages)?;
+        let enforced = ties::plan(self, &mut batch, &messages)?;
         #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
         let begun = Instant::now();
         skip_written(&mut batch, &messages, &progress);
-        spellings::plan(&mut self.connection, &self.offsets, &mut batch, &messages)?;
+        spellings::plan(self, &mut batch, &messages)?;
         let may_reorder = on_breach == OnBreach::Reorder && reorder::prepare(&mut batch, &enforced);
         if self.config.truncates() {
-            epochs::plan(&mut self.connection, &self.offsets, self.config, &mut batch, &messages)?;
+            epochs::plan(self, &mut batch, &messages)?;
         }
         // A rollback to the savepoint must keep the locks.
         self.connection.execute("SAVEPOINT steps")?;
@@ -199,11 +199,6 @@ impl<'c> Database<'c> {
         self.rows_ahead = self.count(&batch);
         let mut counted = batch.counted.iter().filter(|(record, _)| written.contains(record));
         counted.try_for_each(|(_, counter)| metrics::counter(counter, 1))
-    }
-
-    /// Returns the indexes of the incomplete records that wait for other copied rows, after [`OnBreach::Reorder`].
-    pub(crate) fn waiting(&self) -> &BTreeSet<usize> {
-        &self.dangling
     }
 
     /// Writes the steps, and checks deferrable constraints after the last one. Returns false, and writes nothing, if

@@ -219,25 +219,23 @@ impl Converter<'_> {
     }
 
     /// Refuses a text of which the column would lose a part.
-    fn fit<'j>(&mut self, text: Cow<'j, str>, class: Class) -> Result<Cow<'j, str>> {
-        let (is_rounded, text) = match class {
+    fn fit<'j>(&mut self, mut text: Cow<'j, str>, class: Class) -> Result<Cow<'j, str>> {
+        let is_rounded = match class {
             Class::Other | Class::Bits { .. } => return Ok(text),
             Class::Integer => return Ok(number::as_integer(text)),
-            Class::Decimal { scale } => (
-                scale.is_some_and(|scale| number::places(&text).is_some_and(|places| places > scale.into())),
-                text,
-            ),
-            Class::Float { is_single } => (number::is_rounded_integer(&text, is_single), text),
+            Class::Decimal { scale } => {
+                scale.is_some_and(|scale| number::places(&text).is_some_and(|places| places > scale.into()))
+            }
+
+            Class::Float { is_single } => number::is_rounded_integer(&text, is_single),
             // The server refuses a longer text, unless the rest is blank.
-            Class::Varchar { chars } => (
+            Class::Varchar { chars } => {
                 text.ends_with(' ')
                     && text.chars().count() > chars
-                    && text.chars().skip(chars).all(|c| c == ' '),
-                text,
-            ),
+                    && text.chars().skip(chars).all(|c| c == ' ')
+            }
             Class::Date | Class::Timestamp { .. } | Class::Time { .. } | Class::Interval { .. } => {
-                let (text, is_rounded) = time::fit(text, class)?;
-                (is_rounded, text)
+                time::fit(&mut text, class)?
             }
         };
         self.has_rounded |= is_rounded;

@@ -17,47 +17,26 @@ pub(crate) fn json(json: &str) -> Result<String> {
 fn write(json: &str, out: &mut String) -> Result<()> {
     match json.as_bytes().first() {
         Some(b'{') => {
+            out.push('{');
             let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
-            let fields = fields.into_iter().map(|(name, value)| (Some(name), value));
-            parts(['{', '}'], fields, out)
+            for (at, (name, value)) in fields.into_iter().enumerate() {
+                out.extend([if at == 0 { "" } else { "," }, &serde_json::to_string(&name)?, ":"]);
+                write(value.get(), out)?;
+            }
+            out.push('}');
         }
         Some(b'[') => {
-            let elements: Vec<&RawValue> = serde_json::from_str(json)?;
-            parts(['[', ']'], elements.into_iter().map(|value| (None, value)), out)
+            out.push('[');
+            for (at, element) in serde_json::from_str::<Vec<&RawValue>>(json)?.into_iter().enumerate() {
+                out.push_str(if at == 0 { "" } else { "," });
+                write(element.get(), out)?;
+            }
+            out.push(']');
         }
-        Some(b'"') => {
-            let text: String = serde_json::from_str(json)?;
-            out.push_str(&serde_json::to_string(&text)?);
-            Ok(())
-        }
-        Some(b'-' | b'0'..=b'9') => {
-            out.push_str(&number(json));
-            Ok(())
-        }
-        _ => {
-            out.push_str(json);
-            Ok(())
-        }
+        Some(b'"') => out.push_str(&serde_json::to_string(&serde_json::from_str::<String>(json)?)?),
+        Some(b'-' | b'0'..=b'9') => out.push_str(&number(json)),
+        _ => out.push_str(json),
     }
-}
-
-fn parts<'a>(
-    [begin, end]: [char; 2],
-    parts: impl Iterator<Item = (Option<String>, &'a RawValue)>,
-    out: &mut String,
-) -> Result<()> {
-    out.push(begin);
-    for (at, (name, value)) in parts.enumerate() {
-        if at > 0 {
-            out.push(',');
-        }
-        if let Some(name) = name {
-            out.push_str(&serde_json::to_string(&name)?);
-            out.push(':');
-        }
-        write(value.get(), out)?;
-    }
-    out.push(end);
     Ok(())
 }
 

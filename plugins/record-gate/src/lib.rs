@@ -301,11 +301,18 @@ pub fn grace_ms(grace: Option<&Value>) -> Result<Option<i64>> {
     match grace {
         None => Ok(Some(0)),
         Some(grace) if grace.as_str() == Some("none") => Ok(None),
-        Some(grace) => milliseconds(configured_time("grace", grace)).map(Some),
+        Some(grace) => milliseconds("grace", grace).map(Some),
     }
 }
 
-/// Returns a configured time in milliseconds.
-pub fn milliseconds(time: Result<std::time::Duration, String>) -> Result<i64> {
-    i64::try_from(time.map_err(Error::stop)?.as_millis()).map_err(Error::stop)
+/// Reads a time of the configuration that must not be 0, in milliseconds.
+pub fn span_ms(key: &str, value: &Value) -> Result<i64> {
+    match milliseconds(key, value)? {
+        0 => Err(Error::stop(format!("`{key}` is 0: use 1ms or more"))),
+        ms => Ok(ms),
+    }
+}
+
+fn milliseconds(key: &str, value: &Value) -> Result<i64> {
+    i64::try_from(configured_time(key, value).map_err(Error::stop)?.as_millis()).map_err(Error::stop)
 }

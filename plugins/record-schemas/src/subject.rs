@@ -8,27 +8,21 @@ use crate::part::Part;
 #[derive(Debug)]
 pub struct Subject {
     part: Part,
-    is_configured: bool,
     /// The last topic that was asked for, if `name` follows from it.
-    topic: String,
+    topic: Option<String>,
     name: String,
 }
 
 impl Subject {
     #[must_use]
     pub fn new(part: Part, configured: Option<String>) -> Self {
-        Self {
-            part,
-            is_configured: configured.is_some(),
-            topic: String::new(),
-            name: configured.unwrap_or_default(),
-        }
+        Self { part, topic: configured.is_none().then(String::new), name: configured.unwrap_or_default() }
     }
 
     /// Returns the subject for the records of a topic.
     pub fn of(&mut self, topic: &str) -> &str {
-        if !self.is_configured && self.topic != topic {
-            topic.clone_into(&mut self.topic);
+        if let Some(last) = self.topic.as_mut().filter(|last| *last != topic) {
+            topic.clone_into(last);
             self.name = format!("{topic}-{}", self.part);
         }
         &self.name

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 
 use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, ROW_HEADER, Reads};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, FieldPath, JsonFields};
+use millstream_sdk::{FieldPath, JsonFields};
 use record_identity::{By as Paths, Identity, Missing};
 use serde::Deserialize;
 use table_rows::plain_key;
@@ -282,14 +282,11 @@ fn text_of(json: &str) -> Result<Cow<'_, str>> {
 
 /// Returns the JSON of a text or a number so that equal ones have the same.
 fn canonical(json: &str) -> Result<Cow<'_, str>> {
-    let is_escaped = json.starts_with('"') && json.contains('\\');
-    let is_decimal = json.starts_with(|first: char| first == '-' || first.is_ascii_digit())
-        && !json.bytes().all(|byte| byte.is_ascii_digit());
-    Ok(match is_decimal.then(|| Decimal::parse(json)).flatten() {
-        Some(number) => number.to_string().into(),
-        None if is_escaped => serde_json::Value::from(unescaped(json)?).to_string().into(),
-        None => json.into(),
-    })
+    match json.as_bytes().first() {
+        Some(b'-' | b'0'..=b'9') => record_identity::canonical(json),
+        Some(b'"') if json.contains('\\') => Ok(serde_json::Value::from(unescaped(json)?).to_string().into()),
+        _ => Ok(json.into()),
+    }
 }
 
 fn unescaped(json: &str) -> Result<String> {

@@ -20,13 +20,11 @@ pub(crate) struct Config {
     /// The name of the bucket, which must exist.
     pub(crate) bucket: String,
     /// The URL of the store without the bucket, like http://minio:9000. By default, that of AWS in `region`.
-    #[serde(default)]
     endpoint: Option<String>,
     /// The region of the bucket; us-east-1 by default.
     #[serde(default = "default_region")]
     pub(crate) region: String,
     /// The place of the bucket in URLs. By default, path if there is an `endpoint`, otherwise virtual-host.
-    #[serde(default)]
     style: Option<Style>,
     /// The id of the access key: a text, or {secret: NAME}.
     #[schema(Any)]
@@ -35,7 +33,6 @@ pub(crate) struct Config {
     #[schema(Any)]
     pub(crate) secret_key: Credential,
     /// {secret: NAME}: the token of temporary credentials.
-    #[serde(default)]
     #[schema(Any)]
     pub(crate) session_token: Option<Credential>,
     /// The folder of the bucket below which the sink writes everything. By default, the whole bucket.
@@ -46,23 +43,17 @@ pub(crate) struct Config {
     #[serde(default = "default_folder")]
     pub(crate) folder: String,
     /// The field with the time for `folder`: ISO 8601, or milliseconds since 1970. By default, the record's timestamp.
-    #[serde(default)]
     pub(crate) time_field: Option<String>,
     /// The format of the objects. By default, parquet if there are `columns`; otherwise jsonl.
-    #[serde(default)]
     format: Option<Format>,
     /// The compression of the objects. By default, none for JSON lines, and snappy for Parquet.
-    #[serde(default)]
     compression: Option<Compression>,
     /// {FIELD: TYPE}: the columns of Parquet. By default, they are inferred, and widen with the records.
-    #[serde(default)]
     #[schema(Any)]
     pub(crate) columns: Option<Columns>,
     /// The handling of a field that has no column. By default, reject with `columns`; otherwise it gets a column.
-    #[serde(default)]
     pub(crate) other_fields: Option<OtherFields>,
     /// The handling of a record without a value. By default, reject, except for the deletes of a captured table.
-    #[serde(default)]
     pub(crate) tombstones: Option<Tombstones>,
     /// The size of a partition's records, as JSON, at which they are written; 8MiB by default, and at most 15MiB.
     #[serde(default = "default_roll_bytes", deserialize_with = "millstream_sdk::units::bytes")]

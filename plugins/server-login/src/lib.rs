@@ -4,53 +4,34 @@ mod tls;
 
 use std::net::IpAddr;
 
-use millstream_sdk::schema::Schema;
 use millstream_sdk::{ConfigSchema, Result};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 pub use self::tls::{connection, tls};
 
 /// `{secret: NAME}`. No error shows a password that was written in its place.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "Written")]
-pub struct Password(Secret);
+#[derive(Clone, Debug, Deserialize, ConfigSchema)]
+#[serde(
+    untagged,
+    expecting = "`password` must be {secret: NAME}: put the password into a secret, and grant it"
+)]
+#[schema(Secret)]
+pub enum Password {
+    Secret(Secret),
+}
 
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
-struct Secret {
+pub struct Secret {
     /// The name of a granted secret.
     secret: String,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Written {
-    Secret(Secret),
-    Other(IgnoredAny),
 }
 
 impl Password {
     /// Reads the secret. Call it for each login, so that a changed password takes effect.
     pub fn reveal(&self) -> Result<Vec<u8>> {
-        Ok(trimmed(&millstream_sdk::run::secret(&self.0.secret)?).to_vec())
-    }
-}
-
-impl ConfigSchema for Password {
-    const SCHEMA: Schema = Secret::SCHEMA;
-}
-
-impl TryFrom<Written> for Password {
-    type Error = &'static str;
-
-    fn try_from(written: Written) -> Result<Self, Self::Error> {
-        match written {
-            Written::Secret(secret) => Ok(Self(secret)),
-            Written::Other(_) => {
-                Err("`password` must be {secret: NAME}: put the password into a secret, and grant it")
-            }
-        }
+        let Self::Secret(Secret { secret }) = self;
+        Ok(trimmed(&millstream_sdk::run::secret(secret)?).to_vec())
     }
 }
 

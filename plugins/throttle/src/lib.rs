@@ -8,10 +8,7 @@ use std::num::NonZeroU64;
 
 use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
-use millstream_sdk::window::configured_time;
-use record_gate::{
-    Candidate, Failing, Gate, Late, Memory, Order, Rule, Settings, Slot, Verdict, milliseconds,
-};
+use record_gate::{Candidate, Failing, Gate, Late, Memory, Order, Rule, Settings, Slot, Verdict, span_ms};
 use record_identity::{By, Missing};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -59,10 +56,7 @@ impl Transform for Throttle {
     fn new(config: Config) -> Result<Self> {
         let records =
             NonZeroU64::new(config.limit).ok_or_else(|| Error::stop("`limit` is 0: use 1 or more"))?;
-        let per_ms = milliseconds(configured_time("per", &config.per))?;
-        if per_ms == 0 {
-            return Err(Error::stop("`per` is 0: use 1ms or more"));
-        }
+        let per_ms = span_ms("per", &config.per)?;
         let settings = Settings {
             by: config.by.map(By::paths).unwrap_or_default(),
             missing: config.missing,

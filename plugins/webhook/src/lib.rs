@@ -21,10 +21,8 @@ struct Config {
     /// Where to post; its host must be granted.
     url: String,
     /// The name of a granted secret, sent as a bearer token.
-    #[serde(default)]
     token: Option<String>,
     /// {user, password: {secret: NAME}}: Basic authentication.
-    #[serde(default)]
     basic_auth: Option<BasicAuth>,
     /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
     #[serde(default)]
@@ -42,7 +40,6 @@ struct Config {
     #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     timeout_ms: u64,
     /// The most requests for a batch while the server fails; no limit by default.
-    #[serde(default)]
     attempts: Option<u32>,
     /// "stop", the default: a bad record goes to on_error; or "skip".
     #[serde(default)]

@@ -135,11 +135,11 @@ impl<'a> Table<'a> {
 }
 
 /// Returns the number of fields without the empty ones at the end.
-fn used(line: &[Cow<'_, str>]) -> usize {
+pub fn used(line: &[Cow<'_, str>]) -> usize {
     line.iter().rposition(|field| !field.trim().is_empty()).map_or(0, |last| last + 1)
 }
 
-fn is_number(field: &str) -> bool {
+pub fn is_number(field: &str) -> bool {
     field.contains(char::is_numeric) && !field.contains(char::is_alphabetic)
 }
 

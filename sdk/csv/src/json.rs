@@ -1,7 +1,5 @@
 //! Recognises files of JSON, and splits those whose records are not lines.
 
-use std::fmt;
-
 use crate::HEAD_BYTES;
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -128,27 +126,16 @@ fn may_be_json(value: &[u8]) -> bool {
 }
 
 /// The reason why the records of a file of JSON can't be told apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
+    #[error("{}", match byte {
+        b'\n' => format!("a string in line {line} of the JSON is not closed"),
+        _ => format!("line {line} of the JSON has an unexpected {:?}", char::from(*byte)),
+    })]
     Unexpected { line: u64, byte: u8 },
+    #[error("the JSON is truncated: an array or object is not closed")]
     Truncated,
 }
-
-impl fmt::Display for JsonError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unexpected { line, byte: b'\n' } => {
-                write!(f, "a string in line {line} of the JSON is not closed")
-            }
-            Self::Unexpected { line, byte } => {
-                write!(f, "line {line} of the JSON has an unexpected {:?}", char::from(*byte))
-            }
-            Self::Truncated => f.write_str("the JSON is truncated: an array or object is not closed"),
-        }
-    }
-}
-
-impl std::error::Error for JsonError {}
 
 /// A place in relation to the outermost array.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ mod json;
 mod lines;
 
 pub use fields::fields;
-pub use head::{HEAD_BYTES, HEAD_LINES, Head};
+pub use head::{HEAD_BYTES, HEAD_LINES, Head, is_number, used};
 pub use header::{Header, candidates, is_same_name};
 pub use json::{Framing, JsonError, JsonValues, OneLineArray};
 pub use lines::{Quote, first_line};
