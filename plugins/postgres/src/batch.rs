@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
+use millstream_sdk::description::RANK_HEADER;
 use millstream_sdk::prelude::*;
+use millstream_sdk::{Decimal, json_text};
 use postgres_client::Epoch;
+use serde_json::value::RawValue;
 
 use crate::catalog::Tables;
 use crate::change::{Action, Change, Fields, Key, Origin, header, is_dropped};
@@ -267,8 +270,12 @@ impl<'a, 'm> Encoder<'a, 'm> {
             _ if is_insert_only => {
                 Err(Error::reject("the record updates or deletes rows, but `mode` is insert: filter it out"))
             }
-            Action::Plain(row) | Action::Create(row) => self.upsert(table, &Vec::new(), row),
-            Action::Update { before, after } => self.upsert(table, before, after),
+            Action::Plain(row) | Action::Create(row) => {
+                check_rank(table, row, message).and_then(|()| self.upsert(table, &Vec::new(), row))
+            }
+            Action::Update { before, after } => {
+                check_rank(table, after, message).and_then(|()| self.upsert(table, before, after))
+            }
             Action::Delete(_) if message.is_tombstone() && table.key.is_empty() && config.mode.is_none() => {
                 Err(Error::reject(
                     "the record is a tombstone, but the table has no primary key by which to delete",
@@ -498,6 +505,29 @@ impl<'a, 'm> Encoder<'a, 'm> {
 
 fn require_key(table: &Table) -> Result<()> {
     table.missing_key().map_or(Ok(()), |reason| Err(Error::stop(reason)))
+}
+
+/// Stops at a ranked row if the table's key has other values than the record's. Names don't count: a plugin may change them.
+fn check_rank(table: &Table, row: &Fields<'_>, message: &Message) -> Result<()> {
+    let Some(rank) = header(message, RANK_HEADER) else { return Ok(()) };
+    let Some(columns) = key_of(table, row).filter(|key| !key.is_empty()) else { return Ok(()) };
+    let key = str::from_utf8(message.key().unwrap_or_default())?;
+    let values = serde_json::from_str::<Vec<&RawValue>>(key)
+        .map_or_else(|_| vec![key], |values| values.into_iter().map(RawValue::get).collect());
+    let plain = |json: &str| {
+        let text = json_text(json).ok().flatten().unwrap_or(json.into());
+        Decimal::parse(&text).map_or_else(|| text.to_string(), |number| number.to_string())
+    };
+    // A table with one row for each group needs no column for the rank.
+    if columns.len() + usize::from(rank == b"1") >= values.len()
+        && columns.iter().all(|column| values.iter().any(|value| plain(value) == plain(column)))
+    {
+        return Ok(());
+    }
+    Err(Error::stop(format!(
+        "the row replaces the one with its rank, but the table's key is {}: use the columns of the group and the rank as the key",
+        table.names(&table.key)
+    )))
 }
 
 /// Returns the JSON of each column of the key, if the fields have them all.

@@ -10,7 +10,8 @@
 mod order;
 
 use millstream_sdk::description::{
-    Description, GroupField, Groups, Growth, KEY_FIELDS_HEADER, Kind, Origin, ROW_HEADER, Reads, Takes,
+    Description, GroupField, Groups, Growth, KEY_FIELDS_HEADER, Kind, Origin, RANK_HEADER, ROW_HEADER, Reads,
+    Takes,
 };
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Bytes, Value as _};
@@ -287,7 +288,7 @@ impl Top {
             };
             let mut row = JsonObject::parse(str::from_utf8(&value)?)?;
             row.set(&self.rank, &rank)?;
-            output.value(row.to_string()).emit()?;
+            output.header(RANK_HEADER, number).value(row.to_string()).emit()?;
         }
         let behind = entries.take(if group.is_of_table { 0 } else { STEP_ROWS }).map(|entry| Ok(entry?.0));
         let behind = behind.collect::<Result<Vec<_>>>()?;

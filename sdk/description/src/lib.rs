@@ -15,6 +15,8 @@ pub const CHANGE_HEADER: &str = "cdc.op";
 pub const ROW_HEADER: &str = "millstream.row";
 /// In a row whose key is a JSON array of values: an array of their names.
 pub const KEY_FIELDS_HEADER: &str = "millstream.key";
+/// The rank of a row, which is a part of its key. Another row can take its place, so a copy must have the same key.
+pub const RANK_HEADER: &str = "millstream.rank";
 /// Names the table of a record that was Debezium's envelope.
 pub const TABLE_HEADER: &str = "millstream.table";
 /// Marks the tombstone that the host writes for a row that a plugin has dropped.
