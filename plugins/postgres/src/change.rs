@@ -189,10 +189,11 @@ impl<'m> Key<'m> {
             && let Ok(values) = serde_json::from_str::<Vec<&serde_json::value::RawValue>>(text)
             && names.len() == values.len()
         {
-            return Some(Self::Fields(
-                names.into_iter().zip(values.iter().map(|value| value.get())).collect(),
-                None,
-            ));
+            let named = names.iter().cloned().zip(values.iter().map(|value| value.get()));
+            // A plugin before the sink usually renames `after.shop` to `shop`.
+            let last_name = |path: &str| Some(path.rsplit_once(['.', '/'])?.1.to_owned().into());
+            let renamed = named.clone().filter_map(|(path, json)| Some((last_name(&path)?, json)));
+            return Some(Self::Fields(named.chain(renamed).collect(), None));
         }
         if let Ok((fields, schema)) = members(text).and_then(without_schema) {
             return Some(match (fields.len(), get(&fields, "schema"), get(&fields, "payload")) {
