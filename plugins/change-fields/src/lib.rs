@@ -28,6 +28,8 @@ pub struct Field {
     /// The path of the same column in the other one of the two.
     twin: Option<String>,
     is_twin_named: bool,
+    /// The path of `op`, if the envelope lies inside the value, as behind a join.
+    inner_op: Option<String>,
     /// The path in `after`, if the configuration names only the one in `before`.
     unnamed_after: Option<String>,
     /// The paths that the field would have in an envelope or a wrapper, unless the configuration names one.
@@ -54,6 +56,12 @@ impl Field {
             }
             _ => (None, None),
         };
+        let inner = [".", "/"].into_iter().filter(|_| twin.is_none()).find_map(|dot| {
+            let (outer, column) = path.split_once(&format!("{dot}after{dot}"))?;
+            Some(([outer, "op"].join(dot), [outer, "before", column].join(dot)))
+        });
+        let (inner_op, inner_twin) = inner.unzip();
+        let twin = twin.or(inner_twin);
         let is_twin_named = twin.as_ref().is_some_and(|twin| named.contains(twin));
         let column = column.map(|column| [column.to_owned(), format!("{PAYLOAD}.{column}")]);
         let inner = ["after", "before", PAYLOAD, "payload.after", "payload.before"]
@@ -65,6 +73,7 @@ impl Field {
             column,
             twin,
             is_twin_named,
+            inner_op,
             unnamed_after,
             inner_paths,
         }
@@ -72,7 +81,7 @@ impl Field {
 
     /// Returns true if the path leads to a column of an envelope.
     pub fn is_column(&self) -> bool {
-        self.column.is_some()
+        self.twin.is_some()
     }
 
     /// Returns an error if the value is a change that has the field where the path does not lead.
@@ -100,8 +109,11 @@ impl Field {
     }
 
     /// Returns the path of the field's copy in an envelope, unless the configuration names that itself.
-    pub fn twin(&self, value: &JsonObject<'_>) -> Option<&str> {
-        self.twin.as_deref().filter(|_| !self.is_twin_named && self.is_envelope(value))
+    pub fn twin(&self, value: &mut JsonObject<'_>) -> Option<&str> {
+        self.twin.as_deref().filter(|_| !self.is_twin_named).filter(|_| match &self.inner_op {
+            Some(op) => has(value, op),
+            None => self.is_envelope(value),
+        })
     }
 
     /// Returns one path for both copies of a column: the one in `after` if the configuration names both.
