@@ -57,15 +57,20 @@ pub(crate) enum Action {
     Drop,
 }
 
+/// The fields in an envelope's `source`. An ordinary row may have an object of that name, too.
+const SOURCE_FIELDS: &str = "change_lsn collection commit_lsn commit_scn connector db file gtid index keyspace lsn name \
+    pos query row schema scn sequence server_id shard snapshot table thread ts_ms ts_ns ts_us txId user_name version xmin";
+
 impl Config {
     /// Returns true if it looks at the kind or the origin of a captured change, and not at the row as it is now.
     pub(crate) fn selects_changes(&self) -> bool {
         let mut steps = self.field.iter().flat_map(|path| path.split(['.', '/']));
         let first = steps.find(|step| !matches!(*step, "" | "payload"));
-        matches!(
-            (first, steps.next()),
-            (Some("op" | "__op" | "before"), _) | (Some("source"), Some(_)) | (Some("after"), None)
-        ) || self.header.as_deref() == Some(millstream_sdk::description::CHANGE_HEADER)
+        match (first, steps.next()) {
+            (Some("op" | "__op" | "before"), _) | (Some("after"), None) => true,
+            (Some("source"), Some(name)) => SOURCE_FIELDS.split(' ').any(|known| known == name),
+            _ => self.header.as_deref() == Some(millstream_sdk::description::CHANGE_HEADER),
+        }
     }
 
     /// Returns the subject as a warning names it.
