@@ -237,6 +237,7 @@ impl<'a> Planner<'a> {
         }
         plan.writes = edge.clone();
         self.check_other_readers(part, &plan);
+        self.check_compacted_outputs(part, &edge);
         self.parts.insert(part.name.clone(), plan);
         edge
     }
@@ -359,7 +360,15 @@ impl<'a> Planner<'a> {
 
     /// Refuses a plugin that would take updates as new records.
     fn check_events(&mut self, part: &StageDefinition, used: &PluginUse, plugin: &Description, edge: &Edge) {
-        if makes_events_of_changes(part, plugin, edge) {
+        let counts_changes = plugin.takes == Takes::Changes && plugin.has_state && edge.is_table();
+        if counts_changes && part.reading.stated.is_some() {
+            let message = format!(
+                "stage {:?} reads a table, but plugin {:?} takes each change as an event",
+                part.name, used.name
+            );
+            let remedy = "write \"read: events\"; or configure it for rows, as with \"changes: stop\"";
+            self.problems.error(used.place, message, Some(remedy.to_owned()));
+        } else if makes_events_of_changes(part, plugin, edge) || (counts_changes && !edge.is_marked) {
             let message = format!(
                 "plugin {:?} of stage {:?} takes each change of a table as an event, unless compaction has removed it",
                 used.name, part.name
@@ -391,6 +400,19 @@ impl<'a> Planner<'a> {
             let message =
                 format!("sink {:?} can keep rows that are outdated, because {}", sink.name, edge.cause);
             self.problems.warning(sink.place, message, Some(choice(stage)));
+        }
+    }
+
+    /// Warns of a compacted copy in which nothing deletes a row that is dropped, or that gets another key or topic.
+    fn check_compacted_outputs(&mut self, part: &StageDefinition, edge: &Edge) {
+        let is_copy = part.reading.stated != Some(Kind::Events)
+            && self.plugins_of(part).iter().all(|plugin| plugin.writes.is_none() && plugin.groups.is_none());
+        let kept = part.to.iter().find(|(topic, _)| self.facts.compacted.contains(topic));
+        if let Some((topic, place)) = kept.filter(|_| is_copy && edge.kind == Some(Kind::Updates))
+            && part.from.iter().all(|(input, _)| self.topic(input).is_table())
+        {
+            let message = format!("topic {topic} can keep rows that are outdated, because {}", edge.cause);
+            self.problems.warning(*place, message, Some(choice(&self.label(part))));
         }
     }
 

@@ -22,6 +22,7 @@ fn check(parts: &str, expected: &str) {
         "uncounted": {"writes": "events", "state_sets": "n"},
         "of_a": {"fields": ["a"]},
         "of_n": {"fields": ["a", "/n"]},
+        "tally": {"groups": "key", "takes": "changes", "writes": "table", "has_state": true},
         "upsert": {"takes": "rows"},
         "copy": {"takes": "marked_rows"},
     });
@@ -59,6 +60,9 @@ fn totals_regroup_a_table_or_refuse_it() {
         ("from: [rows, in], plugin: sum", "Error"),
         ("from: rows, time: at, plugin: sum", "Error"),
         ("from: rows, plugin: window", "Error"),
+        ("from: rows, plugin: tally", "Warning"),
+        ("from: rows, read: table, plugin: tally", "Error"),
+        ("from: rows, read: events, plugin: tally", ""),
     ] {
         check(&format!("stages: {{s: {{{stage}, to: out}}}}"), expected);
     }
@@ -83,6 +87,8 @@ fn rows_are_deleted_only_for_readers_that_keep_them() {
         &format!("{source}, stages: {filter}, sinks: {{{copy}, t: {{from: y, plugin: copy, config: 1}}}}"),
         "Warning",
     );
+    check(&format!("{source}, stages: {{f: {{from: in, plugin: drop, to: [rows, x]}}}}"), "Warning");
+    check(&format!("{source}, stages: {{f: {{from: in, read: events, plugin: move, to: rows}}}}"), "");
     let upsert = "sinks: {s: {from: x, plugin: upsert}}";
     check(&format!("stages: {{f: {{from: rows, plugin: drop, to: x}}}}, {upsert}"), "Warning");
     check(&format!("stages: {{f: {{from: rows, read: table, plugin: drop, to: x}}}}, {upsert}"), "f Checked");
