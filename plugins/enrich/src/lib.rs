@@ -118,12 +118,21 @@ impl Enrich {
         }
         self.find_form()?;
         match (&self.form, field) {
-            (Some(KeyForm::OneField(beginning)), Some(field)) => {
+            (Some(KeyForm::OneValue(before, behind)), Some(field)) => {
                 self.fitting_key.note(true);
-                let mut values = field.in_objects(beginning).into_iter().map(|key| self.table.get(&*key));
+                let mut values = field
+                    .spellings()
+                    .into_iter()
+                    .map(|json| self.table.get(format!("{before}{json}{behind}")));
                 return values.find_map(Result::transpose).transpose();
             }
-            (Some(KeyForm::OneField(_) | KeyForm::SeveralFields), _) => {
+            (Some(KeyForm::Plain), Some(FieldKey { plain, json }))
+                if json != plain && !json.starts_with('"') =>
+            {
+                return self.table.get(json.as_str());
+            }
+            (Some(KeyForm::OneValue(before, _)), None) if before.is_empty() => {}
+            (Some(KeyForm::OneValue(..) | KeyForm::SeveralFields), _) => {
                 self.fitting_key.note(key.starts_with(b"{"));
             }
             (Some(KeyForm::Plain) | None, _) => {}

@@ -110,3 +110,20 @@ fn a_field_that_no_record_has_is_reported() {
     harness.run([r#"{"custmer": 7}"#]).unwrap();
     assert!(harness.missing().is_empty());
 }
+
+#[test]
+fn a_field_finds_a_key_as_clients_write_it() {
+    for (key, field) in [
+        (r#"{"id": 8}"#, "8"),
+        (r#"{ "id": "id" }"#, r#""id""#),
+        (r#"{"id": "\u00e9\ud83d\ude00"}"#, r#""é😀""#),
+        (r#""x""#, r#""x""#),
+        (r#"{"schema":{"type":"struct"},"payload":{"id":9}}"#, "9"),
+        ("2.50", "2.50"),
+    ] {
+        let mut harness = Harness::<Enrich>::new(r#"{"table": "t", "by": "k", "as": "k"}"#).unwrap();
+        let records = [field, "0"].map(|field| Input::value(format!(r#"{{"k":{field}}}"#)));
+        let outcome = harness.table("t", [(key, "1")]).run(records).unwrap();
+        assert_eq!(texts(&outcome), [r#"{"k":1}"#, r#"{"k":null}"#], "{key}");
+    }
+}
