@@ -203,6 +203,33 @@ def test_filtered_totals_and_their_reset_reach_postgres(node: Node, server: Post
         node.run("pipeline", "delete", "f")
 
 
+def test_ranks_and_renamed_groups_reach_postgres(node: Node, server: Postgres) -> None:
+    tables = """CREATE TABLE ranks (id int, rank int PRIMARY KEY); CREATE TABLE ids (id int PRIMARY KEY, rank int);
+        CREATE TABLE groups (id int, app text, PRIMARY KEY (app, id))"""
+    with Captured(node, server, tables) as shop:
+        config = {"connection": server.connection(shop.name), "mode": "upsert", "other_fields": "drop"}
+        count = builtin("aggregate", by=["source.app", "id"], values={"n": "count"})
+        rename = builtin("jq", program='{id, app: .["source.app"]}')
+        stages = {
+            "web": builtin("filter", field="source.app", equals="web") | {"from": "k.in", "to": "k.web"},
+            "top": builtin("top", order=["id"], limit=2) | {"from": "k.web", "to": "k.top"},
+            "count": {"from": "k.web", "read": "table", "plugins": [count, rename], "to": "k.groups"},
+        }
+        sinks = {
+            table: {"from": topic, "plugin": "rows", "config": config | {"table": table}}
+            for table, topic in {"ranks": "k.top", "ids": "k.top", "groups": "k.groups"}.items()
+        }
+        plugins = {"rows": {"file": "builtin:postgres", "grants": server.grants()}}
+        node.apply({"pipeline": "k", "topics": {"k.in": TABLE}, "plugins": plugins, "stages": stages, "sinks": sinks})
+        produce(node, "k.in", [(key, {"id": key, "source": {"app": "web"}}) for key in (10, 20)])
+        eventually(lambda: shop.sql("TABLE ranks ORDER BY 1").split() == ["10|1", "20|2"], "both have a rank")
+        produce(node, "k.in", [(10, {"id": 10, "source": {"app": "other"}})])
+        eventually(lambda: shop.sql("SELECT * FROM ranks, groups") == "20|1|20|web", "one row is left")
+        expect_stop(node, "replaces the one with its rank")
+        equal("", shop.sql("TABLE ids"))
+        node.run("pipeline", "delete", "k")
+
+
 def test_a_truncate_that_has_changed_its_partition_goes_by_time(node: Node, _: Postgres) -> None:
     count = builtin("aggregate", by="after.g", values={"n": "count"})
     enrich = builtin("enrich", table="c", by="id") | {"from": "m.ask", "to": "m.answer"}
@@ -334,6 +361,7 @@ def main() -> None:
         test_two_tables_stay_apart_behind_a_plugin_that_removes_their_names,
     ]
     slow = [
+        test_ranks_and_renamed_groups_reach_postgres,
         test_a_replay_keeps_a_letter_that_dedupe_would_drop,
         test_a_rejected_update_deletes_its_row,
         test_filtered_totals_and_their_reset_reach_postgres,

@@ -325,6 +325,20 @@ mod tests {
     }
 
     #[test]
+    fn the_old_value_is_masked_in_an_envelope_behind_a_join() {
+        let value =
+            r#"{"a":{"before":{"m":1},"after":{"m":2},"op":"u"},"b":{"before":{"m":3},"after":{"m":4}}}"#;
+        let expected = r#"{"a":{"before":{},"after":{}},"b":{"before":{"m":3},"after":{}}}"#;
+        for path in ["a.after.m", "/a/after/m"] {
+            let config = format!(r#"{{"remove": ["a.op", "{path}", "b.after.m"]}}"#);
+            assert_eq!(
+                Harness::<Mask>::new(&config).unwrap().run([value]).unwrap().outputs[0].text(),
+                expected
+            );
+        }
+    }
+
+    #[test]
     fn a_path_that_misses_a_column_of_a_change_stops_the_plugin() {
         let change = r#"{"before":{"m":"eve"},"after":{"m":"eve"},"source":{},"op":"u"}"#;
         let wrapped = format!(r#"{{"schema":{{}},"payload":{change}}}"#);
