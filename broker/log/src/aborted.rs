@@ -46,17 +46,13 @@ pub(crate) enum SpanAborted {
 /// Collects the aborted transactions that have records at some offsets.
 #[derive(Debug)]
 pub(crate) struct AbortedSearch {
-    offsets: Range<i64>,
+    pub(crate) offsets: Range<i64>,
     found: Vec<AbortedTransaction>,
 }
 
 impl AbortedSearch {
     pub(crate) fn new(offsets: Range<i64>) -> Self {
         Self { offsets, found: Vec::new() }
-    }
-
-    pub(crate) fn offsets(&self) -> &Range<i64> {
-        &self.offsets
     }
 
     /// Adds a transaction if it has records at the offsets. Its marker must not be before them. Returns `Break` if no
@@ -74,11 +70,7 @@ impl AbortedSearch {
     /// Adds those of a segment that isn't sealed.
     pub(crate) fn add_all(&mut self, aborted: &[AbortedTransaction]) {
         let first = aborted.partition_point(|transaction| transaction.last_offset.0 < self.offsets.start);
-        for transaction in &aborted[first..] {
-            if self.add(transaction).is_break() {
-                return;
-            }
-        }
+        let _ = aborted[first..].iter().try_for_each(|transaction| self.add(transaction));
     }
 
     /// Returns the transactions by first offset.

@@ -6,9 +6,9 @@ use millstream_base::blocking::blocking;
 use millstream_base::ids::Offset;
 use millstream_record::{Record, RecordBatch, RecordIter, TimestampType};
 
-use super::batch::OPENED_BYTES_MAX;
+use super::batch::{IndexEntry, OPENED_BYTES_MAX};
 use super::partition::Log;
-use super::read::{ReadError, ReadOutcome, ReadRequest, TimestampedBatch};
+use super::read::{ReadError, ReadOutcome, ReadRequest};
 use super::read_committed::CommittedRead;
 use super::stored_bytes::StoredBytes;
 use crate::decompression::Decompression;
@@ -88,7 +88,7 @@ impl Log {
                 return Ok(opened.record);
             }
             // The matching record was deleted, or the header is wrong.
-            (from, last) = (batch.last_offset.plus(1), Some(opened.last));
+            (from, last) = (Offset(batch.end_offset()), Some(opened.last));
         }
         Ok(last)
     }
@@ -109,7 +109,7 @@ impl Log {
             else {
                 return Ok(latest);
             };
-            let is_whole = batch.base_offset >= from;
+            let is_whole = batch.base_offset >= from.0;
             let record = opened.record.or(is_whole.then_some(opened.last));
             latest = [latest, record].into_iter().flatten().reduce(RecordAtTime::later);
             if is_whole {
@@ -117,7 +117,7 @@ impl Log {
             }
             // The log starts within this batch, perhaps after its latest record. So another batch may have the latest
             // one.
-            from = batch.last_offset.plus(1);
+            from = Offset(batch.end_offset());
         }
     }
 
@@ -126,12 +126,12 @@ impl Log {
     async fn open_batch(
         self: &Arc<Self>,
         decompression: &Decompression,
-        batch: TimestampedBatch,
+        batch: IndexEntry,
         from: Offset,
         upper_bound: Offset,
         wanted: Wanted,
     ) -> Result<Option<Opened>, ReadError> {
-        let from = batch.base_offset.max(from);
+        let from = Offset(batch.base_offset).max(from);
         let request = ReadRequest { from, upper_bound, bytes_max: 0, min_one_batch: true };
         let outcome = self.read(request).await?;
         let appended = batch.max_timestamp;

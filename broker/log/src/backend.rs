@@ -48,7 +48,8 @@ pub(crate) fn failed_read(panic: Box<dyn Any + Send>) -> Result<io::Error, Box<d
 /// Adapts the file of any disk to redb.
 #[derive(Debug)]
 pub struct AnyBackend {
-    file: Arc<dyn StorageBackend>,
+    /// Also for reads without redb.
+    pub(crate) file: Arc<dyn StorageBackend>,
     /// The places of the pieces that redb reads or writes. `None` if the file has no pieces.
     places: Option<Arc<Places>>,
     is_read_only: bool,
@@ -73,11 +74,6 @@ impl AnyBackend {
     /// Notes the places of pieces in `places`.
     pub(crate) fn noting(self, places: Arc<Places>) -> Self {
         Self { places: Some(places), ..self }
-    }
-
-    /// Returns the file, for reads without redb.
-    pub(crate) fn file(&self) -> Arc<dyn StorageBackend> {
-        Arc::clone(&self.file)
     }
 
     fn observe(&self, offset: u64, page: &[u8]) {

@@ -72,13 +72,9 @@ impl BlockCache {
     pub(crate) fn forget(&self, segment: SegmentId) {
         let mut pieces = self.pieces.lock();
         let pieces = &mut *pieces;
-        let of_segment = pieces.by_position.range((segment, 0)..=(segment, u64::MAX));
-        let keys: Vec<_> = of_segment.map(|(key, _)| *key).collect();
-        for key in keys {
-            if let Some(forgotten) = pieces.by_position.remove(&key) {
-                pieces.bytes -= forgotten.piece.data.len();
-                pieces.by_use.remove(&forgotten.used);
-            }
+        for (_, forgotten) in pieces.by_position.extract_if((segment, 0)..=(segment, u64::MAX), |_, _| true) {
+            pieces.bytes -= forgotten.piece.data.len();
+            pieces.by_use.remove(&forgotten.used);
         }
     }
 }

@@ -22,6 +22,7 @@ use super::state::Change;
 pub(crate) const COMMIT_ENTRIES_MAX: usize = 65_536;
 
 /// A commit that is ready to be written.
+#[derive(Default)]
 pub(crate) struct Commit {
     /// The batches, end to end, with their offsets and leader epochs set. All chunks but the last have
     /// [`PIECE_BYTES_MAX`] bytes.
@@ -59,16 +60,7 @@ impl Commit {
             stream: Stream::new(bytes.sum()),
             start: position,
             entries: EntriesEncoder::new(position),
-            commit: Self {
-                chunks: Vec::new(),
-                bytes: 0,
-                batches: 0,
-                entries: Vec::new(),
-                logs: Vec::with_capacity(arrival.len()),
-                created: Vec::new(),
-                deleted: Vec::new(),
-                added: Vec::new(),
-            },
+            commit: Self { logs: Vec::with_capacity(arrival.len()), ..Self::default() },
         };
         for command in commands {
             builder.command(command);
@@ -116,10 +108,10 @@ impl Commit {
 
 fn log_number(command: &Command) -> Option<LogNumber> {
     match command {
-        Command::Create { log }
-        | Command::Delete { log }
+        Command::Create(log)
+        | Command::Delete(log)
         | Command::Append { log, .. }
-        | Command::Change { log, .. } => Some(log.number()),
+        | Command::Change { log, .. } => Some(log.number),
         Command::RemoveSegment(_)
         | Command::AddSegments(_)
         | Command::Roll
@@ -138,12 +130,12 @@ struct Builder {
 impl Builder {
     fn command(&mut self, command: Command) {
         match command {
-            Command::Create { log } => {
-                self.entries.push(&Entry::Create(log.number(), log.topic_id_partition()));
+            Command::Create(log) => {
+                self.entries.push(&Entry::Create(log.number, log.topic_id_partition()));
                 self.commit.created.push(log);
             }
-            Command::Delete { log } => {
-                self.entries.push(&Entry::Delete(log.number()));
+            Command::Delete(log) => {
+                self.entries.push(&Entry::Delete(log.number));
                 self.commit.deleted.push(log);
             }
             Command::RemoveSegment(number) => self.entries.push(&Entry::RemoveSegment(number)),
@@ -172,7 +164,7 @@ impl Builder {
 
     fn change(&mut self, log: Arc<Log>, change: Change) {
         let position = self.start + self.stream.length;
-        let entry = Entry::Change(log.number(), change);
+        let entry = Entry::Change(log.number, change);
         self.entries.push(&entry);
         let Entry::Change(_, change) = entry else { unreachable!("the entry is a change") };
         match self.commit.logs.last_mut() {

@@ -88,7 +88,7 @@ impl LogDir {
         policy: impl Fn(&Log) -> Option<CompactionPolicy>,
         stop: &dyn Fn() -> bool,
     ) -> Result<Compacted, Arc<StorageError>> {
-        let shared = self.shared();
+        let shared = &self.shared;
         let _one = shared.reclaiming.lock();
         let mut segments: Vec<Arc<Segment>> = shared.segments().values().cloned().collect();
         let Some(newest) = segments.pop() else { return Ok(Compacted::default()) };
@@ -97,7 +97,7 @@ impl LogDir {
             return Ok(Compacted::default());
         }
         let mut logs = self.logs();
-        logs.sort_by_key(|log| log.number());
+        logs.sort_by_key(|log| log.number);
         let (mut due, mut wants_seal) = (Vec::new(), false);
         for log in logs.into_iter().filter(|log| !log.is_uncleanable()) {
             let Some(policy) = policy(&log) else { continue };
@@ -176,7 +176,7 @@ fn write_all(output: &mut Output<'_>, due: Vec<Due>, run: &Run<'_>) -> Result<Co
     for mut due in due {
         let before = output.bytes();
         let written = write_log(output, &mut due, run);
-        written.map_err(|error| exclude_unreadable(output.shared(), &due.log, error))?;
+        written.map_err(|error| exclude_unreadable(output.shared, &due.log, error))?;
         compacted.logs += 1;
         compacted.bytes_before += due.bytes;
         compacted.bytes_after += output.bytes() - before;

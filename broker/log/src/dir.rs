@@ -22,10 +22,9 @@ use super::open_segments::OpenSegments;
 use super::partition::{AppendError, Log, LogInner};
 use super::piece_buffers::PieceBuffers;
 use super::queue::{Command, Queue};
-use super::recovery::{self, Recovered};
+use super::recovery;
 use super::segment::{Segment, SegmentId};
 use super::space_guard::SpaceGuard;
-use super::state::LogState;
 use super::tail_cache::TailCache;
 use super::writer::{LastCommit, Sealing, Writer};
 
@@ -40,7 +39,7 @@ pub struct LogDirContext {
 /// An open log dir. Dropping it writes the queued commands and closes the segment. [`LogDir::close`] also returns
 /// errors.
 pub struct LogDir {
-    shared: Arc<DirShared>,
+    pub(crate) shared: Arc<DirShared>,
     /// `None` after it was closed.
     open: Mutex<Option<Open>>,
 }
@@ -152,7 +151,7 @@ impl LogDir {
             notifying: Mutex::default(),
             fenced: OnceLock::new(),
         });
-        let Recovered { active, logs } = recovery::recover(&shared)?;
+        let (active, logs) = recovery::recover(&shared)?;
         shared.space.check(&*shared.disk, &shared.path);
         let by_partition = logs.values().map(|log| (log.topic_id_partition(), log.clone()));
         shared.logs.write().extend(by_partition);
@@ -195,9 +194,9 @@ impl LogDir {
             return Err(CreateLogError::Exists(tp));
         }
         let number = LogNumber(self.shared.next_log_number.fetch_add(1, Ordering::AcqRel));
-        let inner = LogInner::new(LogState::default());
+        let inner = LogInner::default();
         let log = Arc::new(Log::new(tp, number, self.shared.clone(), inner));
-        let command = Command::Create { log: log.clone() };
+        let command = Command::Create(log.clone());
         self.shared.queue.push(command).map_err(|error| CreateLogError::Append(tp, error))?;
         logs.insert(tp, log.clone());
         Ok(log)
@@ -261,10 +260,6 @@ impl LogDir {
             self.shared.logs.write().clear();
         }
         self.failure().map_or(Ok(()), Err)
-    }
-
-    pub(crate) fn shared(&self) -> &Arc<DirShared> {
-        &self.shared
     }
 }
 

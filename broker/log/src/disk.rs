@@ -72,13 +72,8 @@ pub struct FileDisk;
 
 const LOCK_FILE_NAME: &str = ".lock";
 
-#[derive(Debug)]
-struct LockFile {
-    /// The lock ends when the file is closed, so also when the process dies.
-    _file: File,
-}
-
-impl DirLock for LockFile {}
+/// The lock ends when the file is closed, so also when the process dies.
+impl DirLock for File {}
 
 impl Disk for FileDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -89,7 +84,7 @@ impl Disk for FileDisk {
         let path = dir.join(LOCK_FILE_NAME);
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Some(Box::new(LockFile { _file: file }))),
+            Ok(()) => Ok(Some(Box::new(file))),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error),
         }

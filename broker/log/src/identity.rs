@@ -36,7 +36,7 @@ impl LogDir {
         is_known: impl Fn(TopicId) -> bool,
         fresh_id: Uuid,
     ) -> Result<Uuid, OpenError> {
-        let (dir, disk) = (self.path(), &*self.shared().disk);
+        let (dir, disk) = (self.path(), &*self.shared.disk);
         let unusable = |source| OpenError::NotWritable { path: dir.to_owned(), source };
         let foreign = |found| {
             let (path, expected) = (dir.to_owned(), describe(owner));

@@ -20,7 +20,7 @@ use super::disk::{Access, Disk};
 use super::error::{OpenError, StorageError};
 use super::pages::{self, Tables};
 use super::recovery;
-use super::schema::{self, Entry, SealRow, SegmentHeader, SegmentKind, decode_checkpoint, decode_entries};
+use super::schema::{self, Entry, SealRow, SegmentHeader, SegmentKind, decode_entries};
 use super::segment::{Segment, SegmentId, SegmentReader, open_writable};
 use super::state::Change;
 
@@ -79,14 +79,11 @@ fn inspect_segment(dir: &Path, disk: &OverlayDisk, number: u32) -> Result<Segmen
     let path = dir.join(schema::segment_file_name(number));
     let failed = |source| OpenError::Storage { path: dir.to_owned(), source };
     let segment = open_segment(disk, &path, number).map_err(failed)?;
-    let file_bytes = disk.base_file_bytes(&path).map_err(StorageError::io("measure", &path));
+    let file_bytes = disk.base.file_bytes(&path).map_err(StorageError::io("measure", &path));
     let file_bytes = file_bytes.map_err(failed)?;
-    let report = segment.read(disk, |reader| {
-        let header = match recovery::read_header(reader, number)? {
-            Ok(header) => header,
-            Err(error) => return Ok(Err(error)),
-        };
-        report(reader, &header, file_bytes).map(Ok)
+    let report = segment.read(disk, |reader| match recovery::read_header(reader, number)? {
+        Ok(header) => report(reader, &header, file_bytes).map(Ok),
+        Err(error) => Ok(Err(error)),
     });
     let (report, _) = report.map_err(failed)?.expect("no thread retires a segment that is inspected");
     report
@@ -113,15 +110,11 @@ fn report(
     header: &SegmentHeader,
     file_bytes: u64,
 ) -> Result<SegmentReport, StorageError> {
-    let path = reader.path();
+    let path = reader.path;
     let row = reader.segment_row(schema::SEGMENT_SEAL)?;
     let seal = row.map(|row| SealRow::decode(&row)).transpose().map_err(StorageError::row(path))?;
-    let mut partitions = BTreeMap::new();
-    reader.each_checkpoint(|log, row| {
-        let (partition, _) = decode_checkpoint(row).map_err(StorageError::row(path))?;
-        partitions.insert(log, partition);
-        Ok(())
-    })?;
+    let mut partitions: BTreeMap<_, _> =
+        reader.checkpoint()?.into_iter().map(|(log, (tp, _))| (log, tp)).collect();
     let mut logs: BTreeMap<LogNumber, LogReport> = BTreeMap::new();
     let (mut end_commit, mut batch_bytes) = (header.first_commit, 0);
     reader.each_commit(|commit, row| {

@@ -57,7 +57,7 @@ pub enum AppendError {
 /// A partition's log in a log dir.
 pub struct Log {
     tp: TopicIdPartition,
-    number: LogNumber,
+    pub number: LogNumber,
     pub(crate) dir: Arc<DirShared>,
     assigned: Mutex<Assigned>,
     inner: RwLock<LogInner>,
@@ -76,6 +76,7 @@ struct Assigned {
 }
 
 /// The flushed state of a log.
+#[derive(Default)]
 pub(crate) struct LogInner {
     pub(crate) state: LogState,
     /// Ascending, without a gap from the log start offset on.
@@ -152,10 +153,6 @@ impl Log {
 
     pub fn topic_id_partition(&self) -> TopicIdPartition {
         self.tp
-    }
-
-    pub fn number(&self) -> LogNumber {
-        self.number
     }
 
     /// Sets the listener of the log. Must be called once, before the first append.
@@ -334,7 +331,7 @@ impl Log {
     /// Queues the deletion of the log. All later commands are refused.
     pub(crate) fn mark_deleted(self: &Arc<Self>) -> Result<(), AppendError> {
         let mut assigned = self.lock_assigned();
-        self.queue(&assigned, Command::Delete { log: self.clone() })?;
+        self.queue(&assigned, Command::Delete(self.clone()))?;
         assigned.is_deleted = true;
         Ok(())
     }
@@ -373,15 +370,7 @@ impl std::fmt::Debug for Log {
 
 impl LogInner {
     pub(crate) fn new(state: LogState) -> Self {
-        Self {
-            state,
-            spans: Vec::new(),
-            first_dirty_offset: 0,
-            in_flight: None,
-            unexpired_batch: None,
-            past_ends: PastEnds::default(),
-            removals: 0,
-        }
+        Self { state, ..Self::default() }
     }
 
     /// Returns the end of the compacted part, from the spans.
@@ -488,7 +477,6 @@ impl LogInner {
             span.segment = new.clone();
             span.first_offset = range.first_offset;
             span.bytes = range.bytes;
-            span.batches = range.batches;
             span.max_timestamp = range.max_timestamp;
             span.aborted = SpanAborted::Sealed(range.aborted);
             true

@@ -48,7 +48,7 @@ pub struct ProducerState {
 }
 
 impl ProducerState {
-    fn new(epoch: ProducerEpoch, now_ms: i64) -> Self {
+    pub(crate) fn new(epoch: ProducerEpoch, now_ms: i64) -> Self {
         Self {
             epoch,
             last_append_ms: now_ms,
@@ -250,11 +250,6 @@ impl ProducerStates {
         state.set_epoch(producer.epoch);
         let first_offset = *state.transaction_start.get_or_insert(first_offset);
         self.open.insert((first_offset, producer.id));
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.producers.clear();
-        self.open.clear();
     }
 
     /// Restores a producer from a checkpoint.

@@ -16,12 +16,8 @@ use super::state::Change;
 /// A command for the writer.
 #[derive(Debug)]
 pub(crate) enum Command {
-    Create {
-        log: Arc<Log>,
-    },
-    Delete {
-        log: Arc<Log>,
-    },
+    Create(Arc<Log>),
+    Delete(Arc<Log>),
     Append {
         log: Arc<Log>,
         data: Bytes,

@@ -85,31 +85,12 @@ pub enum ReadError {
     Storage(#[source] StorageError),
 }
 
-/// A batch found by its timestamp. To find the record, the batch must be opened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TimestampedBatch {
-    pub base_offset: Offset,
-    /// Inclusive.
-    pub last_offset: Offset,
-    pub max_timestamp: i64,
-}
-
 /// Timestamp and first offset. Of two batches with the same timestamp, the first one ranks higher.
 type Rank = (i64, Reverse<i64>);
 
-impl TimestampedBatch {
+impl IndexEntry {
     fn rank(&self) -> Rank {
-        (self.max_timestamp, Reverse(self.base_offset.0))
-    }
-}
-
-impl From<&IndexEntry> for TimestampedBatch {
-    fn from(entry: &IndexEntry) -> Self {
-        Self {
-            base_offset: Offset(entry.base_offset),
-            last_offset: Offset(entry.last_offset),
-            max_timestamp: entry.max_timestamp,
-        }
+        (self.max_timestamp, Reverse(self.base_offset))
     }
 }
 
@@ -173,7 +154,7 @@ impl Log {
         let mut batches = Batches::new(&self.dir, request);
         batches.takes_files = takes_files;
         let mut request = *request;
-        for _ in 0..RETRIES_MAX {
+        'retry: for _ in 0..RETRIES_MAX {
             let segments = {
                 let inner = self.inner();
                 if !inner.check_offset(&request)? {
@@ -181,7 +162,6 @@ impl Log {
                 }
                 inner.segments_from(request.from.0)
             };
-            let mut was_retired = false;
             for segment in segments {
                 let read = self.read_segment(&segment, &mut batches);
                 if read.is_err() && !batches.slices.is_empty() {
@@ -191,36 +171,32 @@ impl Log {
                 }
                 match read.map_err(ReadError::Storage)? {
                     Some(ControlFlow::Continue(())) => {}
-                    Some(ControlFlow::Break(())) => return Ok(batches.finish()),
-                    None => {
-                        was_retired = true;
-                        break;
+                    None if batches.slices.is_empty() => {
+                        request.from = Offset(batches.next_offset);
+                        continue 'retry;
                     }
+                    Some(ControlFlow::Break(())) | None => break,
                 }
             }
-            if !was_retired || !batches.slices.is_empty() {
-                return Ok(batches.finish());
-            }
-            request.from = Offset(batches.next_offset);
+            break;
         }
         Ok(batches.finish())
     }
 
     /// Returns the first live batch with the latest timestamp, of those that end after `from`. Blocks.
-    pub fn max_timestamp(&self, from: Offset) -> Result<Option<TimestampedBatch>, StorageError> {
+    pub(crate) fn max_timestamp(&self, from: Offset) -> Result<Option<IndexEntry>, StorageError> {
         'retry: for _ in 0..RETRIES_MAX {
             let (start, segments) = self.segments_by_timestamp(from);
-            let mut latest: Option<TimestampedBatch> = None;
+            let mut latest: Option<IndexEntry> = None;
             for (rank, segment) in segments {
                 // This segment and those after it have no later batch.
                 if latest.is_some_and(|latest| latest.rank() > rank) {
                     break;
                 }
                 let read = self.each_entry(&segment, start, &mut |_, entry| {
-                    let batch = TimestampedBatch::from(entry);
-                    let is_later = latest.is_none_or(|latest| batch.rank() > latest.rank());
+                    let is_later = latest.is_none_or(|latest| entry.rank() > latest.rank());
                     if entry.last_offset >= start && is_later {
-                        latest = Some(batch);
+                        latest = Some(*entry);
                     }
                     Ok(ControlFlow::Continue(()))
                 })?;
@@ -248,12 +224,12 @@ impl Log {
 
     /// Returns the first live batch that ends after `from` and has a record at or after `timestamp`, according to its
     /// header. Blocks.
-    pub fn offset_for_timestamp(
+    pub(crate) fn offset_for_timestamp(
         &self,
         timestamp: i64,
         from: Offset,
-    ) -> Result<Option<TimestampedBatch>, StorageError> {
-        for _ in 0..RETRIES_MAX {
+    ) -> Result<Option<IndexEntry>, StorageError> {
+        'retry: for _ in 0..RETRIES_MAX {
             let (start, segments) = {
                 let inner = self.inner();
                 let start = inner.state.log_start_offset.max(from).0;
@@ -262,27 +238,23 @@ impl Log {
                 let segments: Vec<_> = spans.map(|span| span.segment.clone()).collect();
                 (start, segments)
             };
-            let mut was_retired = false;
             for segment in segments {
                 let mut found = None;
                 let read = self.each_entry(&segment, start, &mut |_, entry| {
                     if entry.last_offset >= start && entry.max_timestamp >= timestamp {
-                        found = Some(TimestampedBatch::from(entry));
+                        found = Some(*entry);
                         return Ok(ControlFlow::Break(()));
                     }
                     Ok(ControlFlow::Continue(()))
                 })?;
-                was_retired = read.is_none();
-                if found.is_some() || was_retired {
-                    if found.is_some() {
-                        return Ok(found);
-                    }
-                    break;
+                if found.is_some() {
+                    return Ok(found);
+                }
+                if read.is_none() {
+                    continue 'retry;
                 }
             }
-            if !was_retired {
-                return Ok(None);
-            }
+            break;
         }
         Ok(None)
     }
@@ -329,7 +301,7 @@ impl Log {
                     IndexPart::Sealed(live) => {
                         segment.check_index(&*self.dir.disk)?;
                         let mut flow = ControlFlow::Continue(());
-                        reader.each_index_entry(self.number(), next.max(live.start), |entry| {
+                        reader.each_index_entry(self.number, next.max(live.start), |entry| {
                             if entry.base_offset < live.start {
                                 return Ok(ControlFlow::Continue(()));
                             }

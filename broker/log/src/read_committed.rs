@@ -65,7 +65,7 @@ impl Log {
         let mut search = AbortedSearch::new(offsets);
         let sealed = self.inner().search_aborted(&mut search);
         for (segment, live) in sealed {
-            let markers = live.start.max(search.offsets().start)..live.end;
+            let markers = live.start.max(search.offsets.start)..live.end;
             if !self.each_aborted(&segment, &markers, &mut |transaction| search.add(transaction))? {
                 return Ok(None);
             }
@@ -83,7 +83,7 @@ impl Log {
     ) -> Result<bool, StorageError> {
         let read = segment.read(&*self.dir.disk, |reader| {
             segment.check_index(&*self.dir.disk)?;
-            reader.each_aborted(self.number(), markers.start, |transaction| {
+            reader.each_aborted(self.number, markers.start, |transaction| {
                 match transaction.last_offset.0 < markers.end {
                     true => each(transaction),
                     false => ControlFlow::Break(()),
@@ -103,7 +103,7 @@ impl LogInner {
     /// live offsets of the log in it.
     fn search_aborted(&self, search: &mut AbortedSearch) -> Vec<(Arc<Segment>, Range<i64>)> {
         let mut sealed = Vec::new();
-        let (start, end) = (search.offsets().start, search.offsets().end);
+        let (start, end) = (search.offsets.start, search.offsets.end);
         for span in self.spans.iter().filter(|span| span.end_offset > start) {
             match &span.aborted {
                 SpanAborted::Memory(aborted) => search.add_all(aborted),

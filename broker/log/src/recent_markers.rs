@@ -26,20 +26,12 @@ pub(crate) struct RecentMarker {
 pub(crate) struct RecentMarkers {
     markers: VecDeque<RecentMarker>,
     /// The offset of the newest marker for which a checkpoint had no room.
-    forgotten: Option<Offset>,
+    pub(crate) forgotten: Option<Offset>,
 }
 
 impl RecentMarkers {
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &RecentMarker> {
         self.markers.iter()
-    }
-
-    pub(crate) fn forgotten(&self) -> Option<Offset> {
-        self.forgotten
-    }
-
-    pub(crate) fn set_forgotten(&mut self, forgotten: Option<Offset>) {
-        self.forgotten = forgotten;
     }
 
     pub(crate) fn push(&mut self, marker: RecentMarker) {
@@ -72,10 +64,6 @@ impl RecentMarkers {
             self.forgotten = Some(newest.offset);
             self.markers.shrink_to_fit();
         }
-    }
-
-    pub(crate) fn clear(&mut self) {
-        *self = Self::default();
     }
 }
 

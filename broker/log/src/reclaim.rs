@@ -19,7 +19,7 @@ use super::partition::Log;
 use super::queue::Command;
 use super::roll::UNFINISHED_SUFFIX;
 use super::schema::{self, FORMAT_VERSION, Range, SealRow, SegmentHeader, SegmentKind};
-use super::segment::{Segment, SegmentId, open_writable};
+use super::segment::{Segment, open_writable};
 use super::segment_builder::SegmentBuilder;
 
 /// A segment is rewritten when less than this percentage of its bytes is live.
@@ -41,14 +41,14 @@ impl LogDir {
     /// Removes dead segments, and rewrites at most one segment, so that the work of a call is limited. Blocks. Only
     /// one call runs at a time; readers and the writer continue meanwhile.
     pub fn reclaim(&self) -> Result<Reclaimed, Arc<StorageError>> {
-        let shared = self.shared();
+        let shared = &self.shared;
         let _one = shared.reclaiming.lock();
         let mut reclaimed = Reclaimed::default();
         let segments: Vec<Arc<Segment>> = shared.segments().values().cloned().collect();
         let (sealed, unsealed): (Vec<_>, Vec<_>) =
             segments.into_iter().partition(|segment| segment.is_sealed());
         let mut logs: Vec<Arc<Log>> = shared.logs().values().cloned().collect();
-        logs.sort_by_key(|log| log.number());
+        logs.sort_by_key(|log| log.number);
         // A log that isn't in `logs` was deleted. After this flush, the deletion is on disk, so its batches stay
         // dead. Other changes that make batches dead are visible here only after they were synced.
         shared.flush()?;
@@ -151,12 +151,7 @@ fn unfinished_path(shared: &DirShared, segment: &Segment) -> PathBuf {
 }
 
 /// The live batches of a segment, in a file that hasn't replaced it yet.
-struct Rewritten {
-    id: SegmentId,
-    kind: SegmentKind,
-    ranges: BTreeMap<LogNumber, Range>,
-    bytes: u64,
-}
+type Rewritten = (Arc<Segment>, BTreeMap<LogNumber, Range>);
 
 /// Copies the live batches of a sealed segment to a new file, one partition after the other. `logs` must ascend, and
 /// must have all logs with live batches.
@@ -183,7 +178,10 @@ fn rewrite(shared: &DirShared, logs: &[Arc<Log>], old: &Arc<Segment>) -> Result<
         builder.finish(seal.end_commit)
     })?;
     segment.close_writable()?;
-    Ok(Rewritten { id: segment.id, kind, ranges, bytes })
+    let new = Arc::new(Segment::sealed(old.number, segment.id, old.path.clone()));
+    new.set_bytes(bytes);
+    new.set_kind(kind);
+    Ok((new, ranges))
 }
 
 /// Replaces the old segment with the rewritten file. Returns the new segment and the number of freed bytes.
@@ -191,33 +189,30 @@ fn replace_file(
     shared: &DirShared,
     logs: &[Arc<Log>],
     old: &Arc<Segment>,
-    Rewritten { id, kind, ranges, bytes }: Rewritten,
+    (new, ranges): Rewritten,
 ) -> Result<(Arc<Segment>, u64), StorageError> {
     let unfinished = unfinished_path(shared, old);
-    let new = Arc::new(Segment::sealed(old.number, id, old.path.clone()));
-    new.set_bytes(bytes);
-    new.set_kind(kind);
     old.retire(|| {
         shared.disk.rename(&unfinished, &old.path).map_err(StorageError::io("rename", &unfinished))?;
         shared.disk.sync_dir(&shared.path).map_err(StorageError::io("sync", &shared.path))?;
         shared.segments_mut().insert(new.number, new.clone());
         shared.block_cache.forget(old.id);
         for log in logs {
-            log.inner_mut().replace_segment(old, &new, ranges.get(&log.number()));
+            log.inner_mut().replace_segment(old, &new, ranges.get(&log.number));
         }
-        Ok((new, old.bytes().saturating_sub(bytes)))
+        Ok((new.clone(), old.bytes().saturating_sub(new.bytes())))
     })
 }
 
 fn header_and_seal(shared: &DirShared, segment: &Segment) -> Result<(SegmentHeader, SealRow), StorageError> {
     let read = segment.read(&*shared.disk, |reader| {
         let row = |key| {
-            let missing = || StorageError::inconsistent(reader.path(), "it has no header or seal");
+            let missing = || StorageError::inconsistent(reader.path, "it has no header or seal");
             reader.segment_row(key)?.ok_or_else(missing)
         };
         let header = SegmentHeader::decode(&row(schema::SEGMENT_HEADER)?);
         let seal = SealRow::decode(&row(schema::SEGMENT_SEAL)?);
-        let failed = StorageError::row(reader.path());
+        let failed = StorageError::row(reader.path);
         Ok((header.map_err(&failed)?, seal.map_err(&failed)?))
     })?;
     Ok(read.expect("reclaiming alone retires segments, one at a time").0)
@@ -245,7 +240,7 @@ fn copy_log(builder: &mut SegmentBuilder, log: &Log, old: &Arc<Segment>) -> Resu
             ControlFlow::Continue(())
         })?;
         assert!(is_current, "reclaiming alone retires segments, one at a time");
-        builder.end_log(log.number(), &entries, &aborted, offsets, compacted_end);
+        builder.end_log(log.number, &entries, &aborted, offsets, compacted_end);
     }
     Ok(())
 }
@@ -261,7 +256,7 @@ pub(crate) fn each_live_batch(
         if entry.last_offset >= start {
             let bytes = reader.bytes(entry.position, entry.length as usize)?.ok_or_else(|| {
                 let what = format!("there are no bytes at {}, which the index refers to", entry.position);
-                StorageError::inconsistent(reader.path(), what)
+                StorageError::inconsistent(reader.path, what)
             })?;
             each(entry, bytes)?;
         }

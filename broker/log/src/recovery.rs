@@ -16,8 +16,8 @@ use millstream_base::ids::TopicIdPartition;
 
 use self::old_transactions::OldTransactions;
 pub(super) use self::old_transactions::restore_marker;
-use self::segments::{OldSegment, has_lost_segments, load_old_segment, remove_unfinished};
 pub(super) use self::segments::{batch_is_intact, read_header, segment_numbers};
+use self::segments::{has_lost_segments, load_old_segment, remove_unfinished};
 use super::LogNumber;
 use super::batch::IndexEntry;
 use super::dir::DirShared;
@@ -26,17 +26,14 @@ use super::error::{OpenError, StorageError};
 use super::pages::{self, Tables};
 use super::partition::{Log, LogInner};
 use super::roll::{SEGMENT_NUMBER_STEP, create_segment};
-use super::schema::{self, Entry, FORMAT_VERSION, TRANSACTIONS_VERSION, decode_checkpoint, decode_entries};
+use super::schema::{self, Entry, FORMAT_VERSION, TRANSACTIONS_VERSION, decode_entries};
 use super::segment::{Segment, SegmentReader, WasRepaired, open_and_repair};
 use super::span::Span;
 use super::state::{Change, LogState};
 use super::writer::Active;
 
-/// Contents of a log dir, ready for new commits.
-pub(crate) struct Recovered {
-    pub(crate) active: Active,
-    pub(crate) logs: BTreeMap<LogNumber, Arc<Log>>,
-}
+/// The newest segment, and all logs.
+type Recovered = (Active, BTreeMap<LogNumber, Arc<Log>>);
 
 /// Creates the directory if necessary, and locks it against other processes.
 pub(crate) fn lock(path: &Path, disk: &dyn Disk) -> Result<Box<dyn DirLock>, OpenError> {
@@ -61,7 +58,7 @@ pub(crate) fn recover(shared: &Arc<DirShared>) -> Result<Recovered, OpenError> {
         let logs = BTreeMap::new();
         let segment = create_segment(shared, 1, 0, &logs).map_err(failed)?;
         let active = Active { segment, is_older_format: false, position: 0, entries: 0, next_commit: 0 };
-        return Ok(Recovered { active, logs });
+        return Ok((active, logs));
     };
     let newest = NewestSegment::open(shared, newest)?;
     let removed = newest.check_older(shared, older)?;
@@ -70,7 +67,7 @@ pub(crate) fn recover(shared: &Arc<DirShared>) -> Result<Recovered, OpenError> {
     let is_older = newest.format_version < TRANSACTIONS_VERSION;
     let mut old_transactions = OldTransactions::default();
     for number in older.iter().filter(|number| !removed.contains(number)) {
-        let OldSegment { segment, ranges } = load_old_segment(shared, *number)?;
+        let (segment, ranges) = load_old_segment(shared, *number)?;
         for (log, range) in ranges {
             spans.entry(log).or_default().push(Span::sealed(segment.clone(), &range));
         }
@@ -83,12 +80,12 @@ pub(crate) fn recover(shared: &Arc<DirShared>) -> Result<Recovered, OpenError> {
         newest.entries.iter().for_each(|(entry, _)| old_transactions.add(entry));
     }
     let WasRepaired(was_repaired) = newest.was_repaired;
-    let recovered = newest.into_recovered(shared, spans, &old_transactions)?;
+    let (active, logs) = newest.into_recovered(shared, spans, &old_transactions)?;
     if was_repaired {
-        let (partitions, took) = (recovered.logs.len(), shared.clock.monotonic() - started);
+        let (partitions, took) = (logs.len(), shared.clock.monotonic() - started);
         tracing::info!(target: crate::TARGET, dir = %shared.path.display(), partitions, ?took, "log dir recovered after a crash");
     }
-    Ok(recovered)
+    Ok((active, logs))
 }
 
 /// Removes the newest segments from the page cache. If the last run ended with a failed sync, the cache may have a
@@ -132,7 +129,7 @@ impl NewestSegment {
             };
             if reader.segment_row(schema::SEGMENT_SEAL)?.is_some() {
                 let what = "it was sealed, so the one after it is missing".to_owned();
-                return Ok(Err(OpenError::NotASegment { path: reader.path().to_owned(), what }));
+                return Ok(Err(OpenError::NotASegment { path: reader.path.to_owned(), what }));
             }
             let mut newest = Self {
                 segment: segment.clone(),
@@ -142,23 +139,19 @@ impl NewestSegment {
                 next_commit: header.first_commit,
                 next_log_number: header.next_log_number,
                 older: header.older,
-                checkpoint: BTreeMap::new(),
+                checkpoint: reader.checkpoint()?,
                 entries: Vec::new(),
                 last_commit: 0,
             };
-            newest.read_tables(reader)?;
+            newest.read_commits(reader)?;
             Ok(Ok(newest))
         });
         let (newest, _) = read.map_err(failed)?.expect("no thread retires a segment during recovery");
         newest
     }
 
-    fn read_tables(&mut self, reader: &SegmentReader<'_>) -> Result<(), StorageError> {
-        let path = reader.path();
-        reader.each_checkpoint(|log, row| {
-            self.checkpoint.insert(log, decode_checkpoint(row).map_err(StorageError::row(path))?);
-            Ok(())
-        })?;
+    fn read_commits(&mut self, reader: &SegmentReader<'_>) -> Result<(), StorageError> {
+        let path = reader.path;
         reader.each_commit(|commit, row| {
             if commit != self.next_commit {
                 let what = format!("commit {commit} follows {}", self.next_commit);
@@ -199,11 +192,9 @@ impl NewestSegment {
                 _ => {}
             }
         }
-        for number in &known {
-            if !found.contains(number) {
-                let path = shared.path.join(schema::segment_file_name(*number));
-                return Err(OpenError::MissingSegment { path });
-            }
+        if let Some(number) = known.iter().find(|number| !found.contains(number)) {
+            let path = shared.path.join(schema::segment_file_name(*number));
+            return Err(OpenError::MissingSegment { path });
         }
         let leftover: Vec<u32> = found.iter().copied().filter(|number| !known.contains(number)).collect();
         for number in &leftover {
@@ -238,8 +229,7 @@ impl NewestSegment {
         for (index, (entry, position)) in self.entries.into_iter().enumerate() {
             match entry {
                 Entry::Create(number, tp) => {
-                    let inner = LogInner::new(LogState::default());
-                    logs.insert(number, (tp, inner));
+                    logs.insert(number, (tp, LogInner::default()));
                     next_log_number = next_log_number.max(number.0 + 1);
                 }
                 Entry::Delete(number) => drop(logs.remove(&number)),
@@ -272,7 +262,7 @@ impl NewestSegment {
             entries: batches,
             next_commit: self.next_commit,
         };
-        Ok(Recovered { active, logs: logs.collect() })
+        Ok((active, logs.collect()))
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) fn write_seal(
 ) -> Result<(), StorageError> {
     let indexes = logs.iter().filter_map(|log| {
         let index = LogIndex::new(&log.inner(), segment)?;
-        Some((log.number(), index))
+        Some((log.number, index))
     });
     segment.write(|database| write_index(database, segment, indexes, seal))?;
     segment.close_writable()?;

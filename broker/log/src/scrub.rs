@@ -56,7 +56,7 @@ impl LogDir {
     /// Returns the partitions that are known to have lost data. Must be called regularly, because it also lets later
     /// damage show: readers verify batches again, and an idle writer confirms its last commit.
     pub fn watch_for_damage(&self) -> Vec<TopicIdPartition> {
-        let shared = self.shared();
+        let shared = &self.shared;
         shared.segments().values().for_each(|segment| segment.places.forget_intact());
         // A log dir that has failed has nothing to confirm.
         let _ = shared.enqueue(Command::Confirm);
@@ -70,36 +70,30 @@ impl LogDir {
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: u64) -> Scrubbed {
         let mut scrubbed = Scrubbed::default();
         while scrubbed.bytes < bytes_max {
-            let current = match scrub.current.take() {
-                Some(current) => Ok(Some(current)),
-                None => self.next_to_scrub(scrub),
+            let current = scrub.current.take().map(Ok).or_else(|| self.next_to_scrub(scrub).transpose());
+            let Some(current) = current else {
+                scrubbed.is_done = true;
+                break;
             };
-            let step = match current {
-                Ok(None) => {
-                    scrubbed.is_done = true;
-                    break;
-                }
-                Ok(Some(mut current)) => {
-                    self.scrub_segment(&mut current, bytes_max, &mut scrubbed).map(|()| {
-                        scrub.current = Some(current).filter(|current| !current.batches.is_empty());
-                    })
-                }
-                Err(error) => Err(error),
-            };
+            let step = current.and_then(|mut current| {
+                self.scrub_segment(&mut current, bytes_max, &mut scrubbed)?;
+                scrub.current = Some(current).filter(|current| !current.batches.is_empty());
+                Ok(())
+            });
             if let Err(error) = step {
                 scrubbed.damaged += 1;
                 let error = &error as &dyn std::error::Error;
                 tracing::error!(target: crate::TARGET, dir = %self.path().display(), error, "the scrub can't read a segment");
             }
         }
-        self.shared().metrics.scrubbed(scrubbed.bytes, scrubbed.damaged);
+        self.shared.metrics.scrubbed(scrubbed.bytes, scrubbed.damaged);
         scrubbed
     }
 
     /// Returns the next segment with the batches in its index.
     fn next_to_scrub(&self, scrub: &mut Scrub) -> Result<Option<Current>, StorageError> {
         loop {
-            let shared = self.shared();
+            let shared = &self.shared;
             let next = shared.segments().range(scrub.next_segment..).next().map(|(_, next)| next.clone());
             let Some(segment) = next else { return Ok(None) };
             scrub.next_segment = segment.number + 1;
@@ -132,7 +126,7 @@ impl LogDir {
         let mut batches = Vec::new();
         for log in self.logs() {
             log.each_entry(segment, 0, &mut |_, entry| {
-                batches.push((log.number(), *entry));
+                batches.push((log.number, *entry));
                 Ok(ControlFlow::Continue(()))
             })?;
         }
@@ -145,7 +139,7 @@ impl LogDir {
         bytes_max: u64,
         scrubbed: &mut Scrubbed,
     ) -> Result<(), StorageError> {
-        let shared = self.shared();
+        let shared = &self.shared;
         // The last element is the batch that is being read. It remains if the read fails.
         let mut damaged = Vec::new();
         let Current { segment, batches } = current;
@@ -191,7 +185,7 @@ impl LogDir {
 
     /// Reports a damaged batch and marks its log. Returns false if the batch isn't live.
     fn report_damage(&self, segment: &Arc<Segment>, log: LogNumber, entry: &IndexEntry) -> bool {
-        let Some(log) = self.logs().into_iter().find(|candidate| candidate.number() == log) else {
+        let Some(log) = self.logs().into_iter().find(|candidate| candidate.number == log) else {
             return false;
         };
         let start = log.log_start_offset().0;

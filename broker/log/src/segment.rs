@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use millstream_base::caught_panic;
-use parking_lot::{RwLock, RwLockReadGuard};
+use parking_lot::RwLock;
 use redb::{
     Builder, Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, TableHandle, TransactionError,
 };
@@ -115,7 +115,7 @@ impl Segment {
         &self,
         write: impl FnOnce(&Database) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
-        match &*self.shared() {
+        match &*self.file.read() {
             SegmentFile::Writable(database) => no_panic(&self.path, || write(database)),
             other => panic!("segment {} is written while {other:?}", self.number),
         }
@@ -130,7 +130,7 @@ impl Segment {
     ) -> Result<Option<(T, WasOpened)>, StorageError> {
         let mut was_opened = WasOpened(false);
         loop {
-            let file = self.shared();
+            let file = self.file.read();
             match &*file {
                 SegmentFile::Writable(_) | SegmentFile::Sealed(_) => {}
                 SegmentFile::Retired => return Ok(None),
@@ -273,10 +273,6 @@ impl Segment {
         }
         Ok(())
     }
-
-    fn shared(&self) -> RwLockReadGuard<'_, SegmentFile> {
-        self.file.read()
-    }
 }
 
 impl Drop for Segment {
@@ -340,7 +336,7 @@ pub(crate) fn open_and_repair(
         let places = Arc::<Places>::default();
         let system_file = file.system_file().cloned();
         let backend = AnyBackend::writable(file).noting(Arc::clone(&places));
-        let pieces = PieceFile { file: backend.file(), system_file, places };
+        let pieces = PieceFile { file: Arc::clone(&backend.file), system_file, places };
         let database = builder.create_with_backend(backend).map_err(StorageError::segment(path))?;
         // After a crash, redb reads the last commit before it decides whether to undo it.
         pieces.places.clear();
@@ -358,7 +354,7 @@ pub(crate) fn open_read_only(
     no_panic(path, || {
         let system_file = file.system_file().cloned();
         let backend = AnyBackend::read_only(file).noting(Arc::clone(&places));
-        let pieces = PieceFile { file: backend.file(), system_file, places };
+        let pieces = PieceFile { file: Arc::clone(&backend.file), system_file, places };
         let mut builder = Builder::new();
         builder.set_cache_size(READ_CACHE_BYTES);
         let database = builder.open_read_only_with_backend(backend).map_err(StorageError::segment(path))?;

@@ -17,7 +17,6 @@ pub(crate) struct Span {
     pub(crate) end_offset: i64,
     /// Bytes of the batches. In a sealed segment, they include truncated batches.
     pub(crate) bytes: u64,
-    pub(crate) batches: u64,
     pub(crate) max_timestamp: i64,
     /// Compaction has read every record below this offset.
     pub(crate) compacted_end: i64,
@@ -42,7 +41,6 @@ impl Span {
             first_offset,
             end_offset: first_offset,
             bytes: 0,
-            batches: 0,
             max_timestamp: i64::MIN,
             compacted_end: 0,
             index: SpanIndex::Memory(Vec::new()),
@@ -57,7 +55,6 @@ impl Span {
             first_offset: range.first_offset,
             end_offset: range.end_offset,
             bytes: range.bytes,
-            batches: range.batches,
             max_timestamp: range.max_timestamp,
             compacted_end: range.compacted_end,
             index: SpanIndex::Sealed,
@@ -72,7 +69,6 @@ impl Span {
         entries.push(IndexEntry::new(batch, position));
         self.end_offset = batch.end_offset().0;
         self.bytes += u64::from(batch.length);
-        self.batches += 1;
         self.max_timestamp = self.max_timestamp.max(batch.max_timestamp);
     }
 
@@ -101,7 +97,6 @@ impl Span {
         if let SpanIndex::Memory(entries) = &mut self.index {
             let kept = entries.partition_point(|entry| entry.end_offset() <= end);
             self.bytes -= entries.drain(kept..).map(|entry| u64::from(entry.length)).sum::<u64>();
-            self.batches = entries.len() as u64;
             self.max_timestamp = entries.iter().map(|entry| entry.max_timestamp).max().unwrap_or(i64::MIN);
         }
         if let SpanAborted::Memory(aborted) = &mut self.aborted {

@@ -63,12 +63,7 @@ impl LogState {
                 }
             }
             Change::Restart(offset) => {
-                self.log_start_offset = *offset;
-                self.log_end_offset = *offset;
-                self.leader_epochs = LeaderEpochs::default();
-                self.producer_states.clear();
-                self.recent_markers.clear();
-                self.lacks_transactions = false;
+                *self = Self { log_start_offset: *offset, log_end_offset: *offset, ..Self::default() };
             }
         }
         None

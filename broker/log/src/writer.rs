@@ -77,8 +77,17 @@ impl Writer {
     /// Waits for commands, builds a commit from the queued ones, and lets followers read it. `None` if the queue is
     /// closed and empty, or if the log dir has failed.
     pub fn begin(&mut self) -> Option<PendingCommit> {
-        let commands = self.shared.queue.take(self.shared.config.commit_bytes_max, COMMIT_ENTRIES_MAX)?;
-        let Work { commands, barriers, roll, confirm } = Work::sort(commands);
+        let taken = self.shared.queue.take(self.shared.config.commit_bytes_max, COMMIT_ENTRIES_MAX)?;
+        let (mut commands, mut barriers) = (Vec::with_capacity(taken.len()), Vec::new());
+        let (mut roll, mut confirm) = (false, false);
+        for command in taken {
+            match command {
+                Command::Barrier(answer) => barriers.push(answer),
+                Command::Roll => roll = true,
+                Command::Confirm => confirm = true,
+                command => commands.push(command),
+            }
+        }
         if self.active.is_older_format
             && !commands.is_empty()
             && let Err(error) = self.roll()
@@ -102,17 +111,10 @@ impl Writer {
         let PendingCommit { commit, started, barriers, roll, confirm } = begun;
         let committed = commit.map_or(Ok(()), |commit| self.commit(commit, started));
         let committed = committed.and_then(|()| if confirm { self.confirm() } else { Ok(()) });
-        match committed.and_then(|()| self.roll_if_due(roll)) {
-            Ok(()) => {
-                answer(barriers, &Ok(()));
-                true
-            }
-            Err(error) => {
-                let error = self.shared.fence(error);
-                answer(barriers, &Err(error));
-                false
-            }
-        }
+        let result =
+            committed.and_then(|()| self.roll_if_due(roll)).map_err(|error| self.shared.fence(error));
+        answer(barriers, &result);
+        result.is_ok()
     }
 
     /// Returns true if [`begin`](Self::begin) would wait.
@@ -164,10 +166,10 @@ impl Writer {
     fn publish(&mut self, commit: Commit, segment: &Arc<Segment>, position: u64) {
         self.shared.tail_cache.push(segment.id, position, commit.chunks);
         for log in commit.created {
-            self.logs.insert(log.number(), log);
+            self.logs.insert(log.number, log);
         }
         for log in &commit.deleted {
-            self.logs.remove(&log.number());
+            self.logs.remove(&log.number);
         }
         for touched in &commit.logs {
             touched.log.apply(segment, &touched.changes);
@@ -196,10 +198,7 @@ impl Writer {
         }
         // Only one segment is sealed at a time, which limits the indexes in memory. If the disk is too slow for that,
         // the new segment may reach twice its size before the writer waits.
-        let is_pending = match &self.sealing {
-            Sealing::Thread(sealing) => sealing.as_ref().is_some_and(|seal| !seal.is_finished()),
-            Sealing::Inline => false,
-        };
+        let is_pending = matches!(&self.sealing, Sealing::Thread(Some(seal)) if !seal.is_finished());
         if is_pending && bytes < 2 * config.segment_bytes && entries < 2 * config.segment_entries_max {
             return Ok(());
         }
@@ -247,11 +246,9 @@ impl Writer {
     }
 
     fn join_seal(&mut self) {
-        let seal = match &mut self.sealing {
-            Sealing::Thread(sealing) => sealing.take(),
-            Sealing::Inline => None,
-        };
-        if let Some(seal) = seal {
+        if let Sealing::Thread(sealing) = &mut self.sealing
+            && let Some(seal) = sealing.take()
+        {
             seal.join().expect("sealing panics only on a broken invariant");
         }
     }
@@ -271,36 +268,6 @@ pub struct PendingCommit {
     barriers: Vec<Answer>,
     roll: bool,
     confirm: bool,
-}
-
-/// Commands from the queue, sorted by kind.
-struct Work {
-    /// Commands that are written to disk.
-    commands: Vec<Command>,
-    barriers: Vec<Answer>,
-    /// True if a new segment was requested.
-    roll: bool,
-    confirm: bool,
-}
-
-impl Work {
-    fn sort(taken: Vec<Command>) -> Self {
-        let mut work = Self {
-            commands: Vec::with_capacity(taken.len()),
-            barriers: Vec::new(),
-            roll: false,
-            confirm: false,
-        };
-        for command in taken {
-            match command {
-                Command::Barrier(answer) => work.barriers.push(answer),
-                Command::Roll => work.roll = true,
-                Command::Confirm => work.confirm = true,
-                command => work.commands.push(command),
-            }
-        }
-        work
-    }
 }
 
 fn answer(barriers: Vec<Answer>, result: &Result<(), Arc<StorageError>>) {

@@ -5,6 +5,7 @@
 //! would take them for one key and remove the record of the first.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use sha2::{Digest, Sha256};
 
@@ -31,17 +32,12 @@ impl KeyMap {
     /// another key.
     pub(super) fn insert(&mut self, key: &[u8], offset: i64) -> bool {
         let has_room = self.offsets.len() < self.keys_max;
-        match self.offsets.entry(hash(key)) {
-            std::collections::hash_map::Entry::Occupied(mut known) => {
-                known.insert(offset);
-                true
-            }
-            std::collections::hash_map::Entry::Vacant(place) if has_room => {
-                place.insert(offset);
-                true
-            }
-            std::collections::hash_map::Entry::Vacant(_) => false,
+        let entry = self.offsets.entry(hash(key));
+        let fits = has_room || matches!(entry, Entry::Occupied(_));
+        if fits {
+            entry.insert_entry(offset);
         }
+        fits
     }
 
     /// Returns true if the key has a record after `offset`.

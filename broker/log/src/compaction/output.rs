@@ -23,7 +23,7 @@ use crate::span::Span;
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
 pub(super) struct Output<'a> {
-    shared: &'a DirShared,
+    pub(super) shared: &'a DirShared,
     /// Free segment numbers below that of the newest segment.
     numbers: Range<u32>,
     current: Option<Current>,
@@ -33,7 +33,6 @@ pub(super) struct Output<'a> {
     finished_bytes: u64,
     /// Size at which a segment is full, if there is a number for another one.
     segment_bytes: u64,
-    segment_entries: usize,
     /// Entries in the current segment.
     entries: usize,
     /// Bytes written since the last check of the free space.
@@ -76,15 +75,10 @@ impl<'a> Output<'a> {
             finished: Vec::new(),
             spans: SpansByLog::new(),
             finished_bytes: 0,
-            segment_entries: shared.config.segment_entries_max,
             entries: 0,
             unchecked_bytes: 0,
             is_complete: false,
         }
-    }
-
-    pub(super) fn shared(&self) -> &'a DirShared {
-        self.shared
     }
 
     pub(super) fn newest_number(&self) -> u32 {
@@ -130,8 +124,9 @@ impl<'a> Output<'a> {
         let position = current.builder.put(bytes)?;
         let log = self.log.as_mut().expect("a batch is put into a log that was begun");
         // The log start may lie within its first batch.
-        log.first_offset =
-            if log.entries.is_empty() { log.first_offset.min(entry.base_offset) } else { log.first_offset };
+        if log.entries.is_empty() {
+            log.first_offset = log.first_offset.min(entry.base_offset);
+        }
         log.entries.push(IndexEntry { position, ..*entry });
         self.entries += 1;
         Ok(())
@@ -141,7 +136,8 @@ impl<'a> Output<'a> {
     /// is held in memory: here, and later when all of it is read.
     fn is_full(&self) -> bool {
         let is_large = |current: &Current| {
-            current.builder.bytes() >= self.segment_bytes || self.entries >= self.segment_entries
+            current.builder.bytes() >= self.segment_bytes
+                || self.entries >= self.shared.config.segment_entries_max
         };
         self.current.as_ref().is_some_and(is_large) && !self.numbers.is_empty()
     }
@@ -173,7 +169,7 @@ impl<'a> Output<'a> {
             let offsets = log.first_offset..end;
             let marked = log.aborted.partition_point(|transaction| transaction.last_offset.0 < end);
             let aborted: Vec<AbortedTransaction> = log.aborted.drain(..marked).collect();
-            let (number, compacted_end) = (log.log.number(), log.compacted_end.min(end));
+            let (number, compacted_end) = (log.log.number, log.compacted_end.min(end));
             current.builder.end_log(number, &log.entries, &aborted, offsets, compacted_end);
             log.entries.clear();
             log.first_offset = end;

@@ -15,13 +15,13 @@ const PAGE_BYTES: usize = 4096;
 /// The base disk's files, with the changes that were made here.
 #[derive(Debug)]
 pub(super) struct OverlayDisk {
-    base: Arc<dyn Disk>,
+    pub(super) base: Arc<dyn Disk>,
     /// Files that were changed here. `None` for a removed file.
     files: Mutex<BTreeMap<PathBuf, Option<Arc<Mutex<OverlayFile>>>>>,
 }
 
 /// A file and its changed pages.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct OverlayFile {
     /// Absent for a file that was created here.
     base: Option<Box<dyn DiskFile>>,
@@ -35,11 +35,6 @@ struct OverlayFile {
 impl OverlayDisk {
     pub(super) fn new(base: Arc<dyn Disk>) -> Self {
         Self { base, files: Mutex::default() }
-    }
-
-    /// Returns the size of the file on the base disk.
-    pub(super) fn base_file_bytes(&self, path: &Path) -> io::Result<u64> {
-        self.base.file_bytes(path)
     }
 
     /// Returns the file at `path`, with its changes.
@@ -77,10 +72,7 @@ impl Disk for OverlayDisk {
 
     fn open(&self, path: &Path, access: Access) -> io::Result<Box<dyn DiskFile>> {
         let file = match access {
-            Access::Create => {
-                let file = OverlayFile { base: None, base_len: 0, len: 0, pages: HashMap::new() };
-                Arc::new(Mutex::new(file))
-            }
+            Access::Create => Arc::default(),
             Access::Write | Access::Read => self.file(path)?,
         };
         if access != Access::Read {
@@ -117,9 +109,7 @@ impl Disk for OverlayDisk {
     }
 
     fn file_bytes(&self, path: &Path) -> io::Result<u64> {
-        let file = self.file(path)?;
-        let len = file.lock().len;
-        Ok(len)
+        Ok(self.file(path)?.lock().len)
     }
 }
 

@@ -76,7 +76,7 @@ pub fn verify(dir: &Path, disk: &Arc<dyn Disk>, clock: SharedClock) -> Result<Ve
     match LogDir::open(dir, LogDirConfig::default(), context) {
         Ok(log_dir) => {
             let mut logs = log_dir.logs();
-            logs.sort_by_key(|log| log.number());
+            logs.sort_by_key(|log| log.number);
             for log in logs {
                 if let Err(what) = check_log(&log, &mut verification) {
                     let what = format!("partition {}: {what}", log.topic_id_partition());
@@ -164,7 +164,7 @@ fn check_segment(disk: &OverlayDisk, number: u32, check: &mut SegmentCheck<'_>) 
 
 fn check_blocks(reader: &SegmentReader<'_>, check: &mut SegmentCheck<'_>) -> Result<(), StorageError> {
     let mut end = 0;
-    reader.each_block(|position, bytes| {
+    reader.each_row(schema::BLOCKS, |position, bytes| {
         if position != end {
             check.found(format!("the piece at position {position} should be at {end}"));
         }
@@ -196,7 +196,7 @@ fn check_entries(
         if batches.first().is_some_and(|(_, _, position)| *position != next_position) {
             check.found(format!("commit {commit} doesn't begin at position {next_position}"));
         }
-        next_position = end.map_err(StorageError::row(reader.path()))?;
+        next_position = end.map_err(StorageError::row(reader.path))?;
         for (log, mut meta, position) in batches {
             recovery::restore_marker(reader, &mut meta, position)?;
             let entry = IndexEntry::new(&meta, position);
@@ -309,7 +309,7 @@ fn check_log(log: &Log, verification: &mut Verification) -> Result<(), String> {
             let bytes = reader.bytes(entry.position, entry.length as usize)?;
             if bytes.is_none_or(|bytes| !batch_is_intact(&[&bytes], entry)) {
                 let what = format!("the batch at offset {} is damaged", entry.base_offset);
-                return Err(StorageError::inconsistent(reader.path(), what));
+                return Err(StorageError::inconsistent(reader.path, what));
             }
             Ok(ControlFlow::Continue(()))
         })

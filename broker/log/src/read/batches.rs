@@ -121,13 +121,14 @@ impl<'a> Batches<'a> {
             return false;
         }
         let (position, length) = (entry.position, entry.length as usize);
-        let mut parts = reader.file_parts(position, length);
+        let mut parts = reader.pieces.parts(position, length);
         if parts.is_none() && entry.length >= VERIFIED_ALONE_BYTES_MIN {
             let is_intact = |parts: &[&[u8]]| {
                 batch_is_intact(parts, entry)
                     && epoch.is_none_or(|epoch| has_leader_epoch(parts.iter().copied(), epoch))
             };
-            parts = reader.verify_file_parts(position, length, &self.dir.piece_buffers, is_intact);
+            let verified = reader.pieces.verify(position, length, &self.dir.piece_buffers, is_intact);
+            parts = verified.and_then(|()| reader.pieces.parts(position, length));
         }
         let Some(parts) = parts else { return false };
         self.dir.metrics.read_from_disk(length);
@@ -143,16 +144,16 @@ impl<'a> Batches<'a> {
         epoch: Option<LeaderEpoch>,
     ) -> Result<(), StorageError> {
         let mut parts =
-            parts_of(entry, reader.path(), |position| self.dir.piece_at(segment, reader, position))?;
+            parts_of(entry, reader.path, |position| self.dir.piece_at(segment, reader, position))?;
         if !are_intact(&parts, entry) {
             // The place of a piece may have been wrong, and the cache may have what was there.
             reader.forget_places();
             self.dir.block_cache.forget(segment.id);
-            parts = parts_of(entry, reader.path(), |position| reader.block_at(position))?;
+            parts = parts_of(entry, reader.path, |position| reader.block_at(position))?;
         }
         if !are_intact(&parts, entry) {
             let what = format!("the batch at offset {} is not what was written", entry.base_offset);
-            return Err(StorageError::inconsistent(reader.path(), what));
+            return Err(StorageError::inconsistent(reader.path, what));
         }
         // No checksum covers the leader epoch. A wrong one would stall consumers, and mislead followers.
         let stored = parts.iter().map(|(piece, range)| &piece.data[range.clone()]);
@@ -164,7 +165,7 @@ impl<'a> Batches<'a> {
         }
         for (piece, range) in parts {
             if entry.length >= FILE_PART_BYTES_MIN {
-                reader.add_intact(&piece, range.clone());
+                reader.pieces.add_intact(&piece, range.clone());
             }
             self.slices.push(&piece.data, range);
         }

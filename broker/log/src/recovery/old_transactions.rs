@@ -29,7 +29,7 @@ impl OldTransactions {
         let read = segment.read(&*shared.disk, |reader| {
             reader.each_commit(|_, row| {
                 let end = decode_entries(row, |entry, _| self.add(&entry));
-                end.map_err(StorageError::row(reader.path()))?;
+                end.map_err(StorageError::row(reader.path))?;
                 Ok(())
             })
         });

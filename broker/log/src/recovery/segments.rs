@@ -17,9 +17,8 @@ use crate::identity;
 use crate::pages::{self, Tables};
 use crate::partition::LogInner;
 use crate::roll::{LogIndex, UNFINISHED_SUFFIX, write_index};
-use crate::schema::{self, Entry, FORMAT_VERSION, SealRow, SegmentHeader, decode_checkpoint, decode_entries};
+use crate::schema::{self, Entry, FORMAT_VERSION, SealRow, SegmentHeader, decode_entries};
 use crate::segment::{Segment, SegmentReader, open_writable};
-use crate::state::LogState;
 
 /// A file that Apache Kafka creates in each of its log dirs. Unlike `meta.properties`, our log dirs don't have it.
 const KAFKA_FILE: &str = "recovery-point-offset-checkpoint";
@@ -75,15 +74,11 @@ pub(super) fn remove_unfinished(shared: &DirShared, names: &[String]) -> Result<
     Ok(())
 }
 
-/// A segment that isn't the newest.
-pub(super) struct OldSegment {
-    pub(super) segment: Arc<Segment>,
-    pub(super) ranges: Vec<(LogNumber, schema::Range)>,
-}
+type Ranges = Vec<(LogNumber, schema::Range)>;
 
 /// Reads the ranges of an old segment. If the node crashed before it was sealed, seals it. If the node crashed before
 /// it was closed, redb repairs it.
-pub(super) fn load_old_segment(shared: &DirShared, number: u32) -> Result<OldSegment, OpenError> {
+pub(super) fn load_old_segment(shared: &DirShared, number: u32) -> Result<(Arc<Segment>, Ranges), OpenError> {
     let path = shared.path.join(schema::segment_file_name(number));
     let failed = |source| OpenError::Storage { path: shared.path.clone(), source };
     pages::check(&*shared.disk, &path, Tables::Named(&[schema::SEGMENT.name(), schema::RANGES.name()]))
@@ -93,7 +88,7 @@ pub(super) fn load_old_segment(shared: &DirShared, number: u32) -> Result<OldSeg
     match read_sealed(shared, &sealed) {
         Ok(Ok(ranges)) => {
             sealed.try_close();
-            return Ok(OldSegment { segment: Arc::new(sealed), ranges });
+            return Ok((Arc::new(sealed), ranges));
         }
         Ok(Err(error)) if !matches!(error, OpenError::NotASegment { .. }) => return Err(error),
         // The segment wasn't closed or wasn't sealed. If there is another problem, the writable open below returns
@@ -121,17 +116,11 @@ pub(super) fn load_old_segment(shared: &DirShared, number: u32) -> Result<OldSeg
         segment.write(|database| write_index(database, &segment, indexes, &seal)).map_err(failed)?;
     }
     segment.close_writable().map_err(failed)?;
-    match read_sealed(shared, &segment).map_err(failed)? {
-        Ok(ranges) => Ok(OldSegment { segment, ranges }),
-        Err(error) => Err(error),
-    }
+    read_sealed(shared, &segment).map_err(failed)?.map(|ranges| (segment, ranges))
 }
 
 /// Reads the ranges of a sealed segment.
-fn read_sealed(
-    shared: &DirShared,
-    segment: &Segment,
-) -> Result<Result<Vec<(LogNumber, schema::Range)>, OpenError>, StorageError> {
+fn read_sealed(shared: &DirShared, segment: &Segment) -> Result<Result<Ranges, OpenError>, StorageError> {
     let read = segment.read(&*shared.disk, |reader| {
         match read_header(reader, segment.number)? {
             Ok(header) => segment.set_kind(header.kind),
@@ -139,9 +128,9 @@ fn read_sealed(
         }
         let Some(seal) = reader.segment_row(schema::SEGMENT_SEAL)? else {
             let what = "it isn't sealed".to_owned();
-            return Ok(Err(OpenError::NotASegment { path: reader.path().to_owned(), what }));
+            return Ok(Err(OpenError::NotASegment { path: reader.path.to_owned(), what }));
         };
-        let seal = SealRow::decode(&seal).map_err(StorageError::row(reader.path()))?;
+        let seal = SealRow::decode(&seal).map_err(StorageError::row(reader.path))?;
         segment.set_bytes(seal.end_position);
         reader.ranges().map(Ok)
     })?;
@@ -154,7 +143,7 @@ pub(crate) fn read_header(
     reader: &SegmentReader<'_>,
     number: u32,
 ) -> Result<Result<SegmentHeader, OpenError>, StorageError> {
-    let path = reader.path();
+    let path = reader.path;
     let not_a_segment = |what: String| Ok(Err(OpenError::NotASegment { path: path.to_owned(), what }));
     let Some(row) = reader.segment_row(schema::SEGMENT_HEADER)? else {
         return not_a_segment("it has no header".to_owned());
@@ -175,13 +164,9 @@ type RebuiltIndex = (BTreeMap<LogNumber, LogInner>, SealRow);
 
 /// Builds the index of a segment from its entries.
 fn rebuild_index(reader: &SegmentReader<'_>, segment: &Arc<Segment>) -> Result<RebuiltIndex, StorageError> {
-    let mut logs: BTreeMap<LogNumber, LogInner> = BTreeMap::new();
     // A log's part of this segment begins at its log end in the checkpoint.
-    reader.each_checkpoint(|log, row| {
-        let (_, state) = decode_checkpoint(row).map_err(StorageError::row(reader.path()))?;
-        logs.insert(log, LogInner::new(state));
-        Ok(())
-    })?;
+    let states = reader.checkpoint()?.into_iter();
+    let mut logs: BTreeMap<_, _> = states.map(|(log, (_, state))| (log, LogInner::new(state))).collect();
     let mut seal = SealRow { end_commit: 0, end_position: 0 };
     reader.each_commit(|commit, row| {
         seal.end_commit = commit + 1;
@@ -190,11 +175,11 @@ fn rebuild_index(reader: &SegmentReader<'_>, segment: &Arc<Segment>) -> Result<R
             Entry::Create(..) | Entry::RemoveSegment(_) | Entry::AddSegment(_) => {}
             Entry::Change(number, change) => {
                 // A log that was created in this segment begins empty.
-                let inner = logs.entry(number).or_insert_with(|| LogInner::new(LogState::default()));
+                let inner = logs.entry(number).or_default();
                 inner.apply(segment, &change, position, 0);
             }
         });
-        seal.end_position = end.map_err(StorageError::row(reader.path()))?;
+        seal.end_position = end.map_err(StorageError::row(reader.path))?;
         Ok(())
     })?;
     Ok((logs, seal))
@@ -208,23 +193,16 @@ pub(super) fn check_batches(
 ) -> Result<(), OpenError> {
     let read = segment.read(&*shared.disk, |reader| {
         for (partition, entry) in batches {
-            let Some(bytes) = reader.bytes(entry.position, entry.length as usize)? else {
-                return Ok(Some((*partition, entry.base_offset)));
-            };
-            if !batch_is_intact(&[&bytes], entry) {
-                return Ok(Some((*partition, entry.base_offset)));
+            let bytes = reader.bytes(entry.position, entry.length as usize)?;
+            if bytes.is_none_or(|bytes| !batch_is_intact(&[&bytes], entry)) {
+                let (path, offset) = (segment.path.clone(), Offset(entry.base_offset));
+                return Ok(Err(OpenError::DamagedBatch { path, partition: *partition, offset }));
             }
         }
-        Ok(None)
+        Ok(Ok(()))
     });
     let read = read.map_err(|source| OpenError::Storage { path: shared.path.clone(), source })?;
-    match read.expect("no thread retires a segment during recovery").0 {
-        None => Ok(()),
-        Some((partition, offset)) => {
-            let (path, offset) = (segment.path.clone(), Offset(offset));
-            Err(OpenError::DamagedBatch { path, partition, offset })
-        }
-    }
+    read.expect("no thread retires a segment during recovery").0
 }
 
 /// Returns true if `parts`, end to end, are the batch of an index entry, with a valid checksum.

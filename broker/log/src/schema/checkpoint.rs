@@ -6,10 +6,7 @@ use millstream_base::ids::{
 use uuid::Uuid;
 
 use super::packed::{MalformedRow, PackedReader, PackedWriter, add};
-use crate::leader_epochs::LeaderEpochs;
-use crate::producer_states::{
-    AppendedBatch, NO_COORDINATOR_EPOCH, PRODUCER_BATCHES_MAX, ProducerState, ProducerStates,
-};
+use crate::producer_states::{AppendedBatch, PRODUCER_BATCHES_MAX, ProducerState};
 use crate::recent_markers::{RecentMarker, RecentMarkers};
 use crate::state::LogState;
 
@@ -49,7 +46,7 @@ pub(crate) fn encode_checkpoint(tp: &TopicIdPartition, state: &LogState) -> Vec<
         row.signed(i64::from(producer.coordinator_epoch));
     }
     encode_markers(&mut row, &state.recent_markers);
-    row.signed(state.recent_markers.forgotten().map_or(NO_MARKER, |offset| offset.0));
+    row.signed(state.recent_markers.forgotten.map_or(NO_MARKER, |offset| offset.0));
     row.u8(u8::from(state.lacks_transactions));
     row.finish()
 }
@@ -77,30 +74,20 @@ pub(crate) fn decode_checkpoint(row: &[u8]) -> Result<(TopicIdPartition, LogStat
     if log_start_offset > log_end_offset || log_start_offset < Offset::ZERO {
         return Err(MalformedRow::Range);
     }
-    let mut leader_epochs = LeaderEpochs::default();
+    let mut state = LogState { log_start_offset, log_end_offset, ..LogState::default() };
     for _ in 0..row.varint()? {
-        leader_epochs.assign(LeaderEpoch(row.narrow_signed()?), Offset(row.signed()?));
+        state.leader_epochs.assign(LeaderEpoch(row.narrow_signed()?), Offset(row.signed()?));
     }
-    let mut producer_states = ProducerStates::default();
     for _ in 0..row.varint()? {
         let id = ProducerId(row.signed()?);
-        producer_states.insert(id, decode_producer(&mut row, has_transactions)?);
+        state.producer_states.insert(id, decode_producer(&mut row, has_transactions)?);
     }
-    let (mut recent_markers, mut lacks_transactions) = (RecentMarkers::default(), false);
     if has_transactions {
-        recent_markers = decode_markers(&mut row)?;
-        recent_markers.set_forgotten(Some(row.signed()?).filter(|offset| *offset >= 0).map(Offset));
-        lacks_transactions = row.u8()? != 0;
+        state.recent_markers = decode_markers(&mut row)?;
+        state.recent_markers.forgotten = Some(row.signed()?).filter(|offset| *offset >= 0).map(Offset);
+        state.lacks_transactions = row.u8()? != 0;
     }
     row.end()?;
-    let state = LogState {
-        log_start_offset,
-        log_end_offset,
-        leader_epochs,
-        producer_states,
-        recent_markers,
-        lacks_transactions,
-    };
     Ok((TopicIdPartition { topic_id, partition }, state))
 }
 
@@ -114,13 +101,7 @@ fn decode_producer(
     if usize::from(count) > PRODUCER_BATCHES_MAX {
         return Err(MalformedRow::Range);
     }
-    let mut producer = ProducerState {
-        epoch,
-        last_append_ms,
-        batches: Default::default(),
-        transaction_start: None,
-        coordinator_epoch: NO_COORDINATOR_EPOCH,
-    };
+    let mut producer = ProducerState::new(epoch, last_append_ms);
     for _ in 0..count {
         let base_sequence = row.narrow_signed()?;
         let last_sequence = row.narrow_signed()?;

@@ -67,19 +67,13 @@ impl EntriesEncoder {
         match entry {
             Entry::Change(log, Change::Append(batch)) => return self.push_batch(*log, batch),
             Entry::Create(log, tp) => {
-                self.tag(TAG_CREATE, *log);
+                self.tag(TAG_CREATE, log.0);
                 self.row.raw(tp.topic_id.0.as_bytes());
                 self.row.signed(i64::from(tp.partition.0));
             }
-            Entry::Delete(log) => self.tag(TAG_DELETE, *log),
-            Entry::RemoveSegment(number) => {
-                self.row.u8(TAG_REMOVE_SEGMENT);
-                self.row.varint(u64::from(*number));
-            }
-            Entry::AddSegment(number) => {
-                self.row.u8(TAG_ADD_SEGMENT);
-                self.row.varint(u64::from(*number));
-            }
+            Entry::Delete(log) => self.tag(TAG_DELETE, log.0),
+            Entry::RemoveSegment(number) => self.tag(TAG_REMOVE_SEGMENT, *number),
+            Entry::AddSegment(number) => self.tag(TAG_ADD_SEGMENT, *number),
             Entry::Change(log, Change::Truncate(offset)) => self.offset(TAG_TRUNCATE, *log, *offset),
             Entry::Change(log, Change::AdvanceLogStart(offset)) => self.offset(TAG_LOG_START, *log, *offset),
             Entry::Change(log, Change::Restart(offset)) => self.offset(TAG_RESTART, *log, *offset),
@@ -91,13 +85,13 @@ impl EntriesEncoder {
         self.row.finish()
     }
 
-    fn tag(&mut self, tag: u8, log: LogNumber) {
+    fn tag(&mut self, tag: u8, number: u32) {
         self.row.u8(tag);
-        self.row.varint(u64::from(log.0));
+        self.row.varint(u64::from(number));
     }
 
     fn offset(&mut self, tag: u8, log: LogNumber, offset: Offset) {
-        self.tag(tag, log);
+        self.tag(tag, log.0);
         self.row.signed(offset.0);
     }
 
@@ -110,7 +104,7 @@ impl EntriesEncoder {
                 run
             }
             _ => {
-                self.tag(TAG_BATCHES, log);
+                self.tag(TAG_BATCHES, log.0);
                 Run { log, next_offset: 0, leader_epoch: 0, max_timestamp: 0 }
             }
         };

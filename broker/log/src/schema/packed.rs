@@ -68,7 +68,7 @@ pub(crate) struct PackedReader<'a> {
 
 impl<'a> PackedReader<'a> {
     pub(crate) fn new(row: &'a [u8], version: u8) -> Result<Self, MalformedRow> {
-        match Self::open(row)? {
+        match Self::up_to(row, version)? {
             (found, reader) if found == version => Ok(reader),
             (found, _) => Err(MalformedRow::Version(found)),
         }
@@ -76,20 +76,14 @@ impl<'a> PackedReader<'a> {
 
     /// Opens a row of any version from 1 to `newest`. Returns its version, too.
     pub(crate) fn up_to(row: &'a [u8], newest: u8) -> Result<(u8, Self), MalformedRow> {
-        match Self::open(row)? {
-            (found, reader) if (1..=newest).contains(&found) => Ok((found, reader)),
-            (found, _) => Err(MalformedRow::Version(found)),
-        }
-    }
-
-    fn open(row: &'a [u8]) -> Result<(u8, Self), MalformedRow> {
-        let split = row.len().checked_sub(CHECKSUM_BYTES).ok_or(MalformedRow::Short)?;
-        let (body, checksum) = row.split_at(split);
-        let stored = u32::from_le_bytes(checksum.try_into().map_err(|_| MalformedRow::Short)?);
-        if crc32c(body) != stored {
+        let (body, checksum) = row.split_last_chunk::<CHECKSUM_BYTES>().ok_or(MalformedRow::Short)?;
+        if crc32c(body) != u32::from_le_bytes(*checksum) {
             return Err(MalformedRow::Checksum);
         }
         let (&version, rest) = body.split_first().ok_or(MalformedRow::Short)?;
+        if !(1..=newest).contains(&version) {
+            return Err(MalformedRow::Version(version));
+        }
         Ok((version, Self { rest }))
     }
 

@@ -38,7 +38,7 @@ impl PieceFile {
     }
 
     /// Notes that a range of a piece has intact batches.
-    pub(super) fn add_intact(&self, piece: &BlockPiece, range: Range<usize>) {
+    pub(crate) fn add_intact(&self, piece: &BlockPiece, range: Range<usize>) {
         if let (Some(place), Some(_)) = (&piece.place, &self.system_file) {
             self.places.add_intact(place, range);
         }
@@ -46,7 +46,7 @@ impl PieceFile {
 
     /// Reads the `length` bytes from `position` on, and notes that they are intact if `is_intact` says so. The buffers
     /// are free again at once, so the next call finds them in the CPU's cache.
-    pub(super) fn verify(
+    pub(crate) fn verify(
         &self,
         position: u64,
         length: usize,
@@ -72,7 +72,7 @@ impl PieceFile {
     }
 
     /// Returns the parts of the file with the `length` bytes from `position` on. `None` if they must be read.
-    pub(super) fn parts(&self, position: u64, length: usize) -> Option<Vec<FilePart>> {
+    pub(crate) fn parts(&self, position: u64, length: usize) -> Option<Vec<FilePart>> {
         let file = self.system_file.as_ref()?;
         let parts = self.places.intact(position, length)?;
         let part =

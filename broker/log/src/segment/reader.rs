@@ -1,10 +1,12 @@
 //! Reads a segment's tables from one snapshot.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 use bytes::Bytes;
+use millstream_base::ids::TopicIdPartition;
 use redb::{OwnedAccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, TableError};
 
 use super::piece_file::PieceFile;
@@ -15,7 +17,7 @@ use crate::error::StorageError;
 use crate::piece_buffers::PieceBuffers;
 use crate::places::Place;
 use crate::schema::{self, ABORTED, BLOCKS, CHECKPOINT, ENTRIES, INDEX, RANGES, SEGMENT};
-use crate::stored_bytes::FilePart;
+use crate::state::LogState;
 
 /// A piece of the segment's batches.
 #[derive(Debug, Clone)]
@@ -72,9 +74,9 @@ impl AsRef<[u8]> for Page {
 
 /// One snapshot of a segment. It must be short-lived, because it keeps the pages that later commits replace.
 pub(crate) struct SegmentReader<'a> {
-    path: &'a Path,
+    pub(crate) path: &'a Path,
     transaction: ReadTransaction,
-    pieces: &'a PieceFile,
+    pub(crate) pieces: &'a PieceFile,
     pages: Pages,
     /// The piece that was read last. The next batch is often in the same piece.
     last_piece: RefCell<Option<BlockPiece>>,
@@ -88,10 +90,6 @@ impl<'a> SegmentReader<'a> {
         pages: Pages,
     ) -> Self {
         Self { path, transaction, pieces, pages, last_piece: RefCell::default() }
-    }
-
-    pub(crate) fn path(&self) -> &'a Path {
-        self.path
     }
 
     /// Returns a row of the `segment` table.
@@ -111,30 +109,6 @@ impl<'a> SegmentReader<'a> {
         let piece = self.pieces.piece_at(position, buffers)?;
         self.last_piece.replace(Some(piece.clone()));
         Some(piece)
-    }
-
-    /// Notes that a range of a piece has intact batches.
-    pub(crate) fn add_intact(&self, piece: &BlockPiece, range: Range<usize>) {
-        self.pieces.add_intact(piece, range);
-    }
-
-    /// Returns the parts of the file with the `length` bytes from `position` on. `None` if they must be read, because
-    /// they weren't verified yet, or because the disk is not the operating system's.
-    pub(crate) fn file_parts(&self, position: u64, length: usize) -> Option<Vec<FilePart>> {
-        self.pieces.parts(position, length)
-    }
-
-    /// Like [`file_parts`](Self::file_parts), for one batch that wasn't verified yet. `None` if the place of a piece is
-    /// unknown, if the file can't be read, or if `is_intact` returns false for the bytes.
-    pub(crate) fn verify_file_parts(
-        &self,
-        position: u64,
-        length: usize,
-        buffers: &PieceBuffers,
-        is_intact: impl FnOnce(&[&[u8]]) -> bool,
-    ) -> Option<Vec<FilePart>> {
-        self.pieces.verify(position, length, buffers, is_intact)?;
-        self.file_parts(position, length)
     }
 
     /// Forgets the places of all pieces. redb finds the pieces from then on, and the places are noted again.
@@ -176,15 +150,16 @@ impl<'a> SegmentReader<'a> {
         Ok(has_all.then_some(bytes))
     }
 
-    /// Calls `each` with the position and the bytes of each piece, ascending.
-    pub(crate) fn each_block(
+    /// Calls `each` with the key and the value of every row, in the order of the keys.
+    pub(crate) fn each_row<K: redb::Key + 'static>(
         &self,
-        mut each: impl FnMut(u64, &[u8]) -> Result<(), StorageError>,
+        table: redb::TableDefinition<'_, K, &'static [u8]>,
+        mut each: impl FnMut(K::SelfType<'_>, &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let Some(table) = self.table(BLOCKS)? else { return Ok(()) };
+        let Some(table) = self.table(table)? else { return Ok(()) };
         for row in table.range(..).map_err(StorageError::segment(self.path))? {
-            let (position, data) = row.map_err(StorageError::segment(self.path))?;
-            each(position.value(), data.value())?;
+            let (key, value) = row.map_err(StorageError::segment(self.path))?;
+            each(key.value(), value.value())?;
         }
         Ok(())
     }
@@ -208,34 +183,29 @@ impl<'a> SegmentReader<'a> {
                 }
             }
         }
-        match pending {
-            Some((number, bytes)) => each(number, &bytes),
-            None => Ok(()),
-        }
+        pending.map_or(Ok(()), |(number, bytes)| each(number, &bytes))
     }
 
-    /// Calls `each` with the rows of the checkpoint, by log number.
-    pub(crate) fn each_checkpoint(
+    /// Returns the partition and the state of each log at the start of the segment.
+    pub(crate) fn checkpoint(
         &self,
-        mut each: impl FnMut(LogNumber, &[u8]) -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
-        let Some(table) = self.table(CHECKPOINT)? else { return Ok(()) };
-        for row in table.range(..).map_err(StorageError::segment(self.path))? {
-            let (log, state) = row.map_err(StorageError::segment(self.path))?;
-            each(LogNumber(log.value()), state.value())?;
-        }
-        Ok(())
+    ) -> Result<BTreeMap<LogNumber, (TopicIdPartition, LogState)>, StorageError> {
+        let mut logs = BTreeMap::new();
+        self.each_row(CHECKPOINT, |log, row| {
+            let decoded = schema::decode_checkpoint(row).map_err(StorageError::row(self.path))?;
+            logs.insert(LogNumber(log), decoded);
+            Ok(())
+        })?;
+        Ok(logs)
     }
 
     /// Returns the ranges of a sealed segment, by log number.
     pub(crate) fn ranges(&self) -> Result<Vec<(LogNumber, schema::Range)>, StorageError> {
-        let Some(table) = self.table(RANGES)? else { return Ok(Vec::new()) };
         let mut ranges = Vec::new();
-        for row in table.range(..).map_err(StorageError::segment(self.path))? {
-            let (log, range) = row.map_err(StorageError::segment(self.path))?;
-            let range = schema::Range::decode(range.value()).map_err(StorageError::row(self.path))?;
-            ranges.push((LogNumber(log.value()), range));
-        }
+        self.each_row(RANGES, |log, row| {
+            ranges.push((LogNumber(log), schema::Range::decode(row).map_err(StorageError::row(self.path))?));
+            Ok(())
+        })?;
         Ok(ranges)
     }
 
@@ -284,14 +254,8 @@ impl<'a> SegmentReader<'a> {
     ) -> Result<(), StorageError> {
         let Some(table) = self.table(table)? else { return Ok(()) };
         let failed = StorageError::segment(self.path);
-        let first = {
-            let mut before =
-                table.range((log.0, i64::MIN)..=(log.0, from)).map_err(StorageError::segment(self.path))?;
-            match before.next_back() {
-                Some(row) => row.map_err(&failed)?.0.value(),
-                None => (log.0, i64::MIN),
-            }
-        };
+        let before = table.range((log.0, i64::MIN)..=(log.0, from)).map_err(&failed)?.next_back();
+        let first = before.transpose().map_err(&failed)?.map_or((log.0, i64::MIN), |(key, _)| key.value());
         for row in table.range(first..=(log.0, i64::MAX)).map_err(StorageError::segment(self.path))? {
             let (_, chunk) = row.map_err(&failed)?;
             if each(chunk.value())?.is_break() {
@@ -306,13 +270,10 @@ impl<'a> SegmentReader<'a> {
         &self,
         mut each: impl FnMut(LogNumber, &[IndexEntry]),
     ) -> Result<(), StorageError> {
-        let Some(table) = self.table(INDEX)? else { return Ok(()) };
-        for row in table.range(..).map_err(StorageError::segment(self.path))? {
-            let (key, chunk) = row.map_err(StorageError::segment(self.path))?;
-            let chunk = schema::decode_index_chunk(chunk.value()).map_err(StorageError::row(self.path))?;
-            each(LogNumber(key.value().0), &chunk);
-        }
-        Ok(())
+        self.each_row(INDEX, |(log, _), row| {
+            each(LogNumber(log), &schema::decode_index_chunk(row).map_err(StorageError::row(self.path))?);
+            Ok(())
+        })
     }
 
     /// Opens a table. `None` if nothing was written to it, because then it doesn't exist.

@@ -160,7 +160,7 @@ fn a_deleted_log_stays_deleted() {
     dir.delete_log(&tp(0)).unwrap();
     assert!(matches!(append_at(&log, 1, 1, None, 0), Err(AppendError::Deleted)));
     let again = dir.create_log(tp(0)).unwrap();
-    assert_ne!(again.number(), log.number());
+    assert_ne!(again.number, log.number);
     let batch = append(&again, 1, 50, None);
     dir.close().unwrap();
 
@@ -168,7 +168,7 @@ fn a_deleted_log_stays_deleted() {
     assert_eq!(dir.logs().len(), 1);
     assert_eq!(read_all(&dir.log(&tp(0)).unwrap(), 1_000), batch);
     let next = dir.create_log(tp(1)).unwrap();
-    assert!(next.number() > again.number(), "numbers aren't given out twice");
+    assert!(next.number > again.number, "numbers aren't given out twice");
 }
 
 #[test]
@@ -180,14 +180,13 @@ fn timestamps_find_batches_in_every_segment() {
         append_at(&log, 10, 1_000, None, batch * 100).unwrap();
         dir.flush().unwrap();
     }
-    let found = |timestamp| {
-        log.offset_for_timestamp(timestamp, Offset::ZERO).unwrap().map(|found| found.base_offset.0)
-    };
+    let found =
+        |timestamp| log.offset_for_timestamp(timestamp, Offset::ZERO).unwrap().map(|found| found.base_offset);
     assert_eq!(found(0), Some(0));
     assert_eq!(found(1_001), Some(110));
     assert_eq!(found(5_900), Some(590));
     assert_eq!(found(5_901), None);
-    assert_eq!(log.max_timestamp(Offset::ZERO).unwrap().unwrap().last_offset, Offset(599));
+    assert_eq!(log.max_timestamp(Offset::ZERO).unwrap().unwrap().last_offset, 599);
     log.advance_log_start_offset(Offset(205)).unwrap();
     dir.flush().unwrap();
     assert_eq!(found(0), Some(200), "the batch that holds the log start");
@@ -222,7 +221,7 @@ fn the_latest_timestamp_is_that_of_a_live_batch() {
     let dir = open(&disk, &small_segments()).unwrap();
     let log = dir.create_log(tp(0)).unwrap();
     let latest =
-        || log.max_timestamp(Offset::ZERO).unwrap().map(|batch| (batch.base_offset.0, batch.max_timestamp));
+        || log.max_timestamp(Offset::ZERO).unwrap().map(|batch| (batch.base_offset, batch.max_timestamp));
     assert_eq!(latest(), None);
     for batch in 0..60 {
         append_at(&log, 1, 1_000, None, 100 - batch).unwrap();
@@ -259,7 +258,7 @@ fn a_truncated_batch_does_not_hide_the_latest_timestamp() {
     log.truncate_to(Offset(30)).unwrap();
     dir.flush().unwrap();
     let latest = log.max_timestamp(Offset::ZERO).unwrap().unwrap();
-    assert_eq!((latest.base_offset, latest.max_timestamp), (Offset(29), 2_900));
+    assert_eq!((latest.base_offset, latest.max_timestamp), (29, 2_900));
 }
 
 #[test]

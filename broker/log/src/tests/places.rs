@@ -101,7 +101,7 @@ fn few_sealed_segments_keep_their_places() {
     }
     drop(log);
     dir.close().unwrap();
-    let segments = dir.shared().segments();
+    let segments = dir.shared.segments();
     assert!(segments.len() > 5);
     let known = segments.values().filter(|segment| segment.places.find(0).is_some()).count();
     assert!(known <= small_segments().open_segments_max + 1, "{known} of {} segments", segments.len());
@@ -140,7 +140,7 @@ fn a_wrong_place_is_harmless() {
     // As if the file had shrunk.
     let after_end = Place { page_offset: 1 << 40, ..second };
     for wrong in [after_end, other_piece] {
-        dir.shared().block_cache.forget(segment.id);
+        dir.shared.block_cache.forget(segment.id);
         segment.places.insert(wrong);
         for _ in 0..2 {
             assert_eq!(read_all(&log, 1), batches.concat());

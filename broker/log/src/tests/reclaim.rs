@@ -26,7 +26,7 @@ fn filled(disk: &FaultyDisk, config: &LogDirConfig) -> (LogDir, Arc<Log>, Vec<By
 }
 
 fn wait_for_seals(dir: &LogDir) {
-    let is_unsealed = || dir.shared().segments().values().rev().skip(1).any(|segment| !segment.is_sealed());
+    let is_unsealed = || dir.shared.segments().values().rev().skip(1).any(|segment| !segment.is_sealed());
     while dir.failure().is_none() && is_unsealed() {
         std::thread::yield_now();
     }

@@ -227,7 +227,7 @@ fn a_quiet_log_is_sealed_after_its_lag_whatever_its_timestamps() {
         dir.close().unwrap();
         drop(dir);
         let dir = open(&disk, &config).unwrap();
-        let before = dir.shared().segments().len();
+        let before = dir.shared.segments().len();
         let policy = CompactionPolicy {
             segment_ms,
             max_compaction_lag_ms,
@@ -238,7 +238,7 @@ fn a_quiet_log_is_sealed_after_its_lag_whatever_its_timestamps() {
         dir.close().unwrap();
         drop(dir);
         let dir = open(&disk, &config).unwrap();
-        assert_eq!(dir.shared().segments().len() > before, is_sealed, "{time} {segment_ms}");
+        assert_eq!(dir.shared.segments().len() > before, is_sealed, "{time} {segment_ms}");
         dir.close().unwrap();
     }
 }
