@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_port::TopicPartition;
-use millstream_wire::metadata_request::MetadataRequest;
+use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::metadata_response::MetadataResponseBroker;
 use millstream_wire::{Api, ApiKey, Request};
 use parking_lot::Mutex;
@@ -138,11 +138,7 @@ impl Cluster {
     /// Returns the ids of all brokers.
     pub fn brokers(&self) -> BoxFuture<'_, Result<Vec<i32>, CallError>> {
         Box::pin(async move {
-            let request = MetadataRequest {
-                topics: Some(Vec::new()),
-                allow_auto_topic_creation: false,
-                ..Default::default()
-            };
+            let request = metadata_request([]);
             let ids = self.call_any(&request, |response, _| {
                 self.advertise(&response.brokers);
                 response.brokers.iter().map(|broker| broker.node_id).collect()
@@ -234,4 +230,11 @@ async fn unless_replaced<O>(
             Err(CallError::from(TransportError::Unreachable(reason.into())).into())
         }
     }
+}
+
+/// Returns a request for these topics, which creates none of them.
+pub(crate) fn metadata_request<'a>(topics: impl IntoIterator<Item = &'a str>) -> MetadataRequest<'a> {
+    let named = |topic: &'a str| MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
+    let topics = Some(topics.into_iter().map(named).collect());
+    MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }
 }

@@ -255,6 +255,10 @@ pub(crate) fn check(key: ApiKey, code: ErrorCode) -> Result<(), ClientError> {
     if code.is_error() { Err(ClientError::Refused { key, code }) } else { Ok(()) }
 }
 
+pub(crate) fn refused(key: ApiKey, partition: TopicPartition, code: ErrorCode) -> ClientError {
+    ClientError::PartitionRefused { key, partition, code, detail: String::new() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

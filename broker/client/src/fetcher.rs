@@ -26,8 +26,8 @@ use self::position::{Place, Position};
 use self::whole_batches::{FetchedBatches, whole_batches};
 use super::cluster::Cluster;
 use super::config::{FETCH_WAIT_MAX, QUIET_FETCH_WAIT_MAX};
-use super::error::{ClientError, is_misdirected};
-use super::offsets::{NO_OFFSET, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, refused};
+use super::error::{ClientError, is_misdirected, refused};
+use super::offsets::{NO_OFFSET, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST};
 use super::topic_ids::TopicIds;
 use crate::LOG_TARGET;
 

@@ -17,11 +17,11 @@ use tokio_util::sync::CancellationToken;
 use super::backoff::{Backoff, retry};
 use super::config::{
     FETCHES_AHEAD_MAX, HEARTBEAT_INTERVAL, LEAVE_TIMEOUT, LONE_HEARTBEAT_INTERVAL, METADATA_MAX_AGE,
-    PortConfig, RETRY_TIMEOUT,
+    RETRY_TIMEOUT,
 };
 use super::error::ClientError;
 use super::fetcher::Fetcher;
-use super::membership::{AfterError, GroupClient, Membership};
+use super::membership::{AfterError, Ended, GroupClient, Membership};
 use super::offsets::Offsets;
 use super::ownership::{Owned, Ownership};
 use super::seeks::Seeks;
@@ -64,7 +64,6 @@ pub(crate) struct MemberChannels {
 
 pub(crate) struct Member {
     group: Arc<GroupClient>,
-    config: Arc<PortConfig>,
     /// Empty until the coordinator has assigned an id.
     member_id: String,
     serial: u64,
@@ -75,21 +74,8 @@ pub(crate) struct Member {
     seeks: Arc<Seeks>,
 }
 
-/// The reason why a membership ended.
-enum Ended {
-    /// The group must rebalance: the coordinator or this member, as the group's leader, requires it, or a topic of
-    /// the member was replaced.
-    Rebalance,
-    /// The group has continued without the member.
-    Fenced,
-    /// The group does not know the member any more.
-    Forgotten,
-    /// Another member has its instance id.
-    Displaced,
-}
-
 impl Member {
-    pub(crate) fn new(group: Arc<GroupClient>, config: Arc<PortConfig>) -> (Self, MemberChannels) {
+    pub(crate) fn new(group: Arc<GroupClient>) -> (Self, MemberChannels) {
         let (ownership, ownership_rx) = watch::channel(Ownership::Joining);
         let (fetched, fetched_rx) = mpsc::channel(FETCHES_AHEAD_MAX);
         let (released_tx, released) = watch::channel(0);
@@ -104,7 +90,6 @@ impl Member {
         let seeks = Arc::clone(&channels.seeks);
         let member = Self {
             group,
-            config,
             member_id: String::new(),
             serial: 0,
             ownership,
@@ -122,7 +107,7 @@ impl Member {
         if let Some(Err(error)) = ended {
             let cause = &error as &dyn std::error::Error;
             tracing::warn!(
-                target: LOG_TARGET, group_id = self.config.group_id,
+                target: LOG_TARGET, group_id = self.group.config.group_id,
                 error = cause,
                 "the consumer failed and leaves its group"
             );
@@ -165,7 +150,7 @@ impl Member {
             self.serial += 1;
             let owned = Arc::new(Owned { serial: self.serial, membership });
             tracing::debug!(
-                target: LOG_TARGET, group_id = self.config.group_id,
+                target: LOG_TARGET, group_id = self.group.config.group_id,
                 member_id = owned.membership.member_id,
                 generation_id = owned.membership.generation_id,
                 partitions = owned.membership.partitions.len(),
@@ -207,13 +192,13 @@ impl Member {
                 Ok(membership) => return Ok(membership),
                 Err(error) => error,
             };
-            tracing::debug!(target: LOG_TARGET, group_id = self.config.group_id, %error, "retrying to join the group");
+            tracing::debug!(target: LOG_TARGET, group_id = self.group.config.group_id, %error, "retrying to join the group");
             match AfterError::of(&error) {
                 AfterError::Fail => return Err(error),
                 AfterError::Retry => {}
                 // The coordinator is available, and the group is rebalancing.
-                AfterError::Rejoin | AfterError::RejoinFenced => backoff = Backoff::new(RETRY_TIMEOUT),
-                AfterError::RejoinAsNew | AfterError::RejoinDisplaced => self.member_id.clear(),
+                AfterError::Rejoin(Ended::Rebalance | Ended::Fenced) => backoff = Backoff::new(RETRY_TIMEOUT),
+                AfterError::Rejoin(Ended::Forgotten | Ended::Displaced) => self.member_id.clear(),
             }
             if !backoff.wait_after(&error).await {
                 return Err(error);
@@ -235,22 +220,19 @@ impl Member {
                 Ok(()) => {
                     answered_at = Instant::now();
                     let is_lone = membership.is_alone && answered_at - began >= START_TIME_MAX;
-                    let lone = LONE_HEARTBEAT_INTERVAL.min(self.config.session_timeout / 5);
+                    let lone = LONE_HEARTBEAT_INTERVAL.min(self.group.config.session_timeout / 5);
                     wait = if is_lone { lone.max(HEARTBEAT_INTERVAL) } else { HEARTBEAT_INTERVAL };
                     continue;
                 }
                 Err(error) => error,
             };
             match AfterError::of(&error) {
-                AfterError::Rejoin => return Ok(Ended::Rebalance),
-                AfterError::RejoinFenced => return Ok(Ended::Fenced),
-                AfterError::RejoinAsNew => return Ok(Ended::Forgotten),
-                AfterError::RejoinDisplaced => return Ok(Ended::Displaced),
+                AfterError::Rejoin(ended) => return Ok(ended),
                 AfterError::Fail => return Err(error),
                 AfterError::Retry => {}
             }
-            tracing::debug!(target: LOG_TARGET, group_id = self.config.group_id, %error, "the heartbeat failed");
-            if answered_at.elapsed() >= self.config.session_timeout {
+            tracing::debug!(target: LOG_TARGET, group_id = self.group.config.group_id, %error, "the heartbeat failed");
+            if answered_at.elapsed() >= self.group.config.session_timeout {
                 return Ok(Ended::Fenced);
             }
             wait = HEARTBEAT_RETRY;
@@ -308,7 +290,7 @@ impl Member {
                     backoff = Backoff::new(RETRY_TIMEOUT);
                 }
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(target: LOG_TARGET, group_id = self.config.group_id, %error, "retrying the fetch");
+                    tracing::debug!(target: LOG_TARGET, group_id = self.group.config.group_id, %error, "retrying the fetch");
                     if !backoff.wait_after(&error).await {
                         return Err(error);
                     }
@@ -328,7 +310,7 @@ impl Member {
     /// Waits until the stage has committed its batches in flight, as long as the group waits for the member.
     async fn wait_for_release(&mut self, owned: &Owned) -> Result<Ended, ClientError> {
         let mut released = self.released.clone();
-        let patience = self.config.rebalance_timeout.saturating_sub(REBALANCE_MARGIN);
+        let patience = self.group.config.rebalance_timeout.saturating_sub(REBALANCE_MARGIN);
         tokio::select! {
             biased;
             // This fails if the port is closed. Then the task is about to be stopped.
@@ -336,7 +318,7 @@ impl Member {
             ended = self.stay_while_rebalancing(&owned.membership) => ended,
             () = tokio::time::sleep(patience) => {
                 tracing::warn!(
-                    target: LOG_TARGET, group_id = self.config.group_id,
+                    target: LOG_TARGET, group_id = self.group.config.group_id,
                     "the stage did not finish its batches in time for the rebalance"
                 );
                 Ok(Ended::Fenced)

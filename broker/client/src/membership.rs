@@ -28,7 +28,7 @@ use super::topic_ids::TopicIds;
 use super::topics::{partition_counts, replicas};
 use crate::LOG_TARGET;
 
-pub(crate) use self::after_error::AfterError;
+pub(crate) use self::after_error::{AfterError, Ended};
 
 /// The partitions that a member has until the next rebalance.
 #[derive(Debug)]
@@ -87,9 +87,7 @@ impl GroupClient {
     pub fn has_member<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<bool, ClientError>> {
         Box::pin(async move {
             let (key, name) = (ApiKey::DescribeGroups, &self.config.group_id);
-            let found = self.cluster.coordinator(&Coordinated::Group(name.clone())).await?;
-            let coordinator =
-                found.map_err(|code| ClientError::Refused { key: ApiKey::FindCoordinator, code })?;
+            let coordinator = self.cluster.find_coordinator(&Coordinated::Group(name.clone())).await?;
             let described =
                 self.cluster.describe_groups(coordinator, std::slice::from_ref(name)).await?.pop();
             let group =

@@ -22,6 +22,7 @@ use super::connection::REQUEST_TIMEOUT;
 use super::error::{ClientError, check};
 use super::membership::{GroupClient, Membership};
 use super::topic_ids::TopicIds;
+use crate::error::refused;
 
 /// Marks a request as that of a consumer, not of a follower.
 pub(crate) const REPLICA_ID_CONSUMER: i32 = -1;
@@ -360,8 +361,4 @@ pub(crate) async fn list_offsets_at(
     let offsets = answer.await??;
     cluster.forget_leaders(partitions.iter().filter(|partition| !offsets.contains_key(*partition)));
     Ok(offsets)
-}
-
-pub(crate) fn refused(key: ApiKey, partition: TopicPartition, code: ErrorCode) -> ClientError {
-    ClientError::PartitionRefused { key, partition, code, detail: String::new() }
 }

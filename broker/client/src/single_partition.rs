@@ -1,28 +1,24 @@
 //! Appends to the first partition of a topic and follows it, without a group, a producer id or a transaction.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_port::{FetchedPartition, TopicPartition};
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
-use millstream_wire::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use millstream_wire::{ApiKey, ErrorCode, Records};
+use millstream_wire::{ApiKey, ErrorCode};
 
 use super::cluster::Cluster;
-use super::config::millis;
 use super::connection::REQUEST_TIMEOUT;
-use super::error::ClientError;
+use super::error::{ClientError, refused};
 use super::fetcher::Fetcher;
-use super::offsets::{Offsets, high_watermarks, refused};
+use super::offsets::{Offsets, high_watermarks};
 use super::topic_ids::TopicIds;
 use super::transport::Connector;
+use crate::topic_client::append::batch_request;
 
 /// The size limit of an uncompressed batch whose records are read.
 const BATCH_BYTES_MAX: usize = 64 << 20;
-/// All in-sync replicas.
-const ACKS_ALL: i16 = -1;
 
 /// A record to append: its key, and its value unless it is a tombstone.
 pub type NewRecord = (String, Option<Vec<u8>>);
@@ -70,16 +66,8 @@ impl SinglePartition {
             let (key, partitions) = (ApiKey::Produce, std::slice::from_ref(&self.partition));
             let batch = batch_of(records, now_ms)
                 .map_err(|reason| ClientError::OutputBatch { partition: self.partition.clone(), reason })?;
-            let leader = self.cluster.leaders(partitions).await?.remove(0);
-            let leader = leader.map_err(|code| refused(key, self.partition.clone(), code))?;
-            let data = PartitionProduceData { index: 0, records: Some(Records::from_chunks(vec![batch])) };
-            let name = Cow::Borrowed(self.topic());
-            let request = ProduceRequest {
-                transactional_id: None,
-                acks: ACKS_ALL,
-                timeout_ms: millis(REQUEST_TIMEOUT),
-                topic_data: vec![TopicProduceData { name, partition_data: vec![data], ..Default::default() }],
-            };
+            let leader = self.cluster.leader(key, &self.partition).await?;
+            let request = batch_request(&self.partition, batch);
             let answer =
                 self.cluster.call_leader(leader, partitions, REQUEST_TIMEOUT, &request, |response, _| {
                     let found =

@@ -124,7 +124,7 @@ impl ClientPort {
         let reader = Cluster::new(connector, &config.client_id, &config.reads_as);
         let group = Arc::new(GroupClient { cluster: Arc::new(reader), config: Arc::clone(&config) });
         let reads = !config.topics.is_empty();
-        let (member, channels) = Member::new(Arc::clone(&group), config);
+        let (member, channels) = Member::new(Arc::clone(&group));
         let stop = CancellationToken::new();
         let member = reads.then(|| tasks.spawn(member.run(stop.clone())));
         let inbox =
@@ -179,10 +179,6 @@ impl ClientPort {
         self.reported.lock().clone()
     }
 
-    fn set_reported(&self, owned: Option<Arc<Owned>>) {
-        *self.reported.lock() = owned;
-    }
-
     /// Returns a change of the assignment, which the stage must get before any record. None if there is no change.
     fn assignment_change(&self, inbox: &mut Inbox) -> Option<Result<Polled, ClientError>> {
         let current = inbox.ownership.borrow_and_update().clone();
@@ -198,7 +194,7 @@ impl ClientPort {
             Ownership::Joining => None,
             Ownership::Owned(owned) => {
                 let assigned = owned.membership.partitions.clone();
-                self.set_reported(Some(owned));
+                *self.reported.lock() = Some(owned);
                 Some(Ok(Polled { assigned, ..Polled::default() }))
             }
             // The membership began and ended between two polls, so the stage has no batches of it.
@@ -248,7 +244,7 @@ impl ClientPort {
     async fn poll_inbox(&self) -> Result<Polled, ClientError> {
         let mut inbox = self.inbox.lock().await;
         if let Some(serial) = inbox.revoked_serial.take() {
-            self.set_reported(None);
+            *self.reported.lock() = None;
             self.release(serial);
         }
         loop {

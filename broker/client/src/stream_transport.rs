@@ -18,7 +18,7 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::transport::{Transport, TransportError};
@@ -58,7 +58,7 @@ pub struct StreamTransport<S> {
     /// polled.
     calls: Mutex<Option<mpsc::Sender<Call>>>,
     /// Cancels the task, whatever it waits for.
-    closed: CancellationToken,
+    closed: DropGuard,
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
@@ -79,7 +79,7 @@ impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
             open_timeout: CONNECT_TIMEOUT,
             tasks,
             calls: Mutex::new(None),
-            closed: CancellationToken::new(),
+            closed: CancellationToken::new().drop_guard(),
         }
     }
 
@@ -93,14 +93,8 @@ impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
     fn begin(&self) -> mpsc::Sender<Call> {
         let (sender, calls) = mpsc::channel(QUEUED_MAX);
         let task = serve(Arc::clone(&self.open), self.open_timeout, calls);
-        self.tasks.spawn(self.closed.clone().run_until_cancelled_owned(task));
+        self.tasks.spawn(self.closed.token().clone().run_until_cancelled_owned(task));
         sender
-    }
-}
-
-impl<S> Drop for StreamTransport<S> {
-    fn drop(&mut self) {
-        self.closed.cancel();
     }
 }
 

@@ -23,9 +23,8 @@ use uuid::Uuid;
 use super::cluster::Cluster;
 use super::connection::{CallError, REQUEST_TIMEOUT};
 use super::error::{ClientError, with_causes};
+use crate::topics::RESOURCE_TOPIC;
 
-/// Kafka's `ConfigResource.Type` of topics.
-const RESOURCE_TOPIC: i8 = 2;
 /// The operation of IncrementalAlterConfigs that sets a key.
 const SET: i8 = 0;
 /// How long the controller may take for a change.

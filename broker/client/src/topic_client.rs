@@ -3,7 +3,7 @@
 //! It is made for clients that live for a moment. Their connections end before a broker can throttle them, so this
 //! client keeps to the quotas itself: it waits for a short throttle time, and fails on a long one.
 
-mod append;
+pub(crate) mod append;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use super::backoff::{Backoff, retry};
 use super::cluster::Cluster;
 use super::config::{FETCH_WAIT_MAX, millis};
 use super::connection::REQUEST_TIMEOUT;
-use super::error::{ClientError, check};
+use super::error::{ClientError, check, refused};
 use super::fetcher::whole_batches::{FetchedBatches, whole_batches};
-use super::offsets::{READ_COMMITTED, REPLICA_ID_CONSUMER, TIMESTAMP_EARLIEST, offsets_at, refused};
+use super::offsets::{READ_COMMITTED, REPLICA_ID_CONSUMER, TIMESTAMP_EARLIEST, offsets_at};
 use super::topics::describe;
 
 /// How long a request is retried, for example while the cluster elects a leader.
@@ -144,7 +144,7 @@ impl TopicClient {
         bytes_max: i32,
     ) -> Result<FetchedBatches, ClientError> {
         let key = ApiKey::Fetch;
-        let leader = self.leader(key, of).await?;
+        let leader = self.cluster.leader(key, of).await?;
         self.wait_for_quota(key, of, leader).await?;
         let asked = FetchPartition {
             partition: of.partition,
@@ -185,11 +185,6 @@ impl TopicClient {
                 }
             });
         answer.await?
-    }
-
-    async fn leader(&self, key: ApiKey, of: &TopicPartition) -> Result<i32, ClientError> {
-        let leader = self.cluster.leaders(std::slice::from_ref(of)).await?.remove(0);
-        leader.map_err(|code| refused(key, of.clone(), code))
     }
 
     /// Returns false if the request must not be sent again.

@@ -8,7 +8,6 @@ use millstream_port::TopicRules;
 use millstream_wire::ErrorCode;
 use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use millstream_wire::describe_configs_response::DescribeConfigsResult;
-use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::metadata_response::MetadataResponseTopic;
 use uuid::Uuid;
 
@@ -16,9 +15,10 @@ use super::cluster::Cluster;
 use super::connection::CallError;
 use super::error::ClientError;
 use crate::LOG_TARGET;
+use crate::cluster::metadata_request;
 
 /// Kafka's `ConfigResource.Type` of topics.
-const RESOURCE_TOPIC: i8 = 2;
+pub(crate) const RESOURCE_TOPIC: i8 = 2;
 
 /// Returns the number of partitions of each topic that exists. Names that are invalid for topics count as missing.
 pub(crate) async fn partition_counts(
@@ -54,13 +54,10 @@ pub(crate) async fn describe<T>(
     topics: impl IntoIterator<Item = &str>,
     read: impl Fn(&MetadataResponseTopic<'_>) -> T,
 ) -> Result<BTreeMap<String, T>, ClientError> {
-    let named = |topic| MetadataRequestTopic { name: Some(Cow::Borrowed(topic)), ..Default::default() };
-    let topics: Vec<_> = topics.into_iter().map(named).collect();
-    if topics.is_empty() {
+    let request = metadata_request(topics);
+    if request.topics.as_ref().is_some_and(Vec::is_empty) {
         return Ok(BTreeMap::new());
     }
-    let request =
-        MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
     let described = cluster.call_any(&request, |response, _| {
         let mut described = BTreeMap::new();
         for topic in &response.topics {

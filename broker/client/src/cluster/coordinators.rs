@@ -78,7 +78,7 @@ impl Cluster {
         }
     }
 
-    async fn find_coordinator(&self, coordinated: &Coordinated) -> Result<i32, ClientError> {
+    pub(crate) async fn find_coordinator(&self, coordinated: &Coordinated) -> Result<i32, ClientError> {
         let found = self.coordinator(coordinated).await?;
         found.map_err(|code| ClientError::Refused { key: ApiKey::FindCoordinator, code })
     }

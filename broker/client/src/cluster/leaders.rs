@@ -1,23 +1,26 @@
 //! Finds and calls the leaders of partitions.
 
-use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millstream_port::{TopicPartition, on_beat};
-use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::{Api, ApiKey, ErrorCode, Request};
 
-use super::{Cluster, SILENCE_MAX, unless_replaced};
+use super::{Cluster, SILENCE_MAX, metadata_request, unless_replaced};
 use crate::connection::CallLimits;
-use crate::error::ClientError;
+use crate::error::{ClientError, refused};
 use crate::transport::Target;
 
 /// Tells a broker not to check the epoch of the leader.
 const NO_LEADER_EPOCH: i32 = -1;
 
 impl Cluster {
+    pub(crate) async fn leader(&self, key: ApiKey, of: &TopicPartition) -> Result<i32, ClientError> {
+        let leader = self.leaders(std::slice::from_ref(of)).await?.remove(0);
+        leader.map_err(|code| refused(key, of.clone(), code))
+    }
+
     /// Returns the leader of each partition in the same order, or the reason why it has none now.
     pub(crate) async fn leaders(
         &self,
@@ -105,12 +108,7 @@ impl Cluster {
         &self,
         topics: &BTreeSet<Arc<str>>,
     ) -> Result<HashMap<String, Result<i32, ErrorCode>>, ClientError> {
-        let named = |topic| MetadataRequestTopic { name: Some(Cow::Borrowed(topic)), ..Default::default() };
-        let request = MetadataRequest {
-            topics: Some(topics.iter().map(|topic| named(&**topic)).collect()),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
+        let request = metadata_request(topics.iter().map(AsRef::as_ref));
         let answer = self.call_any(&request, |response, _| {
             self.advertise(&response.brokers);
             let (mut leaders, mut found) = (Vec::new(), HashMap::new());

@@ -4,19 +4,25 @@ use millstream_wire::ErrorCode;
 
 use crate::error::ClientError;
 
-/// The next step after an error of JoinGroup, SyncGroup or Heartbeat.
+/// The reason why a membership ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AfterError {
+pub(crate) enum Ended {
     /// The group rebalances: release the partitions, and join as the same member.
-    Rejoin,
+    Rebalance,
     /// The group has rebalanced without the member: join at once, as the same member.
-    RejoinFenced,
+    Fenced,
     /// The group does not know the member any more: join at once, as a new member.
-    RejoinAsNew,
+    Forgotten,
     /// Another member has the same instance id. After a failover, this may be the member itself under an earlier
     /// member id, because the new coordinator never received the last one. Join as a new member, but not at once: two
     /// nodes with the same instance id by mistake would fence each other without end.
-    RejoinDisplaced,
+    Displaced,
+}
+
+/// The next step after an error of JoinGroup, SyncGroup or Heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AfterError {
+    Rejoin(Ended),
     /// The coordinator is unavailable or has moved: wait, then continue as the same member with the current
     /// coordinator.
     Retry,
@@ -28,10 +34,10 @@ impl AfterError {
     pub(crate) fn of(error: &ClientError) -> Self {
         match error {
             ClientError::Refused { code, .. } => match *code {
-                ErrorCode::REBALANCE_IN_PROGRESS => Self::Rejoin,
-                ErrorCode::ILLEGAL_GENERATION => Self::RejoinFenced,
-                ErrorCode::UNKNOWN_MEMBER_ID => Self::RejoinAsNew,
-                ErrorCode::FENCED_INSTANCE_ID => Self::RejoinDisplaced,
+                ErrorCode::REBALANCE_IN_PROGRESS => Self::Rejoin(Ended::Rebalance),
+                ErrorCode::ILLEGAL_GENERATION => Self::Rejoin(Ended::Fenced),
+                ErrorCode::UNKNOWN_MEMBER_ID => Self::Rejoin(Ended::Forgotten),
+                ErrorCode::FENCED_INSTANCE_ID => Self::Rejoin(Ended::Displaced),
                 code if code.is_retriable() => Self::Retry,
                 _ => Self::Fail,
             },
@@ -51,13 +57,13 @@ mod tests {
     #[test]
     fn each_error_has_its_next_step() {
         let table = [
-            (ErrorCode::REBALANCE_IN_PROGRESS, AfterError::Rejoin),
-            (ErrorCode::ILLEGAL_GENERATION, AfterError::RejoinFenced),
-            (ErrorCode::UNKNOWN_MEMBER_ID, AfterError::RejoinAsNew),
+            (ErrorCode::REBALANCE_IN_PROGRESS, AfterError::Rejoin(Ended::Rebalance)),
+            (ErrorCode::ILLEGAL_GENERATION, AfterError::Rejoin(Ended::Fenced)),
+            (ErrorCode::UNKNOWN_MEMBER_ID, AfterError::Rejoin(Ended::Forgotten)),
             (ErrorCode::NOT_COORDINATOR, AfterError::Retry),
             (ErrorCode::COORDINATOR_NOT_AVAILABLE, AfterError::Retry),
             (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, AfterError::Retry),
-            (ErrorCode::FENCED_INSTANCE_ID, AfterError::RejoinDisplaced),
+            (ErrorCode::FENCED_INSTANCE_ID, AfterError::Rejoin(Ended::Displaced)),
             (ErrorCode::INCONSISTENT_GROUP_PROTOCOL, AfterError::Fail),
             (ErrorCode::INVALID_SESSION_TIMEOUT, AfterError::Fail),
             (ErrorCode::GROUP_MAX_SIZE_REACHED, AfterError::Fail),

@@ -11,39 +11,32 @@ use millstream_wire::add_partitions_to_txn_response::AddPartitionsToTxnResponse;
 use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
+use super::Transaction;
 use super::pending_batch::PendingBatch;
 use super::writer::UNKNOWN_TIME_MAX;
 use crate::backoff::Backoff;
 use crate::by_topic::by_topic;
 use crate::cluster::{Cluster, Coordinated};
 use crate::connection::REQUEST_TIMEOUT;
-use crate::error::{ClientError, check};
-use crate::offsets::refused;
+use crate::error::{ClientError, check, refused};
 
-/// The producer of a transaction.
-pub(super) struct Enlisting<'a> {
-    pub(super) cluster: &'a Cluster,
-    pub(super) transactional_id: &'a str,
-    pub(super) producer_id: i64,
-    pub(super) producer_epoch: i16,
-}
-
-impl Enlisting<'_> {
+impl Transaction {
     /// Adds the partitions of the batches, and the group. Adding them twice does no harm. The coordinator answers
     /// CONCURRENT_TRANSACTIONS until it has written the markers of the previous transaction.
     pub(super) async fn add(
         &self,
+        cluster: &Cluster,
         batches: &[PendingBatch],
         group_id: Option<&str>,
         backoff: &mut Backoff,
     ) -> Result<(), ClientError> {
-        let coordinated = Coordinated::Transactions(self.transactional_id.to_owned());
+        let coordinated = Coordinated::Transactions(self.transactional_id.clone());
         let begun = Instant::now();
         loop {
             let added = async {
-                self.add_partitions(&coordinated, batches).await?;
+                self.add_partitions(cluster, &coordinated, batches).await?;
                 match group_id {
-                    Some(group_id) => self.add_group(&coordinated, group_id).await,
+                    Some(group_id) => self.add_group(cluster, &coordinated, group_id).await,
                     None => Ok(()),
                 }
             };
@@ -59,6 +52,7 @@ impl Enlisting<'_> {
 
     async fn add_partitions(
         &self,
+        cluster: &Cluster,
         coordinated: &Coordinated,
         batches: &[PendingBatch],
     ) -> Result<(), ClientError> {
@@ -72,25 +66,30 @@ impl Enlisting<'_> {
             partitions,
         });
         let request = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: Cow::Borrowed(self.transactional_id),
+            v3_and_below_transactional_id: Cow::Borrowed(&self.transactional_id),
             v3_and_below_producer_id: self.producer_id,
             v3_and_below_producer_epoch: self.producer_epoch,
             v3_and_below_topics: topics.collect(),
             ..Default::default()
         };
-        self.cluster
+        cluster
             .call_coordinator(coordinated, REQUEST_TIMEOUT, &request, |response, _| first_refusal(&response))
             .await
     }
 
-    async fn add_group(&self, coordinated: &Coordinated, group_id: &str) -> Result<(), ClientError> {
+    async fn add_group(
+        &self,
+        cluster: &Cluster,
+        coordinated: &Coordinated,
+        group_id: &str,
+    ) -> Result<(), ClientError> {
         let request = AddOffsetsToTxnRequest {
-            transactional_id: Cow::Borrowed(self.transactional_id),
+            transactional_id: Cow::Borrowed(&self.transactional_id),
             producer_id: self.producer_id,
             producer_epoch: self.producer_epoch,
             group_id: Cow::Borrowed(group_id),
         };
-        let answer = self.cluster.call_coordinator(coordinated, REQUEST_TIMEOUT, &request, |response, _| {
+        let answer = cluster.call_coordinator(coordinated, REQUEST_TIMEOUT, &request, |response, _| {
             check(ApiKey::AddOffsetsToTxn, response.error_code)
         });
         answer.await

@@ -19,7 +19,6 @@ use millstream_wire::end_txn_request::EndTxnRequest;
 use millstream_wire::init_producer_id_request::InitProducerIdRequest;
 use millstream_wire::{ApiKey, ErrorCode};
 
-use super::enlist::Enlisting;
 use super::pending_batch::PendingBatch;
 use super::writer::{Identity, Writer};
 use crate::LOG_TARGET;
@@ -93,17 +92,10 @@ impl TransactionalProducer {
                 result => break result,
             }
         };
-        match initialized {
-            Ok((identity, protocol)) => {
-                self.writer.protocol = protocol;
-                (self.identity, self.is_open) = (Some(identity), false);
-                Ok(())
-            }
-            Err(error) => {
-                self.forget_if_fenced(&error);
-                Err(error)
-            }
-        }
+        let (identity, protocol) = initialized.inspect_err(|error| self.forget_if_fenced(error))?;
+        self.writer.protocol = protocol;
+        (self.identity, self.is_open) = (Some(identity), false);
+        Ok(())
     }
 
     /// True if Apache Kafka fences this producer when it aborts a transaction. In the explicit protocol, EndTxn would
@@ -176,10 +168,7 @@ impl TransactionalProducer {
         self.is_open = true;
         let transaction = self.transaction();
         if transaction.protocol == TransactionProtocol::Explicit {
-            let Transaction { ref transactional_id, producer_id, producer_epoch, .. } = transaction;
-            let enlisting =
-                Enlisting { cluster: &self.writer.cluster, transactional_id, producer_id, producer_epoch };
-            enlisting.add(batches, group_id, backoff).await?;
+            transaction.add(&self.writer.cluster, batches, group_id, backoff).await?;
         }
         Ok(transaction)
     }

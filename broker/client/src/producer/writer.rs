@@ -28,8 +28,7 @@ use crate::by_topic::by_topic;
 use crate::cluster::Cluster;
 use crate::config::millis;
 use crate::connection::{CallLimits, REQUEST_TIMEOUT};
-use crate::error::ClientError;
-use crate::offsets::refused;
+use crate::error::{ClientError, refused};
 use crate::versions::TransactionProtocol;
 
 /// All in-sync replicas.

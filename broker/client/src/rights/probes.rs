@@ -9,10 +9,10 @@ use millstream_record::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use millstream_wire::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use millstream_wire::describe_groups_request::DescribeGroupsRequest;
 use millstream_wire::end_txn_request::EndTxnRequest;
-use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::{ApiKey, ErrorCode};
 
-use crate::cluster::{Cluster, Coordinated};
+use crate::cluster::{Cluster, Coordinated, metadata_request};
 use crate::connection::{CallLimits, REQUEST_TIMEOUT};
 use crate::error::{ClientError, check};
 use crate::versions::TransactionProtocol;
@@ -55,12 +55,7 @@ async fn denied_on_topic(
     name: &str,
     needed: &Operations,
 ) -> Result<Operations, ClientError> {
-    let request = MetadataRequest {
-        topics: Some(vec![MetadataRequestTopic { name: Some(Cow::Borrowed(name)), ..Default::default() }]),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: true,
-        ..Default::default()
-    };
+    let request = MetadataRequest { include_topic_authorized_operations: true, ..metadata_request([name]) };
     let described = cluster.call_any(&request, |response, _| {
         response.topics.first().map(|topic| (topic.error_code, topic.topic_authorized_operations))
     });

@@ -78,11 +78,7 @@ impl TopicClient {
         batch: Bytes,
     ) -> Result<AppendedBatch, Box<AppendFailure>> {
         let leader = self.ready_leader(of).await.map_err(|error| AppendFailure::new(error, false))?;
-        let data =
-            PartitionProduceData { index: of.partition, records: Some(Records::from_chunks(vec![batch])) };
-        let name = Cow::Borrowed(&*self.name);
-        let request =
-            request(vec![TopicProduceData { name, partition_data: vec![data], ..Default::default() }]);
+        let request = batch_request(of, batch);
         let partitions = std::slice::from_ref(of);
         let answer =
             self.cluster.call_leader(leader, partitions, 2 * REQUEST_TIMEOUT, &request, |answer, _| {
@@ -95,7 +91,7 @@ impl TopicClient {
     /// Returns the leader when it is reachable and the quota allows a batch. The answer to a request without records
     /// tells both.
     async fn ready_leader(&self, of: &TopicPartition) -> Result<i32, ClientError> {
-        let leader = self.leader(ApiKey::Produce, of).await?;
+        let leader = self.cluster.leader(ApiKey::Produce, of).await?;
         let has_answered = self.throttles.lock().contains_key(&leader);
         if !has_answered {
             let (empty, partitions) = (request(Vec::new()), std::slice::from_ref(of));
@@ -133,4 +129,11 @@ fn outcome(answer: ProduceResponse<'_>, of: &TopicPartition) -> Result<AppendedB
         may_be_written: UNCERTAIN.contains(&code),
         records: records.collect(),
     }))
+}
+
+/// Returns a request that appends one batch.
+pub(crate) fn batch_request(of: &TopicPartition, batch: Bytes) -> ProduceRequest<'_> {
+    let data = PartitionProduceData { index: of.partition, records: Some(Records::from_chunks(vec![batch])) };
+    let name = Cow::Borrowed(&*of.topic);
+    request(vec![TopicProduceData { name, partition_data: vec![data], ..Default::default() }])
 }
