@@ -37,26 +37,16 @@ pub fn encode_request<'a, R: Request<'a>>(
     correlation_id: i32,
     client_id: Option<&str>,
 ) -> Result<Frame, EncodeError> {
-    let mut writer = begin_request(R::API_KEY, version, correlation_id, client_id)?;
-    request.encode(&mut writer, version)?;
-    writer.into_frame()
-}
-
-fn begin_request(
-    key: ApiKey,
-    version: i16,
-    correlation_id: i32,
-    client_id: Option<&str>,
-) -> Result<FrameWriter, EncodeError> {
     let mut writer = FrameWriter::new();
     let header = RequestHeader {
-        request_api_key: key.into(),
+        request_api_key: R::API_KEY.into(),
         request_api_version: version,
         correlation_id,
         client_id: client_id.map(Cow::Borrowed),
     };
-    header.encode(&mut writer, key.request_header_version(version))?;
-    Ok(writer)
+    header.encode(&mut writer, R::API_KEY.request_header_version(version))?;
+    request.encode(&mut writer, version)?;
+    writer.into_frame()
 }
 
 /// Encodes a response as a frame, with its length and its header.

@@ -284,12 +284,10 @@ impl FrameWriter {
         write_element: impl FnMut(&mut Self, &T) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         match elements {
-            Some(elements) => self.write_array(elements, flexible, field, write_element),
-            None => {
-                self.write_null(flexible);
-                Ok(())
-            }
+            Some(elements) => self.write_array(elements, flexible, field, write_element)?,
+            None => self.write_null(flexible),
         }
+        Ok(())
     }
 
     /// Starts a tagged field. [`Self::end_tagged`] writes its size.

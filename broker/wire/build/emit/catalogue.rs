@@ -17,7 +17,7 @@ pub(super) fn catalogue(messages: &[Message]) -> Result<String, String> {
     code.push_str(&markers(&pairs));
     code.push_str(&any(&pairs, "Request"));
     code.push_str(&any(&pairs, "Response"));
-    code.push_str(&macros(messages, &pairs));
+    code.push_str(&macros(messages));
     Ok(code)
 }
 
@@ -180,21 +180,11 @@ fn path(message: &Message) -> String {
     format!("{}::{}{}", message.module, message.name, if borrows { "<'a>" } else { "" })
 }
 
-fn macros(messages: &[Message], pairs: &BTreeMap<i16, Pair<'_>>) -> String {
-    let apis: String = pairs.values().map(|pair| format!("{}, ", pair.request.api_name())).collect();
+fn macros(messages: &[Message]) -> String {
     let all: String =
         messages.iter().map(|message| format!("{}::{}, ", message.module, message.name)).collect();
     format!(
-        "/// Calls a macro with the names of all APIs, in the order of their keys: each is a variant of
-/// [`ApiKey`], [`AnyRequest`] and [`AnyResponse`], and a type in [`api`].
-#[macro_export]
-macro_rules! for_each_api {{
-    ($callback:ident) => {{
-        $callback! {{ {apis} }}
-    }};
-}}
-
-/// Calls a macro with the paths (within this crate, without lifetimes) of all messages.
+        "/// Calls a macro with the paths (within this crate, without lifetimes) of all messages.
 #[macro_export]
 macro_rules! for_each_message {{
     ($callback:ident) => {{
