@@ -1,7 +1,5 @@
 //! The sha-256 by which registries name manifests and blobs.
 
-use std::fmt;
-
 use serde::{Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
@@ -9,7 +7,8 @@ const PREFIX: &str = "sha256:";
 const DIGITS: usize = 64;
 
 /// A digest, like `sha256:0123…`. Its digits are safe as a part of a URL and as the name of a file.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{PREFIX}{_0}")]
 pub struct Digest(String);
 
 impl Digest {
@@ -25,12 +24,6 @@ impl Digest {
 
     pub(crate) fn digits(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for Digest {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{}", self.0)
     }
 }
 

@@ -6,7 +6,6 @@ mod list;
 mod pages;
 mod scan;
 
-use std::fmt;
 use std::str::FromStr;
 
 use clap::Subcommand;
@@ -41,7 +40,8 @@ pub(crate) fn run(command: StateCommand, output: &mut Output) -> Result<(), Fail
 }
 
 /// The name of a store, like `orders/count/totals`.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, derive_more::Display)]
+#[display("{pipeline}/{stage}/{store}")]
 struct StoreName {
     pipeline: String,
     stage: String,
@@ -66,12 +66,6 @@ impl FromStr for StoreName {
             }
             _ => Err("write PIPELINE/STAGE/STORE: `millstream state list` shows pipelines and stages"),
         }
-    }
-}
-
-impl fmt::Display for StoreName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.pipeline, self.stage, self.store)
     }
 }
 

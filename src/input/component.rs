@@ -8,6 +8,7 @@ use millstream_pipelines::signature::{read_beside, signature_path};
 
 use crate::terminal::failure::Failure;
 
+#[derive(Default)]
 pub(crate) struct Component {
     /// The file or the reference, for messages.
     pub(crate) path: PathBuf,
@@ -20,13 +21,7 @@ pub(crate) struct Component {
 
 impl Component {
     pub(crate) fn of_file(path: &Path, bytes: Vec<u8>) -> Self {
-        Self {
-            path: path.to_owned(),
-            sha256: plugin_hash(&bytes),
-            bytes,
-            digest: None,
-            pulled_signature: None,
-        }
+        Self { path: path.to_owned(), sha256: plugin_hash(&bytes), bytes, ..Self::default() }
     }
 
     pub(crate) fn of_artifact(reference: &str, Artifact { digest, wasm, signature }: Artifact) -> Self {

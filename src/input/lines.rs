@@ -56,7 +56,7 @@ pub(crate) struct Chunk {
 }
 
 /// One line, without its line end.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Default, PartialEq)]
 pub(crate) struct Line<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: &'a [u8],
@@ -103,14 +103,7 @@ impl Chunk {
     }
 
     fn split<'a>(&self, line: &'a [u8]) -> Line<'a> {
-        let whole = Line {
-            key: None,
-            value: line,
-            is_element: self.is_lone_array,
-            header: None,
-            is_title: false,
-            is_skipped: false,
-        };
+        let whole = Line { value: line, is_element: self.is_lone_array, ..Line::default() };
         let Some(separator) = &self.key_separator else { return whole };
         match line.windows(separator.len()).position(|window| window == separator) {
             Some(at) => Line { key: Some(&line[..at]), value: &line[at + separator.len()..], ..whole },

@@ -2,10 +2,10 @@
 //! looked up.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
-use std::{fmt, fs};
+use std::sync::{Arc, LazyLock};
 
 use clap::Args;
 use millstream_auth::{ExpectedName, Trust, certificates};
@@ -15,6 +15,7 @@ use millstream_oci::{Artifact, Client, Reference, RegistryError};
 use millstream_pipelines::regular_file;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use millstream_runtime::pipeline::OCI;
+use parking_lot::Mutex;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::input::text::Utf8Reader;
@@ -90,7 +91,7 @@ impl RegistryArgs {
 }
 
 /// Looks each reference up once, so that a command uses one plugin even if its tag moves. Clones share the results.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Puller(Arc<Mutex<BTreeMap<String, Artifact>>>);
 
 impl Puller {
@@ -100,19 +101,13 @@ impl Puller {
         }
         let reference = parse_reference(text)?;
         let artifact = RegistryArgs::default().call("pull", &reference, |client| client.pull(&reference))?;
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(text.to_owned(), artifact.clone());
+        self.0.lock().insert(text.to_owned(), artifact.clone());
         Ok(artifact)
     }
 
     /// Returns a plugin that was pulled before.
     pub(crate) fn pulled(&self, text: &str) -> Option<Artifact> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(text).cloned()
-    }
-}
-
-impl fmt::Debug for Puller {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Puller")
+        self.0.lock().get(text).cloned()
     }
 }
 

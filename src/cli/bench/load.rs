@@ -2,11 +2,11 @@
 
 mod transactions;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext};
 
 use self::transactions::Transactions;
@@ -53,12 +53,6 @@ pub(super) struct Counts {
     pub(super) latencies: Latencies,
 }
 
-impl Deliveries {
-    pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl ProducerContext for LogToTracing<Deliveries> {
     /// The record's due time, in nanoseconds on the bench's stopwatch.
     type DeliveryOpaque = usize;
@@ -66,7 +60,7 @@ impl ProducerContext for LogToTracing<Deliveries> {
     fn delivery(&self, result: &DeliveryResult<'_>, due_nanos: usize) {
         let now = self.0.watch.nanos();
         let due_nanos = due_nanos as u64;
-        let mut counts = self.0.counts();
+        let mut counts = self.0.counts.lock();
         counts.last_nanos = now;
         match result {
             Ok(_) => {
@@ -165,7 +159,7 @@ impl<'a> Load<'a> {
     }
 
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.producer.context().0.counts()
+        self.producer.context().0.counts.lock()
     }
 
     /// Sends all records and waits for the delivery reports. An interrupt ends it earlier, with fewer records sent.

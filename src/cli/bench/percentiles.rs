@@ -11,7 +11,8 @@ pub(super) struct Latencies {
     micros: Histogram<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, derive_more::Display)]
+#[display("p50 {p50:.3}  p90 {p90:.3}  p95 {p95:.3}  p99 {p99:.3}  p99.9 {p999:.3}  max {max:.3} ms")]
 pub(super) struct Percentiles {
     pub(super) count: u64,
     pub(super) p50: f64,
@@ -55,16 +56,6 @@ impl Latencies {
             p999: at(0.999),
             max: ms(self.micros.max()),
         })
-    }
-}
-
-impl std::fmt::Display for Percentiles {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { p50, p90, p95, p99, p999, max, .. } = self;
-        write!(
-            formatter,
-            "p50 {p50:.3}  p90 {p90:.3}  p95 {p95:.3}  p99 {p99:.3}  p99.9 {p999:.3}  max {max:.3} ms"
-        )
     }
 }
 

@@ -1,7 +1,5 @@
 //! The templates of `millstream plugin new`, which are embedded in this binary.
 
-use std::fmt;
-
 use clap::ValueEnum;
 use millstream_templates::FOLDERS;
 
@@ -15,9 +13,10 @@ const NOTES: &str = "NOTES.md";
 const NAME_CHARS_MAX: usize = 64;
 
 /// The languages that have templates.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, derive_more::Display)]
 pub(crate) enum Language {
     Rust,
+    #[display("JavaScript")]
     Js,
     Python,
     C,
@@ -25,15 +24,19 @@ pub(crate) enum Language {
 }
 
 /// The purpose of a plugin.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, derive_more::Display)]
 pub(crate) enum Role {
     /// Maps records of topics to records of topics
+    #[display("transform")]
     Transform,
     /// Counts the records of each key: a transform that keeps state
+    #[display("transform with state")]
     Count,
     /// Produces records, and stores its position
+    #[display("source")]
     Source,
     /// Polls records as a member of a consumer group, and commits their offsets
+    #[display("sink")]
     Sink,
 }
 
@@ -56,17 +59,6 @@ impl Role {
     }
 }
 
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Transform => "transform",
-            Self::Count => "transform with state",
-            Self::Source => "source",
-            Self::Sink => "sink",
-        })
-    }
-}
-
 impl Language {
     fn folders(self, role: Role) -> Vec<String> {
         let of = |group: &str| format!("{group}/{}", word_of(role));
@@ -81,18 +73,6 @@ impl Language {
             }
         }
         folders
-    }
-}
-
-impl fmt::Display for Language {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Rust => "Rust",
-            Self::Js => "JavaScript",
-            Self::Python => "Python",
-            Self::C => "C",
-            Self::Go => "Go",
-        })
     }
 }
 

@@ -1,7 +1,6 @@
 //! Counts delivered and failed records, and prints the summary.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use rdkafka::Message as _;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::{DeliveryResult, ProducerContext};
@@ -54,20 +53,20 @@ impl Counts {
 impl Deliveries {
     /// Returns true if records were given up because the cluster did not acknowledge them in time.
     pub(super) fn timed_out(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).timed_out
+        self.0.lock().timed_out
     }
 
     /// Replaces the first error by the result of `reason`, if it is a refusal. Calls `reason` only once.
     pub(super) fn explain_refusal(&self, reason: impl FnOnce(&RefusedBatch) -> Option<String>) {
-        let refused = self.0.lock().unwrap_or_else(PoisonError::into_inner).refused.take();
+        let refused = self.0.lock().refused.take();
         if let Some(reason) = refused.as_ref().and_then(reason) {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).first_error = Some(reason);
+            self.0.lock().first_error = Some(reason);
         }
     }
 
     /// Returns the number of records that were delivered or given up.
     pub(super) fn reported(&self) -> u64 {
-        let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.0.lock();
         counts.records + counts.failed
     }
 }
@@ -77,7 +76,7 @@ impl ProducerContext for LogToTracing<Deliveries> {
 
     fn delivery(&self, result: &DeliveryResult<'_>, sent: Box<SentLine>) {
         let line = sent.number;
-        let mut counts = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.0.lock();
         match result {
             Ok(record) => {
                 counts.records += 1;
@@ -128,7 +127,7 @@ pub(super) struct Summary<'a> {
 
 impl<'a> Summary<'a> {
     pub(super) fn new(topic: &'a str, deliveries: &Deliveries, seconds: f64) -> Self {
-        let counts = deliveries.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let counts = deliveries.0.lock().clone();
         Self {
             topic,
             records: counts.records,

@@ -3,8 +3,8 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use millstream_record::{BatchError, RecordBatch, RecordIter};
 use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::pipeline::StdioPart;
 use millstream_runtime::stage::{Commit, CommittedOffset, FetchedPartition, PortError, StagePort as _};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -148,7 +149,7 @@ impl Printer {
             text.push(b'\n');
             lines += 1;
         }
-        let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = WRITING.lock();
         written((&self.file).write_all(&text))?;
         self.lines.fetch_add(lines, Ordering::Relaxed);
         Ok(())

@@ -4,7 +4,7 @@
 //! librdkafka retries in the background until a request times out, and then reports only the timeout. The reason is in
 //! its log, which this module reads while a consumer without a group connects.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use millstream_auth::ScramServerError;
@@ -185,21 +185,16 @@ fn response_length(text: &str) -> Option<i32> {
 /// Keeps the first problem. Later ones are often only consequences, because librdkafka then tries older protocols.
 struct FirstProblem {
     protocol: SecurityProtocol,
-    problem: Mutex<Option<Problem>>,
-}
-
-impl FirstProblem {
-    fn get(&self) -> Option<Problem> {
-        self.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
+    problem: OnceLock<Problem>,
 }
 
 impl ClientContext for FirstProblem {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
         log_to_tracing(level, facility, line);
-        if matches!(facility, "FAIL" | "BROKER") {
-            let mut problem = self.problem.lock().unwrap_or_else(PoisonError::into_inner);
-            *problem = problem.take().or_else(|| Problem::of(line, self.protocol));
+        if matches!(facility, "FAIL" | "BROKER")
+            && let Some(problem) = Problem::of(line, self.protocol)
+        {
+            self.problem.get_or_init(|| problem);
         }
     }
 
@@ -214,7 +209,7 @@ pub(super) fn find_problem(settings: &ClientSettings) -> KafkaResult<Option<Prob
     let mut config = settings.config(&[]);
     // A consumer with a group would look for the group's coordinator, and wait for it when it closes.
     config.remove("group.id").set_log_level(RDKafkaLogLevel::Info);
-    let context = FirstProblem { protocol: settings.protocol, problem: Mutex::default() };
+    let context = FirstProblem { protocol: settings.protocol, problem: OnceLock::new() };
     let consumer: BaseConsumer<FirstProblem> = config.create_with_context(context)?;
     let watch = Stopwatch::start();
     let mut failed_at = None;
@@ -225,10 +220,10 @@ pub(super) fn find_problem(settings: &ClientSettings) -> KafkaResult<Option<Prob
         for _ in 0..LINES_PER_LOOK {
             consumer.poll(Duration::ZERO);
         }
-        if let Some(problem) = consumer.context().get() {
+        if let Some(problem) = consumer.context().problem.get() {
             let failed_at = *failed_at.get_or_insert_with(|| watch.seconds());
             if problem.is_final() || watch.seconds() - failed_at > OTHERS_SECONDS_MAX {
-                return Ok(Some(problem));
+                return Ok(Some(problem.clone()));
             }
         }
     }

@@ -87,7 +87,7 @@ impl<'a> Transactions<'a> {
 
     /// Returns the failure of `action`. If a record was not delivered, that is the reason.
     fn failure(&self, action: &str, error: &KafkaError) -> Failure {
-        let undelivered = || self.producer.context().0.counts().first_error.clone();
+        let undelivered = || self.producer.context().0.counts.lock().first_error.clone();
         match fatal_reason(self.producer).or_else(undelivered) {
             Some(reason) => Failure::Client { action: action.to_owned(), reason },
             None => Failure::kafka(action, error),
