@@ -81,7 +81,7 @@ impl Client {
         let mut session = Session::open(reference, &self.variables, &*self.agent)?;
         put_blob(&mut session, wasm)?;
         put_blob(&mut session, &config)?;
-        put_manifest(&mut session, reference, &manifest)
+        put_manifest(&mut session, &manifest)
     }
 
     /// Replaces the signature of a tagged plugin, and returns the new digest. `sign` gets the plugin's sha-256 in
@@ -98,7 +98,7 @@ impl Client {
         let (_, mut manifest) = download.tagged_manifest()?;
         let Target::Layer { digest, .. } = manifest.target()? else { return Err(RegistryError::SignsIndex) };
         manifest.set_signature(&sign(digest.digits()));
-        put_manifest(download.session()?, reference, &manifest)
+        put_manifest(download.session()?, &manifest)
     }
 }
 
@@ -130,7 +130,7 @@ impl<'a> Download<'a> {
         let expected = Some(("manifest", MANIFEST_BYTES_MAX));
         let request =
             Request { accept: ACCEPTED_TYPES, expected, ..Request::new(Method::GET, session.url(&path)?) };
-        let response = session.send(&request)?;
+        let response = session.send(request)?;
         let digest = Digest::of(&response.body);
         if let Some(declared) = response.header(DIGEST_HEADER).and_then(Digest::parse) {
             check("manifest", &declared, &digest)?;
@@ -162,7 +162,7 @@ impl<'a> Download<'a> {
         let session = self.session()?;
         let url = session.url(&format!("{folder}/{digest}"))?;
         let request = Request { accept, expected: Some((what, bytes_max)), ..Request::new(Method::GET, url) };
-        let bytes = session.send(&request)?.body;
+        let bytes = session.send(request)?.body;
         check(what, digest, &Digest::of(&bytes))?;
         self.cache.put(digest, &bytes);
         Ok(bytes)
@@ -178,21 +178,17 @@ fn check(what: &'static str, expected: &Digest, actual: &Digest) -> Result<(), R
 
 fn put_blob(session: &mut Session<'_>, bytes: &[u8]) -> Result<(), RegistryError> {
     let start = Request::new(Method::POST, session.url("blobs/uploads/")?);
-    let upload = session.send(&Request { body: Some((BLOB_TYPE, &[])), ..start })?.location()?;
+    let upload = session.send(Request { body: Some((BLOB_TYPE, &[])), ..start })?.location()?;
     let url = upload.with_query(&format!("digest={}", Digest::of(bytes)))?;
-    session.send(&Request { body: Some((BLOB_TYPE, bytes)), ..Request::new(Method::PUT, url) }).map(drop)
+    session.send(Request { body: Some((BLOB_TYPE, bytes)), ..Request::new(Method::PUT, url) }).map(drop)
 }
 
-fn put_manifest(
-    session: &mut Session<'_>,
-    reference: &Reference,
-    manifest: &Manifest,
-) -> Result<Digest, RegistryError> {
+fn put_manifest(session: &mut Session<'_>, manifest: &Manifest) -> Result<Digest, RegistryError> {
     let bytes = manifest.to_bytes();
     let digest = Digest::of(&bytes);
-    let url = session.url(&format!("manifests/{}", reference.tag()))?;
+    let url = session.url(&format!("manifests/{}", session.reference.tag()))?;
     let body = Some((manifest.media_type(), bytes.as_slice()));
-    let response = session.send(&Request { body, ..Request::new(Method::PUT, url) })?;
+    let response = session.send(Request { body, ..Request::new(Method::PUT, url) })?;
     if let Some(stored) = response.header(DIGEST_HEADER).and_then(Digest::parse) {
         check("stored manifest", &digest, &stored)?;
     }

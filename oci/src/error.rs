@@ -8,7 +8,7 @@ use crate::variables::{CA, PASSWORD, PLAIN_HTTP, REGISTRY, TIMEOUT, USERNAME};
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
     #[error("{variable} is not valid: {reason}")]
-    Variable { variable: &'static str, reason: String },
+    Variable { variable: &'static str, reason: &'static str },
 
     #[error("{host} can't be reached ({reason}): check the address, and that the registry runs")]
     Unreachable { host: String, reason: String },

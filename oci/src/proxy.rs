@@ -18,15 +18,10 @@ pub(crate) fn proxy_for(url: &Url, variables: &Variables) -> Result<Option<Proxy
     }
     let names = if url.has_tls() { ["HTTPS_PROXY", "https_proxy"] } else { ["HTTP_PROXY", "http_proxy"] };
     let Some((variable, value)) = first(names) else { return Ok(None) };
-    match Proxy::new(value.trim()) {
-        Ok(proxy) if matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) => {
-            Ok(Some(proxy))
-        }
-        _ => {
-            let reason = "write http://HOST:PORT; SOCKS is not supported".to_owned();
-            Err(RegistryError::Variable { variable, reason })
-        }
-    }
+    let is_http = |proxy: &Proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
+    let invalid =
+        RegistryError::Variable { variable, reason: "write http://HOST:PORT; SOCKS is not supported" };
+    Proxy::new(value.trim()).ok().filter(is_http).map(Some).ok_or(invalid)
 }
 
 fn matches(exception: &str, url: &Url) -> bool {

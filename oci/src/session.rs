@@ -20,8 +20,7 @@ const TOKEN_BYTES_MAX: u64 = 256 * 1024;
 const QUOTE_CHARS_MAX: usize = 200;
 
 pub(crate) struct Session<'a> {
-    reference: &'a Reference,
-    variables: &'a Variables,
+    pub(crate) reference: &'a Reference,
     transport: Transport<'a>,
     /// The URL of `/v2/`.
     api: Url,
@@ -39,15 +38,7 @@ impl<'a> Session<'a> {
         agent: &'a dyn Fn(Config) -> Agent,
     ) -> Result<Self, RegistryError> {
         let (transport, api) = Transport::connect(reference, variables, agent)?;
-        Ok(Self {
-            reference,
-            variables,
-            transport,
-            api,
-            login: None,
-            authorization: None,
-            secrets: Vec::new(),
-        })
+        Ok(Self { reference, transport, api, login: None, authorization: None, secrets: Vec::new() })
     }
 
     /// Returns the URL of a path in the repository.
@@ -56,18 +47,19 @@ impl<'a> Session<'a> {
     }
 
     /// Sends a request, and logs in if the registry asks for it. Fails unless the status is that of a success.
-    pub(crate) fn send(&mut self, request: &Request<'_>) -> Result<Response, RegistryError> {
+    pub(crate) fn send(&mut self, mut request: Request<'_>) -> Result<Response, RegistryError> {
         let is_for_registry = request.url.has_origin_of(&self.api);
-        let mut response =
-            self.transport.send(request, self.authorization.as_ref().filter(|_| is_for_registry))?;
+        request.authorization = self.authorization.clone().filter(|_| is_for_registry);
+        let mut response = self.transport.send(&request)?;
         // Another host could name itself as the token service.
         if response.status == StatusCode::UNAUTHORIZED
             && is_for_registry
             && response.url.has_origin_of(&self.api)
-            && let Some(authorization) = self.log_in(&response, request)?
+            && let Some(authorization) = self.log_in(&response, &request.method)?
         {
-            response = self.transport.send(request, Some(&authorization))?;
-            self.authorization = Some(authorization);
+            request.authorization = Some(authorization);
+            response = self.transport.send(&request)?;
+            self.authorization = request.authorization;
         }
         let is_from_registry = response.url.has_origin_of(&self.api);
         match (response.status.as_u16(), request.expected) {
@@ -79,11 +71,7 @@ impl<'a> Session<'a> {
     }
 
     /// Returns the header that answers a challenge; none if there is nothing to answer with.
-    fn log_in(
-        &mut self,
-        refusal: &Response,
-        request: &Request<'_>,
-    ) -> Result<Option<HeaderValue>, RegistryError> {
+    fn log_in(&mut self, refusal: &Response, method: &Method) -> Result<Option<HeaderValue>, RegistryError> {
         let secret = self.secret();
         self.secrets.extend(secret.iter().flat_map(Secret::texts));
         let headers = refusal.headers.get_all(WWW_AUTHENTICATE).into_iter();
@@ -94,7 +82,7 @@ impl<'a> Session<'a> {
                 Ok(secret.basic().and_then(|login| header("Basic", &login)))
             }
             (Some(Challenge::Bearer { realm, service, scope }), secret) => {
-                let actions = if request.method == Method::GET { "pull" } else { "pull,push" };
+                let actions = if method == Method::GET { "pull" } else { "pull,push" };
                 let scope =
                     scope.unwrap_or_else(|| format!("repository:{}:{actions}", self.reference.repository));
                 let token =
@@ -108,11 +96,10 @@ impl<'a> Session<'a> {
     }
 
     fn secret(&mut self) -> Option<Secret> {
-        let find = || match Login::of_variables(self.variables, self.reference.registry()) {
+        let variables = self.transport.variables;
+        let find = || match Login::of_variables(variables, self.reference.registry()) {
             Ok(Some(login)) => Ok(Some(login)),
-            none => {
-                docker_config::find(self.variables, self.reference)?.map_or(none, |login| Ok(Some(login)))
-            }
+            none => docker_config::find(variables, self.reference)?.map_or(none, |login| Ok(Some(login))),
         };
         let login = self.login.get_or_insert_with(find).as_ref().ok()?.as_ref()?;
         Some(login.secret.clone())
@@ -133,13 +120,12 @@ impl<'a> Session<'a> {
             fields.extend([("grant_type", "refresh_token"), ("refresh_token", token)]);
             let form = encode(&fields);
             let body = Some(("application/x-www-form-urlencoded", form.as_bytes()));
-            self.transport.send(&Request { body, expected, ..Request::new(Method::POST, realm) }, None)?
+            self.transport.send(&Request { body, expected, ..Request::new(Method::POST, realm) })?
         } else {
             fields.extend(scope.split(' ').map(|scope| ("scope", scope)));
-            let request =
-                Request { expected, ..Request::new(Method::GET, realm.with_query(&encode(&fields))?) };
+            let url = realm.with_query(&encode(&fields))?;
             let authorization = secret.and_then(Secret::basic).and_then(|login| header("Basic", &login));
-            self.transport.send(&request, authorization.as_ref())?
+            self.transport.send(&Request { expected, authorization, ..Request::new(Method::GET, url) })?
         };
         match response.status.as_u16() {
             200..=299 => {}

@@ -32,11 +32,13 @@ pub(crate) struct Request<'a> {
     pub(crate) body: Option<(&'a str, &'a [u8])>,
     /// The name and the largest size of the response's body; none if that is only a message.
     pub(crate) expected: Option<(&'static str, u64)>,
+    /// It goes only to the origin of `url`.
+    pub(crate) authorization: Option<HeaderValue>,
 }
 
 impl Request<'_> {
     pub(crate) fn new(method: Method, url: Url) -> Self {
-        Self { method, url, accept: "*/*", body: None, expected: None }
+        Self { method, url, accept: "*/*", body: None, expected: None, authorization: None }
     }
 }
 
@@ -69,7 +71,7 @@ enum PlainHosts {
 }
 
 pub(crate) struct Transport<'a> {
-    variables: &'a Variables,
+    pub(crate) variables: &'a Variables,
     agent: &'a dyn Fn(Config) -> Agent,
     timeout: Duration,
     plain_hosts: PlainHosts,
@@ -101,38 +103,28 @@ impl<'a> Transport<'a> {
 
     /// A server with TLS closes the connection, or answers with 400. Trying TLS first could make a plain one wait.
     fn speaks_plain_http(&self, url: &Url) -> Result<bool, RegistryError> {
-        match self.exchange(&Request::new(Method::GET, url.clone()), url, None) {
+        match self.exchange(&Request::new(Method::GET, url.clone()), url) {
             Ok(response) => Ok(response.status != StatusCode::BAD_REQUEST),
             Err(error @ RegistryError::Timeout { .. }) => Err(error),
             Err(_) => Ok(false),
         }
     }
 
-    /// Sends a request. `authorization` goes only to the origin of the request's URL.
-    pub(crate) fn send(
-        &self,
-        request: &Request<'_>,
-        authorization: Option<&HeaderValue>,
-    ) -> Result<Response, RegistryError> {
+    pub(crate) fn send(&self, request: &Request<'_>) -> Result<Response, RegistryError> {
         for wait in RETRY_WAITS {
-            let response = self.follow(request, authorization)?;
+            let response = self.follow(request)?;
             if request.method != Method::GET || !matches!(response.status.as_u16(), 429 | 502..=504) {
                 return Ok(response);
             }
             std::thread::sleep(wait);
         }
-        self.follow(request, authorization)
+        self.follow(request)
     }
 
-    fn follow(
-        &self,
-        request: &Request<'_>,
-        authorization: Option<&HeaderValue>,
-    ) -> Result<Response, RegistryError> {
+    fn follow(&self, request: &Request<'_>) -> Result<Response, RegistryError> {
         let mut url = request.url.clone();
         for _ in 0..=REDIRECTS_MAX {
-            let response =
-                self.exchange(request, &url, authorization.filter(|_| url.has_origin_of(&request.url)))?;
+            let response = self.exchange(request, &url)?;
             if !matches!(response.status.as_u16(), 301..=303 | 307 | 308) {
                 return Ok(response);
             }
@@ -145,12 +137,7 @@ impl<'a> Transport<'a> {
         Err(RegistryError::Redirects { host: request.url.address() })
     }
 
-    fn exchange(
-        &self,
-        request: &Request<'_>,
-        url: &Url,
-        authorization: Option<&HeaderValue>,
-    ) -> Result<Response, RegistryError> {
+    fn exchange(&self, request: &Request<'_>, url: &Url) -> Result<Response, RegistryError> {
         if !self.plain_hosts.allow(url) {
             return Err(RegistryError::PlainHttp { host: url.address() });
         }
@@ -159,6 +146,7 @@ impl<'a> Transport<'a> {
         let agent = (self.agent)(self.config(request, proxy.clone()));
         let mut head =
             http::Request::builder().method(&request.method).uri(url.uri()).header(ACCEPT, request.accept);
+        let authorization = request.authorization.as_ref().filter(|_| url.has_origin_of(&request.url));
         if let Some(authorization) = authorization {
             head = head.header(AUTHORIZATION, authorization);
         }
@@ -243,12 +231,9 @@ fn read_whole(body: Body, bytes_max: u64) -> Result<Option<Vec<u8>>, ureq::Error
 fn timeout(variables: &Variables) -> Result<Duration, RegistryError> {
     let Some(text) = variables.get(TIMEOUT) else { return Ok(DEFAULT_TIMEOUT) };
     let timeout = text.parse().map(Duration::from_secs).or_else(|_| millstream_units::duration(text));
-    timeout.ok().filter(|timeout| !timeout.is_zero() && *timeout <= TIMEOUT_MAX).ok_or_else(|| {
-        RegistryError::Variable {
-            variable: TIMEOUT,
-            reason: "write a time of at most 1h, like 30s".to_owned(),
-        }
-    })
+    let invalid =
+        RegistryError::Variable { variable: TIMEOUT, reason: "write a time of at most 1h, like 30s" };
+    timeout.ok().filter(|timeout| !timeout.is_zero() && *timeout <= TIMEOUT_MAX).ok_or(invalid)
 }
 
 #[cfg(test)]
