@@ -1,6 +1,7 @@
 //! Queries to a Kafka cluster: topics, the first and last offsets of partitions, groups and their committed offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use millstream_client::{GroupDescription, MemberDescription};
@@ -30,6 +31,11 @@ const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
 
 /// A partition, by its topic's name and its index. Sorts in the order in which people list partitions.
 pub(crate) type TopicPartition = (String, i32);
+
+pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Offsets in the partitions of one topic, by the index of the partition.
+pub(crate) type Ranges = BTreeMap<i32, Range<i64>>;
 
 /// A topic as the cluster's metadata shows it.
 #[derive(Debug)]
@@ -181,15 +187,21 @@ impl Cluster {
         &self,
         partitions: &[TopicPartition],
         position: Position,
-    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    ) -> Result<Offsets, Failure> {
         retrying(|| self.request_offsets(partitions, position))
     }
 
-    fn request_offsets(
+    /// Returns the offsets that each partition holds at present.
+    pub(crate) fn held(
         &self,
-        partitions: &[TopicPartition],
-        position: Position,
-    ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+        of: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Failure> {
+        let starts = self.offsets(of, Position::Beginning)?;
+        let ends = self.offsets(of, Position::End)?;
+        Ok(starts.into_iter().zip(ends.into_values()).map(|((key, start), end)| (key, start..end)).collect())
+    }
+
+    fn request_offsets(&self, partitions: &[TopicPartition], position: Position) -> Result<Offsets, Failure> {
         let offset = match position {
             Position::Offset(offset) => {
                 return Ok(partitions.iter().map(|partition| (partition.clone(), offset)).collect());
@@ -289,7 +301,7 @@ impl Cluster {
     }
 
     /// Commits offsets for the group of [`Cluster::connect_for_group`], which must have no members.
-    pub(crate) fn commit(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<(), Failure> {
+    pub(crate) fn commit(&self, offsets: &Offsets) -> Result<(), Failure> {
         let list = offset_list(offsets)?;
         retrying(|| {
             self.consumer
@@ -358,7 +370,7 @@ fn group_of(info: &GroupInfo) -> GroupDescription {
     group
 }
 
-pub(crate) fn offset_list(offsets: &BTreeMap<TopicPartition, i64>) -> Result<TopicPartitionList, Failure> {
+pub(crate) fn offset_list(offsets: &Offsets) -> Result<TopicPartitionList, Failure> {
     let mut list = TopicPartitionList::with_capacity(offsets.len());
     for ((topic, partition), offset) in offsets {
         list.add_partition_offset(topic, *partition, Offset::Offset(*offset))

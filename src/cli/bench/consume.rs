@@ -3,6 +3,7 @@
 //! Partitions are assigned by hand, so that the bench measures fetching without a rebalance.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -17,13 +18,12 @@ use super::report::{Report, millis, seconds_between};
 use super::topic::{BenchTopic, with_topic};
 use super::{LoadArgs, TopicArgs};
 use crate::kafka::connection::LogToTracing;
-use crate::kafka::queries::{TopicPartition, offset_list};
+use crate::kafka::queries::{Offsets, TopicPartition, offset_list};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::Output;
 use crate::terminal::progress::{self, RECORDS_PER_STEP};
-use millstream_api::position::Position;
 
 /// How long a consumer may receive no record before the bench gives up.
 const STALLED_SECONDS: f64 = 30.0;
@@ -50,12 +50,10 @@ pub(super) fn run(args: &ConsumeArgs, output: &mut Output) -> Result<(), Failure
         if topic.created {
             fill(args, topic, &interrupt)?;
         }
-        let starts = cluster.offsets(&topic.partitions, Position::Beginning)?;
-        let ends = cluster.offsets(&topic.partitions, Position::End)?;
-        let there: u64 =
-            starts.iter().map(|(key, start)| ends.get(key).map_or(0, |end| end.abs_diff(*start))).sum();
+        let held = cluster.held(&topic.partitions)?;
+        let there: u64 = held.values().map(|range| range.end.abs_diff(range.start)).sum();
         let wanted = there.min(args.load.records);
-        let read = read_all(args, &starts, &ends, wanted, &interrupt)?;
+        let read = read_all(args, &held, wanted, &interrupt)?;
         let mut report =
             Report::new("consume", &args.topic, topic, (read.records, read.bytes, read.seconds()));
         report.consumers = Some(usize::from(args.consumers));
@@ -105,16 +103,15 @@ impl Read {
 
 fn read_all(
     args: &ConsumeArgs,
-    starts: &BTreeMap<TopicPartition, i64>,
-    ends: &BTreeMap<TopicPartition, i64>,
+    held: &BTreeMap<TopicPartition, Range<i64>>,
     wanted: u64,
     interrupt: &Interrupt,
 ) -> Result<Read, Failure> {
-    let mut full = starts.clone();
-    full.retain(|key, start| ends.get(key).is_some_and(|end| *start < *end));
+    let full = held.iter().filter(|(_, range)| !range.is_empty());
+    let starts = full.map(|(key, range)| (key.clone(), range.start)).collect();
     let mut readers = Vec::new();
-    for share in split_evenly(&full, args.consumers) {
-        let unread = share.keys().map(|key| (key.1, ends[key])).collect();
+    for share in split_evenly(&starts, args.consumers) {
+        let unread = share.keys().map(|key| (key.1, held[key].end)).collect();
         readers.push(Reader { consumer: assigned_consumer(&args.topic, &share, "true")?, unread });
     }
     let bar = progress::bar("consuming", wanted);
@@ -199,7 +196,7 @@ impl Reader {
 /// Returns a consumer that reads the partitions of `share` from their offsets on.
 pub(super) fn assigned_consumer(
     topic: &TopicArgs,
-    share: &BTreeMap<TopicPartition, i64>,
+    share: &Offsets,
     partition_eof: &str,
 ) -> Result<BaseConsumer<LogToTracing>, Failure> {
     let settings = [
@@ -217,10 +214,7 @@ pub(super) fn assigned_consumer(
 }
 
 /// Distributes the partitions over at most `consumers` shares, none of them empty.
-pub(super) fn split_evenly(
-    offsets: &BTreeMap<TopicPartition, i64>,
-    consumers: u16,
-) -> Vec<BTreeMap<TopicPartition, i64>> {
+pub(super) fn split_evenly(offsets: &Offsets, consumers: u16) -> Vec<Offsets> {
     let mut shares = vec![BTreeMap::new(); usize::from(consumers).min(offsets.len())];
     for (index, (key, offset)) in offsets.iter().enumerate() {
         let share = index % shares.len();

@@ -1,7 +1,6 @@
 //! The source of records: partitions that are assigned by hand, or those that a group assigns.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use rdkafka::message::BorrowedMessage;
 
 use super::{ConsumeArgs, POLL, is_transient};
 use crate::kafka::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
-use crate::kafka::queries::{Cluster, Topic, TopicPartition, offset_list};
+use crate::kafka::queries::{Cluster, Offsets, Ranges, Topic, offset_list};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use millstream_api::position::Position;
@@ -111,11 +110,7 @@ impl Source {
     }
 
     /// Creates a source that reads a range of offsets of each partition.
-    pub(crate) fn of_ranges(
-        connection: &Connection,
-        topic: &str,
-        ranges: &BTreeMap<i32, Range<i64>>,
-    ) -> Result<Self, Failure> {
+    pub(crate) fn of_ranges(connection: &Connection, topic: &str, ranges: &Ranges) -> Result<Self, Failure> {
         let filled = || ranges.iter().filter(|(_, range)| !range.is_empty());
         let starts =
             filled().map(|(partition, range)| ((topic.to_owned(), *partition), range.start)).collect();
@@ -125,7 +120,7 @@ impl Source {
 
     pub(crate) fn of_partitions(
         connection: &Connection,
-        starts: &BTreeMap<TopicPartition, i64>,
+        starts: &Offsets,
         unread: Option<BTreeMap<i32, i64>>,
     ) -> Result<Self, Failure> {
         let settings = [

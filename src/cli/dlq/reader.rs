@@ -11,7 +11,7 @@ use crate::cli::consume::POLL;
 use crate::cli::consume::source::{Source, check_stall};
 use crate::kafka::connection::Connection;
 use crate::kafka::headers;
-use crate::kafka::queries::{Cluster, TopicPartition};
+use crate::kafka::queries::{Cluster, Ranges, TopicPartition};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -35,24 +35,19 @@ pub(super) fn offset_ranges(
     cluster: &Cluster,
     topic: &str,
     partition: Option<i32>,
-) -> Result<BTreeMap<i32, Range<i64>>, Failure> {
+) -> Result<Ranges, Failure> {
     let wanted = cluster.partitions(&[topic.to_owned()], partition.as_slice(), "read")?;
-    let starts = cluster.offsets(&wanted, Position::Beginning)?;
-    let ends = cluster.offsets(&wanted, Position::End)?;
-    let range = |key: &TopicPartition| {
-        let (start, end) = (starts.get(key).copied().unwrap_or(0), ends.get(key).copied().unwrap_or(0));
-        (key.1, start..end)
-    };
-    Ok(wanted.iter().map(range).collect())
+    let held = cluster.held(&wanted)?;
+    Ok(held.into_iter().map(|((_, partition), range)| (partition, range)).collect())
 }
 
 /// Cuts the ranges in `held` so that they begin at `position`.
 pub(super) fn ranges_from(
     cluster: &Cluster,
     topic: &str,
-    mut held: BTreeMap<i32, Range<i64>>,
+    mut held: Ranges,
     position: Position,
-) -> Result<BTreeMap<i32, Range<i64>>, Failure> {
+) -> Result<Ranges, Failure> {
     let partitions: Vec<TopicPartition> = held.keys().map(|index| (topic.to_owned(), *index)).collect();
     for ((_, partition), offset) in cluster.offsets(&partitions, position)? {
         if let Some(range) = held.get_mut(&partition) {
@@ -67,7 +62,7 @@ pub(super) fn ranges_from(
 pub(super) fn read(
     connection: &Connection,
     topic: &str,
-    ranges: &BTreeMap<i32, Range<i64>>,
+    ranges: &Ranges,
     interrupt: &Interrupt,
     mut visit: impl FnMut(Letter) -> Result<Next, Failure>,
 ) -> Result<bool, Failure> {
@@ -124,7 +119,7 @@ fn letter_of(message: &BorrowedMessage<'_>) -> Letter {
 pub(super) fn count_waiting(
     connection: &Connection,
     topic: &str,
-    ranges: &BTreeMap<i32, Range<i64>>,
+    ranges: &Ranges,
     replayed: &BTreeMap<i32, Replayed>,
     interrupt: &Interrupt,
 ) -> Result<u64, Failure> {
@@ -139,12 +134,12 @@ pub(super) fn count_waiting(
     Ok(offsets(ranges) - offsets(&newest) + letters)
 }
 
-fn offsets(ranges: &BTreeMap<i32, Range<i64>>) -> u64 {
+fn offsets(ranges: &Ranges) -> u64 {
     ranges.values().map(|range| (range.end - range.start).max(0).unsigned_abs()).sum()
 }
 
 /// Returns the ranges of the newest offsets: an equal share of `offsets` for each partition, and at least one.
-pub(super) fn newest_ranges(held: &BTreeMap<i32, Range<i64>>, offsets: u64) -> BTreeMap<i32, Range<i64>> {
+pub(super) fn newest_ranges(held: &Ranges, offsets: u64) -> Ranges {
     let share = i64::try_from(offsets / held.len().max(1) as u64).unwrap_or(i64::MAX).max(1);
     let last = |(partition, range): (&i32, &Range<i64>)| {
         (*partition, range.end.saturating_sub(share).max(range.start)..range.end)

@@ -7,7 +7,6 @@ mod filter;
 mod report;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use clap::Args;
@@ -20,7 +19,7 @@ use self::filter::Filter;
 use self::report::Report;
 use super::reader;
 use crate::kafka::connection::Connection;
-use crate::kafka::queries::{Cluster, TopicPartition};
+use crate::kafka::queries::{Cluster, Ranges};
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::{Output, joined, remark};
@@ -127,9 +126,9 @@ fn replay(args: &ReplayArgs, interrupt: &Interrupt, report: &mut Report) -> Resu
 fn replayed(
     args: &ReplayArgs,
     progress: &Cluster,
-    held: &BTreeMap<i32, Range<i64>>,
+    held: &Ranges,
 ) -> Result<BTreeMap<i32, Replayed>, Failure> {
-    let partitions: Vec<TopicPartition> = held.keys().map(|index| (args.topic.clone(), *index)).collect();
+    let partitions: Vec<_> = held.keys().map(|index| (args.topic.clone(), *index)).collect();
     let committed = progress.committed(&partitions)?.into_iter();
     Ok(committed.map(|((_, partition), of)| (partition, Replayed::new(of.offset, &of.metadata))).collect())
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::reader::{self, Next};
 use crate::cli::record_schemas::{Decoder, RecordJson, SchemaFields, SchemaOptions, readable};
 use crate::kafka::connection::Connection;
-use crate::kafka::queries::Cluster;
+use crate::kafka::queries::{Cluster, Ranges};
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::Output;
@@ -98,11 +98,7 @@ pub(super) fn run(args: &ShowArgs, output: &mut Output) -> Result<(), Failure> {
 }
 
 /// Returns the newest letters, the oldest of them first.
-fn newest(
-    args: &ShowArgs,
-    held: &BTreeMap<i32, Range<i64>>,
-    interrupt: &Interrupt,
-) -> Result<Vec<Letter>, Failure> {
+fn newest(args: &ShowArgs, held: &Ranges, interrupt: &Interrupt) -> Result<Vec<Letter>, Failure> {
     // The newest letters may all be in one partition, so this reads as many of each.
     let mut offsets = args.max.saturating_mul(held.len() as u64);
     loop {
@@ -130,7 +126,7 @@ fn newest(
 
 fn one(
     args: &ShowArgs,
-    held: &BTreeMap<i32, Range<i64>>,
+    held: &Ranges,
     partition: i32,
     offset: i64,
     interrupt: &Interrupt,

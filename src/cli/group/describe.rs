@@ -10,10 +10,9 @@ use serde::Serialize;
 
 use crate::kafka::connection::Connection;
 use crate::kafka::groups::find_group;
-use crate::kafka::queries::{Cluster, TopicPartition};
+use crate::kafka::queries::{Cluster, Topic, TopicPartition};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, joined, or_dash};
-use millstream_api::position::Position;
 
 #[derive(Debug, Args)]
 pub(crate) struct DescribeArgs {
@@ -56,7 +55,7 @@ struct PartitionRow {
     topic: String,
     partition: i32,
     committed_offset: Option<i64>,
-    log_end_offset: Option<i64>,
+    log_end_offset: i64,
     lag: Option<i64>,
     metadata: Option<String>,
     member_id: Option<String>,
@@ -79,8 +78,7 @@ pub(super) fn run(args: &DescribeArgs, output: &mut Output) -> Result<(), Failur
 }
 
 fn describe(cluster: &Cluster, of_group: &Cluster, group: GroupDescription) -> Result<Description, Failure> {
-    let known: Vec<TopicPartition> =
-        cluster.topics()?.iter().flat_map(|topic| topic.topic_partitions().collect::<Vec<_>>()).collect();
+    let known: Vec<TopicPartition> = cluster.topics()?.iter().flat_map(Topic::topic_partitions).collect();
     let mut committed = of_group.committed(&known)?;
     let mut owners: BTreeMap<TopicPartition, &MemberDescription> = BTreeMap::new();
     for member in &group.members {
@@ -90,36 +88,22 @@ fn describe(cluster: &Cluster, of_group: &Cluster, group: GroupDescription) -> R
     }
     // A partition that is assigned is shown even if no offset is committed for it yet. A partition of a deleted topic
     // is left out, because it has no end offset.
-    let mut shown: Vec<TopicPartition> =
+    let shown: Vec<TopicPartition> =
         known.into_iter().filter(|key| committed.contains_key(key) || owners.contains_key(key)).collect();
-    shown.sort();
-    let offsets = |position| match shown.is_empty() {
-        true => Ok(BTreeMap::new()),
-        // Records behind an open transaction count as lag, too.
-        false => of_group.offsets(&shown, position),
-    };
-    let (starts, ends) = (offsets(Position::Beginning)?, offsets(Position::End)?);
-    let partitions: Vec<PartitionRow> = shown
-        .into_iter()
-        .map(|key| {
-            let committed = committed.remove(&key);
-            let committed_offset = committed.as_ref().map(|committed| committed.offset);
-            let log_end_offset = ends.get(&key).copied();
-            let log_start_offset = starts.get(&key).copied().unwrap_or_default();
-            let lag = log_end_offset
-                .zip(committed_offset)
-                .map(|(end, committed)| consumer_lag(committed, log_start_offset, end));
-            PartitionRow {
-                committed_offset,
-                log_end_offset,
-                lag,
-                metadata: committed.map(|committed| committed.metadata).filter(|text| !text.is_empty()),
-                member_id: owners.get(&key).map(|member| member.member_id.clone()),
-                topic: key.0,
-                partition: key.1,
-            }
-        })
-        .collect();
+    let mut partitions = Vec::new();
+    // Records behind an open transaction count as lag, too.
+    for (key, held) in of_group.held(&shown)? {
+        let (committed_offset, metadata) = committed.remove(&key).map(|of| (of.offset, of.metadata)).unzip();
+        partitions.push(PartitionRow {
+            committed_offset,
+            log_end_offset: held.end,
+            lag: committed_offset.map(|offset| consumer_lag(offset, held.start, held.end)),
+            metadata: metadata.filter(|text| !text.is_empty()),
+            member_id: owners.get(&key).map(|member| member.member_id.clone()),
+            topic: key.0,
+            partition: key.1,
+        });
+    }
     let mut members: Vec<MemberRow> = group.members.into_iter().map(member_row).collect();
     members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     Ok(Description {
@@ -175,7 +159,7 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
             &row.topic,
             &row.partition,
             &or_dash(row.committed_offset),
-            &or_dash(row.log_end_offset),
+            &row.log_end_offset,
             &or_dash(row.lag),
             &or_dash(row.member_id.as_ref()),
         ]);

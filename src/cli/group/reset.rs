@@ -1,7 +1,5 @@
 //! `millstream group reset`.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use millstream_api::pipelines::ResetOffset;
 use serde::Serialize;
@@ -56,7 +54,14 @@ pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> 
     let partitions = cluster.partitions(&args.topics, &args.partitions, "reset the offsets of")?;
     let of_group = Cluster::connect_for_group(&args.connection, &args.group)?;
     let committed = of_group.committed(&partitions)?;
-    let targets = targets(&cluster, &partitions, args.to)?;
+    let targets = match args.to {
+        // An offset that a partition does not hold is replaced by the nearest one.
+        Position::Offset(offset) => {
+            let held = cluster.held(&partitions)?.into_iter();
+            held.map(|(key, range)| (key, Position::within(offset, range.start, range.end))).collect()
+        }
+        position => cluster.offsets(&partitions, position)?,
+    };
     if args.execute {
         of_group.commit(&targets)?;
     }
@@ -66,26 +71,6 @@ pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> 
     };
     let partitions = targets.into_iter().map(moved).collect();
     print(&Plan { group: args.group.clone(), executed: args.execute, partitions }, output)
-}
-
-/// Returns the new offsets. An offset that a partition does not hold is replaced by the nearest one.
-fn targets(
-    cluster: &Cluster,
-    partitions: &[TopicPartition],
-    to: Position,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let mut targets = cluster.offsets(partitions, to)?;
-    if matches!(to, Position::Offset(_)) {
-        let starts = cluster.offsets(partitions, Position::Beginning)?;
-        let ends = cluster.offsets(partitions, Position::End)?;
-        for (key, offset) in &mut targets {
-            let bounds = starts.get(key).zip(ends.get(key));
-            if let Some((&start, &end)) = bounds {
-                *offset = Position::within(*offset, start, end);
-            }
-        }
-    }
-    Ok(targets)
 }
 
 fn print(plan: &Plan, output: &mut Output) -> Result<(), Failure> {

@@ -1,7 +1,5 @@
 //! `millstream topic describe`.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use rdkafka::admin::{AdminClient, ConfigEntry, ConfigSource, ResourceSpecifier};
 use serde::Serialize;
@@ -9,7 +7,7 @@ use serde::Serialize;
 use super::count::{Uncounted, count};
 use super::{admin_options, wait};
 use crate::kafka::connection::{Connection, LogToTracing};
-use crate::kafka::queries::{Cluster, Partition, TopicPartition};
+use crate::kafka::queries::{Cluster, Offsets, Partition, TopicPartition};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, joined};
 use millstream_api::position::Position;
@@ -85,9 +83,7 @@ fn describe(
         starts => starts?,
     };
     let ends = cluster.offsets(&partitions, Position::End)?;
-    let offset = |offsets: &BTreeMap<TopicPartition, i64>, index| {
-        offsets.get(&(name.to_owned(), index)).copied().unwrap_or(-1)
-    };
+    let offset = |offsets: &Offsets, index| offsets.get(&(name.to_owned(), index)).copied().unwrap_or(-1);
     let partitions = topic
         .partitions
         .into_iter()
