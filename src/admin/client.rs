@@ -52,7 +52,7 @@ pub(crate) struct AdminConnection {
 }
 
 pub(crate) struct AdminClient {
-    agent: ureq::Agent,
+    pub(super) agent: ureq::Agent,
     /// Addresses of brokers of one cluster, those of TLS listeners with `https://`. Each broker answers for the whole
     /// cluster.
     addresses: Vec<String>,
@@ -152,23 +152,20 @@ impl AdminClient {
         request: &Request<Q, B, R>,
         body: &B,
     ) -> Result<R, Failure> {
-        let path = &request.path;
-        match request.method {
-            Method::Get => self.get(path),
-            Method::Post => self.post(path, body),
-            Method::Put => self.answer(self.agent.put(self.url(path)?).send_json(body)),
-            Method::Delete => self.answer(self.agent.delete(self.url(path)?).call()),
-        }
-    }
-
-    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        let url = self.url(path)?;
-        let sent = match self.agent.get(&url).call() {
-            // The node has closed a connection that was kept, for example while this process was suspended.
-            Err(ureq::Error::Io(error)) if CLOSED.contains(&error.kind()) => self.agent.get(&url).call(),
-            sent => sent,
-        };
-        self.answer(sent)
+        let url = self.url(&request.path)?;
+        self.answer(match request.method {
+            Method::Get => match self.agent.get(&url).call() {
+                // The node has closed a connection that was kept, for example while this process was suspended.
+                Err(ureq::Error::Io(error)) if CLOSED.contains(&error.kind()) => self.agent.get(url).call(),
+                sent => sent,
+            },
+            Method::Post => {
+                let request = self.agent.post(url).config().timeout_global(Some(COMPILING_TIMEOUT)).build();
+                progress::waiting(format!("waiting for {}", self.address()), || request.send_json(body))
+            }
+            Method::Put => self.agent.put(url).send_json(body),
+            Method::Delete => self.agent.delete(url).call(),
+        })
     }
 
     /// Returns the body of a response that does not end before the client stops reading.
@@ -179,15 +176,6 @@ impl AdminClient {
         let config = self.agent.get(self.url(&request.path)?).config();
         let sent = config.timeout_global(None).timeout_recv_response(Some(TIMEOUT)).build().call();
         Ok(self.accepted(sent)?.into_body().into_with_config().limit(u64::MAX).reader())
-    }
-
-    fn post<T: DeserializeOwned>(&self, path: &str, body: &impl serde::Serialize) -> Result<T, Failure> {
-        let request =
-            self.agent.post(self.url(path)?).config().timeout_global(Some(COMPILING_TIMEOUT)).build();
-        let waiting = progress::waiting(format!("waiting for {}", self.address()));
-        let sent = request.send_json(body);
-        waiting.finish_and_clear();
-        self.answer(sent)
     }
 
     /// Uploads a plugin under the hash of its bytes, with its signature.
@@ -211,10 +199,6 @@ impl AdminClient {
             StatusCode::NO_CONTENT => Ok(()),
             _ => Err(self.refused(&mut response)),
         }
-    }
-
-    pub(super) fn agent(&self) -> &ureq::Agent {
-        &self.agent
     }
 
     /// Returns the address that requests go to.
@@ -362,8 +346,6 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use serde_json::Value;
-
     use super::*;
 
     /// Symptom: `apply` printed `error: p.yaml: warning: …`.
@@ -411,7 +393,10 @@ mod tests {
     fn the_error_of_a_tls_client_says_what_to_do() {
         // A listener without TLS answers with text.
         let (here, _) = server(OK, OK);
-        let failure = client(&[&format!("https://{here}")]).get::<Value>("/").unwrap_err().to_string();
+        let failure = client(&[&format!("https://{here}")])
+            .call(&route::ListLimits::request())
+            .unwrap_err()
+            .to_string();
         assert!(failure.contains("without https://"), "{failure}");
         assert!(tls_remedy("invalid peer certificate: UnknownIssuer").contains("MILLSTREAM_ADMIN_CA"));
         assert!(tls_remedy("received fatal alert: CertificateRequired").contains("MILLSTREAM_ADMIN_CERT"));
@@ -453,11 +438,15 @@ mod tests {
         let (here, requests) = server(OK, OK);
         let client = client(&[&gone, &format!(" http://{here}/"), &gone]);
         for _ in 0..2 {
-            assert_eq!(client.get::<Value>("/").unwrap(), serde_json::json!({}));
+            assert_eq!(
+                serde_json::json!(client.call(&route::ListLimits::request()).unwrap()),
+                serde_json::json!({})
+            );
             assert_eq!(client.address(), here);
         }
         assert_eq!(requests.load(Ordering::SeqCst), 2);
-        let failure = self::client(&[&gone, &gone]).get::<Value>("/").unwrap_err().to_string();
+        let failure =
+            self::client(&[&gone, &gone]).call(&route::ListLimits::request()).unwrap_err().to_string();
         assert!(failure.contains(&format!("{gone},{gone}: connection refused")), "{failure}");
     }
 
@@ -465,8 +454,8 @@ mod tests {
     #[test]
     fn a_starting_broker_is_skipped_unless_all_are_starting() {
         let ((starting, to_starting), (serving, to_serving)) = (server(NOT_YET, NOT_YET), server(OK, OK));
-        client(&[&starting, &serving]).get::<Value>("/").unwrap();
-        let failure = client(&[&starting, &starting]).get::<Value>("/").unwrap_err();
+        client(&[&starting, &serving]).call(&route::ListLimits::request()).unwrap();
+        let failure = client(&[&starting, &starting]).call(&route::ListLimits::request()).unwrap_err();
         assert!(matches!(failure, Failure::Busy { .. }), "{failure}");
         assert_eq!((to_starting.load(Ordering::SeqCst), to_serving.load(Ordering::SeqCst)), (1, 1));
     }
@@ -474,7 +463,7 @@ mod tests {
     #[test]
     fn a_request_that_may_have_arrived_is_not_sent_to_another_broker() {
         let ((silent, to_silent), (other, to_other)) = (server(OK, ""), server(OK, OK));
-        let sent = client(&[&silent, &other]).post::<Value>("/", &serde_json::json!({}));
+        let sent = client(&[&silent, &other]).call(&route::Invite::request()).map(drop);
         assert!(matches!(sent, Err(Failure::Unreachable { .. })), "{sent:?}");
         assert_eq!((to_silent.load(Ordering::SeqCst), to_other.load(Ordering::SeqCst)), (1, 0));
     }

@@ -71,7 +71,7 @@ struct Refusal {
     error: String,
 }
 
-enum Server {
+pub(crate) enum RegistryClient {
     Node(AdminClient),
     /// The URL has no login in it, so messages may show it.
     Other {
@@ -82,18 +82,12 @@ enum Server {
     },
 }
 
-pub(crate) struct RegistryClient(Server);
-
 /// Returns the path of a subject below a route, such as `/config`.
 pub(crate) fn path_of(route: &str, subject: &str) -> String {
     format!("{route}/{}", path_segment(subject))
 }
 
 impl RegistryClient {
-    pub(crate) fn of_node(client: AdminClient) -> Self {
-        Self(Server::Node(client))
-    }
-
     /// Creates the client of the registry at a URL. It logs in with the first of: `login`, the login in the URL, that in
     /// the environment `variable`, and that of `millstream login` for this address. It never sends `MILLSTREAM_TOKEN`.
     pub(crate) fn at(
@@ -123,13 +117,13 @@ impl RegistryClient {
             .http_status_as_error(false)
             .build();
         let agent = https::agent(config, https::tls_config(trust, ExpectedName::Host, None));
-        Ok(Self(Server::Other { agent, url: origin + &path, login, variable }))
+        Ok(Self::Other { agent, url: origin + &path, login, variable })
     }
 
     pub(crate) fn address(&self) -> &str {
-        match &self.0 {
-            Server::Node(client) => client.address(),
-            Server::Other { url, .. } => url,
+        match self {
+            Self::Node(client) => client.address(),
+            Self::Other { url, .. } => url,
         }
     }
 
@@ -183,8 +177,8 @@ impl RegistryClient {
         }
         let Refusal { error_code, message, error } = serde_json::from_slice(&bytes).unwrap_or_default();
         let address = self.address().to_owned();
-        Err(match (&self.0, status.as_u16()) {
-            (Server::Other { variable, .. }, 401) => self.unusable(format_args!(
+        Err(match (self, status.as_u16()) {
+            (Self::Other { variable, .. }, 401) => self.unusable(format_args!(
                 "it needs a valid login: set {variable} to USER:PASSWORD, or to a token"
             )),
             (_, 300..=399) => self.unusable("it answers with a redirect: name the URL that it leads to"),
@@ -202,24 +196,23 @@ impl RegistryClient {
         body: Option<Vec<u8>>,
     ) -> Result<Response<ureq::Body>, Failure> {
         let mut request = Request::builder().method(method).header("accept", MEDIA_TYPE);
-        let (agent, url) = match &self.0 {
-            Server::Node(client) => (client.agent(), client.url(&format!("/registry{path}"))?),
-            Server::Other { agent, url, login, .. } => {
+        let (agent, url) = match self {
+            Self::Node(client) => (&client.agent, client.url(&format!("/registry{path}"))?),
+            Self::Other { agent, url, login, .. } => {
                 if let Some(login) = login {
                     request = request.header(AUTHORIZATION, login.clone());
                 }
                 (agent, format!("{url}{path}"))
             }
         };
+        let request = request.uri(url);
         let sent = match body {
-            Some(body) => {
-                request.uri(url).header(CONTENT_TYPE, MEDIA_TYPE).body(body).map(|of| agent.run(of))
-            }
-            None => request.uri(url).body(()).map(|of| agent.run(of)),
+            Some(body) => request.header(CONTENT_TYPE, MEDIA_TYPE).body(body).map(|of| agent.run(of)),
+            None => request.body(()).map(|of| agent.run(of)),
         };
-        sent.map_err(|error| self.unusable(error))?.map_err(|error| match &self.0 {
-            Server::Node(client) => client.unreachable(&error),
-            Server::Other { .. } => self.unusable(error),
+        sent.map_err(|error| self.unusable(error))?.map_err(|error| match self {
+            Self::Node(client) => client.unreachable(&error),
+            Self::Other { .. } => self.unusable(error),
         })
     }
 

@@ -26,7 +26,7 @@ use self::full_disk::Stall;
 pub(super) use self::records::records_of_file;
 use self::summary::{Deliveries, SentLine, Summary};
 use super::record_schemas::SchemaOptions;
-use crate::input::lines::{Format, Line, LineSource, has_csv_extension};
+use crate::input::lines::{Format, Line, LineSource, has_csv_extension, read_lines};
 use crate::input::units::{name_and_value, word_of};
 use crate::kafka::connection::{Connection, LogToTracing};
 use crate::kafka::delivery::{enqueue, fatal_reason};
@@ -141,7 +141,7 @@ fn input_format(args: &ProduceArgs) -> Format {
 
 pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let lines = LineSource::open(args.file.as_deref(), args.key_separator.as_deref(), input_format(args))?;
+    let lines = read_lines(args.file.as_deref(), args.key_separator.as_deref(), input_format(args))?;
     let producer = connect(args)?;
     let deliveries = &producer.context().0;
     check_partition(args)?;
@@ -225,7 +225,7 @@ pub(super) fn producer<C: ProducerContext>(
         // Chooses the same partition for a key as Java clients do.
         ("partitioner", "murmur2_random"),
     ];
-    connection.producer(&[settings, &common].concat(), context)
+    connection.client(&[settings, &common].concat(), context)
 }
 
 /// Returns an error if the given partition does not exist. Otherwise records for it would wait until they time out.
@@ -268,7 +268,7 @@ impl Sending<'_> {
             self.producer.poll(Duration::ZERO);
             self.explain_refusal();
             self.check_cluster()?;
-            match lines.next_chunk(POLL) {
+            match lines.recv_timeout(POLL) {
                 Ok(chunk) => {
                     for line in chunk?.lines() {
                         self.send(&line)?;

@@ -55,7 +55,7 @@ impl RegistryAddress {
     fn client(&self) -> Result<RegistryClient, Failure> {
         match &self.registry {
             Some(url) => RegistryClient::at(url, None, REGISTRY_LOGIN, TIMEOUT),
-            None => Ok(RegistryClient::of_node(AdminClient::with_timeout(&self.connection, TIMEOUT))),
+            None => Ok(RegistryClient::Node(AdminClient::with_timeout(&self.connection, TIMEOUT))),
         }
     }
 }

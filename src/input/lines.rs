@@ -6,9 +6,8 @@ mod splitter;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::Duration;
 
 use millstream_csv::{ELEMENT, Framing, HEADER, OneLineArray, TITLE};
 
@@ -112,55 +111,38 @@ impl Chunk {
     }
 }
 
-pub(crate) struct LineSource {
-    chunks: Receiver<Result<Chunk, Failure>>,
-}
+/// The chunks of an input. It is disconnected after the last one.
+pub(crate) type LineSource = Receiver<Result<Chunk, Failure>>;
 
-impl LineSource {
-    pub(crate) fn open(
-        file: Option<&Path>,
-        key_separator: Option<&str>,
-        format: Format,
-    ) -> Result<Self, Failure> {
-        if key_separator == Some("") {
-            return Err(Failure::Usage("--key-separator must not be empty".to_owned()));
-        }
-        let separator = key_separator.map(|text| unescape(text).into_bytes());
-        let (name, source): (PathBuf, Box<dyn Read + Send>) = match file {
-            None => ("stdin".into(), Box::new(io::stdin())),
-            Some(path) => match File::open(path) {
-                Ok(file) => (path.into(), Box::new(file)),
-                Err(source) => return Err(Failure::Input { path: path.into(), source }),
-            },
-        };
-        Ok(Self::read_from(Box::new(Utf8Reader::new(source)), name, separator, format))
+pub(crate) fn read_lines(
+    file: Option<&Path>,
+    key_separator: Option<&str>,
+    format: Format,
+) -> Result<LineSource, Failure> {
+    if key_separator == Some("") {
+        return Err(Failure::Usage("--key-separator must not be empty".to_owned()));
     }
-
-    fn read_from(
-        mut source: Box<dyn Read + Send>,
-        path: PathBuf,
-        key_separator: Option<Vec<u8>>,
-        format: Format,
-    ) -> Self {
-        let (sender, chunks) = mpsc::sync_channel(CHUNKS_WAITING_MAX);
-        // The thread is not joined, because a read from a terminal ends only with the process.
-        thread::spawn(move || {
-            let outcome = read_chunks(&mut *source, format, |chunk| {
-                let chunk = Chunk { key_separator: key_separator.clone(), ..chunk };
-                sender.send(Ok(chunk)).is_ok()
-            });
-            if let Err(source) = outcome {
-                // If this fails, the receiver is gone and needs no error.
-                let _ = sender.send(Err(Failure::Input { path, source }));
-            }
+    let key_separator = key_separator.map(|text| unescape(text).into_bytes());
+    let (path, source): (PathBuf, Box<dyn Read + Send>) = match file {
+        None => ("stdin".into(), Box::new(io::stdin())),
+        Some(path) => match File::open(path) {
+            Ok(file) => (path.into(), Box::new(file)),
+            Err(source) => return Err(Failure::Input { path: path.into(), source }),
+        },
+    };
+    let (sender, chunks) = mpsc::sync_channel(CHUNKS_WAITING_MAX);
+    // The thread is not joined, because a read from a terminal ends only with the process.
+    thread::spawn(move || {
+        let outcome = read_chunks(&mut Utf8Reader::new(source), format, |chunk| {
+            let chunk = Chunk { key_separator: key_separator.clone(), ..chunk };
+            sender.send(Ok(chunk)).is_ok()
         });
-        Self { chunks }
-    }
-
-    /// Waits for the next chunk.
-    pub(crate) fn next_chunk(&self, timeout: Duration) -> Result<Result<Chunk, Failure>, RecvTimeoutError> {
-        self.chunks.recv_timeout(timeout)
-    }
+        if let Err(source) = outcome {
+            // If this fails, the receiver is gone and needs no error.
+            let _ = sender.send(Err(Failure::Input { path, source }));
+        }
+    });
+    Ok(chunks)
 }
 
 /// Calls `deliver` with whole lines until the source ends or `deliver` returns false.
@@ -207,7 +189,7 @@ mod tests {
     use std::io::{self, Read};
     use std::time::Duration;
 
-    use super::{Chunk, Format, Line, LineSource, OneLineArray, read_chunks};
+    use super::{Chunk, Format, Line, OneLineArray, read_chunks, read_lines};
 
     const DETECTED: Format = Format::Detected(OneLineArray::SplitIfObjects);
 
@@ -327,9 +309,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text: Vec<u8> = "\u{feff}a\t1\r\nb\t2\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(file.path(), text).unwrap();
-        let source = LineSource::open(Some(file.path()), Some("\\t"), DETECTED).unwrap();
+        let source = read_lines(Some(file.path()), Some("\\t"), DETECTED).unwrap();
         let mut lines = Vec::new();
-        while let Ok(chunk) = source.next_chunk(Duration::from_secs(10)) {
+        while let Ok(chunk) = source.recv_timeout(Duration::from_secs(10)) {
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
             lines.extend(chunk.unwrap().lines().map(|line| (line.key.map(text), text(line.value))));
         }

@@ -58,9 +58,7 @@ impl RegistryArgs {
         request: impl FnOnce(&Client) -> Result<T, RegistryError>,
     ) -> Result<T, Failure> {
         let client = self.client(reference.registry())?;
-        let waiting = progress::waiting(format!("waiting for {}", reference.registry()));
-        let result = request(&client);
-        waiting.finish_and_clear();
+        let result = progress::waiting(format!("waiting for {}", reference.registry()), || request(&client));
         result.map_err(|error| Failure::Client {
             action: format!("{verb} {reference}"),
             reason: error.to_string(),

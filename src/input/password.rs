@@ -28,7 +28,9 @@ impl PasswordArgs {
     /// Returns the present password of a user.
     pub(crate) fn read(&self, user: &str) -> Result<Zeroizing<String>, Failure> {
         match &self.password_file {
-            Some(_) => self.read_file(),
+            Some(path) if path.as_os_str() == "-" => first_line(io::stdin().lock())
+                .map_err(|source| Failure::Input { path: "standard input".into(), source }),
+            Some(path) => read_password_file(path),
             None => ask(&format!("password of {user}: ")),
         }
     }
@@ -36,22 +38,13 @@ impl PasswordArgs {
     /// Returns a new password of a user. On the terminal it is typed twice.
     pub(crate) fn read_new(&self, user: &str) -> Result<Zeroizing<String>, Failure> {
         if self.password_file.is_some() {
-            return self.read_file();
+            return self.read(user);
         }
         let password = ask(&format!("new password of {user}: "))?;
         match ask("the same again: ")? == password {
             true => Ok(password),
             false => Err(Failure::Usage("the two passwords differ: nothing was changed".to_owned())),
         }
-    }
-
-    fn read_file(&self) -> Result<Zeroizing<String>, Failure> {
-        let path = self.password_file.clone().unwrap_or_default();
-        if path.as_os_str() != "-" {
-            return read_password_file(&path);
-        }
-        first_line(io::stdin().lock())
-            .map_err(|source| Failure::Input { path: "standard input".into(), source })
     }
 }
 

@@ -25,13 +25,11 @@ use std::time::Duration;
 
 use clap::{Args, ValueHint};
 use millstream_client::{DEFAULT_PORT, without_protocol};
-use rdkafka::ClientConfig;
 use rdkafka::ClientContext;
 use rdkafka::admin::AdminClient;
-use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::consumer::{BaseConsumer, ConsumerContext};
+use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
+use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::producer::{BaseProducer, ProducerContext};
 
 pub(crate) use self::requests::Requests;
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
@@ -154,13 +152,23 @@ impl Connection {
         Requests::new(self.settings()?, address)
     }
 
-    /// Returns the configuration of a client that needs the settings `of_command`. The user's -X takes precedence.
+    /// Returns a client that needs the settings `of_command`. The user's -X takes precedence.
     /// Before the first client, this checks that the cluster accepts the user's settings.
-    fn client_config(&self, of_command: &[(&str, &str)]) -> Result<ClientConfig, Failure> {
+    pub(crate) fn client<T: FromClientConfigAndContext<C>, C: ClientContext>(
+        &self,
+        of_command: &[(&str, &str)],
+        context: C,
+    ) -> Result<T, Failure> {
         self.reach()?;
         let settings = self.settings()?;
+        let action = format!("start a client for {}", settings.bootstrap);
+        let refused = |error| match error {
+            // Such as a certificate that can't be read. The reason names the setting.
+            KafkaError::ClientCreation(reason) => Failure::Client { action: action.clone(), reason },
+            other => Failure::kafka(&action, &other),
+        };
         if self.tried.get().is_none() {
-            let problem = first_contact::find_problem(settings).map_err(|error| self.refused(&error))?;
+            let problem = first_contact::find_problem(settings).map_err(refused)?;
             if let Some(problem) = problem {
                 let action = format!("connect to {}", settings.bootstrap);
                 return Err(Failure::Client { action, reason: problem.to_string() });
@@ -170,36 +178,11 @@ impl Connection {
         let mut config = settings.config(of_command);
         let verbose = tracing::enabled!(target: "librdkafka", tracing::Level::DEBUG);
         config.set_log_level(if verbose { RDKafkaLogLevel::Debug } else { RDKafkaLogLevel::Warning });
-        Ok(config)
+        config.create_with_context(context).map_err(refused)
     }
 
     pub(crate) fn admin(&self) -> Result<AdminClient<LogToTracing>, Failure> {
-        self.client_config(&[])?.create_with_context(LogToTracing(())).map_err(|error| self.refused(&error))
-    }
-
-    pub(crate) fn consumer<C: ConsumerContext>(
-        &self,
-        settings: &[(&str, &str)],
-        context: C,
-    ) -> Result<BaseConsumer<C>, Failure> {
-        self.client_config(settings)?.create_with_context(context).map_err(|error| self.refused(&error))
-    }
-
-    pub(crate) fn producer<C: ProducerContext>(
-        &self,
-        settings: &[(&str, &str)],
-        context: C,
-    ) -> Result<BaseProducer<C>, Failure> {
-        self.client_config(settings)?.create_with_context(context).map_err(|error| self.refused(&error))
-    }
-
-    fn refused(&self, error: &KafkaError) -> Failure {
-        let action = format!("start a client for {}", self.bootstrap());
-        match error {
-            // Such as a certificate that can't be read. The reason names the setting.
-            KafkaError::ClientCreation(reason) => Failure::Client { action, reason: reason.clone() },
-            other => Failure::kafka(action, other),
-        }
+        self.client(&[], LogToTracing(()))
     }
 }
 
@@ -258,7 +241,7 @@ pub(crate) fn first_reachable<'a>(
 ) -> Result<usize, String> {
     let mut reason = "no address given".to_owned();
     for (index, address) in addresses.enumerate() {
-        match connect(address, default_port, CONNECT_TIMEOUT) {
+        match connect(address, default_port) {
             Ok(_) => return Ok(index),
             Err(error) => reason = error,
         }
@@ -266,12 +249,12 @@ pub(crate) fn first_reachable<'a>(
     Err(reason)
 }
 
-fn connect(address: &str, default_port: u16, timeout: Duration) -> Result<TcpStream, String> {
+fn connect(address: &str, default_port: u16) -> Result<TcpStream, String> {
     let address = without_protocol(address);
     let resolved = address.to_socket_addrs().or_else(|_| (address, default_port).to_socket_addrs());
     let mut reason = "the host name can't be resolved".to_owned();
     for address in resolved.into_iter().flatten() {
-        match TcpStream::connect_timeout(&address, timeout) {
+        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
             Ok(stream) => return Ok(stream),
             Err(error) => {
                 reason = match error.kind() {

@@ -90,7 +90,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn connect(connection: &Connection) -> Result<Self, Failure> {
-        Ok(Self { consumer: connection.consumer(&[], LogToTracing(()))?, group: String::new() })
+        Ok(Self { consumer: connection.client(&[], LogToTracing(()))?, group: String::new() })
     }
 
     /// Connects a client that can read and commit the offsets of `group` without joining it. It does not wait for open
@@ -98,7 +98,7 @@ impl Cluster {
     pub(crate) fn connect_for_group(connection: &Connection, group: &str) -> Result<Self, Failure> {
         let settings =
             [("group.id", group), ("enable.auto.commit", "false"), ("isolation.level", "read_uncommitted")];
-        Ok(Self { consumer: connection.consumer(&settings, LogToTracing(()))?, group: group.to_owned() })
+        Ok(Self { consumer: connection.client(&settings, LogToTracing(()))?, group: group.to_owned() })
     }
 
     fn metadata(&self, topic: Option<&str>, action: &str) -> Result<Metadata, Failure> {

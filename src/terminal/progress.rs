@@ -22,12 +22,12 @@ pub(crate) fn bytes(what: String, bytes: u64) -> ProgressBar {
     ProgressBar::new(bytes).with_style(style.expect("the template is valid")).with_message(what)
 }
 
-/// Creates a spinner that shows `what` the command waits for, and the elapsed time.
-pub(crate) fn waiting(what: String) -> ProgressBar {
-    let spinner = ProgressBar::new_spinner();
-    let style = ProgressStyle::with_template("{spinner} {msg} {elapsed}");
-    spinner.set_style(style.expect("the template is valid"));
-    spinner.set_message(what);
+/// Runs `work` behind a spinner that shows `what` the command waits for, and the elapsed time.
+pub(crate) fn waiting<T>(what: String, work: impl FnOnce() -> T) -> T {
+    let style = ProgressStyle::with_template("{spinner} {msg} {elapsed}").expect("the template is valid");
+    let spinner = ProgressBar::new_spinner().with_style(style).with_message(what);
     spinner.enable_steady_tick(TICK);
-    spinner
+    let result = work();
+    spinner.finish_and_clear();
+    result
 }

@@ -207,7 +207,7 @@ pub(super) fn assigned_consumer(
         ("auto.offset.reset", "error"),
         ("queued.max.messages.kbytes", "262144"),
     ];
-    let consumer = topic.connection.consumer(&settings, LogToTracing(()))?;
+    let consumer: BaseConsumer<_> = topic.connection.client(&settings, LogToTracing(()))?;
     let list = offset_list(share)?;
     consumer.assign(&list).map_err(|error| Failure::kafka("assign the bench's partitions", &error))?;
     Ok(consumer)

@@ -109,7 +109,7 @@ fn producer(
     ];
     let of_transactions = transactional_id.as_deref().map(|id| ("transactional.id", id));
     let settings: Vec<_> = settings.into_iter().chain(of_transactions).collect();
-    topic.connection.producer(&settings, LogToTracing(deliveries))
+    topic.connection.client(&settings, LogToTracing(deliveries))
 }
 
 /// A load that is about to be sent.

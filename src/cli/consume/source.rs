@@ -85,7 +85,8 @@ impl Source {
             ("enable.partition.eof", "true"),
             ("fetch.wait.max.ms", "200"),
         ];
-        let consumer = args.connection.consumer(&settings, LogToTracing(Membership::default()))?;
+        let consumer: BaseConsumer<_> =
+            args.connection.client(&settings, LogToTracing(Membership::default()))?;
         let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
         consumer
             .subscribe(&topics)
@@ -131,7 +132,7 @@ impl Source {
             // An offset that is out of range is an error. Otherwise the consumer would jump to another one.
             ("auto.offset.reset", "error"),
         ];
-        let consumer = connection.consumer(&settings, LogToTracing(Membership::default()))?;
+        let consumer: BaseConsumer<_> = connection.client(&settings, LogToTracing(Membership::default()))?;
         let action = || {
             let topics: BTreeSet<&str> = starts.keys().map(|(topic, _)| topic.as_str()).collect();
             format!("consume {}", topics.into_iter().collect::<Vec<_>>().join(", "))

@@ -2,12 +2,11 @@
 
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 use millstream_csv::OneLineArray;
 use millstream_runtime::trial::TrialRecord;
 
-use crate::input::lines::{Format, Line, LineSource, has_csv_extension};
+use crate::input::lines::{Format, Line, has_csv_extension, read_lines};
 use crate::terminal::failure::Failure;
 
 /// The most bytes and lines of a file. All of its records, and their results, are kept in memory.
@@ -18,9 +17,8 @@ const LINES_MAX: usize = 1_000_000;
 pub(in crate::cli) fn records_of_file(path: &Path) -> Result<Vec<TrialRecord>, Failure> {
     let format =
         Format::new(has_csv_extension(path), None, false, OneLineArray::of_name(&path.to_string_lossy()));
-    let source = LineSource::open(Some(path), None, format)?;
     let (mut records, mut bytes) = (Vec::new(), 0);
-    while let Ok(chunk) = source.next_chunk(Duration::MAX) {
+    for chunk in read_lines(Some(path), None, format)? {
         for line @ Line { value, header, .. } in chunk?.lines().filter(|line| !line.is_skipped) {
             bytes += value.len() + header.map_or(0, <[u8]>::len);
             if bytes > BYTES_MAX || records.len() == LINES_MAX {

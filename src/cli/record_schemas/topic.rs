@@ -107,7 +107,7 @@ impl TopicLookup {
     fn offsets(&mut self) -> Result<(i64, i64), Unreadable> {
         let queries = match &self.queries {
             Some(queries) => queries,
-            None => self.queries.insert(self.connection.consumer(&[], LogToTracing(()))?),
+            None => self.queries.insert(self.connection.client(&[], LogToTracing(()))?),
         };
         let metadata = queries.fetch_metadata(Some(TOPIC), TIMEOUT)?;
         match metadata.topics().first().and_then(|topic| topic.error()).map(RDKafkaErrorCode::from) {
@@ -126,7 +126,7 @@ impl TopicLookup {
             ("auto.offset.reset", "earliest"),
             ("fetch.wait.max.ms", "10"),
         ];
-        self.connection.consumer(&settings, LogToTracing(()))
+        self.connection.client(&settings, LogToTracing(()))
     }
 
     fn read_to(&mut self, end: i64) -> Result<(), Unreadable> {

@@ -17,7 +17,7 @@ use millstream_runtime::stage::{Commit, OutputBatch, StagePort as _, TopicInfo};
 use tokio::runtime::Handle;
 
 use super::offsets::{CLIENT_ID, Kafka};
-use crate::input::lines::{Format, Line, LineSource};
+use crate::input::lines::{Format, Line, LineSource, read_lines};
 use crate::terminal::failure::Failure;
 
 /// The size of a batch, unless a single line is longer.
@@ -59,7 +59,7 @@ impl Stdin {
         let key_separator = part.config.key_separator.as_deref();
         let format =
             Format::new(part.config.csv == Some(true), part.config.json, key_separator.is_some(), one_line);
-        let lines = LineSource::open(None, key_separator, format)?;
+        let lines = read_lines(None, key_separator, format)?;
         let shared = Arc::new(Shared { bytes_allowed: CREDIT_BYTES.into(), ..Shared::default() });
         let mut writer = Writer {
             port,
@@ -135,7 +135,7 @@ impl Writer {
         while self.may_continue() {
             // Lines that have arrived are written at once if no more are there.
             let is_empty = self.open.is_none() && self.closed.is_empty();
-            match source.next_chunk(if is_empty { WAIT } else { Duration::ZERO }) {
+            match source.recv_timeout(if is_empty { WAIT } else { Duration::ZERO }) {
                 Ok(chunk) => {
                     let now_ms = clock.wall_ms();
                     chunk?.lines().try_for_each(|line| self.append(&line, now_ms))?;

@@ -56,10 +56,8 @@ pub(super) fn run(args: &ImportArgs, output: &mut Output) -> Result<(), Failure>
     let login = args.from_user.as_ref().map(login).transpose()?;
     let source = RegistryClient::at(&args.from, login, FROM_LOGIN, TIMEOUT)?;
     let target = args.address.client()?;
-    let waiting = progress::waiting(format!("reading {}", source.address()));
-    let read = Contents::read(&target).and_then(|ours| Ok((Contents::read(&source)?, ours)));
-    waiting.finish_and_clear();
-    let (theirs, ours) = read?;
+    let read = || Contents::read(&target).and_then(|ours| Ok((Contents::read(&source)?, ours)));
+    let (theirs, ours) = progress::waiting(format!("reading {}", source.address()), read)?;
     // The registry knows best if two texts are the same schema.
     let plan = Plan::new(&theirs, &ours, |version, existing| {
         let found = target.look_up(&existing.subject, &version.definition, "deleted=true");

@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args};
 use millstream_broker::config::{
     ConfigDef, Effect, TOPIC_CONFIGS, coarser_keys, default_configs, topic_config,
 };
+use millstream_client::Target;
 use millstream_wire::ErrorCode;
 use millstream_wire::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -15,7 +16,7 @@ use serde::Serialize;
 
 use super::describe::{configs, source_name};
 use crate::input::units;
-use crate::kafka::connection::Connection;
+use crate::kafka::connection::{Connection, REQUEST_TIMEOUT};
 use crate::kafka::queries::Cluster;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table, or_dash};
@@ -134,12 +135,14 @@ fn change(args: &DefaultsArgs, output: &mut Output) -> Result<(), Failure> {
         configs: configs.collect(),
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: args.dry_run };
-    let answer = args.connection.requests()?.call_change(&request, ALTER_VERSION, |response| {
+    let requests = args.connection.requests()?;
+    let call = requests.cluster.call_in_version(Target::Any, ALTER_VERSION, &request, |response, _| {
         let result = response.responses.into_iter().next()?;
         Some((result.error_code, result.error_message.map(|message| message.into_owned())))
-    })?;
+    });
     let failed = |reason| Err(Failure::Client { action: "change the defaults of topics".to_owned(), reason });
-    match answer {
+    // The answer may have to wait for an election.
+    match requests.wait_at_most(REQUEST_TIMEOUT, call)?.flatten() {
         Some((ErrorCode::NONE, _)) => {}
         Some((code, message)) => return failed(message.unwrap_or_else(|| code.to_string())),
         None => {

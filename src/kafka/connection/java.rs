@@ -5,7 +5,6 @@ use std::path::Path;
 use millstream_auth::authority::pem;
 use millstream_auth::{JaasConfig, Property, parse_jaas};
 use millstream_auth::{Passwords, StoreFormat, in_lines, read_keystore, read_truststore};
-use millstream_pipelines::regular_file;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -48,9 +47,6 @@ const SHARED: [&str; 16] = [
     "ssl.key.pem",
     "ssl.keystore.password",
 ];
-
-/// Larger files are no keystores.
-const FILE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Returns true if only files for Java programs have this setting.
 pub(super) fn is_java_only(name: &str) -> bool {
@@ -147,8 +143,7 @@ fn identity(path: &str, passwords: Passwords<'_>) -> Result<Translation, String>
 }
 
 fn read(path: &str) -> Result<Zeroizing<Vec<u8>>, String> {
-    let file = regular_file::read(Path::new(path), FILE_BYTES_MAX);
-    file.map(Zeroizing::new).map_err(|error| format!("can't read {path}: {error}"))
+    super::tls::read(Path::new(path)).map(|(file, _)| file).map_err(|failure| failure.to_string())
 }
 
 fn in_pem(certificates: &[CertificateDer<'_>]) -> String {

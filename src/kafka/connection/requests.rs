@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 
 use super::first_contact::Problem;
 use super::settings::{CLIENT_ID, ClientSettings, MECHANISM, OAUTHBEARER};
-use super::{REQUEST_TIMEOUT, addresses, tls};
+use super::{addresses, tls};
 use crate::terminal::failure::Failure;
 
 /// How long a broker may take to answer, in addition to the time for opening the connection.
@@ -79,17 +79,6 @@ impl<'a> Requests<'a> {
         Ok(self.wait(to, call)?.flatten())
     }
 
-    /// Does the same for a request that changes the cluster, whose answer may have to wait for an election.
-    pub(crate) fn call_change<'r, R: Request<'r>, O>(
-        &self,
-        request: &R,
-        version: i16,
-        read: impl FnOnce(<R::Api as Api>::Response<'_>) -> Option<O>,
-    ) -> Result<Option<O>, Failure> {
-        let call = self.cluster.call_in_version(Target::Any, version, request, |response, _| read(response));
-        Ok(self.wait_at_most(REQUEST_TIMEOUT, call)?.flatten())
-    }
-
     /// Waits for a call of `cluster`. Returns none if there is no valid answer in time, and a failure if TLS or the login
     /// fails.
     pub(crate) fn wait<T>(
@@ -100,7 +89,8 @@ impl<'a> Requests<'a> {
         self.wait_at_most(self.connector.open_timeout(to) + ANSWER_TIMEOUT, call)
     }
 
-    fn wait_at_most<T>(
+    /// Does the same with another time limit.
+    pub(crate) fn wait_at_most<T>(
         &self,
         timeout: Duration,
         call: impl Future<Output = Result<T, CallError>>,

@@ -110,8 +110,16 @@ impl ClientSettings {
                 .and_then(|(name, _)| SecurityProtocol::from_name(name.trim()))
                 .unwrap_or(SecurityProtocol::Plaintext),
         };
-        if protocol.has_sasl() {
-            check_mechanism(protocol, find(MECHANISM), mechanisms)?;
+        if protocol.has_sasl() && !find(MECHANISM).is_some_and(|name| mechanisms.contains(&name)) {
+            let valid = mechanisms.join(", ");
+            return Err(Failure::Usage(match find(MECHANISM) {
+                Some(other) => {
+                    format!("sasl.mechanism is {other:?}, which this client lacks: it has {valid}")
+                }
+                None => format!(
+                    "security.protocol is {protocol}, which needs a login: set sasl.mechanism to one of {valid}"
+                ),
+            }));
         }
         Ok(Self { bootstrap, protocol, of_file, chosen })
     }
@@ -126,13 +134,9 @@ impl ClientSettings {
     pub(super) fn config(&self, of_command: &[(&str, &str)]) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("client.id", CLIENT_ID);
-        for Setting { name, value } in &self.of_file {
-            config.set(name, value);
-        }
-        for (name, value) in of_command {
-            config.set(*name, *value);
-        }
-        for Setting { name, value } in &self.chosen {
+        let of_file = self.of_file.iter().map(|setting| (&*setting.name, &*setting.value));
+        let chosen = self.chosen.iter().map(|setting| (&*setting.name, &*setting.value));
+        for (name, value) in of_file.chain(of_command.iter().copied()).chain(chosen) {
             config.set(name, value);
         }
         config.set(BOOTSTRAP, &self.bootstrap).set("security.protocol", self.protocol.as_str());
@@ -155,23 +159,6 @@ impl ClientSettings {
 /// Returns the value of a setting. If the setting is repeated, the last value counts.
 fn last<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
     settings.iter().rev().find(|setting| setting.name == name).map(|setting| setting.value.as_str())
-}
-
-fn check_mechanism(
-    protocol: SecurityProtocol,
-    mechanism: Option<&str>,
-    known: &[&str],
-) -> Result<(), Failure> {
-    let valid = known.join(", ");
-    match mechanism {
-        Some(mechanism) if known.contains(&mechanism) => Ok(()),
-        Some(other) => Err(Failure::Usage(format!(
-            "sasl.mechanism is {other:?}, which this client lacks: it has {valid}"
-        ))),
-        None => Err(Failure::Usage(format!(
-            "security.protocol is {protocol}, which needs a login: set sasl.mechanism to one of {valid}"
-        ))),
-    }
 }
 
 #[cfg(test)]
