@@ -87,15 +87,12 @@ fn list(args: &AclListArgs, output: &mut Output) -> Result<(), Failure> {
     let selections = options::listed(&args.resources, &args.principal);
     let mut entries = AdminClient::new(&args.connection).call(&route::ListAcls::request())?;
     entries.retain(|entry| selections.iter().any(|selection| selection.selects(entry)));
-    if output.json() {
-        return output.document(&entries);
-    }
     let mut table =
         Table::new(["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "PATTERN", "NAME", "HOST"]);
-    for AclEntry { pattern, rule } in entries {
+    for AclEntry { pattern, rule } in &entries {
         let AclRule { principal, host, operation, permission } = rule;
         let ResourcePattern { resource_type, pattern_type, name } = pattern;
         table.row([&principal, &permission, &operation, &resource_type, &pattern_type, &name, &host]);
     }
-    output.table(&table)
+    output.result(&entries, table)
 }

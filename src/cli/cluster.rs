@@ -14,7 +14,7 @@ use millstream_api::cluster::{ChooseRequest, ElectRequest, Outcomes, Partitions,
 use millstream_api::route;
 
 use self::partitions::PartitionsOf;
-pub(super) use self::status::print_problems;
+pub(super) use self::status::problem_text;
 use super::up::authorities_of;
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::terminal::clock::Stopwatch;
@@ -115,13 +115,11 @@ fn elect(args: ElectArgs, output: &mut Output) -> Result<(), Failure> {
     let partitions = (!partitions.is_empty()).then_some(partitions);
     let request = ElectRequest { partitions, unclean: args.unclean };
     let outcomes = AdminClient::new(&args.connection).send(&route::Elect::request(), &request)?;
-    match (output.json(), outcomes.done) {
-        (true, _) => output.document(&outcomes)?,
-        (false, 0) if outcomes.refused.is_empty() => {
-            output.line("every partition has its preferred leader")?
-        }
-        (false, done) => output.line(format_args!("{done} partitions have another leader"))?,
-    }
+    let line = match outcomes.done {
+        0 if outcomes.refused.is_empty() => "every partition has its preferred leader".to_owned(),
+        done => format!("{done} partitions have another leader"),
+    };
+    output.result(&outcomes, line)?;
     complete(&outcomes)
 }
 
@@ -166,14 +164,11 @@ fn remove(args: &RemoveArgs, output: &mut Output) -> Result<(), Failure> {
     let parameters = RemoveBrokerParameters { replaced: args.replaced };
     let request = route::RemoveBroker::request(&args.id.to_string()).query(&parameters);
     AdminClient::new(&args.connection).call(&request)?;
-    match output.json() {
-        true => output.document(&serde_json::json!({ "removed": args.id })),
-        false if args.replaced => output.line(format_args!(
-            "broker {0} is not part of the cluster any more: start the new one with --node-id {0} and --join",
-            args.id
-        )),
-        false => output.line(format_args!("broker {} is not part of the cluster any more", args.id)),
+    let mut line = format!("broker {} is not part of the cluster any more", args.id);
+    if args.replaced {
+        line += &format!(": start the new one with --node-id {} and --join", args.id);
     }
+    output.result(&serde_json::json!({ "removed": args.id }), line)
 }
 
 fn controllers(args: &ControllersArgs, output: &mut Output) -> Result<(), Failure> {

@@ -156,7 +156,7 @@ fn show(
     let before = counts(&parts.queries.stages());
     let watch = Stopwatch::start();
     let sent = send_lines(&connection, INPUT_TOPIC, args.input.as_deref(), SAMPLE, interrupt)?;
-    let mut report = Report::new(output.json());
+    let mut report = Report::default();
     let mut seconds = None;
     let mut last = Counts::default();
     let mut unchanged = Stopwatch::start();
@@ -176,7 +176,7 @@ fn show(
         }
         let now = counts(&stages);
         let new = now.since(&before);
-        if interrupt.requested() || (seconds.is_some() && report.in_windows() + new.late >= new.parsed) {
+        if interrupt.requested() || (seconds.is_some() && report.in_windows + new.late >= new.parsed) {
             break;
         }
         if seconds.is_none() && now.is_done(&before, &sent, report.complete()) {

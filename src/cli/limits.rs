@@ -111,9 +111,6 @@ fn delete(args: &PrefixArgs, output: &mut Output) -> Result<(), Failure> {
 }
 
 fn show(all: &BTreeMap<String, PrefixLimits>, output: &mut Output) -> Result<(), Failure> {
-    if output.json() {
-        return output.document(all);
-    }
     let mut table = Table::new(["PIPELINES", "CPU", "MEMORY", "STATE"]);
     let cell = |limit: Option<String>| limit.unwrap_or_else(|| NONE.to_owned());
     for (prefix, limits) in all {
@@ -124,7 +121,7 @@ fn show(all: &BTreeMap<String, PrefixLimits>, output: &mut Output) -> Result<(),
             &cell(limits.state_bytes_max.map(size_text)),
         ]);
     }
-    output.table(&table)
+    output.result(all, table)
 }
 
 #[cfg(test)]

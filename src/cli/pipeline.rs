@@ -166,10 +166,7 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
     match command {
         PipelineCommand::List(connection) => {
             let names = AdminClient::new(&connection).call(&route::ListPipelines::request())?;
-            match output.json() {
-                true => output.document(&names),
-                false => names.iter().try_for_each(|name| output.line(name)),
-            }
+            if output.json() { output.document(&names) } else { output.lines(names) }
         }
         PipelineCommand::Graph(args) => graph::run(&args, output),
         PipelineCommand::New(args) => new::run(&args, output),

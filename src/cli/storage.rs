@@ -86,7 +86,7 @@ fn dump(dir: &Path, output: &mut Output) -> Result<(), Failure> {
                 let offsets = format!("{} to {}", log.first_offset, log.end_offset);
                 table.row([&log.log.0, &partition, &offsets, &log.batches, &human_bytes(log.bytes)]);
             }
-            output.table(&table)?;
+            output.line(table)?;
         }
     }
     Ok(())

@@ -96,24 +96,18 @@ fn set_password(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failur
 
 fn list(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
     let users = AdminClient::new(connection).call(&route::ListUsers::request())?;
-    if output.json() {
-        return output.document(&users);
-    }
     let mut table = Table::new(["USER", "MECHANISMS"]);
-    for ListedUser { user, mechanisms } in users {
+    for ListedUser { user, mechanisms } in &users {
         table.row([&user, &mechanisms.join(", ")]);
     }
-    output.table(&table)
+    output.result(&users, table)
 }
 
 fn tokens(connection: &AdminConnection, output: &mut Output) -> Result<(), Failure> {
     let tokens = AdminClient::new(connection).call(&route::ListTokens::request())?;
-    if output.json() {
-        return output.document(&tokens);
-    }
     let mut table = Table::new(["ID", "USER", "CREATED", "EXPIRES"]);
-    for ListedToken { id, user, created_ms, expires_ms } in tokens {
-        table.row([&id, &user, &timestamp::format(created_ms), &timestamp::format(expires_ms)]);
+    for ListedToken { id, user, created_ms, expires_ms } in &tokens {
+        table.row([&id, &user, &timestamp::format(*created_ms), &timestamp::format(*expires_ms)]);
     }
-    output.table(&table)
+    output.result(&tokens, table)
 }

@@ -34,13 +34,17 @@ impl Output {
         self.json
     }
 
-    /// Writes the document with `--json`, and the line otherwise.
-    pub(crate) fn result(&mut self, document: &impl Serialize, line: impl Display) -> Result<(), Failure> {
-        if self.json { self.document(document) } else { self.line(line) }
+    /// Writes the document with `--json`, and otherwise the text, such as a line or a [`Table`].
+    pub(crate) fn result(&mut self, document: &impl Serialize, text: impl Display) -> Result<(), Failure> {
+        if self.json { self.document(document) } else { self.line(text) }
     }
 
     pub(crate) fn line(&mut self, line: impl Display) -> Result<(), Failure> {
         written(writeln!(self.writer, "{line}"))
+    }
+
+    pub(crate) fn lines(&mut self, lines: impl IntoIterator<Item: Display>) -> Result<(), Failure> {
+        lines.into_iter().try_for_each(|line| self.line(line))
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -53,11 +57,6 @@ impl Output {
         self.bytes(b"\n")
     }
 
-    /// Writes a table. Each column is as wide as its widest cell.
-    pub(crate) fn table(&mut self, table: &Table) -> Result<(), Failure> {
-        table.lines().iter().try_for_each(|line| self.line(line))
-    }
-
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         written(self.writer.flush())
     }
@@ -66,8 +65,9 @@ impl Output {
 /// Longest line on stderr.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
-/// A header, and rows with a cell for each column.
-#[derive(Debug, Clone, PartialEq)]
+/// A header, and rows with a cell for each column. Each column is as wide as its widest cell.
+#[derive(Debug, Clone, PartialEq, derive_more::Display)]
+#[display("{}", self.lines().join("\n"))]
 pub(crate) struct Table {
     header: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -84,12 +84,11 @@ impl Table {
         self.rows.push(cells.map(|cell| printable(&cell.to_string(), LINE_BYTES_MAX)).into());
     }
 
-    /// Removes a column, if the table has it.
-    pub(crate) fn without(mut self, name: &str) -> Self {
-        if let Some(column) = self.header.iter().position(|header| header == name) {
+    /// Removes a column if it `is_needless`, and the table has it.
+    pub(crate) fn hide(&mut self, name: &str, is_needless: bool) {
+        if is_needless && let Some(column) = self.header.iter().position(|header| header == name) {
             self.rows.iter_mut().chain([&mut self.header]).for_each(|row| drop(row.remove(column)));
         }
-        self
     }
 
     /// Shortens the names in the first column if the table is wider than `columns`.
@@ -109,24 +108,13 @@ impl Table {
 
     /// Formats the header and the rows.
     pub(crate) fn lines(&self) -> Vec<String> {
-        let columns = self.header.len();
-        let mut widths = vec![0; columns];
         let rows = || std::iter::once(&self.header).chain(&self.rows);
-        for row in rows() {
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.chars().count());
-            }
-        }
+        let width = |column: usize| rows().map(|row| row[column].chars().count()).max().unwrap_or(0);
+        // The last column is not padded.
+        let widths: Vec<usize> = (0..self.header.len() - 1).map(width).chain([0]).collect();
         let line = |row: &Vec<String>| {
-            let mut line = String::new();
-            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
-                if column + 1 == columns {
-                    line.push_str(cell);
-                } else {
-                    line.push_str(&format!("{cell:<width$}  "));
-                }
-            }
-            line.trim_end().to_owned()
+            let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+            joined(cells, "  ").trim_end().to_owned()
         };
         rows().map(line).collect()
     }
@@ -241,13 +229,15 @@ mod tests {
         let mut table = Table::new(["TOPIC", "PARTITIONS", "NOTE"]);
         table.row([&"access-log", &"6", &""]);
         table.row([&"ä", &"12", &"\x1bx"]);
-        output.table(&table).unwrap();
+        output.line(&table).unwrap();
         output.flush().unwrap();
         assert_eq!(
             String::from_utf8(shared.0.take()).unwrap(),
             "TOPIC       PARTITIONS  NOTE\naccess-log  6\nä           12          \u{fffd}x\n"
         );
-        let fewer = table.without("PARTITIONS").without("OTHER");
+        let mut fewer = table;
+        fewer.hide("PARTITIONS", true);
+        fewer.hide("OTHER", true);
         assert_eq!(fewer.lines(), ["TOPIC       NOTE", "access-log", "ä           \u{fffd}x"]);
     }
 

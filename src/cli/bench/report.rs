@@ -110,46 +110,25 @@ impl<'a> Report<'a> {
 
     /// Prints the report. Fails if the report has an error.
     pub(super) fn print(&self, output: &mut Output) -> Result<(), Failure> {
-        if output.json() {
-            output.document(self)?;
-        } else {
-            self.print_for_people(output)?;
-        }
-        match &self.error {
-            None => Ok(()),
-            Some(error) => Err(Failure::Incomplete(error.clone())),
-        }
+        output.result(self, self.lines().join("\n"))?;
+        self.error.clone().map_or(Ok(()), |error| Err(Failure::Incomplete(error)))
     }
 
-    fn print_for_people(&self, output: &mut Output) -> Result<(), Failure> {
-        output.line(format_args!(
-            "{}: {} records, {} over {} partition(s) in {:.2} s",
-            self.bench,
-            self.records,
-            human_bytes(self.bytes),
-            self.partitions,
-            self.seconds
-        ))?;
-        output.line(format_args!(
-            "throughput  {:.0} records/s  {:.1} MB/s",
-            self.records_per_second, self.megabytes_per_second
-        ))?;
-        if let Some(ms) = self.first_record_ms {
-            output.line(format_args!("first record after {ms:.1} ms"))?;
-        }
-        if let Some(percentiles) = &self.delivery_ms {
-            output.line(format_args!("delivery    {percentiles}"))?;
-        }
-        if let Some(percentiles) = &self.commit_ms {
-            output.line(format_args!("commit      {percentiles}  ({} transactions)", percentiles.count))?;
-        }
-        if let Some(percentiles) = &self.end_to_end_ms {
-            output.line(format_args!("end to end  {percentiles}"))?;
-        }
-        if let Some(late) = self.sender_late_ms_max {
-            output.line(format_args!("the sender was late by {late:.3} ms at most"))?;
-        }
-        Ok(())
+    fn lines(&self) -> Vec<String> {
+        let Self { bench, records, partitions, seconds, records_per_second, megabytes_per_second, .. } = self;
+        let size = human_bytes(self.bytes);
+        let lines = [
+            Some(format!(
+                "{bench}: {records} records, {size} over {partitions} partition(s) in {seconds:.2} s"
+            )),
+            Some(format!("throughput  {records_per_second:.0} records/s  {megabytes_per_second:.1} MB/s")),
+            self.first_record_ms.map(|ms| format!("first record after {ms:.1} ms")),
+            self.delivery_ms.as_ref().map(|ms| format!("delivery    {ms}")),
+            self.commit_ms.as_ref().map(|ms| format!("commit      {ms}  ({} transactions)", ms.count)),
+            self.end_to_end_ms.as_ref().map(|ms| format!("end to end  {ms}")),
+            self.sender_late_ms_max.map(|ms| format!("the sender was late by {ms:.3} ms at most")),
+        ];
+        lines.into_iter().flatten().collect()
     }
 }
 

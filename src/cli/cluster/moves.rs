@@ -135,7 +135,7 @@ fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
     for Move { topic, partition, from, to } in plan.moves.iter().take(SHOWN_MAX) {
         table.row([&topic, &partition, &joined(from, ","), &joined(to, ",")]);
     }
-    output.table(&table)?;
+    output.line(table)?;
     if plan.moves.len() > SHOWN_MAX {
         output.line(format_args!("... and {} more: --json shows all", plan.moves.len() - SHOWN_MAX))?;
     }
@@ -148,7 +148,7 @@ fn show(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
     for broker in &plan.brokers {
         table.row([&broker.id, &change(broker.replicas), &change(broker.leaders)]);
     }
-    output.table(&table)?;
+    output.line(table)?;
     output.line(format_args!("\n{} partitions change, {} replicas are copied", plan.moves.len(), plan.copies))
 }
 

@@ -37,7 +37,7 @@ pub(super) fn run(args: &ClusterStatusArgs, output: &mut Output) -> Result<(), F
 
 fn print(health: &ClusterHealth, output: &mut Output) -> Result<(), Failure> {
     let problems = &health.problems;
-    print_problems(problems, output)?;
+    output.lines(problems.iter().map(problem_text))?;
     if !problems.is_empty() {
         output.line("")?;
     }
@@ -52,7 +52,7 @@ fn print(health: &ClusterHealth, output: &mut Output) -> Result<(), Failure> {
         health.partitions,
         if problems.is_empty() { "; all is well" } else { "" },
     ))?;
-    output.table(&brokers(health))?;
+    output.line(brokers(health))?;
     // A broker of an older release reports no level.
     if let Some(level) = &health.level {
         let next = level.remedy().map(|remedy| format!("; for level {}, {remedy}", level.supported));
@@ -77,16 +77,9 @@ fn print(health: &ClusterHealth, output: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints a list of problems, each with its remedy.
-pub(in crate::cli) fn print_problems(
-    problems: &[ClusterProblem],
-    output: &mut Output,
-) -> Result<(), Failure> {
-    for ClusterProblem { what, remedy } in problems {
-        output.line(format_args!("! {what}"))?;
-        output.line(format_args!("  -> {remedy}"))?;
-    }
-    Ok(())
+/// Formats a problem with its remedy.
+pub(in crate::cli) fn problem_text(ClusterProblem { what, remedy }: &ClusterProblem) -> String {
+    format!("! {what}\n  -> {remedy}")
 }
 
 fn brokers(health: &ClusterHealth) -> Table {
@@ -133,7 +126,7 @@ fn partitions(lacking: &Affected, what: &str, output: &mut Output) -> Result<(),
             &ids(partition.to.as_deref().unwrap_or_default()),
         ]);
     }
-    output.table(&table)?;
+    output.line(table)?;
     match count > SHOWN_MAX {
         true => output.line(format_args!("... and {} more", count - SHOWN_MAX)),
         false => Ok(()),

@@ -38,7 +38,6 @@ fn listed(by_status: &BTreeMap<u16, u64>) -> String {
 
 #[derive(Default)]
 pub(super) struct Report {
-    json: bool,
     shown: u64,
     by_status: BTreeMap<u16, u64>,
     by_path: BTreeMap<(u16, String), u64>,
@@ -48,14 +47,11 @@ pub(super) struct Report {
     by_minute: BTreeMap<String, u64>,
     /// The requests of the windows that have closed, by their start and status.
     by_hour: BTreeMap<String, BTreeMap<u16, u64>>,
-    in_windows: u64,
+    /// The number of requests in the windows that have been received.
+    pub(super) in_windows: u64,
 }
 
 impl Report {
-    pub(super) fn new(json: bool) -> Self {
-        Self { json, ..Self::default() }
-    }
-
     /// Returns the number of errors that have been received, and whose minute has been, too.
     pub(super) fn complete(&self) -> u64 {
         self.shown.min(self.grouped)
@@ -72,18 +68,13 @@ impl Report {
         self.by_hour.entry(millstream_api::timestamp::format(start)).or_default().insert(status, requests);
     }
 
-    /// Returns the number of requests in the windows that have been received.
-    pub(super) fn in_windows(&self) -> u64 {
-        self.in_windows
-    }
-
     /// Counts an error, and prints it unless there are too many.
     pub(super) fn show(&mut self, error: ErrorRecord, output: &mut Output) -> Result<(), Failure> {
         self.shown += 1;
         let path = shortened(error.path.as_deref().unwrap_or("-"));
         *self.by_status.entry(error.status).or_default() += 1;
         *self.by_path.entry((error.status, path.clone())).or_default() += 1;
-        if !self.json && (self.shown <= SHOWN_ALL || self.shown.is_multiple_of(SHOWN_ONE_IN)) {
+        if !output.json() && (self.shown <= SHOWN_ALL || self.shown.is_multiple_of(SHOWN_ONE_IN)) {
             output.line(format_args!("{} {path}  ({} so far)", error.status, error.count))?;
             output.flush()?;
         }
@@ -99,7 +90,7 @@ impl Report {
     ) -> Result<(), Failure> {
         #[expect(clippy::cast_precision_loss, reason = "a rate has three digits that count")]
         let rate = counts.read as f64 / seconds;
-        if self.json {
+        if output.json() {
             return output.document(&json!({
                 "lines_sent": sent.lines, "bytes_sent": sent.bytes, "read": counts.read,
                 "parsed": counts.parsed, "rejected": counts.rejected, "kept": counts.kept,
@@ -107,19 +98,13 @@ impl Report {
                 "seconds": seconds, "lines_per_second": rate,
             }));
         }
-        output.line("")?;
         let mut table = Table::new(["STATUS", "PATH", "COUNT"]);
         let mut top: Vec<_> = self.by_path.iter().collect();
         top.sort_by_key(|&((status, path), count)| (std::cmp::Reverse(*count), *status, path.clone()));
         for ((status, path), count) in top.into_iter().take(TOP_ROWS) {
             table.row([&status, &path, &count]);
         }
-        output.table(&table)?;
-        output.line("")?;
-        output.table(&self.worst_minutes())?;
-        output.line("")?;
-        output.table(&self.last_hours())?;
-        output.line("")?;
+        output.line(format_args!("\n{table}\n\n{}\n\n{}\n", self.worst_minutes(), self.last_hours()))?;
         output.line(format_args!("read      {} lines, {}", counts.read, human_bytes(sent.bytes)))?;
         output.line(format_args!("parsed    {}", counts.parsed))?;
         output.line(format_args!(

@@ -197,7 +197,7 @@ fn print(topics: &[Topic], output: &mut Output) -> Result<(), Failure> {
             table.row([&topic.topic, &partition, &letters, &time(oldest_ms), &time(newest_ms), &stages]);
         }
     }
-    output.table(&table)?;
+    output.line(table)?;
     for topic in topics.iter().filter(|topic| topic.scanned > 0) {
         let of = if topic.scanned < topic.letters { format!(" of {}", topic.letters) } else { String::new() };
         output.line(format_args!("\n{}: why, of the newest {}{of}", topic.topic, topic.scanned))?;
@@ -205,7 +205,7 @@ fn print(topics: &[Topic], output: &mut Output) -> Result<(), Failure> {
         for Count { cause, letters } in topic.causes.iter().take(CAUSES_SHOWN) {
             table.row([&letters, &cause.stage, &or_dash(cause.plugin.as_ref()), &cause.reason]);
         }
-        output.table(&table)?;
+        output.line(table)?;
         if topic.causes.len() > CAUSES_SHOWN {
             output.line(format_args!(
                 "and {} more causes: --json has them",

@@ -149,10 +149,10 @@ fn show(topic: &str, letter: &Letter, decoder: &mut Decoder, output: &mut Output
     let value = letter.value.as_deref().filter(|_| letter.incomplete().is_none() || letter.error.is_none());
     let original = letter.error.as_ref().map_or(topic, |error| error.topic.as_str());
     let json = decoder.decode(original, letter.key.as_deref(), value, headers)?;
-    if output.json() {
-        return output.document(&shown(topic, letter, &json));
+    match output.json() {
+        true => output.document(&shown(topic, letter, &json)),
+        false => output.lines(lines(topic, letter, &json)),
     }
-    lines(topic, letter, &json).iter().try_for_each(|line| output.line(line))
 }
 
 fn shown<'a>(topic: &'a str, letter: &'a Letter, json: &'a RecordJson) -> Shown<'a> {

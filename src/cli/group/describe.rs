@@ -164,7 +164,7 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
             &or_dash(row.member_id.as_ref()),
         ]);
     }
-    output.table(&partitions)
+    output.line(partitions)
 }
 
 fn protocol_line(description: &Description) -> String {
@@ -197,9 +197,8 @@ fn print_members(description: &Description, output: &mut Output) -> Result<(), F
             &differing.map_or_else(|| "the same".to_owned(), or_none),
         ]);
     }
-    output.table(&if is_classic {
-        table.without("PROTOCOL").without("EPOCH").without("TARGET")
-    } else {
-        table
-    })
+    for column in ["PROTOCOL", "EPOCH", "TARGET"] {
+        table.hide(column, is_classic);
+    }
+    output.line(table)
 }

@@ -28,12 +28,10 @@ pub(super) fn run(connection: &Connection, output: &mut Output) -> Result<(), Fa
         state: group.state,
         protocol_type: group.protocol_type,
     });
-    if output.json() {
-        return output.document(&rows.collect::<Vec<_>>());
-    }
+    let rows: Vec<Row> = rows.collect();
     let mut table = Table::new(["GROUP", "STATE", "TYPE", "MEMBERS", "PROTOCOL"]);
-    for row in rows {
+    for row in &rows {
         table.row([&row.group, &row.state, &row.protocol_type, &or_dash(row.members), &row.group_type]);
     }
-    output.table(&table)
+    output.result(&rows, table)
 }

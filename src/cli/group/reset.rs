@@ -70,19 +70,13 @@ pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> 
         ResetOffset { topic: key.0, partition: key.1, from, to }
     };
     let partitions = targets.into_iter().map(moved).collect();
-    print(&Plan { group: args.group.clone(), executed: args.execute, partitions }, output)
-}
-
-fn print(plan: &Plan, output: &mut Output) -> Result<(), Failure> {
-    if output.json() {
-        return output.document(plan);
-    }
+    let plan = Plan { group: args.group.clone(), executed: args.execute, partitions };
     let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO"]);
     for row in &plan.partitions {
         table.row([&row.topic, &row.partition, &or_dash(row.from), &row.to]);
     }
-    output.table(&table)?;
-    if !plan.executed {
+    output.result(&plan, table)?;
+    if !plan.executed && !output.json() {
         output.flush()?;
         remark("nothing was changed: pass --execute to do it");
     }

@@ -25,15 +25,9 @@ pub(super) fn run(args: &PipelineFlushArgs, output: &mut Output) -> Result<(), F
     let (client, name) = (AdminClient::with_timeout(&args.connection, TIMEOUT), &args.name);
     let outcome = client.call(&route::Flush::request(name).with_json())?;
     report_warnings(&outcome.warnings);
-    if output.json() {
-        return output.document(&outcome);
-    }
-    let stages = &outcome.flushed;
-    match stages.is_empty() {
-        true => output.line(format_args!("flushed {name}: nothing lags")),
-        false => output.line(format_args!(
-            "flushed {name}: nothing lags, and no window is open in {}",
-            stages.join(", ")
-        )),
-    }
+    let windows = match outcome.flushed.is_empty() {
+        true => String::new(),
+        false => format!(", and no window is open in {}", outcome.flushed.join(", ")),
+    };
+    output.result(&outcome, format_args!("flushed {name}: nothing lags{windows}"))
 }

@@ -40,13 +40,10 @@ pub(super) fn run(args: &PipelineGraphArgs, output: &mut Output) -> Result<(), F
     let file = PipelineFile::load(&args.file, &args.variables)?;
     report_warnings(&file.warnings);
     let shape = graph_of(&offline::described(&file, |_| true));
-    if output.json() {
-        return output.document(&shape);
-    }
     let lines = match args.format {
         Format::Text => formats::text(&shape),
         Format::Mermaid => formats::mermaid(&shape),
         Format::Dot => formats::dot(&shape),
     };
-    lines.iter().try_for_each(|line| output.line(line))
+    output.result(&shape, lines.join("\n"))
 }

@@ -155,7 +155,7 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
             table.row([&name, &topic, &partition, &or_dash(*from), &to]);
         }
     }
-    output.table(&table)?;
+    output.line(table)?;
     output.flush()?;
     for stage in outcome.stages.iter().filter(|stage| stage.state_deleted) {
         output::remark(format_args!("deleted the state of {}, which goes back", stage.stage));

@@ -8,7 +8,7 @@ use millstream_api::stage::{PluginFigure, PluginReport, Stage, StageFailure, Sta
 use millstream_api::status::{NotDeployed, NotRunning, Status};
 
 use crate::admin::client::{AdminClient, AdminConnection};
-use crate::cli::cluster::print_problems;
+use crate::cli::cluster::problem_text;
 use crate::cli::state::size_in_status;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{self, Output, Table, joined};
@@ -23,10 +23,8 @@ pub(in crate::cli) fn status(connection: &AdminConnection, output: &mut Output) 
         "node {node_id} of cluster {cluster_id}, version {version}, Kafka clients on {kafka}, {topics} topics, \
          {partitions} partitions"
     ))?;
-    print_problems(&status.problems, output)?;
-    for broker in &status.silent_brokers {
-        output.line(format_args!("! {}", silent(broker)))?;
-    }
+    output.lines(status.problems.iter().map(problem_text))?;
+    output.lines(status.silent_brokers.iter().map(|broker| format!("! {}", silent(broker))))?;
     if status.pipelines.is_empty() {
         return output.line("no pipeline is applied: `millstream apply FILE` does it");
     }
@@ -34,7 +32,8 @@ pub(in crate::cli) fn status(connection: &AdminConnection, output: &mut Output) 
         stage_table(&status.stages, output)?;
     }
     for stage in &status.stages {
-        stage_remarks(stage, output)?;
+        let name = format!("{}/{}", stage.pipeline, stage.stage);
+        output.lines(stage_remarks(stage).iter().map(|remark| format!("{name}: {remark}")))?;
     }
     for NotRunning { broker, pipeline, problems } in &status.not_running {
         for problem in problems {
@@ -73,11 +72,9 @@ fn stage_table(stages: &[Stage], output: &mut Output) -> Result<(), Failure> {
             &stage.lag,
         ]);
     }
-    if stages.iter().all(|stage| stage.records_late == 0) {
-        table = table.without("LATE");
-    }
-    let are_several = stages.iter().any(|stage| stage.brokers.len() > 1);
-    output.table(&if are_several { table } else { table.without("BROKERS") })
+    table.hide("LATE", stages.iter().all(|stage| stage.records_late == 0));
+    table.hide("BROKERS", stages.iter().all(|stage| stage.brokers.len() <= 1));
+    output.line(table)
 }
 
 /// Says that a broker has not answered.
@@ -129,10 +126,10 @@ fn plugin_report(PluginReport { text, figures }: &PluginReport) -> String {
     text.into_iter().chain(figures.iter().map(figure)).collect::<Vec<_>>().join(", ")
 }
 
-/// Prints why a stage does not run, its own status, its warnings, its canaries and rollbacks, the sizes of its state and tables, and the
+/// Returns why a stage does not run, its own status, its warnings, its canaries and rollbacks, the sizes of its state and tables, and the
 /// last record that it rejected.
-fn stage_remarks(stage: &Stage, output: &mut Output) -> Result<(), Failure> {
-    let name = format!("{}/{}", stage.pipeline, stage.stage);
+fn stage_remarks(stage: &Stage) -> Vec<String> {
+    let mut remarks = Vec::new();
     if let Some(reason) = &stage.reason {
         let failure = stage.failure.as_ref();
         let plugin = failure.and_then(|failure| failure.plugin.as_ref());
@@ -141,52 +138,39 @@ fn stage_remarks(stage: &Stage, output: &mut Output) -> Result<(), Failure> {
             Some((topic, partition, offset)) => format!(" at {topic}-{partition} offset {offset}"),
             None => String::new(),
         };
-        output.line(format_args!("{name}: {}{plugin}{batch}: {reason}", stage.state))?;
+        remarks.push(format!("{}{plugin}{batch}: {reason}", stage.state));
     }
-    for report in &stage.reports {
-        output.line(format_args!("{name}: {}", plugin_report(report)))?;
-    }
+    remarks.extend(stage.reports.iter().map(plugin_report));
     if let Some(retry) =
         stage.last_retry.as_ref().filter(|retry| stage.reason.as_ref() != Some(&retry.reason))
     {
         let time = millstream_api::timestamp::format(retry.at_ms);
-        output.line(format_args!("{name}: last started again at {time}: {}", retry.reason))?;
+        remarks.push(format!("last started again at {time}: {}", retry.reason));
     }
-    for warning in &stage.warnings {
-        output.line(format_args!("{name}: warning: {warning}"))?;
-    }
+    remarks.extend(stage.warnings.iter().map(|warning| format!("warning: {warning}")));
     for plugin in &stage.plugins {
         if let Some(canary) = &plugin.canary {
-            output.line(format_args!(
-                "{name}: plugin {}: version {} is tried on partitions {}",
-                plugin.name,
-                canary.number,
-                joined(&canary.partitions, ", ")
-            ))?;
+            let tried = joined(&canary.partitions, ", ");
+            remarks.push(format!(
+                "plugin {}: version {} is tried on partitions {tried}",
+                plugin.name, canary.number
+            ));
         }
     }
-    if let Some(size) = size_in_status(stage) {
-        output.line(format_args!("{name}: state: {size}"))?;
-    }
-    for copy in &stage.tables {
-        output.line(format_args!("{name}: {}", table_copy(copy, stage.brokers.len() > 1)))?;
-    }
+    remarks.extend(size_in_status(stage).map(|size| format!("state: {size}")));
+    remarks.extend(stage.tables.iter().map(|copy| table_copy(copy, stage.brokers.len() > 1)));
     if let Some(time) = event_time(stage.event_time_ms, stage.held_back_by.as_deref()) {
-        output.line(format_args!("{name}: {time}; {} late record(s)", stage.records_late))?;
+        remarks.push(format!("{time}; {} late record(s)", stage.records_late));
     }
     if stage.records_waiting > 0 {
-        output.line(format_args!("{name}: {} record(s) wait for the event time", stage.records_waiting))?;
+        remarks.push(format!("{} record(s) wait for the event time", stage.records_waiting));
     }
-    if let Some(rollback) = &stage.last_rollback {
-        output.line(format_args!("{name}: {rollback}"))?;
-    }
+    remarks.extend(stage.last_rollback.clone());
     if let Some(reason) = &stage.last_failure {
         let what =
             if stage.runner.is_some() { "did not stop cleanly" } else { "last batch that was not mapped" };
-        output.line(format_args!("{name}: {what}: {reason}"))?;
+        remarks.push(format!("{what}: {reason}"));
     }
-    match &stage.last_rejection {
-        Some(reason) => output.line(format_args!("{name}: last rejected record: {reason}")),
-        None => Ok(()),
-    }
+    remarks.extend(stage.last_rejection.as_ref().map(|reason| format!("last rejected record: {reason}")));
+    remarks
 }

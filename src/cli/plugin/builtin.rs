@@ -29,17 +29,14 @@ impl Described {
 
 pub(super) fn list(output: &mut Output) -> Result<(), Failure> {
     let plugins: Vec<Described> = BUILTINS.iter().map(Described::of).collect();
-    if output.json() {
-        return output.document(&plugins);
-    }
     let mut table = Table::new(["PLUGIN", "ROLE", "DESCRIPTION"]);
     for Described { plugin, settings } in &plugins {
         let settings: Vec<&str> = settings.iter().map(|setting| setting.name.as_str()).collect();
         table.row([&plugin.reference(), &plugin.role, &plugin.description]);
         table.row([&"", &"", &format!("config: {}", settings.join(", "))]);
     }
-    output.table(&table)?;
-    output.line("`millstream plugin inspect builtin:NAME` describes each setting")
+    let hint = "`millstream plugin inspect builtin:NAME` describes each setting";
+    output.result(&plugins, format_args!("{table}\n{hint}"))
 }
 
 /// Returns the plugin that `path` names as `builtin:NAME`, if it does.

@@ -104,13 +104,9 @@ fn sign_in_registry(
     };
     let digest = registry.call("sign", &reference, |client| client.sign(&reference, sign))?;
     let id = key.id().to_string();
-    if output.json() {
-        let reference = reference.to_string();
-        return output
-            .document(&json!({"reference": reference, "digest": digest, "key": id, "sha256": sha256}));
-    }
-    output.line(format_args!("{reference}: signed the sha-256 {sha256} with the key {id}"))?;
-    output.line(format_args!("  by digest: {}", reference.pinned(&digest)))
+    let document = json!({"reference": reference.to_string(), "digest": digest, "key": id, "sha256": sha256});
+    let signed = format!("{reference}: signed the sha-256 {sha256} with the key {id}");
+    output.result(&document, format_args!("{signed}\n  by digest: {}", reference.pinned(&digest)))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {

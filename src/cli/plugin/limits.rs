@@ -57,15 +57,12 @@ pub(super) fn run(args: &PluginLimitsArgs, output: &mut Output) -> Result<(), Fa
     // The node leaves out some limits that have their defaults.
     let mut limits = defaults.clone();
     limits.extend(listed.active().into_iter().flat_map(|active| active.limits.clone()));
-    if output.json() {
-        return output.document(&limits);
-    }
     let mut table = Table::new(["LIMIT", "VALUE", "DEFAULT"]);
-    for (name, value) in limits {
-        let default = defaults.get(&name).map(Value::to_string).unwrap_or_default();
+    for (name, value) in &limits {
+        let default = defaults.get(name).map(Value::to_string).unwrap_or_default();
         table.row([&name, &value, &default]);
     }
-    output.table(&table)
+    output.result(&limits, table)
 }
 
 #[cfg(test)]

@@ -115,9 +115,6 @@ fn json(text: &str) -> Result<serde_json::Value, String> {
 
 pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Failure> {
     let all = AdminClient::new(&args.connection).call(&route::ListVersions::request())?;
-    if output.json() {
-        return output.document(&all);
-    }
     let mut table = Table::new(["PLUGIN", "VERSION", "SHA-256", "SINCE", "PREVIOUS", "TRIED", "WAITS"]);
     for (pipeline, plugins) in &all {
         for (plugin, versions) in plugins {
@@ -133,14 +130,11 @@ pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Fai
             ]);
         }
     }
-    output.table(&table)
+    output.result(&all, table)
 }
 
 pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result<(), Failure> {
     let versions = find(&args.connection, &args.name)?;
-    if output.json() {
-        return output.document(&versions);
-    }
     let mut table = Table::new(["VERSION", "SHA-256", "DEPLOYED", "CONFIG", "GRANTS", "STATE"]);
     let mut row = |version: &Version, state: String| {
         let grants = grant_texts(&version.grants).join(", ");
@@ -170,7 +164,7 @@ pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result
     if let Some(waiting) = &versions.waiting {
         row(&waiting.version, format!("waits for approval: it needs {}", waiting.needs.join(", ")));
     }
-    output.table(&table)
+    output.result(&versions, table)
 }
 
 /// Returns the entry of a plugin in the node's list.

@@ -67,7 +67,8 @@ pub(super) fn list(args: &ListArgs, output: &mut Output) -> Result<(), Failure> 
             });
         table.row(cells.each_ref().map(|cell| cell as _));
     }
-    output.table(&if args.deleted { table } else { table.without("DELETED") })
+    table.hide("DELETED", !args.deleted);
+    output.line(table)
 }
 
 /// Returns a row for each version of a subject that the user has named, and else only for the latest one.

@@ -40,7 +40,7 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
             }
         }
     }
-    output.table(&table(answer.partitions))
+    output.line(table(answer.partitions))
 }
 
 fn request(of: Option<&StageName>) -> Request<Empty, Empty, StatePlaces> {

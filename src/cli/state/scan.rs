@@ -55,7 +55,7 @@ pub(super) fn run(args: &ScanArgs, output: &mut Output) -> Result<(), Failure> {
     if output.json() {
         entries.iter().try_for_each(|entry| output.document(&serde_json::json!(entry)))?;
     } else if !entries.is_empty() {
-        output.table(&table(&entries))?;
+        output.line(table(&entries))?;
     }
     output.flush()?;
     pages.check_missing()?;
@@ -76,8 +76,8 @@ fn table(entries: &[StoreEntry]) -> Table {
         let [key, value] = [entry.key.to_string(), entry.value.to_string()].map(|text| short(&text));
         table.row([&entry.partition, &key, &expires(entry).unwrap_or_default(), &value]);
     }
-    let is_shown = entries.iter().any(|entry| expires(entry).is_some());
-    if is_shown { table } else { table.without("EXPIRES") }
+    table.hide("EXPIRES", entries.iter().all(|entry| entry.expires_ms.is_none()));
+    table
 }
 
 /// Formats a text as one line of limited length.

@@ -147,7 +147,7 @@ impl Report<'_> {
             ]);
         }
         if !losses.is_empty() {
-            output.table(&table)?;
+            output.line(table)?;
         } else if !self.salvaged.lacks_changes {
             output.line("No record is lost")?;
         }

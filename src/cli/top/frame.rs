@@ -56,15 +56,9 @@ impl Frame {
             "P99",
         ]);
         rows.rows.iter().for_each(|row| table.row(cells(row).each_ref().map(|cell| cell as _)));
-        if rows.rows.iter().all(|row| row.brokers.is_none()) {
-            table = table.without("BROKERS");
-        }
-        if rows.rows.iter().all(|row| row.stored.is_none()) {
-            table = table.without("STORED");
-        }
-        if rows.rows.iter().all(|row| row.late.is_none()) {
-            table = table.without("LATE");
-        }
+        table.hide("BROKERS", rows.rows.iter().all(|row| row.brokers.is_none()));
+        table.hide("STORED", rows.rows.iter().all(|row| row.stored.is_none()));
+        table.hide("LATE", rows.rows.iter().all(|row| row.late.is_none()));
         let times = rows.rows.iter().filter_map(|row| {
             let time = event_time(row.event_time_ms, row.held_back_by.as_deref())?;
             Some((format!("{}/{}: {time}", row.pipeline, row.stage), Style::Plain))
@@ -94,9 +88,7 @@ impl Frame {
         if let Some(table) = &self.table {
             let mut table = table.clone();
             for name in DISPENSABLE {
-                if table.width() > columns {
-                    table = table.without(name);
-                }
+                table.hide(name, table.width() > columns);
             }
             let styles = std::iter::once(Style::Head).chain(self.styles.iter().copied());
             lines.extend(table.with_names_cut(columns).lines().into_iter().zip(styles));

@@ -83,14 +83,11 @@ fn show(connection: &Connection, broker: i32, output: &mut Output) -> Result<(),
         return Err(Failure::Client { action: action(), reason });
     }
     rows.sort_by_key(|row| row.name);
-    if output.json() {
-        return output.document(&rows);
-    }
     let mut table = Table::new(["DEFAULT", "VALUE", "SET BY", "SETTING OF A TOPIC"]);
-    for DefaultRow { name, value, source, topic_setting } in rows {
-        table.row([&name, &value.unwrap_or_default(), &source, &or_dash(topic_setting)]);
+    for DefaultRow { name, value, source, topic_setting } in &rows {
+        table.row([&name, &value.as_deref().unwrap_or_default(), &source, &or_dash(*topic_setting)]);
     }
-    output.table(&table)
+    output.result(&rows, table)
 }
 
 /// Returns the value in force; none for a key without an effect that nobody has set.

@@ -161,7 +161,7 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
         let Partition { index, leader, replicas, isr } = partition;
         partitions.row([index, leader, &joined(replicas, ","), &joined(isr, ","), start, end]);
     }
-    output.table(&partitions)?;
+    output.line(partitions)?;
     if description.configs.is_empty() {
         return Ok(());
     }
@@ -170,5 +170,5 @@ fn print(description: &Description, output: &mut Output) -> Result<(), Failure> 
     for row in &description.configs {
         configs.row([&row.name, &row.value.clone().unwrap_or_default(), &row.source]);
     }
-    output.table(&configs)
+    output.line(configs)
 }

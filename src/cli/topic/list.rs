@@ -38,12 +38,9 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
             topic: topic.name,
         })
         .collect();
-    if output.json() {
-        return output.document(&rows);
-    }
     let mut table = Table::new(["TOPIC", "PARTITIONS", "REPLICATION"]);
-    for row in rows {
+    for row in &rows {
         table.row([&row.topic, &row.partitions, &row.replication_factor]);
     }
-    output.table(&table)
+    output.result(&rows, table)
 }

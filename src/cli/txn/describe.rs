@@ -100,6 +100,6 @@ impl Transaction {
         for row in &self.partitions {
             partitions.row([&row.topic, &row.partition]);
         }
-        output.table(&partitions)
+        output.line(partitions)
     }
 }

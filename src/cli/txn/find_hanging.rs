@@ -146,7 +146,7 @@ fn print(hanging: &[OpenTransaction], output: &mut Output) -> Result<(), Failure
             &last,
         ]);
     }
-    output.table(&table)?;
+    output.line(table)?;
     output.flush()?;
     remark("to abort one: millstream txn abort --topic TOPIC --partition PARTITION --start-offset OFFSET");
     Ok(())

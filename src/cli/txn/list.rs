@@ -64,7 +64,11 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
         }
     }
     listed.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-    print(listed, output)?;
+    let mut table = Table::new(["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"]);
+    for row in &listed {
+        table.row([&row.transactional_id, &row.state, &row.producer_id, &row.coordinator]);
+    }
+    output.result(&listed, table)?;
     if problems.is_empty() { Ok(()) } else { Err(Failure::Problems(problems)) }
 }
 
@@ -104,17 +108,6 @@ impl ListedTransaction {
             })
         })
     }
-}
-
-fn print(listed: Vec<ListedTransaction>, output: &mut Output) -> Result<(), Failure> {
-    if output.json() {
-        return output.document(&listed);
-    }
-    let mut table = Table::new(["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"]);
-    for row in listed {
-        table.row([&row.transactional_id, &row.state, &row.producer_id, &row.coordinator]);
-    }
-    output.table(&table)
 }
 
 #[cfg(test)]

@@ -4,11 +4,11 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use millstream_api::cluster::{ClusterHealth, ElectRequest};
-use millstream_api::error::ClusterProblem;
 use millstream_api::route;
 use serde_json::json;
 
 use crate::admin::client::{AdminClient, AdminConnection};
+use crate::cli::cluster::problem_text;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -43,11 +43,8 @@ pub(super) fn watch(connection: &AdminConnection, output: &mut Output) -> Result
         Err(error) => Err(error),
     };
     let total = watched.inspect_err(|_| report_throttle(&health))?;
-    match (output.json(), total) {
-        (true, _) => output.document(&json!({ "moved": total })),
-        (false, 0) => output.line("nothing moves"),
-        (false, _) => output.line("all partitions have arrived"),
-    }
+    let line = if total == 0 { "nothing moves" } else { "all partitions have arrived" };
+    output.result(&json!({ "moved": total }), line)
 }
 
 /// Waits until no partition moves. Returns the number of partitions that moved; none if the user interrupts.
@@ -108,9 +105,7 @@ fn moving(health: &ClusterHealth) -> u64 {
 
 fn report_problems(health: &ClusterHealth) {
     remark(format_args!("nothing has arrived for {STALLED_SECONDS} s"));
-    for ClusterProblem { what, remedy } in &health.problems {
-        remark(format_args!("! {what}\n  -> {remedy}"));
-    }
+    health.problems.iter().map(problem_text).for_each(remark);
 }
 
 /// Warns if a throttle stays. It would also slow down replicas that have nothing to do with the moves.

@@ -79,7 +79,7 @@ impl Report {
         if output.json() {
             return output.document(self);
         }
-        self.plan.iter().try_for_each(|line| output.line(line))?;
+        output.lines(&self.plan)?;
         let to: Vec<String> =
             self.to.iter().map(|(topic, letters)| format!("{letters} to {topic}")).collect();
         let done = match (self.dry_run, to.is_empty()) {
@@ -101,9 +101,7 @@ impl Report {
         if self.others > 0 {
             output.line(format_args!("{} letters are not among those that were asked for", self.others))?;
         }
-        if let Some(line) = self.left_line() {
-            output.line(line)?;
-        }
+        output.lines(self.left_line())?;
         output.flush()?;
         for LetterRemark { partition, offset, why } in &self.named {
             remark(format_args!("not replayed: partition {partition} offset {offset}: {why}"));
