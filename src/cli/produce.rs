@@ -166,17 +166,12 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     let read = sending.send_all(lines);
     deliver_rest(&producer, &args.topic, &interrupt, || sending.has_full_disk())?;
     sending.explain_refusal();
-    let known_full_disk = sending.full_disk.take();
     let mut summary = Summary::new(&args.topic, deliveries, watch.seconds());
     summary.value_schema_id = sending.encoding.value_schema_id();
     // With acks=0, brokers acknowledge nothing: the records are sent, but may not have arrived.
-    if args.delivery.acks == Acks::None {
-        summary.confirmed = false;
-    }
-    let full_disk = match deliveries.timed_out() {
-        true if known_full_disk.is_none() => full_disk::reason(&producer, &args.connection, &args.topic),
-        _ => known_full_disk,
-    };
+    summary.confirmed = args.delivery.acks != Acks::None;
+    let full_disk =
+        sending.full_disk.take().or_else(|| deliveries.timed_out().then(|| full_disk::reason(&sending))?);
     if full_disk.is_some() {
         summary.first_error.clone_from(&full_disk);
     }
@@ -185,7 +180,7 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     {
         summary.first_error = Some(reason);
     }
-    summary.print(output)?;
+    output.result(&summary, summary.line())?;
     match (read, full_disk) {
         (Err(Failure::Incomplete(what)), Some(reason)) => {
             return Err(Failure::Incomplete(format!("{what}: {reason}")));
@@ -237,14 +232,8 @@ fn check_partition(args: &ProduceArgs) -> Result<(), Failure> {
 }
 
 fn headers(args: &ProduceArgs) -> Option<OwnedHeaders> {
-    if args.header.is_empty() {
-        return None;
-    }
-    let mut headers = OwnedHeaders::new_with_capacity(args.header.len());
-    for (key, value) in &args.header {
-        headers = headers.insert(Header { key, value: Some(value) });
-    }
-    Some(headers)
+    let headers = args.header.iter().map(|(key, value)| Header { key, value: Some(value) });
+    (!args.header.is_empty()).then(|| headers.fold(OwnedHeaders::new(), OwnedHeaders::insert))
 }
 
 struct Sending<'a> {
@@ -283,14 +272,13 @@ impl Sending<'_> {
 
     /// The leader keeps only the last reasons, so this does not wait for the end of the input.
     fn explain_refusal(&self) {
-        let ProduceArgs { connection, topic, .. } = self.args;
-        self.deliveries.explain_refusal(|batch| refusal::reason(self.producer, connection, topic, batch));
+        self.deliveries.explain_refusal(|batch| refusal::reason(self, batch));
     }
 
     /// Returns true if a disk refuses the records that wait. They need no more time then.
     fn has_full_disk(&mut self) -> bool {
         if self.full_disk.is_none() && self.stall.is_due(self.sent, self.deliveries.reported()) {
-            self.full_disk = full_disk::reason(self.producer, &self.args.connection, &self.args.topic);
+            self.full_disk = full_disk::reason(self);
         }
         self.full_disk.is_some()
     }

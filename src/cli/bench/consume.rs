@@ -70,7 +70,7 @@ pub(super) fn run(args: &ConsumeArgs, output: &mut Output) -> Result<(), Failure
 
 fn fill(args: &ConsumeArgs, topic: &BenchTopic, interrupt: &Interrupt) -> Result<(), Failure> {
     let load = Load::new(&args.topic, &topic.name, &args.load, 0, interrupt)?;
-    load.send_all(&progress::bar("filling", args.load.records))?;
+    load.send_all("filling")?;
     match &load.counts().first_error {
         None => Ok(()),
         Some(error) => Err(Failure::Incomplete(format!("the topic could not be filled: {error}"))),
@@ -122,10 +122,9 @@ fn read_all(
         let running: Vec<_> =
             readers.into_iter().map(|reader| scope.spawn(|| reader.read(&progress))).collect();
         for reader in running {
-            total.merge(&reader.join().expect("a reader does not panic")?);
+            total.merge(&reader.join().expect("a reader does not panic"));
         }
-        Ok::<(), Failure>(())
-    })?;
+    });
     bar.finish_and_clear();
     Ok(total)
 }
@@ -146,16 +145,14 @@ struct Reader {
 }
 
 impl Reader {
-    fn read(mut self, progress: &Progress<'_>) -> Result<Read, Failure> {
+    fn read(mut self, progress: &Progress<'_>) -> Read {
         let mut read = Read::default();
         let mut unreported = 0;
         let mut last_advance = progress.watch.nanos();
         while !self.unread.is_empty() {
             match self.consumer.poll(POLL) {
                 Some(Ok(message)) => {
-                    if read.first_nanos.is_none() {
-                        read.first_nanos = Some(progress.watch.nanos());
-                    }
+                    read.first_nanos.get_or_insert_with(|| progress.watch.nanos());
                     read.records += 1;
                     read.bytes += message.payload_len() as u64;
                     unreported += 1;
@@ -189,7 +186,7 @@ impl Reader {
             }
         }
         read.last_nanos = progress.watch.nanos();
-        Ok(read)
+        read
     }
 }
 

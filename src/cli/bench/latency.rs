@@ -25,7 +25,6 @@ use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::Output;
-use crate::terminal::progress;
 use millstream_api::position::Position;
 
 /// Share of the run that is warm-up. It is left out of the percentiles.
@@ -69,11 +68,6 @@ struct Shared<'a> {
     interrupt: &'a Interrupt,
 }
 
-struct Received {
-    latencies: Latencies,
-    last_nanos: u64,
-}
-
 pub(super) fn run(args: &LatencyArgs, output: &mut Output) -> Result<(), Failure> {
     let bytes_min = args.load.shape().stamped_bytes_min();
     if args.load.size < bytes_min {
@@ -92,13 +86,11 @@ fn measure(
     interrupt: &Interrupt,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let ends = match &args.read_from {
-        Some(other) => {
-            let partitions: Vec<_> = cluster.topic(other)?.topic_partitions().collect();
-            cluster.offsets(&partitions, Position::End)?
-        }
-        None => cluster.offsets(&topic.partitions, Position::End)?,
+    let read = match &args.read_from {
+        Some(other) => &cluster.topic(other)?.topic_partitions().collect(),
+        None => &topic.partitions,
     };
+    let ends = cluster.offsets(read, Position::End)?;
     let mut consumers = Vec::new();
     for share in split_evenly(&ends, args.consumers) {
         consumers.push(assigned_consumer(&args.topic, &share, "false")?);
@@ -119,26 +111,23 @@ fn measure(
     load.rate = Some(args.rate);
     load.stamp = Some(shared.mark);
     let mut latencies = Latencies::default();
-    let mut last_nanos = 0;
     let sent = thread::scope(|scope| {
         let receivers: Vec<_> =
             consumers.iter().map(|consumer| scope.spawn(|| receive(consumer, &shared))).collect();
-        let sent = load.send_all(&progress::bar("measuring", args.load.records));
+        let sent = load.send_all("measuring");
         match &sent {
             Ok(_) => shared.expected.store(load.counts().delivered, Ordering::Relaxed),
             Err(_) => shared.stop.store(true, Ordering::Relaxed),
         }
         for receiver in receivers {
-            let received = receiver.join().expect("a receiver does not panic");
-            latencies.merge(&received.latencies);
-            last_nanos = last_nanos.max(received.last_nanos);
+            latencies.merge(&receiver.join().expect("a receiver does not panic"));
         }
         sent
     })?;
 
     let counts = load.counts();
     let received = shared.received.load(Ordering::Relaxed);
-    let seconds = seconds_between(sent.started_nanos, last_nanos);
+    let seconds = seconds_between(sent.started_nanos, latencies.last_nanos);
     let bytes = received * args.load.size as u64;
     let mut report = Report::new("latency", &args.topic, topic, (received, bytes, seconds));
     report.add_load(&load, &sent, &counts);
@@ -150,8 +139,8 @@ fn measure(
     report.print(output)
 }
 
-fn receive(consumer: &BaseConsumer<LogToTracing>, shared: &Shared<'_>) -> Received {
-    let mut received = Received { latencies: Latencies::default(), last_nanos: 0 };
+fn receive(consumer: &BaseConsumer<LogToTracing>, shared: &Shared<'_>) -> Latencies {
+    let mut received = Latencies::default();
     let mut quiet = Stopwatch::start();
     loop {
         match consumer.poll(POLL) {
@@ -162,7 +151,7 @@ fn receive(consumer: &BaseConsumer<LogToTracing>, shared: &Shared<'_>) -> Receiv
                     received.last_nanos = now;
                     shared.received.fetch_add(1, Ordering::Relaxed);
                     if due_nanos >= shared.counted_from_nanos {
-                        received.latencies.record_nanos(now.saturating_sub(due_nanos));
+                        received.record_nanos(now.saturating_sub(due_nanos));
                     }
                 }
             }

@@ -5,7 +5,6 @@ mod transactions;
 use std::thread;
 use std::time::Duration;
 
-use indicatif::ProgressBar;
 use parking_lot::{Mutex, MutexGuard};
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext};
 
@@ -21,7 +20,7 @@ use crate::kafka::delivery::enqueue;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::{Failure, explain};
 use crate::terminal::interrupt::Interrupt;
-use crate::terminal::progress::RECORDS_PER_STEP;
+use crate::terminal::progress::{self, RECORDS_PER_STEP};
 
 /// Number of records between two polls for delivery reports, if the sender has no time to spare.
 const RECORDS_PER_POLL: u64 = 64;
@@ -49,7 +48,6 @@ pub(super) struct Counts {
     pub(super) delivered: u64,
     pub(super) failed: u64,
     pub(super) first_error: Option<String>,
-    pub(super) last_nanos: u64,
     pub(super) latencies: Latencies,
 }
 
@@ -61,7 +59,7 @@ impl ProducerContext for LogToTracing<Deliveries> {
         let now = self.0.watch.nanos();
         let due_nanos = due_nanos as u64;
         let mut counts = self.0.counts.lock();
-        counts.last_nanos = now;
+        counts.latencies.last_nanos = now;
         match result {
             Ok(_) => {
                 counts.delivered += 1;
@@ -131,15 +129,8 @@ pub(super) struct Sent {
     pub(super) records: u64,
     pub(super) started_nanos: u64,
     pub(super) late_nanos_max: u64,
-    /// None without transactions.
-    pub(super) commits: Option<Commits>,
-}
-
-/// The commits of a load's transactions.
-pub(super) struct Commits {
     /// How long each commit took, with the delivery of the records that it waited for.
-    pub(super) latencies: Latencies,
-    pub(super) last_nanos: u64,
+    pub(super) commits: Latencies,
 }
 
 impl<'a> Load<'a> {
@@ -163,12 +154,14 @@ impl<'a> Load<'a> {
     }
 
     /// Sends all records and waits for the delivery reports. An interrupt ends it earlier, with fewer records sent.
-    pub(super) fn send_all(&self, bar: &ProgressBar) -> Result<Sent, Failure> {
+    pub(super) fn send_all(&self, verb: &'static str) -> Result<Sent, Failure> {
+        let bar = progress::bar(verb, self.args.records);
         let transactions =
             self.args.transaction_ms.map(|ms| Transactions::new(&self.producer, self.watch, ms));
         let mut transactions = transactions.transpose()?;
+        let commits = Latencies::default();
         let started_nanos = self.watch.nanos();
-        let mut sent = Sent { records: 0, started_nanos, late_nanos_max: 0, commits: None };
+        let mut sent = Sent { records: 0, started_nanos, late_nanos_max: 0, commits };
         let mut stamped = vec![0; if self.stamp.is_some() { self.args.size } else { 0 }];
         while sent.records < self.args.records {
             let sequence = sent.records;
@@ -206,7 +199,7 @@ impl<'a> Load<'a> {
                 self.producer.poll(Duration::ZERO);
             }
         }
-        sent.commits = transactions.map(Transactions::finish).transpose()?;
+        sent.commits = transactions.map(Transactions::finish).transpose()?.unwrap_or_default();
         while self.producer.in_flight_count() > 0 && !self.interrupt.requested() {
             self.producer.poll(POLL);
         }

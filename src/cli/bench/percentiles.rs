@@ -9,6 +9,8 @@ const SIGNIFICANT_DIGITS: u8 = 3;
 
 pub(super) struct Latencies {
     micros: Histogram<u64>,
+    /// The time of the last event on the bench's stopwatch, even if its latency was not recorded.
+    pub(super) last_nanos: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, derive_more::Display)]
@@ -27,7 +29,7 @@ pub(super) struct Percentiles {
 impl Default for Latencies {
     fn default() -> Self {
         let micros = Histogram::new_with_bounds(1, LATENCY_MAX_US, SIGNIFICANT_DIGITS);
-        Self { micros: micros.expect("the bounds are valid") }
+        Self { micros: micros.expect("the bounds are valid"), last_nanos: 0 }
     }
 }
 
@@ -38,6 +40,7 @@ impl Latencies {
 
     pub(super) fn merge(&mut self, other: &Self) {
         self.micros.add(&other.micros).expect("the bounds are the same");
+        self.last_nanos = self.last_nanos.max(other.last_nanos);
     }
 
     /// Returns the percentiles; none if nothing was recorded.

@@ -9,7 +9,6 @@ use super::{LoadArgs, TopicArgs};
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::Output;
-use crate::terminal::progress;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProduceArgs {
@@ -30,10 +29,10 @@ pub(super) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     with_topic(&args.topic, |_, topic| {
         let mut load = Load::new(&args.topic, &topic.name, &args.load, 0, &interrupt)?;
         load.rate = args.rate;
-        let sent = load.send_all(&progress::bar("producing", args.load.records))?;
+        let sent = load.send_all("producing")?;
         let counts = load.counts();
-        let committed_nanos = sent.commits.as_ref().map_or(0, |commits| commits.last_nanos);
-        let seconds = seconds_between(sent.started_nanos, counts.last_nanos.max(committed_nanos));
+        let last_nanos = counts.latencies.last_nanos.max(sent.commits.last_nanos);
+        let seconds = seconds_between(sent.started_nanos, last_nanos);
         let bytes = counts.delivered * args.load.size as u64;
         let mut report = Report::new("produce", &args.topic, topic, (counts.delivered, bytes, seconds));
         report.add_load(&load, &sent, &counts);

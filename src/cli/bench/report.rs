@@ -100,7 +100,7 @@ impl<'a> Report<'a> {
             idempotent: args.is_idempotent(),
             transaction_ms: args.transaction_ms,
         });
-        self.commit_ms = sent.commits.as_ref().and_then(|commits| commits.latencies.percentiles());
+        self.commit_ms = sent.commits.percentiles();
         self.failed = counts.failed;
         self.delivery_ms = counts.latencies.percentiles();
         self.sender_late_ms_max = rate.map(|_| millis(sent.late_nanos_max));

@@ -16,10 +16,10 @@ pub(super) struct BenchTopic {
 }
 
 /// Runs `bench` with the topic that `args` name. A topic that had to be created is deleted, even if the bench fails.
-pub(super) fn with_topic<T>(
+pub(super) fn with_topic(
     args: &TopicArgs,
-    bench: impl FnOnce(&Cluster, &BenchTopic) -> Result<T, Failure>,
-) -> Result<T, Failure> {
+    bench: impl FnOnce(&Cluster, &BenchTopic) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let cluster = Cluster::connect(&args.connection)?;
     let name = args.topic.clone().unwrap_or_else(unique_name);
     let existing = if args.topic.is_some() { cluster.find_topic(&name)? } else { None };
@@ -41,15 +41,12 @@ pub(super) fn with_topic<T>(
     if args.keep {
         return outcome;
     }
-    match (delete_topic(&admin, &topic.name), outcome) {
-        // The failure of the bench matters more than the topic that is left behind.
-        (Err(failure), Err(first)) => {
-            remark(format_args!("{failure}"));
-            Err(first)
-        }
-        (Err(failure), Ok(_)) => Err(failure),
-        (Ok(()), outcome) => outcome,
+    let deleted = delete_topic(&admin, &topic.name);
+    // The failure of the bench matters more than the topic that is left behind.
+    if let (Err(failure), Err(_)) = (&deleted, &outcome) {
+        remark(failure);
     }
+    outcome.and(deleted)
 }
 
 /// Returns a name that no other bench has.

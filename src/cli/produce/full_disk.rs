@@ -8,9 +8,9 @@ use millstream_log::disk::Space;
 use millstream_wire::ErrorCode;
 use millstream_wire::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use millstream_wire::describe_log_dirs_response::DescribeLogDirsResult;
-use rdkafka::producer::{BaseProducer, Producer as _, ProducerContext};
+use rdkafka::producer::Producer as _;
 
-use crate::kafka::connection::Connection;
+use super::{ProduceArgs, Sending};
 use crate::terminal::clock::Stopwatch;
 
 const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,12 +47,9 @@ impl Stall {
 
 /// Returns a message that names the first leader whose disk refuses records of the topic; none if there is no such
 /// leader.
-pub(super) fn reason<C: ProducerContext>(
-    producer: &BaseProducer<C>,
-    connection: &Connection,
-    topic: &str,
-) -> Option<String> {
-    let metadata = producer.client().fetch_metadata(Some(topic), METADATA_TIMEOUT).ok()?;
+pub(super) fn reason(sending: &Sending<'_>) -> Option<String> {
+    let ProduceArgs { connection, topic, .. } = sending.args;
+    let metadata = sending.producer.client().fetch_metadata(Some(topic), METADATA_TIMEOUT).ok()?;
     let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     for partition in metadata.topics().iter().flat_map(|topic| topic.partitions()) {
         by_leader.entry(partition.leader()).or_default().push(partition.id());

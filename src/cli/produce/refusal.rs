@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use millstream_node::codecs::query::{Query, Refusal};
-use rdkafka::producer::{BaseProducer, Producer as _, ProducerContext};
+use rdkafka::producer::Producer as _;
 
-use crate::kafka::connection::Connection;
+use super::{ProduceArgs, Sending};
 use crate::terminal::output::safe;
 
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,14 +20,10 @@ pub(super) struct RefusedBatch {
 }
 
 /// Returns the line that is to blame, and the reason.
-pub(super) fn reason<C: ProducerContext>(
-    producer: &BaseProducer<C>,
-    connection: &Connection,
-    topic: &str,
-    batch: &RefusedBatch,
-) -> Option<String> {
+pub(super) fn reason(sending: &Sending<'_>, batch: &RefusedBatch) -> Option<String> {
+    let ProduceArgs { connection, topic, .. } = sending.args;
     let RefusedBatch { partition, first_timestamp: timestamp, ref lines } = *batch;
-    let metadata = producer.client().fetch_metadata(Some(topic), METADATA_TIMEOUT).ok()?;
+    let metadata = sending.producer.client().fetch_metadata(Some(topic), METADATA_TIMEOUT).ok()?;
     let leader = metadata.topics().first()?.partitions().iter().find(|of| of.id() == partition)?.leader();
     let broker = metadata.brokers().iter().find(|broker| broker.id() == leader)?;
     let requests = connection.requests_to(&format!("{}:{}", broker.host(), broker.port())).ok()?;

@@ -8,24 +8,34 @@ use serde::Serialize;
 
 use super::refusal::RefusedBatch;
 use crate::kafka::connection::LogToTracing;
-use crate::terminal::failure::{Failure, explain};
-use crate::terminal::output::{Output, human_bytes};
+use crate::terminal::failure::explain;
+use crate::terminal::output::human_bytes;
 
 /// Counters that the client updates as delivery reports arrive.
 #[derive(Debug, Default)]
-pub(crate) struct Deliveries(Mutex<Counts>);
+pub(crate) struct Deliveries(Mutex<Summary>);
 
-#[derive(Clone, Debug, Default)]
-struct Counts {
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct Summary {
+    topic: String,
     records: u64,
     bytes: u64,
-    failed: u64,
-    first_error: Option<String>,
+    pub(super) failed: u64,
+    seconds: f64,
+    /// True if the cluster has acknowledged the records.
+    pub(super) confirmed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) value_schema_id: Option<u32>,
+    #[serde(rename = "error")]
+    pub(super) first_error: Option<String>,
     /// The size of the record that `first_error` names, if it is about a size.
+    #[serde(skip)]
     too_large: Option<usize>,
     /// True if a record was given up after its time limit.
+    #[serde(skip)]
     timed_out: bool,
     /// Set while `first_error` is a refusal whose reason was not asked for.
+    #[serde(skip)]
     refused: Option<RefusedBatch>,
 }
 
@@ -37,7 +47,18 @@ pub(crate) struct SentLine {
     pub(super) timestamp: i64,
 }
 
-impl Counts {
+impl Summary {
+    pub(super) fn new(topic: &str, deliveries: &Deliveries, seconds: f64) -> Self {
+        Self { topic: topic.to_owned(), seconds, ..deliveries.0.lock().clone() }
+    }
+
+    pub(super) fn line(&self) -> String {
+        let Self { topic, records, bytes, seconds, .. } = self;
+        let verb = if self.confirmed { "delivered" } else { "sent, unconfirmed," };
+        let schema = self.value_schema_id.map(|id| format!(", encoded with schema {id}")).unwrap_or_default();
+        format!("{verb} {records} record(s), {}, to {topic} in {seconds:.1} s{schema}", human_bytes(*bytes))
+    }
+
     fn add_refused(&mut self, partition: i32, line: &SentLine) {
         if self.first_error.is_none() {
             self.first_error = Some(explain(RDKafkaErrorCode::InvalidRecord));
@@ -107,51 +128,5 @@ impl ProducerContext for LogToTracing<Deliveries> {
                 }
             }
         }
-    }
-}
-
-#[derive(Serialize)]
-pub(super) struct Summary<'a> {
-    topic: &'a str,
-    records: u64,
-    bytes: u64,
-    pub(super) failed: u64,
-    seconds: f64,
-    /// True if the cluster has acknowledged the records.
-    pub(super) confirmed: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) value_schema_id: Option<u32>,
-    #[serde(rename = "error")]
-    pub(super) first_error: Option<String>,
-}
-
-impl<'a> Summary<'a> {
-    pub(super) fn new(topic: &'a str, deliveries: &Deliveries, seconds: f64) -> Self {
-        let counts = deliveries.0.lock().clone();
-        Self {
-            topic,
-            records: counts.records,
-            bytes: counts.bytes,
-            failed: counts.failed,
-            seconds,
-            confirmed: true,
-            value_schema_id: None,
-            first_error: counts.first_error,
-        }
-    }
-
-    pub(super) fn print(&self, output: &mut Output) -> Result<(), Failure> {
-        if output.json() {
-            return output.document(self);
-        }
-        let verb = if self.confirmed { "delivered" } else { "sent, unconfirmed," };
-        let schema = self.value_schema_id.map(|id| format!(", encoded with schema {id}")).unwrap_or_default();
-        output.line(format_args!(
-            "{verb} {} record(s), {}, to {} in {:.1} s{schema}",
-            self.records,
-            human_bytes(self.bytes),
-            self.topic,
-            self.seconds
-        ))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, Producer};
 
-use super::{Commits, Deliveries, NAP};
+use super::{Deliveries, NAP};
 use crate::cli::bench::percentiles::Latencies;
 use crate::kafka::connection::{LogToTracing, REQUEST_TIMEOUT};
 use crate::kafka::delivery::fatal_reason;
@@ -22,7 +22,7 @@ pub(super) struct Transactions<'a> {
     open_nanos: u64,
     /// None while no transaction is open.
     begun_nanos: Option<u64>,
-    commits: Commits,
+    commits: Latencies,
 }
 
 impl<'a> Transactions<'a> {
@@ -35,7 +35,7 @@ impl<'a> Transactions<'a> {
         producer
             .init_transactions(REQUEST_TIMEOUT)
             .map_err(|error| Failure::kafka("prepare transactions", &error))?;
-        let commits = Commits { latencies: Latencies::default(), last_nanos: 0 };
+        let commits = Latencies::default();
         Ok(Self { producer, watch, open_nanos: open_ms * NANOS_PER_MS, begun_nanos: None, commits })
     }
 
@@ -51,7 +51,7 @@ impl<'a> Transactions<'a> {
     }
 
     /// Commits the last transaction.
-    pub(super) fn finish(mut self) -> Result<Commits, Failure> {
+    pub(super) fn finish(mut self) -> Result<Latencies, Failure> {
         self.commit()?;
         Ok(self.commits)
     }
@@ -66,7 +66,7 @@ impl<'a> Transactions<'a> {
             .commit_transaction(REQUEST_TIMEOUT)
             .map_err(|error| self.failure("commit a transaction", &error))?;
         self.commits.last_nanos = self.watch.nanos();
-        self.commits.latencies.record_nanos(self.commits.last_nanos - started_nanos);
+        self.commits.record_nanos(self.commits.last_nanos - started_nanos);
         Ok(())
     }
 
