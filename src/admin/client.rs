@@ -328,8 +328,8 @@ pub(crate) fn report_problems(problems: &[FileProblem]) -> Result<(), Failure> {
 }
 
 /// Fails with the errors among the problems of a pipeline file.
-pub(crate) fn refuse_errors(problems: &[FileProblem]) -> Result<(), Failure> {
-    let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
+pub(crate) fn refuse_errors<'a>(problems: impl IntoIterator<Item = &'a FileProblem>) -> Result<(), Failure> {
+    let errors = problems.into_iter().filter(|problem| problem.severity == Severity::Error);
     let errors: Vec<String> = errors.map(ToString::to_string).collect();
     if errors.is_empty() { Ok(()) } else { Err(Failure::Problems(errors)) }
 }

@@ -132,7 +132,10 @@ fn show(
 ) -> Result<(), Failure> {
     let address = node.kafka_address().to_string();
     let parts = &node.parts;
-    let applied = runtime.block_on(parts.pipelines.apply(pipeline()));
+    // The plugins of the example ship with this binary.
+    let request =
+        ApplyRequest { file: PIPELINE_FILE.into(), text: PIPELINE.into(), plugins: BTreeMap::new() };
+    let applied = runtime.block_on(parts.pipelines.apply(request));
     applied.map_err(|error| Failure::Node(chain(&error)))?;
     if !output.json() {
         output.line(format_args!(
@@ -155,7 +158,7 @@ fn show(
     // The followers see all results that come after this.
     let before = counts(&parts.queries.stages());
     let watch = Stopwatch::start();
-    let sent = send_lines(&connection, INPUT_TOPIC, args.input.as_deref(), SAMPLE, interrupt)?;
+    let sent = send_lines(&connection, args.input.as_deref(), interrupt)?;
     let mut report = Report::default();
     let mut seconds = None;
     let mut last = Counts::default();
@@ -195,12 +198,6 @@ fn show(
     }
     let seconds = seconds.unwrap_or_else(|| watch.seconds());
     report.finish(&sent, &counts(&parts.queries.stages()).since(&before), seconds, output)
-}
-
-/// Returns the request that applies the example's pipeline. Its plugins ship with this binary.
-fn pipeline() -> ApplyRequest {
-    let (file, text) = (PIPELINE_FILE.to_owned(), PIPELINE.to_owned());
-    ApplyRequest { file, text, plugins: BTreeMap::new() }
 }
 
 fn input_name(input: Option<&PathBuf>) -> String {

@@ -87,7 +87,7 @@ pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure
     // An error in one file keeps all from being applied. A node that would ignore `--update-topics` has no plans either.
     if files.len() > 1 || args.update_topics {
         let plans = plan::plan_all(&client, &files, args.parameters())?;
-        refuse_errors(&plan::errors_of(&plans))?;
+        refuse_errors(plans.iter().flat_map(|plan| &plan.problems))?;
         if let Some(plan) = plans.iter().find(|plan| plan.needs_force && !args.force) {
             report_warnings(&plan.problems);
             let why = "outputs would be duplicated or lost; follow the warnings, or accept this with --force";

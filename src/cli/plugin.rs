@@ -34,7 +34,7 @@ pub(crate) enum PluginCommand {
     /// List the plugins of all pipelines with their active versions, or the plugins that ship with this binary
     List(versions::PluginListArgs),
     /// List the deployed versions of a plugin
-    Versions(versions::PluginVersionsArgs),
+    Versions(versions::PluginArgs),
     /// Show the logs of plugins
     Logs(logs::PluginLogsArgs),
     /// Deploy another version of a plugin. It replaces the running one between two batches, and is rolled back if it
@@ -42,7 +42,7 @@ pub(crate) enum PluginCommand {
     /// arguments, in the directory of a project: apply the project's pipeline
     Deploy(versions::PluginDeployArgs),
     /// Promote a canary: run the version that is tried on some partitions on all partitions
-    Promote(versions::PluginVersionsArgs),
+    Promote(versions::PluginArgs),
     /// Roll back to the previous version, or end a canary
     Rollback(versions::PluginRollbackArgs),
     /// Approve the waiting version of a plugin: grant what it needs, and run it

@@ -131,7 +131,7 @@ fn watch(
         }
         match samples.take() {
             Ok(rows) => frame = Frame::new(&rows),
-            Err(failure) => frame.set_head(&failure.to_string(), Style::Bad),
+            Err(failure) => frame.head = (failure.to_string(), Style::Bad),
         }
     }
 }

@@ -16,7 +16,7 @@ use millstream_broker::run::StartError;
 use millstream_node::{Node, NodeError};
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 pub(super) use self::local_cluster::is_cluster_dir;
 use self::pipelines_dir::PipelinesDirArgs;
@@ -276,37 +276,33 @@ pub(super) fn chain(error: &dyn std::error::Error) -> String {
 struct StopSignals {
     interrupted: Signal,
     terminated: Signal,
-    stdin_closed: Option<oneshot::Receiver<()>>,
-    has_ended: bool,
+    /// Cancelled by the first signal, or by the end of standard input.
+    stopped: CancellationToken,
 }
 
 impl StopSignals {
     /// Starts to listen for signals. If `reads_stdin` is set, the end of standard input counts as a signal, too.
     fn new(reads_stdin: bool) -> io::Result<Self> {
         let (interrupted, terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        let mut stdin_closed = None;
+        let stopped = CancellationToken::new();
         if reads_stdin {
-            let (sender, closed) = oneshot::channel();
-            stdin_closed = Some(closed);
+            let stopped = stopped.clone();
             // This needs a thread, because a read from standard input can't be cancelled.
             std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
                 let _ = io::copy(&mut io::stdin(), &mut io::sink());
-                let _ = sender.send(());
+                stopped.cancel();
             })?;
         }
-        Ok(Self { interrupted, terminated, stdin_closed, has_ended: false })
+        Ok(Self { interrupted, terminated, stopped })
     }
 
     async fn signalled(&mut self) {
-        if self.has_ended {
-            return;
-        }
         tokio::select! {
             _ = self.interrupted.recv() => {}
             _ = self.terminated.recv() => {}
-            () = wait_until_closed(&mut self.stdin_closed) => {}
+            () = self.stopped.cancelled() => {}
         }
-        self.has_ended = true;
+        self.stopped.cancel();
     }
 
     /// Runs `start` to its end. If a signal arrives, it gives up after `grace`, because a broker may wait
@@ -328,13 +324,6 @@ impl StopSignals {
             () = self.signalled() => Ok(()),
             why = node.parts.broker.failed() => Err(Failure::Node(format!("the node has failed: {why}"))),
         }
-    }
-}
-
-async fn wait_until_closed(closed: &mut Option<oneshot::Receiver<()>>) {
-    match closed {
-        Some(closed) => drop(closed.await),
-        None => std::future::pending().await,
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) enum UserCommand {
     /// Change the password of a user, and revoke the user's tokens
     Passwd(PasswordOfArgs),
     /// Delete a user, and revoke the user's tokens. The access control entries stay
-    Delete(DeleteArgs),
+    Delete(UserArgs),
     /// List the users
     List(AdminConnection),
     /// List the tokens that `millstream login` has made: all of them if you may change users, otherwise your own
@@ -30,18 +30,14 @@ pub(crate) enum UserCommand {
 #[derive(Debug, Args)]
 pub(crate) struct PasswordOfArgs {
     #[command(flatten)]
-    connection: AdminConnection,
-
-    /// The user's name
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
-    user: String,
+    of: UserArgs,
 
     #[command(flatten)]
     password: PasswordArgs,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct DeleteArgs {
+pub(crate) struct UserArgs {
     #[command(flatten)]
     connection: AdminConnection,
 
@@ -81,16 +77,18 @@ pub(crate) fn run(command: UserCommand, output: &mut Output) -> Result<(), Failu
 }
 
 fn create(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failure> {
-    let password = args.password.read_new(&args.user)?;
-    let request = CreateUserRequest { user: args.user.clone(), password: password.to_string() };
-    let user = AdminClient::new(&args.connection).send(&route::CreateUser::request(), &request)?;
+    let PasswordOfArgs { of, password } = args;
+    let password = password.read_new(&of.user)?;
+    let request = CreateUserRequest { user: of.user.clone(), password: password.to_string() };
+    let user = AdminClient::new(&of.connection).send(&route::CreateUser::request(), &request)?;
     output.result(&user, format_args!("created {}", user.user))
 }
 
 fn set_password(args: &PasswordOfArgs, output: &mut Output) -> Result<(), Failure> {
-    let password = args.password.read_new(&args.user)?;
+    let PasswordOfArgs { of, password } = args;
+    let password = password.read_new(&of.user)?;
     let request = PasswordRequest { password: password.to_string() };
-    let user = AdminClient::new(&args.connection).send(&route::SetPassword::request(&args.user), &request)?;
+    let user = AdminClient::new(&of.connection).send(&route::SetPassword::request(&of.user), &request)?;
     output.result(&user, format_args!("changed the password of {}, who must log in again", user.user))
 }
 

@@ -13,6 +13,7 @@ use rdkafka::producer::{BaseRecord, Producer, ProducerContext};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::{INPUT_TOPIC, SAMPLE};
 use crate::cli::consume::source::Source;
 use crate::cli::produce::{deliver_rest, producer};
 use crate::input::text::Utf8Reader;
@@ -77,18 +78,14 @@ impl ProducerContext for Lost {
 /// Produces each line of the input, and returns when the last one is acknowledged.
 pub(super) fn send_lines(
     connection: &Connection,
-    topic: &str,
     input: Option<&Path>,
-    sample: &[u8],
     interrupt: &Interrupt,
 ) -> Result<Sent, Failure> {
-    let reader: Box<dyn Read + '_> = match input {
-        Some(path) => {
-            let opened = File::open(path);
-            let file = opened.map_err(|source| Failure::Input { path: path.to_owned(), source })?;
-            Box::new(Utf8Reader::new(file))
-        }
-        None => Box::new(sample),
+    let unreadable =
+        |source| Failure::Input { path: input.unwrap_or(Path::new("sample")).to_owned(), source };
+    let reader: Box<dyn Read> = match input {
+        Some(path) => Box::new(Utf8Reader::new(File::open(path).map_err(unreadable)?)),
+        None => Box::new(SAMPLE),
     };
     let mut lines = BufReader::with_capacity(1 << 20, reader);
     let producer = producer(connection, &[("enable.idempotence", "true")], Lost::default())?;
@@ -96,22 +93,20 @@ pub(super) fn send_lines(
     while !interrupt.requested() {
         line.clear();
         let read = lines.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
-        let unreadable =
-            |source| Failure::Input { path: input.unwrap_or(Path::new("sample")).to_owned(), source };
         if read.map_err(unreadable)? == 0 {
             break;
         }
         let text = line.strip_suffix(b"\n").unwrap_or(&line);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         if !text.is_empty() {
-            let record = BaseRecord::to(topic).payload(text);
+            let record = BaseRecord::to(INPUT_TOPIC).payload(text);
             enqueue(&producer, record, POLL_INTERVAL, || Ok(!interrupt.requested()))?;
             producer.poll(Duration::ZERO);
             sent.lines += 1;
             sent.bytes += text.len() as u64;
         }
     }
-    deliver_rest(&producer, topic, interrupt, || false)?;
+    deliver_rest(&producer, INPUT_TOPIC, interrupt, || false)?;
     match producer.context().0.load(Ordering::Relaxed) {
         0 => Ok(sent),
         lost => Err(Failure::Incomplete(format!("{lost} of {} lines were not acknowledged", sent.lines))),

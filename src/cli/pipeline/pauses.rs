@@ -9,10 +9,11 @@ use millstream_api::stage::StageState;
 
 use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{self, Output, Table, or_dash};
+use crate::terminal::output::{self, Output, Table, joined, or_dash};
 
 /// The name of a pipeline, or of one of its stages, sources or sinks.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{}", joined([pipeline].into_iter().chain(stage), "/"))]
 pub(crate) struct StageName {
     pub(crate) pipeline: String,
     pub(crate) stage: Option<String>,
@@ -77,7 +78,7 @@ pub(super) fn pause(args: &PipelinePauseArgs, output: &mut Output) -> Result<(),
     }
     let StageName { pipeline, stage } = &args.name;
     if stage.is_some() {
-        return output.line(format_args!("paused {}", display(&args.name)));
+        return output.line(format_args!("paused {}", args.name));
     }
     output.line(format_args!("paused {pipeline}: {}", outcome.paused.join(", ")))?;
     match outcome.not_paused.join(", ") {
@@ -98,7 +99,7 @@ pub(super) fn resume(args: &PipelinePauseArgs, output: &mut Output) -> Result<()
     if output.json() {
         return output.document(&outcome);
     }
-    output.line(format_args!("resumed {}", display(&args.name)))?;
+    output.line(format_args!("resumed {}", args.name))?;
     output.flush()?;
     // The command has succeeded even without a status.
     let status = AdminClient::new(&args.connection).call(&route::GetStatus::request()).unwrap_or_default();
@@ -167,7 +168,7 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
     if !rewritten.is_empty() {
         output::remark(format_args!("skipped the records of {rewritten}: the pipeline writes them again"));
     }
-    output::remark(format_args!("still paused: `millstream pipeline resume {}`", display(&args.name)));
+    output::remark(format_args!("still paused: `millstream pipeline resume {}`", args.name));
     Ok(())
 }
 
@@ -175,13 +176,6 @@ fn pause_request(StageName { pipeline, stage }: &StageName) -> Request<Empty, Em
     match stage {
         Some(stage) => route::PauseStage::request(pipeline, stage),
         None => route::Pause::request(pipeline),
-    }
-}
-
-fn display(StageName { pipeline, stage }: &StageName) -> String {
-    match stage {
-        Some(stage) => format!("{pipeline}/{stage}"),
-        None => pipeline.clone(),
     }
 }
 

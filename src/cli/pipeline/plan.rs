@@ -82,7 +82,7 @@ pub(crate) fn plan(args: &PlanArgs, output: &mut Output) -> Result<(), Failure> 
         let mut lines = pipelines.iter().flat_map(|plan| text::lines(plan.document, &plan.pulled));
         lines.try_for_each(|line| output.line(safe(line)))?;
     }
-    refuse_errors(&errors_of(&plans))?;
+    refuse_errors(plans.iter().flat_map(|plan| &plan.problems))?;
     match args.exit_code && (has_changes || has_drift) {
         true => Err(Failure::Differs),
         false => Ok(()),
@@ -138,9 +138,4 @@ fn conflicts(file: &PipelineFile, other: &PipelineFile) -> Vec<FileProblem> {
         remedy: Some("define it in only one of the files".to_owned()),
     };
     file.spec.topics.iter().filter(differs).map(problem).collect()
-}
-
-pub(super) fn errors_of(plans: &[PipelinePlan]) -> Vec<FileProblem> {
-    let problems = plans.iter().flat_map(|plan| &plan.problems);
-    problems.filter(|problem| problem.severity == Severity::Error).cloned().collect()
 }

@@ -5,8 +5,8 @@ use millstream_api::plugins::{ApproveRequest, Grants, RejectRequest};
 use millstream_api::route;
 use millstream_runtime::grants::{HostGrant, TcpGrant};
 
-use super::versions::{PluginName, report};
-use crate::admin::client::{AdminClient, AdminConnection};
+use super::versions::{PluginArgs, report};
+use crate::admin::client::AdminClient;
 use crate::input::units::two_parts;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -15,11 +15,7 @@ use crate::terminal::output::Output;
 #[derive(Debug, Args)]
 pub(crate) struct PluginRejectArgs {
     #[command(flatten)]
-    connection: AdminConnection,
-
-    /// The plugin
-    #[arg(value_name = "PIPELINE/PLUGIN")]
-    name: PluginName,
+    of: PluginArgs,
 
     /// The number of the version that you have reviewed. The command fails if another version waits by now
     #[arg(long, value_name = "NUMBER")]
@@ -76,7 +72,7 @@ pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(
         http: args.http.iter().map(ToString::to_string).collect(),
         tcp: args.tcp.iter().map(ToString::to_string).collect(),
     };
-    let PluginRejectArgs { connection, name, version } = &args.waiting;
+    let PluginRejectArgs { of: PluginArgs { connection, name }, version } = &args.waiting;
     let request = ApproveRequest { version: *version, grants };
     let route = route::Approve::request(&name.pipeline, &name.plugin).with_json();
     let outcome = AdminClient::new(connection).send(&route, &request)?;
@@ -85,7 +81,7 @@ pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(
 
 pub(super) fn reject(args: &PluginRejectArgs, output: &mut Output) -> Result<(), Failure> {
     let request = RejectRequest { version: args.version };
-    let route = route::Reject::request(&args.name.pipeline, &args.name.plugin).with_json();
-    let outcome = AdminClient::new(&args.connection).send(&route, &request)?;
-    report(&args.name, &outcome, "is rejected", output)
+    let route = route::Reject::request(&args.of.name.pipeline, &args.of.name.plugin).with_json();
+    let outcome = AdminClient::new(&args.of.connection).send(&route, &request)?;
+    report(&args.of.name, &outcome, "is rejected", output)
 }

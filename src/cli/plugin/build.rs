@@ -32,10 +32,7 @@ pub(crate) struct PluginBuildArgs {
 }
 
 pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Failure> {
-    let mut project = match &args.dir {
-        Some(dir) => Project::read(dir)?,
-        None => Project::here()?,
-    };
+    let mut project = args.dir.as_deref().map_or_else(Project::here, Project::read)?;
     if args.release {
         project.choose_release();
     }
@@ -45,13 +42,11 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
     }
     let mut component = component(&project)?;
     add_schema(&project, &mut component)?;
-    let findings = Findings::of(&project.component(), &component)?;
-    write(&project.component(), &component)?;
+    let findings = Findings::of(&project.component, &component)?;
+    write(&project.component, &component)?;
     findings.show(&project.name, output)?;
     if project.release.is_some() {
-        output::remark(format_args!(
-            "built quickly, to be tried; for full speed: millstream plugin build --release"
-        ));
+        output::remark("built quickly, to be tried; for full speed: millstream plugin build --release");
     }
     Ok(())
 }
@@ -70,16 +65,14 @@ fn run_command(project: &Project, command: &[String]) -> Result<(), Failure> {
         .stdin(Stdio::null())
         .stdout(io::stderr())
         .status();
-    match status {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => {
-            Err(Failure::Incomplete(format!("`{}` failed ({status}): see above", command.join(" "))))
-        }
+    Err(Failure::Incomplete(match status {
+        Ok(status) if status.success() => return Ok(()),
+        Ok(status) => format!("`{}` failed ({status}): see above", command.join(" ")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err(Failure::Incomplete(format!("`{program}` is not installed: {}", project.remedy(program))))
+            format!("`{program}` is not installed: {}", project.remedy(program))
         }
-        Err(error) => Err(Failure::Incomplete(format!("can't run `{program}`: {error}"))),
-    }
+        Err(error) => format!("can't run `{program}`: {error}"),
+    }))
 }
 
 /// Returns the path of a program. A path with a slash is relative to the project's directory; the system looks up other
@@ -95,7 +88,7 @@ fn program_path(dir: &Path, program: &str) -> Result<PathBuf, Failure> {
 /// Makes a component of the file that the commands have created. Compilers of C and Go create a module for WASI preview
 /// 1. Its world is named in the module itself, or in plugin.toml. A file without a world is used as it is.
 fn component(project: &Project) -> Result<Vec<u8>, Failure> {
-    let path = project.module();
+    let path = project.module.clone();
     let mut module = fs::read(&path).map_err(|source| match source.kind() {
         io::ErrorKind::NotFound => Failure::Plugin {
             path: path.clone(),

@@ -7,8 +7,8 @@ use millstream_runtime::limits::PluginLimits;
 use millstream_units::{Unit, has_suffix};
 use serde_json::Value;
 
-use super::versions::{PluginName, find, report};
-use crate::admin::client::{AdminClient, AdminConnection};
+use super::versions::{PluginArgs, find, report};
+use crate::admin::client::AdminClient;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, Table};
 
@@ -16,11 +16,7 @@ use crate::terminal::output::{Output, Table};
 #[derive(Debug, Args)]
 pub(crate) struct PluginLimitsArgs {
     #[command(flatten)]
-    connection: AdminConnection,
-
-    /// The plugin
-    #[arg(value_name = "PIPELINE/PLUGIN")]
-    name: PluginName,
+    of: PluginArgs,
 
     /// Change a limit, like memory_bytes_max=128MiB or call_timeout_ms=2s; may be repeated. The plugin continues with
     /// the new limits after the current batch, as a new version. Applying the pipeline's file restores the limits of
@@ -48,11 +44,11 @@ pub(super) fn run(args: &PluginLimitsArgs, output: &mut Output) -> Result<(), Fa
     if !args.changes.is_empty() {
         let limits = Some(args.changes.iter().cloned().collect());
         let request = DeployRequest { limits, ..DeployRequest::default() };
-        let route = route::Deploy::request(&args.name.pipeline, &args.name.plugin).with_json();
-        let outcome = AdminClient::new(&args.connection).send(&route, &request)?;
-        return report(&args.name, &outcome, "runs", output);
+        let route = route::Deploy::request(&args.of.name.pipeline, &args.of.name.plugin).with_json();
+        let outcome = AdminClient::new(&args.of.connection).send(&route, &request)?;
+        return report(&args.of.name, &outcome, "runs", output);
     }
-    let listed = find(&args.connection, &args.name)?;
+    let listed = find(&args.of)?;
     let defaults = PluginLimits::default().by_name();
     // The node leaves out some limits that have their defaults.
     let mut limits = defaults.clone();

@@ -27,7 +27,7 @@ pub(crate) struct PluginNewArgs {
 
 pub(super) fn run(args: &PluginNewArgs, output: &mut Output) -> Result<(), Failure> {
     let PluginNewArgs { name, lang, role } = args;
-    let dir = Path::new(name.as_str());
+    let dir = Path::new(&name.0);
     refuse_nonempty_dir(dir)?;
     let files = templates::files(*lang, *role, name);
     for (path, text) in &files {

@@ -12,7 +12,7 @@ const FILE: &str = "plugin.toml";
 /// Directory of the plugin contract in a project.
 const CONTRACT: &str = "wit";
 
-/// `plugin.toml`. Its paths are relative to the project's directory.
+/// `plugin.toml`. Its paths are relative to the project's directory; `module` and `component` are joined to it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Project {
@@ -25,12 +25,12 @@ pub(super) struct Project {
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
     /// The file that the commands create: a component, or a module that becomes one.
-    module: PathBuf,
+    pub(super) module: PathBuf,
     /// The build of `plugin build --release`, if it differs.
     pub(super) release: Option<Release>,
     /// The world of the contract in [`CONTRACT`] that the module implements, if the module does not name it itself.
     world: Option<String>,
-    component: PathBuf,
+    pub(super) component: PathBuf,
     /// The pipeline that `millstream plugin deploy` applies.
     pipeline: Option<PathBuf>,
     /// Advice for each program on how to install it.
@@ -68,7 +68,8 @@ impl Project {
                 "a command in `build` is empty: write [\"PROGRAM\", \"ARGUMENT\", ...]".to_owned(),
             ));
         }
-        Ok(Self { dir: dir.to_owned(), ..project })
+        let module = dir.join(&project.module);
+        Ok(Self { dir: dir.to_owned(), module, component: dir.join(&project.component), ..project })
     }
 
     /// Reads the project in the current directory.
@@ -89,21 +90,13 @@ impl Project {
     /// Selects the release build. A project without `[release]` has only one build.
     pub(super) fn choose_release(&mut self) {
         if let Some(Release { build, module }) = self.release.take() {
-            (self.build, self.module) = (build, module);
+            (self.build, self.module) = (build, self.dir.join(module));
         }
-    }
-
-    pub(super) fn module(&self) -> PathBuf {
-        self.dir.join(&self.module)
     }
 
     /// Returns the directory of the contract, and the world that the module implements.
     pub(super) fn world(&self) -> Option<(PathBuf, &str)> {
         self.world.as_deref().map(|world| (self.dir.join(CONTRACT), world))
-    }
-
-    pub(super) fn component(&self) -> PathBuf {
-        self.dir.join(&self.component)
     }
 
     pub(super) fn pipeline(&self) -> Result<PathBuf, Failure> {

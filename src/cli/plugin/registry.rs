@@ -58,7 +58,7 @@ pub(crate) struct PluginPullArgs {
 
 pub(super) fn push(args: &PluginPushArgs, output: &mut Output) -> Result<(), Failure> {
     let reference = parse_tag(&args.reference)?;
-    let path = args.file.clone().map_or_else(|| Project::here().map(|project| project.component()), Ok)?;
+    let path = args.file.clone().map_or_else(|| Project::here().map(|project| project.component), Ok)?;
     let component = builtin::read(&path)?;
     let signature = check(&component, None)?;
     let text = signature.as_ref().map(Signature::to_text);

@@ -78,13 +78,7 @@ impl Language {
 
 /// The name of a new plugin. It is valid as the name of a file, a topic, and a package of any language.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NewName(String);
-
-impl NewName {
-    pub(super) fn as_str(&self) -> &str {
-        &self.0
-    }
-}
+pub(crate) struct NewName(pub(super) String);
 
 impl std::str::FromStr for NewName {
     type Err = &'static str;
@@ -116,7 +110,7 @@ pub(super) fn files(language: Language, role: Role, name: &NewName) -> Vec<(&'st
     let filled = |text: &str| {
         let text = text.replace("{notes}", notes);
         let text = text.replace("{language}", &language).replace("{package}", role.package());
-        text.replace("{world}", role.world()).replace(PLACEHOLDER, name.as_str())
+        text.replace("{world}", role.world()).replace(PLACEHOLDER, &name.0)
     };
     let files = all.into_iter().filter(|(path, _)| *path != NOTES);
     // The files of the SDK and of the contract contain braces that are not placeholders.

@@ -122,7 +122,7 @@ fn component_and_cases(files: &[PathBuf]) -> Result<(PathBuf, &[PathBuf]), Failu
         [component, cases @ ..] if as_reference(component).is_some() || !is_case_file(component) => {
             Ok((component.clone(), cases))
         }
-        cases => Ok((Project::here()?.component(), cases)),
+        cases => Ok((Project::here()?.component, cases)),
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct PluginListArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct PluginVersionsArgs {
+pub(crate) struct PluginArgs {
     #[command(flatten)]
     pub(crate) connection: AdminConnection,
 
@@ -91,11 +91,7 @@ pub(crate) struct PluginDeployArgs {
 #[derive(Debug, Args)]
 pub(crate) struct PluginRollbackArgs {
     #[command(flatten)]
-    pub(crate) connection: AdminConnection,
-
-    /// The plugin
-    #[arg(value_name = "PIPELINE/PLUGIN")]
-    pub(crate) name: PluginName,
+    of: PluginArgs,
 
     /// The number of the version to roll back to [default: the previous one]
     #[arg(long, value_name = "NUMBER")]
@@ -133,8 +129,8 @@ pub(super) fn list(args: &PluginListArgs, output: &mut Output) -> Result<(), Fai
     output.result(&all, table)
 }
 
-pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result<(), Failure> {
-    let versions = find(&args.connection, &args.name)?;
+pub(super) fn versions(args: &PluginArgs, output: &mut Output) -> Result<(), Failure> {
+    let versions = find(args)?;
     let mut table = Table::new(["VERSION", "SHA-256", "DEPLOYED", "CONFIG", "GRANTS", "STATE"]);
     let mut row = |version: &Version, state: String| {
         let grants = grant_texts(&version.grants).join(", ");
@@ -168,7 +164,7 @@ pub(super) fn versions(args: &PluginVersionsArgs, output: &mut Output) -> Result
 }
 
 /// Returns the entry of a plugin in the node's list.
-pub(super) fn find(connection: &AdminConnection, name: &PluginName) -> Result<ListedPlugin, Failure> {
+pub(super) fn find(PluginArgs { connection, name }: &PluginArgs) -> Result<ListedPlugin, Failure> {
     let client = AdminClient::new(connection);
     let mut all = client.call(&route::ListVersions::request())?;
     let PluginName { pipeline, plugin } = name;
@@ -203,7 +199,7 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
 
 /// Uploads the component that the command names, or that of the project, and returns its hash.
 fn upload(args: &PluginDeployArgs, client: &AdminClient) -> Result<String, Failure> {
-    let path = args.file.clone().map_or_else(|| Project::here().map(|project| project.component()), Ok)?;
+    let path = args.file.clone().map_or_else(|| Project::here().map(|project| project.component), Ok)?;
     let component = builtin::read(&path)?;
     if let Some(digest) = &component.digest {
         remark(format_args!("{} has the digest {digest}", path.display()));
@@ -212,17 +208,17 @@ fn upload(args: &PluginDeployArgs, client: &AdminClient) -> Result<String, Failu
     Ok(component.sha256)
 }
 
-pub(super) fn promote(args: &PluginVersionsArgs, output: &mut Output) -> Result<(), Failure> {
+pub(super) fn promote(args: &PluginArgs, output: &mut Output) -> Result<(), Failure> {
     let route = route::Promote::request(&args.name.pipeline, &args.name.plugin).with_json();
     let outcome = AdminClient::new(&args.connection).call(&route)?;
     report(&args.name, &outcome, "runs", output)
 }
 
 pub(super) fn roll_back(args: &PluginRollbackArgs, output: &mut Output) -> Result<(), Failure> {
-    let request = RollbackRequest { to: args.to };
-    let route = route::RollBack::request(&args.name.pipeline, &args.name.plugin).with_json();
-    let outcome = AdminClient::new(&args.connection).send(&route, &request)?;
-    report(&args.name, &outcome, "runs", output)
+    let PluginArgs { connection, name } = &args.of;
+    let route = route::RollBack::request(&name.pipeline, &name.plugin).with_json();
+    let outcome = AdminClient::new(connection).send(&route, &RollbackRequest { to: args.to })?;
+    report(name, &outcome, "runs", output)
 }
 
 pub(super) fn report(

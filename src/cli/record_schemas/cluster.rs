@@ -12,7 +12,6 @@ use crate::terminal::clock::Stopwatch;
 use crate::terminal::output::remark;
 
 pub(super) struct ClusterLookup {
-    connection: Connection,
     /// False once the brokers have turned out to know no queries. Then `topic` is read.
     has_queries: bool,
     topic: TopicLookup,
@@ -23,14 +22,14 @@ pub(super) struct ClusterLookup {
 impl ClusterLookup {
     pub(super) fn new(connection: &Connection) -> Self {
         let topic = TopicLookup::new(connection.clone());
-        Self { connection: connection.clone(), has_queries: true, topic, is_taken_as_plain: false }
+        Self { has_queries: true, topic, is_taken_as_plain: false }
     }
 
     /// Returns none if the brokers know no queries.
     fn query<T: DeserializeOwned>(&mut self, query: &Query) -> Option<Result<Option<T>, String>> {
         let waited = Stopwatch::start();
         while self.has_queries {
-            match self.connection.requests().ok().and_then(|requests| requests.query(query)) {
+            match self.topic.connection.requests().ok().and_then(|requests| requests.query(query)) {
                 // The broker may be starting, or the cluster may be electing a leader.
                 Some(Err(_)) if waited.seconds() < TIMEOUT.as_secs_f64() => std::thread::sleep(POLL),
                 Some(answer) => return Some(answer),

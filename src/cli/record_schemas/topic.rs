@@ -44,7 +44,7 @@ impl From<Failure> for Unreadable {
 }
 
 pub(super) struct TopicLookup {
-    connection: Connection,
+    pub(super) connection: Connection,
     /// The client for metadata and offsets. It has no group, so it starts and ends at once.
     queries: Option<BaseConsumer<LogToTracing>>,
     pub(super) state: State,

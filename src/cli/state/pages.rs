@@ -15,7 +15,8 @@ pub(super) struct Pages<'a> {
     store: &'a StoreName,
     parameters: StoreParameters,
     after: Option<EntryPosition>,
-    has_more: bool,
+    /// False if all entries were read.
+    pub(super) has_more: bool,
     missing: Vec<MissingPartition>,
 }
 
@@ -44,11 +45,6 @@ impl<'a> Pages<'a> {
             after,
             ..self.parameters.clone()
         })
-    }
-
-    /// False if all entries were read.
-    pub(super) fn has_more(&self) -> bool {
-        self.has_more
     }
 
     /// Returns an error that names the partitions that could not be read, if there are any.

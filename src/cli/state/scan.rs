@@ -61,10 +61,8 @@ pub(super) fn run(args: &ScanArgs, output: &mut Output) -> Result<(), Failure> {
     pages.check_missing()?;
     if entries.is_empty() {
         remark(format_args!("{store} has no such entries: is this what the plugin calls the store?"));
-    } else if pages.has_more() {
-        remark(format_args!(
-            "there may be more: --limit shows up to 10000 entries, and `millstream state export` all"
-        ));
+    } else if pages.has_more {
+        remark("there may be more: --limit shows up to 10000 entries, and `millstream state export` all");
     }
     Ok(())
 }

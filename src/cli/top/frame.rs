@@ -10,7 +10,7 @@ use crate::terminal::output::{Table, human_bytes, or_dash};
 #[derive(Debug, PartialEq)]
 pub(super) struct Frame {
     /// The first line: the node, or the reason why it does not answer.
-    head: (String, Style),
+    pub(super) head: (String, Style),
     /// A row for each stage and each plugin; none if no pipeline is applied.
     table: Option<Table>,
     /// The styles of the table's rows.
@@ -95,11 +95,6 @@ impl Frame {
         }
         lines.extend(self.below.iter().cloned());
         lines
-    }
-
-    /// Replaces the first line.
-    pub(super) fn set_head(&mut self, text: &str, style: Style) {
-        self.head = (text.to_owned(), style);
     }
 }
 
@@ -273,7 +268,7 @@ mod tests {
     fn a_node_without_pipelines_says_what_to_do() {
         let mut frame = Frame::new(&Rows { rows: Vec::new(), not_running: Vec::new(), ..rows() });
         assert!(text(&frame, WIDE)[1].contains("millstream apply"), "{frame:?}");
-        frame.set_head("gone", Style::Bad);
+        frame.head = ("gone".to_owned(), Style::Bad);
         let lines = frame.lines(WIDE);
         assert_eq!((lines[0].clone(), lines.len()), (("gone".to_owned(), Style::Bad), 2));
     }

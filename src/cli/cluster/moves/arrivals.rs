@@ -54,7 +54,7 @@ fn wait_for_moves(
     interrupt: &Interrupt,
 ) -> Result<Option<u64>, Failure> {
     let is_terminal = std::io::stderr().is_terminal();
-    let mut total = moving(health);
+    let mut total = health.moving.count as u64;
     let bar = progress::bar("moving partitions", total);
     let (clock, mut reported_at) = (Stopwatch::start(), 0.0);
     let mut patience = Patience { left: total, arrived_at: 0.0, answered_at: 0.0 };
@@ -76,7 +76,7 @@ fn wait_for_moves(
         match client.call(&route::GetCluster::request()) {
             Ok(now) => {
                 *health = now;
-                patience.update(moving(health), clock.seconds());
+                patience.update(health.moving.count as u64, clock.seconds());
             }
             Err(error) if patience.is_over(clock.seconds()) => {
                 bar.abandon();
@@ -97,10 +97,6 @@ fn finish(client: &AdminClient) -> Result<(), Failure> {
     let all = ElectRequest { partitions: None, unclean: false };
     // Some preferred leaders can't lead yet. The controller elects them later.
     client.send(&route::Elect::request(), &all).map(drop)
-}
-
-fn moving(health: &ClusterHealth) -> u64 {
-    health.moving.count as u64
 }
 
 fn report_problems(health: &ClusterHealth) {

@@ -97,7 +97,9 @@ fn supervise(id: u16, mut child: Child, events: &mpsc::Sender<Event>) {
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let (printer, printed) = std::sync::mpsc::channel::<()>();
     let print = move || {
-        stderr.into_iter().for_each(|stderr| print_lines(id, stderr));
+        // The number tells the brokers apart, because all write to one terminal.
+        let print = |line: &str| remark(format_args!("broker {id}: {line}"));
+        stderr.into_iter().for_each(|stderr| each_line(stderr, print));
         drop(printer);
     };
     if let Err(error) = thread::Builder::new().name(format!("stderr-{id}")).spawn(print) {
@@ -132,11 +134,6 @@ struct NewLogin {
 fn read_ready(line: &str) -> Option<Option<Zeroizing<String>>> {
     let Ready { ready, security } = serde_json::from_str(line).ok()?;
     ready.then(|| security.and_then(|login| login.password).map(Zeroizing::new))
-}
-
-/// Prints the lines of a broker with its number, because all brokers write to one terminal.
-fn print_lines(id: u16, stderr: impl Read) {
-    each_line(stderr, |line| remark(format_args!("broker {id}: {line}")));
 }
 
 fn each_line(input: impl Read, mut print: impl FnMut(&str)) {
