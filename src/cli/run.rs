@@ -112,15 +112,9 @@ pub(super) fn run(args: &RunArgs, output: &mut Output) -> Result<(), Failure> {
     report_addresses(&node, args, output);
     let mode = Mode { until_end: args.until_end, is_quiet: args.quiet, is_json: output.json() };
     let client = AdminClient::with_token(&node.admin, &token);
-    let applier = Applier {
-        client: &client,
-        settings: &settings,
-        is_shared: node.is_shared,
-        is_applied: node.is_applied,
-        // Each run with a temporary node starts from the beginning anyway.
-        force: args.force || (settings.is_temporary && !node.is_shared),
-        failure: &*node.failure,
-    };
+    // Each run with a temporary node starts from the beginning anyway.
+    let force = args.force || (settings.is_temporary && !node.is_shared);
+    let applier = Applier { client: &client, settings: &settings, node: &node, force };
     let kafka = Kafka::new(&node.connector, runtime.handle());
     let ran = Session::start(mode, files, applier, kafka).and_then(|session| session.run(&interrupt, output));
     runtime.block_on(node.stop);

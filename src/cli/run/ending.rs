@@ -2,13 +2,13 @@
 //! windows, and a sink is stopped. A stage whose tables the run writes begins only when these are complete, so that its
 //! results don't depend on which input is faster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use millstream_api::route;
 use millstream_api::stage::{Stage, StageState};
 use millstream_api::status::Status;
 
-use super::offsets::{Kafka, Offsets, unread};
+use super::offsets::{Kafka, Offsets};
 use super::parts::{Kind, Part, Parts};
 use crate::admin::client::{AdminClient, report_warnings};
 use crate::terminal::failure::Failure;
@@ -43,7 +43,7 @@ pub(super) struct Ending {
     to_finish: BTreeSet<usize>,
     /// After a failure, the records that were written still reach the sinks, but no window is closed: its result would
     /// lack records.
-    has_failed: bool,
+    pub(super) has_failed: bool,
     /// The sinks that were stopped, each with a pause.
     pub(super) stopped_sinks: Vec<Part>,
     /// The failures of sinks while they were stopped.
@@ -86,13 +86,9 @@ impl Ending {
         self.phases.get(at) == Some(&Phase::Held)
     }
 
-    pub(super) fn holds_any(&self) -> bool {
-        self.phases.contains(&Phase::Held)
-    }
-
-    /// Returns the stages that wait for their tables, each with its index.
-    pub(super) fn held<'a>(&self, parts: &'a Parts) -> Vec<(usize, &'a Part)> {
-        parts.0.iter().enumerate().filter(|(at, _)| self.is_held(*at)).collect()
+    /// Returns the stages that wait for their tables.
+    pub(super) fn held<'a>(&self, parts: &'a Parts) -> Vec<&'a Part> {
+        parts.0.iter().enumerate().filter(|(at, _)| self.is_held(*at)).map(|(_, part)| part).collect()
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -103,10 +99,6 @@ impl Ending {
     pub(super) fn awaited(&self) -> Option<usize> {
         let draining = self.phases.iter().position(|phase| matches!(phase, Phase::Draining(_)));
         draining.or_else(|| self.phases.iter().position(|phase| *phase == Phase::Open))
-    }
-
-    pub(super) fn fail(&mut self) {
-        self.has_failed = true;
     }
 
     /// Advances all parts as far as they can go now. Returns true if one has advanced.
@@ -141,12 +133,11 @@ impl Ending {
             (_, Kind::Sink) if state == Some(&StageState::Finished) && !self.has_failed => {
                 let is_complete = parts.writers(&part.from).all(is_done);
                 let ends = kafka.ends(&part.from)?;
-                if !is_complete || unread(&ends, &kafka.positions(&part.group, &ends)?, &BTreeMap::new()) > 0
-                {
+                if !is_complete || kafka.unread(&part.group, &ends, None)? > 0 {
                     let remedy = "a sink must poll and commit until it is told to stop";
                     self.failures
                         .push(format!("{} has returned before the end of its input: {remedy}", part.label()));
-                    self.fail();
+                    self.has_failed = true;
                 }
                 Some(Phase::Done)
             }
@@ -155,12 +146,8 @@ impl Ending {
             (Phase::Open, _) if !parts.writers(&part.from).all(is_done) => None,
             (Phase::Open, Kind::Ingest | Kind::View) => Some(Phase::Done),
             (Phase::Open, _) => Some(Phase::Draining(kafka.ends(&part.from)?)),
-            (Phase::Draining(ends), _) => {
-                let none = BTreeMap::new();
-                let polled = stage.map_or(&none, |stage| &stage.polled_offsets);
-                if unread(ends, &kafka.positions(&part.group, ends)?, polled) > 0 {
-                    return Ok(None);
-                }
+            (Phase::Draining(ends), _) if kafka.unread(&part.group, ends, stage)? > 0 => None,
+            (Phase::Draining(_), _) => {
                 self.finish(part, client)?;
                 Some(Phase::Done)
             }
@@ -174,7 +161,7 @@ impl Ending {
                 match client.call(&route::FlushStage::request(&part.pipeline, &part.name)) {
                     Ok(outcome) => report_warnings(&outcome.warnings),
                     // The plugin has failed while it closed its windows. The next status reports that.
-                    Err(_) if status_of(part, client)?.state == StageState::Failed => self.fail(),
+                    Err(_) if status_of(part, client)?.state == StageState::Failed => self.has_failed = true,
                     Err(failure) => return Err(failure),
                 }
             }
@@ -182,7 +169,7 @@ impl Ending {
                 self.stopped_sinks.push(part.clone());
                 if let Some(reason) = stop_sink(part, client)? {
                     self.failures.push(format!("{} has failed at its end: {reason}", part.label()));
-                    self.fail();
+                    self.has_failed = true;
                 }
             }
             _ => {}

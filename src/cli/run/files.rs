@@ -10,7 +10,7 @@ use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::StdioPart;
 
 use super::access;
-use super::node::Settings;
+use super::node::{Settings, Started};
 use super::parts::Part;
 use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
 use crate::cli::pipeline::{offline, pull, upload};
@@ -149,10 +149,8 @@ fn plugins_of(file: &PipelineFile) -> impl Iterator<Item = (PathBuf, Stamp)> {
 pub(super) struct Applier<'a> {
     pub(super) client: &'a AdminClient,
     pub(super) settings: &'a Settings,
-    pub(super) is_shared: bool,
-    pub(super) is_applied: bool,
+    pub(super) node: &'a Started,
     pub(super) force: bool,
-    pub(super) failure: &'a dyn Fn() -> Option<String>,
 }
 
 impl Applier<'_> {
@@ -231,13 +229,14 @@ impl Applier<'_> {
         file.locate(&mut upload.refused);
         refuse_errors(&upload.refused)?;
         // The processes that share a pipeline need the same text, wherever their files are.
-        if !self.is_shared {
+        if !self.node.is_shared {
             upload.request.text = access::with_absolute_paths(file);
         }
         let request =
             route::Apply::request().query(&ApplyParameters { force: self.force, ..Default::default() });
         let send = || self.client.send(&request, &upload.request);
-        let is_overtaken = |sent: &Result<_, _>| self.is_shared && matches!(sent, Err(Failure::Admin { .. }));
+        let is_overtaken =
+            |sent: &Result<_, _>| self.node.is_shared && matches!(sent, Err(Failure::Admin { .. }));
         let sent = (1..SHARED_ATTEMPTS).map(|_| send()).find(|sent| !is_overtaken(sent));
         let mut outcome = sent.unwrap_or_else(send).map_err(|failure| file.located(failure))?;
         file.locate(&mut outcome.warnings);

@@ -2,7 +2,7 @@
 //! the records that have passed.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use millstream_client::Target;
 use millstream_wire::delete_records_request::{
@@ -10,7 +10,7 @@ use millstream_wire::delete_records_request::{
 };
 
 use super::ending::{Ending, Look};
-use super::offsets::{Kafka, Offsets, unread};
+use super::offsets::{Kafka, Offsets};
 use super::parts::{Kind, Parts};
 use super::stdin::{CREDIT_BYTES, Stdin};
 use crate::terminal::failure::Failure;
@@ -25,7 +25,6 @@ pub(super) fn pace(stdin: &Stdin, ending: &Ending, look: &Look<'_>) -> Result<()
         return Ok(());
     }
     let lag_max = CREDIT_BYTES / (stdin.bytes() / stdin.lines().max(1)).max(1);
-    let none = BTreeMap::new();
     for (at, part) in parts.0.iter().enumerate() {
         let reads_stdin = parts.with_upstream([at]).iter().any(|other| parts.0[*other].kind == Kind::Stdin);
         // A stage that waits for its tables may need the end of stdin.
@@ -33,11 +32,10 @@ pub(super) fn pace(stdin: &Stdin, ending: &Ending, look: &Look<'_>) -> Result<()
             continue;
         }
         let ends = kafka.ends(&part.from)?;
-        let polled = part.status(look.status).map_or(&none, |stage| &stage.polled_offsets);
         let has_finished = part.has_finished(look.status);
         // The markers of transactions may stay uncommitted.
         let markers = 2 * ends.len() as u64;
-        if !has_finished && unread(&ends, &kafka.positions(&part.group, &ends)?, polled) > lag_max + markers {
+        if !has_finished && kafka.unread(&part.group, &ends, part.status(look.status))? > lag_max + markers {
             return Ok(());
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::stage::Stage;
 use millstream_client::{
     ClientError, ClientPort, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST,
     high_watermarks, offsets_at, retry,
@@ -82,15 +83,17 @@ impl Kafka {
     ) -> Result<T, Failure> {
         self.runtime.block_on(retry(RETRY_TIME_MAX, query)).map_err(|error| failure(error.to_port_error()))
     }
-}
 
-/// Returns the number of offsets before `ends` that a consumer has neither committed nor, as a sink, polled.
-pub(super) fn unread(ends: &Offsets, positions: &Offsets, polled: &BTreeMap<String, i64>) -> u64 {
-    let unread = |(of, end): (&TopicPartition, &i64)| {
-        let polled = polled.get(&format!("{}-{}", of.topic, of.partition));
-        u64::try_from(end - positions.get(of).max(polled).unwrap_or(&0)).unwrap_or(0)
-    };
-    ends.iter().map(unread).sum()
+    /// Returns the number of offsets before `ends` that a consumer has neither committed nor, as a sink, polled.
+    pub(super) fn unread(&self, group: &str, ends: &Offsets, stage: Option<&Stage>) -> Result<u64, Failure> {
+        let positions = self.positions(group, ends)?;
+        let unread = |(of, end): (&TopicPartition, &i64)| {
+            let polled =
+                stage.and_then(|stage| stage.polled_offsets.get(&format!("{}-{}", of.topic, of.partition)));
+            u64::try_from(end - positions.get(of).max(polled).unwrap_or(&0)).unwrap_or(0)
+        };
+        Ok(ends.iter().map(unread).sum())
+    }
 }
 
 fn failure(error: impl ToString) -> Failure {

@@ -67,32 +67,28 @@ impl<'a> Session<'a> {
         kafka: Kafka,
     ) -> Result<Self, Failure> {
         let parts = Parts::of(files.loaded().map(|file| &file.spec));
-        let ending = Ending::new(&parts, mode.until_end);
+        let held = Ending::new(&parts, mode.until_end).held(&parts);
         // No pipeline begins before all files have been accepted.
-        let begins_paused = !applier.is_shared && (ending.holds_any() || files.loaded().count() > 1);
+        let begins_paused = !applier.node.is_shared && (!held.is_empty() || files.loaded().count() > 1);
         let paused = begins_paused && applier.pause_ahead(&files)?;
-        let outcomes = match (applier.is_applied, applier.is_shared) {
+        let outcomes = match (applier.node.is_applied, applier.node.is_shared) {
             (true, _) => Vec::new(),
             (false, false) => applier.apply_all(&files)?,
             // Other workers may be running the pipeline, so only the stages that wait for tables are paused.
-            (false, true) => {
-                let held: Vec<&Part> = ending.held(&parts).into_iter().map(|(_, part)| part).collect();
-                applier.holding(&held, || applier.apply_all(&files))?
-            }
+            (false, true) => applier.holding(&held, || applier.apply_all(&files))?,
         };
         files.adopt_plans(applier.client)?;
-        let were_held: Vec<Part> = ending.held(&parts).into_iter().map(|(_, part)| part.clone()).collect();
         let parts = Parts::of(files.loaded().map(|file| &file.spec));
         let ending = Ending::new(&parts, mode.until_end);
         // The plan may have moved the tables of a stage before its shuffle.
-        for (at, part) in parts.0.iter().enumerate().filter(|_| applier.is_shared) {
-            if !ending.is_held(at) && were_held.iter().any(|held| held.is_named_as(part)) {
+        for (at, part) in parts.0.iter().enumerate().filter(|_| applier.node.is_shared) {
+            if !ending.is_held(at) && held.iter().any(|held| held.is_named_as(part)) {
                 applier.client.call(&route::ResumeStage::request(&part.pipeline, &part.name))?;
             }
         }
         // The last run with this data directory has paused its pipelines.
         let was_paused =
-            !applier.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
+            !applier.node.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
         let mut session = Self {
             mode,
             files,
@@ -129,9 +125,7 @@ impl<'a> Session<'a> {
             Err(failure) => errors.push(failure.to_string()),
         }
         let error = (!errors.is_empty()).then(|| errors.join("\nerror: "));
-        let (dead_letters, discarded_topics) = Default::default();
-        let mut summary =
-            Summary { seconds: watch.seconds(), parts: rows, dead_letters, discarded_topics, error };
+        let mut summary = Summary { seconds: watch.seconds(), parts: rows, error, ..Summary::default() };
         if self.is_throwaway() {
             summary.add_unread(&self.parts, &self.kafka)?;
         }
@@ -150,7 +144,7 @@ impl<'a> Session<'a> {
 
     /// True if the topics are deleted when the run ends.
     fn is_throwaway(&self) -> bool {
-        self.applier.settings.is_temporary && !self.applier.is_shared
+        self.applier.settings.is_temporary && !self.applier.node.is_shared
     }
 
     fn note(&self, note: impl std::fmt::Display) {
@@ -178,7 +172,7 @@ impl<'a> Session<'a> {
                 self.files.changed().into_iter().try_for_each(|at| self.reload(at))?;
                 watched = Stopwatch::start();
             }
-            let pause_max = if self.applier.is_shared { PAUSE_SHARED } else { PAUSE_MAX };
+            let pause_max = if self.applier.node.is_shared { PAUSE_SHARED } else { PAUSE_MAX };
             std::thread::sleep(Duration::from_nanos(advanced.nanos() / 4).clamp(PAUSE_MIN, pause_max));
         }
         match self.mode.until_end {
@@ -195,7 +189,7 @@ impl<'a> Session<'a> {
 
     /// Looks at the node, and does what is due. Returns true if a part has advanced.
     fn step(&mut self) -> Result<bool, Failure> {
-        if let Some(why) = (self.applier.failure)() {
+        if let Some(why) = (self.applier.node.failure)() {
             return Err(Failure::Node(why));
         }
         self.stdouts.iter_mut().try_for_each(Stdout::check)?;
@@ -233,7 +227,7 @@ impl<'a> Session<'a> {
             return Err(Failure::Problems(refused.problems.iter().map(ToString::to_string).collect()));
         }
         if self.stdin_failure.is_some() || self.rows().iter().any(|row| row.failure.is_some()) {
-            self.ending.fail();
+            self.ending.has_failed = true;
             self.stdin.iter().for_each(Stdin::stop);
         }
         Ok(())
@@ -290,7 +284,7 @@ impl<'a> Session<'a> {
                 }
                 self.stdin = Some(Stdin::start(part, &self.kafka)?);
             } else if !part.is_input && self.stdouts.iter().all(|out| !is_same(out, (pipeline, part))) {
-                self.stdouts.push(Stdout::start(pipeline, part, &self.kafka, self.applier.is_shared)?);
+                self.stdouts.push(Stdout::start(pipeline, part, &self.kafka, self.applier.node.is_shared)?);
             }
         }
         Ok(())
@@ -317,13 +311,14 @@ impl<'a> Session<'a> {
         let parts = Parts::of(self.files.loaded().map(|file| &file.spec));
         let before = std::mem::replace(&mut self.parts, parts);
         let was_held = self.ending.held(&before);
-        let was_held = |part: &Part| was_held.iter().any(|(_, other)| other.is_named_as(part));
+        let was_held = |part: &Part| was_held.iter().any(|other| other.is_named_as(part));
         let changed = &self.files.get(at).spec.name;
         let may_hold = |stage| self.parts.tables_depend_on(stage, changed) || was_held(&self.parts.0[stage]);
         self.ending = Ending::holding(&self.parts, self.mode.until_end, may_hold);
         for (at, part) in self.parts.0.iter().enumerate() {
             // A new part begins paused if the run has paused its pipeline, and has resumed the parts one by one.
-            let is_new = !self.applier.is_shared && !before.0.iter().any(|other| other.is_named_as(part));
+            let is_new =
+                !self.applier.node.is_shared && !before.0.iter().any(|other| other.is_named_as(part));
             let may_wait = is_new || was_held(part);
             if may_wait && part.is_pausable() && !self.ending.is_held(at) {
                 self.client.call(&route::ResumeStage::request(&part.pipeline, &part.name))?;
@@ -344,7 +339,6 @@ impl<'a> Session<'a> {
         let parts = Parts::of(files.map(|(index, other)| if index == at { &file.spec } else { &other.spec }));
         let may_hold = |stage| parts.tables_depend_on(stage, &file.spec.name);
         let held = Ending::holding(&parts, self.mode.until_end, may_hold).held(&parts);
-        let held: Vec<&Part> = held.into_iter().map(|(_, part)| part).collect();
         let stages = self.applier.holding(&held, || self.applier.apply(&file))?.stages;
         let changes = [
             (held.iter().map(|part| part.name.clone()).collect::<Vec<String>>(), "waiting for tables"),
@@ -363,7 +357,7 @@ impl<'a> Session<'a> {
     /// Stops all parts, and brings the counters in `rows` up to date.
     fn stop(&mut self, rows: &mut [Row]) -> Result<(), Failure> {
         self.stdin.iter().for_each(Stdin::stop);
-        if !self.applier.is_shared {
+        if !self.applier.node.is_shared {
             // With a pause, the next run with this data directory starts no old version of a file.
             for pipeline in self.pausable_pipelines() {
                 self.client.call(&route::Pause::request(pipeline))?;

@@ -79,7 +79,7 @@ fn failure_of(part: &Part, stage: &Stage) -> String {
     format!("{} has failed{}: {reason}{remedy}", part.label(), place.unwrap_or_default())
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct Summary {
     pub(super) seconds: f64,
     pub(super) parts: Vec<Row>,
