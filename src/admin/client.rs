@@ -271,10 +271,10 @@ impl AdminClient {
             _ => None,
         };
         match of_tls.filter(|_| self.address().starts_with("https://")) {
-            Some(error) => Failure::Client {
-                action: format!("speak TLS with {}", self.address()),
-                reason: format!("{error}: {}", tls_remedy(&error)),
-            },
+            Some(error) => Failure::client(
+                format!("speak TLS with {}", self.address()),
+                format!("{error}: {}", tls_remedy(&error)),
+            ),
             None => unreachable(self.address().to_owned(), error.to_string()),
         }
     }

@@ -70,12 +70,8 @@ impl StoredCredentials {
     }
 
     pub(crate) fn read() -> Result<Self, Failure> {
-        match Self::path() {
-            Some(path) => {
-                Self::read_from(&path).map_err(|source| Failure::Input { path: path.clone(), source })
-            }
-            None => Ok(Self::default()),
-        }
+        let Some(path) = Self::path() else { return Ok(Self::default()) };
+        Self::read_from(&path).map_err(Failure::reading(&path))
     }
 
     fn read_from(path: &Path) -> io::Result<Self> {
@@ -94,7 +90,7 @@ impl StoredCredentials {
     /// Changes the logins in the file. Other commands may do that at the same time.
     pub(crate) fn change(change: impl FnOnce(&mut BTreeMap<String, Credential>)) -> Result<(), Failure> {
         let path = Self::path().ok_or_else(|| {
-            Failure::Usage("HOME is not set: there is no place for the token; --print shows it".to_owned())
+            Failure::usage("HOME is not set: there is no place for the token; --print shows it")
         })?;
         Self::change_in(&path, change).map_err(|source| Failure::File { path, source })
     }
@@ -153,7 +149,7 @@ impl NodeAccess {
             false => {
                 let (texts, place) = (authorities.iter(), "the file of the node's authority");
                 let found = texts.flat_map(|text| certificates(text.as_bytes(), place)).flatten();
-                Trust::new(found.collect(), place).map_err(unusable)?
+                Trust::new(found.collect(), place).map_err(Failure::usage)?
             }
         };
         let tls = tls_config(trust, ExpectedName::Host, client_certificate()?);
@@ -216,7 +212,7 @@ impl Tokens {
 
 /// Reads the file of authorities that a user names, and checks that it has some.
 pub(crate) fn read_authority(path: &Path) -> Result<String, Failure> {
-    let failed = |source| Failure::Input { path: path.to_owned(), source };
+    let failed = Failure::reading(path);
     let bytes = regular_file::read(path, FILE_BYTES_MAX).map_err(failed)?;
     match String::from_utf8(bytes) {
         Ok(text) if certificates(text.as_bytes(), "").is_ok() => Ok(text),
@@ -230,10 +226,6 @@ pub(crate) fn authority_of_environment() -> Result<Option<String>, Failure> {
     path.map(|path| read_authority(Path::new(&path))).transpose()
 }
 
-fn unusable(error: TlsError) -> Failure {
-    Failure::Usage(error.to_string())
-}
-
 /// Reads the client's certificate and its key from the file that `MILLSTREAM_ADMIN_CERT` names.
 fn client_certificate() -> Result<Option<Identity>, Failure> {
     let Some(path) = env::var_os(CERTIFICATE).filter(|path| !path.is_empty()) else { return Ok(None) };
@@ -241,15 +233,14 @@ fn client_certificate() -> Result<Option<Identity>, Failure> {
 }
 
 fn read_identity(path: &Path) -> Result<Identity, Failure> {
-    let failed = |source| Failure::Input { path: path.to_owned(), source };
-    let text = Zeroizing::new(regular_file::read(path, FILE_BYTES_MAX).map_err(failed)?);
+    let text = Zeroizing::new(regular_file::read(path, FILE_BYTES_MAX).map_err(Failure::reading(path))?);
     let place = format!("{CERTIFICATE}={}", path.display());
     Identity::from_keystore(&text, Passwords::default(), &place).map_err(|error| match error {
         TlsError::NoPassword { .. } => Failure::Usage(format!(
             "{place} is encrypted: decrypt its key with `openssl pkey -in OLD`, or a PKCS #12 file with `openssl pkcs12 \
              -in OLD -nodes`"
         )),
-        error => unusable(error),
+        error => Failure::usage(error),
     })
 }
 

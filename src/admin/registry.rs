@@ -96,7 +96,7 @@ impl RegistryClient {
         variable: &'static str,
         timeout: Duration,
     ) -> Result<Self, Failure> {
-        let (origin, path, login_in_url) = split_url(url).map_err(|why| Failure::Usage(why.to_owned()))?;
+        let (origin, path, login_in_url) = split_url(url).map_err(Failure::usage)?;
         let stored = StoredCredentials::read()?.0.remove(&origin);
         let login = login
             .or(login_in_url)
@@ -217,8 +217,7 @@ impl RegistryClient {
     }
 
     fn unusable(&self, reason: impl ToString) -> Failure {
-        let action = format!("use the schema registry at {}", self.address());
-        Failure::Client { action, reason: reason.to_string() }
+        Failure::client(format!("use the schema registry at {}", self.address()), reason)
     }
 }
 
@@ -261,7 +260,7 @@ fn authorization(login: &str) -> Result<HeaderValue, Failure> {
         true => format!("Basic {}", *Zeroizing::new(BASE64_STANDARD.encode(login))),
         false => format!("Bearer {login}"),
     });
-    let invalid = |_| Failure::Usage("the registry's login is neither USER:PASSWORD nor a token".to_owned());
+    let invalid = |_| Failure::usage("the registry's login is neither USER:PASSWORD nor a token");
     let mut header = HeaderValue::from_str(&text).map_err(invalid)?;
     header.set_sensitive(true);
     Ok(header)

@@ -90,10 +90,10 @@ fn check(args: &ConsumeArgs) -> Result<(), Failure> {
     if args.group.is_some() && matches!(args.from, Some(Position::Offset(_) | Position::Timestamp(_))) {
         let problem =
             "with --group, --from is beginning or end: use `millstream group reset` to move a group";
-        return Err(Failure::Usage(problem.to_owned()));
+        return Err(Failure::usage(problem));
     }
     if args.until_end && args.topics.len() > 1 {
-        return Err(Failure::Usage("--until-end reads one topic".to_owned()));
+        return Err(Failure::usage("--until-end reads one topic"));
     }
     Ok(())
 }

@@ -18,12 +18,12 @@ use millstream_runtime::stage::StageStatus;
 
 use self::feed::{Sent, arrived, follow, send_lines};
 use self::report::Report;
-use super::up::{chain, runtime};
+use super::up::runtime;
 use crate::admin::client::DEFAULT_ADMIN;
 use crate::admin::console::console_url;
 use crate::kafka::connection::Connection;
 use crate::terminal::clock::Stopwatch;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::Output;
 

@@ -18,7 +18,7 @@ pub(crate) struct ManArgs {
 }
 
 pub(crate) fn run(args: &ManArgs, output: &mut Output) -> Result<(), Failure> {
-    write_pages(&args.dir).map_err(|source| Failure::File { path: args.dir.clone(), source })?;
+    write_pages(&args.dir).map_err(Failure::writing(&args.dir))?;
     let dir = args.dir.display().to_string();
     output.result(&json!({ "dir": dir }), format_args!("wrote the man pages to {dir}"))
 }

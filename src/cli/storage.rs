@@ -14,8 +14,7 @@ use millstream_log::disk::{Disk, FileDisk};
 use millstream_log::inspect::{inspect, is_refused, verify};
 use serde_json::json;
 
-use super::up::chain;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 use crate::terminal::output::{Output, Table, human_bytes};
 
 /// `millstream storage`: reads the log dirs of a stopped node.
@@ -133,7 +132,7 @@ fn check(dir: &Path, output: &mut Output) -> Result<(), Failure> {
 
 /// Returns `dir` itself if it has segments, or else the log dirs in it.
 fn log_dirs(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let unreadable = |source| Failure::Input { path: dir.to_owned(), source };
+    let unreadable = Failure::reading(dir);
     let holds_segments = |dir: &Path| -> std::io::Result<bool> {
         let mut names = fs::read_dir(dir)?.filter_map(Result::ok).map(|entry| entry.file_name());
         Ok(names.any(|name| is_segment(&name.to_string_lossy())))

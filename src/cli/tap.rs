@@ -206,7 +206,7 @@ fn parameters(args: &TapArgs) -> Result<TapParameters, Failure> {
             TapCondition::Fate(fate) => parameters.fate.replace(fate).is_some(),
         };
         if is_repeated {
-            return Err(Failure::Usage("each condition of --filter can be given once".to_owned()));
+            return Err(Failure::usage("each condition of --filter can be given once"));
         }
     }
     Ok(parameters)

@@ -24,7 +24,7 @@ pub(super) use self::secure::secret::authorities_of;
 use self::secure::{FirstLogin, LoginDocument, Security};
 
 use crate::admin::console::console_url;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 use crate::terminal::output::Output;
 
 /// Most threads for sockets. Disks, plugins and long reads have their own threads.
@@ -255,21 +255,6 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::Node(format!("can't start threads: {error}")))
-}
-
-/// Formats an error and its causes on one line.
-pub(super) fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let cause_text = cause.to_string();
-        // A transparent error has the text of its cause.
-        if !text.ends_with(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        source = cause.source();
-    }
-    text
 }
 
 /// The signals that stop a node. A signal that arrives while the node starts is remembered.

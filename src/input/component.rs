@@ -37,6 +37,6 @@ impl Component {
         if self.digest.is_some() {
             return Ok(self.pulled_signature.clone().map(String::into_bytes));
         }
-        read_beside(&self.path).map_err(|source| Failure::Input { path: signature_path(&self.path), source })
+        read_beside(&self.path).map_err(Failure::reading(&signature_path(&self.path)))
     }
 }

@@ -120,15 +120,12 @@ pub(crate) fn read_lines(
     format: Format,
 ) -> Result<LineSource, Failure> {
     if key_separator == Some("") {
-        return Err(Failure::Usage("--key-separator must not be empty".to_owned()));
+        return Err(Failure::usage("--key-separator must not be empty"));
     }
     let key_separator = key_separator.map(|text| unescape(text).into_bytes());
     let (path, source): (PathBuf, Box<dyn Read + Send>) = match file {
         None => ("stdin".into(), Box::new(io::stdin())),
-        Some(path) => match File::open(path) {
-            Ok(file) => (path.into(), Box::new(file)),
-            Err(source) => return Err(Failure::Input { path: path.into(), source }),
-        },
+        Some(path) => (path.into(), Box::new(File::open(path).map_err(Failure::reading(path))?)),
     };
     let (sender, chunks) = mpsc::sync_channel(CHUNKS_WAITING_MAX);
     // The thread is not joined, because a read from a terminal ends only with the process.

@@ -59,10 +59,7 @@ impl RegistryArgs {
     ) -> Result<T, Failure> {
         let client = self.client(reference.registry())?;
         let result = progress::waiting(format!("waiting for {}", reference.registry()), || request(&client));
-        result.map_err(|error| Failure::Client {
-            action: format!("{verb} {reference}"),
-            reason: error.to_string(),
-        })
+        result.map_err(|error| Failure::client(format!("{verb} {reference}"), error))
     }
 
     fn client(&self, registry: &str) -> Result<Client, Failure> {
@@ -116,17 +113,15 @@ pub(crate) fn as_reference(path: &Path) -> Option<&str> {
 
 /// Clap does not parse references, because its errors would repeat a password in one.
 pub(crate) fn parse_reference(text: &str) -> Result<Reference, Failure> {
-    text.parse::<Reference>().map_err(|error| Failure::Usage(error.to_string()))
+    text.parse::<Reference>().map_err(Failure::usage)
 }
 
 fn read_password() -> Result<String, Failure> {
     if io::stdin().is_terminal() {
-        return Err(Failure::Usage(
-            "--password-stdin would show the password: pipe it into the command".to_owned(),
-        ));
+        return Err(Failure::usage("--password-stdin would show the password: pipe it into the command"));
     }
     let text = io::read_to_string(Utf8Reader::new(io::stdin().lock()).take(PASSWORD_BYTES_MAX as u64 + 1));
-    let text = text.map_err(|source| Failure::Input { path: "standard input".into(), source })?;
+    let text = text.map_err(Failure::reading("standard input"))?;
     match text.trim_end_matches(['\r', '\n']) {
         password if !password.is_empty() && text.len() <= PASSWORD_BYTES_MAX => Ok(password.to_owned()),
         _ => Err(Failure::Usage(format!(
@@ -136,9 +131,8 @@ fn read_password() -> Result<String, Failure> {
 }
 
 fn read_authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let text = regular_file::read(path, AUTHORITIES_BYTES_MAX);
-    let text = text.map_err(|source| Failure::Input { path: path.to_owned(), source })?;
-    certificates(&text, &path.display().to_string()).map_err(|error| Failure::Usage(error.to_string()))
+    let text = regular_file::read(path, AUTHORITIES_BYTES_MAX).map_err(Failure::reading(path))?;
+    certificates(&text, &path.display().to_string()).map_err(Failure::usage)
 }
 
 /// Returns the authorities of the system, and those that Docker has for a registry.

@@ -28,8 +28,9 @@ impl PasswordArgs {
     /// Returns the present password of a user.
     pub(crate) fn read(&self, user: &str) -> Result<Zeroizing<String>, Failure> {
         match &self.password_file {
-            Some(path) if path.as_os_str() == "-" => first_line(io::stdin().lock())
-                .map_err(|source| Failure::Input { path: "standard input".into(), source }),
+            Some(path) if path.as_os_str() == "-" => {
+                first_line(io::stdin().lock()).map_err(Failure::reading("standard input"))
+            }
             Some(path) => read_password_file(path),
             None => ask(&format!("password of {user}: ")),
         }
@@ -43,14 +44,14 @@ impl PasswordArgs {
         let password = ask(&format!("new password of {user}: "))?;
         match ask("the same again: ")? == password {
             true => Ok(password),
-            false => Err(Failure::Usage("the two passwords differ: nothing was changed".to_owned())),
+            false => Err(Failure::usage("the two passwords differ: nothing was changed")),
         }
     }
 }
 
 /// Returns the password in the first line of a file.
 pub(crate) fn read_password_file(path: &Path) -> Result<Zeroizing<String>, Failure> {
-    File::open(path).and_then(first_line).map_err(|source| Failure::Input { path: path.to_owned(), source })
+    File::open(path).and_then(first_line).map_err(Failure::reading(path))
 }
 
 fn first_line(source: impl Read) -> io::Result<Zeroizing<String>> {
@@ -81,7 +82,7 @@ fn ask(question: &str) -> Result<Zeroizing<String>, Failure> {
     if !io::stdin().is_terminal() {
         let why =
             "there is no terminal to ask for the password: pass --password-file, with - for standard input";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::usage(why));
     }
     prompt(question)?;
     enable_raw_mode().map_err(Failure::Output)?;
@@ -92,7 +93,7 @@ fn ask(question: &str) -> Result<Zeroizing<String>, Failure> {
         match press(&mut typed, &key) {
             Typing::Continues => {}
             Typing::Done if typed.is_empty() => {
-                return Err(Failure::Usage("the password is empty: nothing was changed".to_owned()));
+                return Err(Failure::usage("the password is empty: nothing was changed"));
             }
             Typing::Done => return Ok(typed),
             Typing::Interrupted => {

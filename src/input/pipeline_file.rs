@@ -44,7 +44,7 @@ impl PipelineFile {
 
     /// Loads a file without a warning about values of `--set` that it does not use.
     pub(crate) fn load_one_of_many(path: &Path, variables: &VariableArgs) -> Result<Self, Failure> {
-        let text = read_text(path).map_err(|source| Failure::Input { path: path.to_owned(), source })?;
+        let text = read_text(path).map_err(Failure::reading(path))?;
         Self::of_text(path, &text, variables)
     }
 
@@ -78,10 +78,8 @@ impl PipelineFile {
             return Ok(Component::of_artifact(file, self.puller.pull(file)?));
         }
         let path = self.dir.join(file);
-        match (DirPlugins { dir: self.dir.clone() }).read(file) {
-            Ok(bytes) => Ok(Component::of_file(&path, bytes)),
-            Err(source) => Err(Failure::Input { path, source }),
-        }
+        let bytes = DirPlugins { dir: self.dir.clone() }.read(file).map_err(Failure::reading(&path))?;
+        Ok(Component::of_file(&path, bytes))
     }
 
     /// Returns the paths of the plugins that are files.

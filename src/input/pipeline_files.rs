@@ -23,7 +23,7 @@ pub(crate) fn load_all(paths: &[PathBuf], variables: &VariableArgs) -> Result<Ve
             found.extend((paths.len() == 1 || !is_for_tests(path)).then(|| path.clone()));
             continue;
         }
-        let mut listed = list(path).map_err(|source| Failure::Input { path: path.clone(), source })?;
+        let mut listed = list(path).map_err(Failure::reading(path))?;
         listed.retain(|path| !has_cases(path));
         found.extend(listed);
     }
@@ -32,7 +32,7 @@ pub(crate) fn load_all(paths: &[PathBuf], variables: &VariableArgs) -> Result<Ve
     if found.is_empty() {
         let names: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
         let reason = format!("there is none in {}: their names end with .yaml or .yml", names.join(", "));
-        return Err(Failure::Client { action: "find a pipeline file".to_owned(), reason });
+        return Err(Failure::client("find a pipeline file", reason));
     }
     let (mut files, mut failures) = (Vec::new(), Vec::new());
     let puller = Puller::default();

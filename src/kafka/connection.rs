@@ -164,14 +164,13 @@ impl Connection {
         let action = format!("start a client for {}", settings.bootstrap);
         let refused = |error| match error {
             // Such as a certificate that can't be read. The reason names the setting.
-            KafkaError::ClientCreation(reason) => Failure::Client { action: action.clone(), reason },
+            KafkaError::ClientCreation(reason) => Failure::client(&action, reason),
             other => Failure::kafka(&action, &other),
         };
         if self.tried.get().is_none() {
             let problem = first_contact::find_problem(settings).map_err(refused)?;
             if let Some(problem) = problem {
-                let action = format!("connect to {}", settings.bootstrap);
-                return Err(Failure::Client { action, reason: problem.to_string() });
+                return Err(Failure::client(format!("connect to {}", settings.bootstrap), problem));
             }
             self.tried.get_or_init(|| ());
         }

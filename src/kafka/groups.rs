@@ -44,14 +44,13 @@ pub(crate) fn find_group(
         None => return Ok(Some(group)),
         Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => {
             "it reads topics that this user may not describe: let an administrator allow it with `millstream acl add`"
-                .to_owned()
         }
         Some(ErrorCode::UNSUPPORTED_VERSION) => {
-            format!("it is a {} group: use Kafka's kafka-{0}-groups.sh", group.group_type)
+            &format!("it is a {} group: use Kafka's kafka-{0}-groups.sh", group.group_type)
         }
-        Some(code) => code.message().to_owned(),
+        Some(code) => code.message(),
     };
-    Err(Failure::Client { action: format!("describe group {name}"), reason })
+    Err(Failure::client(format!("describe group {name}"), reason))
 }
 
 /// Replaces the dead groups that their coordinators know by another type. A group stays dead if it was deleted

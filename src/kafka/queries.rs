@@ -53,10 +53,8 @@ impl Topic {
     /// Returns the partition that an action needs.
     pub(crate) fn partition(&self, index: i32, action: &str) -> Result<&Partition, Failure> {
         let count = self.partitions.len();
-        self.partitions.iter().find(|partition| partition.index == index).ok_or_else(|| Failure::Client {
-            action: action.to_owned(),
-            reason: format!("there is no partition {index}: the topic has {count}, counted from 0"),
-        })
+        let reason = || format!("there is no partition {index}: the topic has {count}, counted from 0");
+        self.partitions.iter().find(|of| of.index == index).ok_or_else(|| Failure::client(action, reason()))
     }
 
     pub(crate) fn topic_partitions(&self) -> impl Iterator<Item = TopicPartition> {

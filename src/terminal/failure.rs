@@ -1,7 +1,7 @@
 //! The failures of commands. Each message says in one line what was wrong and what to do about it.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use thiserror::Error;
@@ -84,6 +84,29 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(crate) fn usage(why: impl ToString) -> Self {
+        Self::Usage(why.to_string())
+    }
+
+    /// `action` is an infinitive that follows "can't" in the message.
+    pub(crate) fn client(action: impl Into<String>, reason: impl ToString) -> Self {
+        Self::Client { action: action.into(), reason: reason.to_string() }
+    }
+
+    pub(crate) fn plugin(path: &Path, reason: impl ToString) -> Self {
+        Self::Plugin { path: path.to_owned(), reason: reason.to_string() }
+    }
+
+    /// Returns the conversion of an error in reading a file, for `map_err`.
+    pub(crate) fn reading(path: &(impl AsRef<Path> + ?Sized)) -> impl Fn(io::Error) -> Self + Copy {
+        |source| Self::Input { path: path.as_ref().to_owned(), source }
+    }
+
+    /// The same for an error in writing it.
+    pub(crate) fn writing(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        |source| Self::File { path: path.to_owned(), source }
+    }
+
     /// Creates the failure of `action`, an infinitive that follows "can't" in the message.
     pub(crate) fn kafka(action: impl Into<String>, error: &KafkaError) -> Self {
         let action = action.into();
@@ -198,6 +221,21 @@ fn description_of(code: RDKafkaErrorCode) -> String {
     let inside = description.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
     let words = inside.unwrap_or(&description);
     words.trim_start_matches("Broker: ").trim_start_matches("Local: ").to_lowercase()
+}
+
+/// Formats an error and its causes on one line.
+pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        let cause_text = cause.to_string();
+        // A transparent error has the text of its cause.
+        if !text.ends_with(&cause_text) {
+            text = format!("{text}: {cause_text}");
+        }
+        source = cause.source();
+    }
+    text
 }
 
 #[cfg(test)]

@@ -178,16 +178,18 @@ pub(super) fn added(resources: &ResourceArgs, entries: &EntryArgs) -> Result<Vec
         None | Some(PatternArg::Literal) => PatternType::Literal,
         Some(PatternArg::Prefixed) => PatternType::Prefixed,
         Some(PatternArg::Match | PatternArg::Any) => {
-            return Err(usage("an entry has --resource-pattern-type literal or prefixed"));
+            return Err(Failure::usage("an entry has --resource-pattern-type literal or prefixed"));
         }
     };
     let clients = entries.clients();
     if clients.is_empty() {
-        return Err(usage("name at least one --allow-principal or --deny-principal, like User:alice"));
+        return Err(Failure::usage(
+            "name at least one --allow-principal or --deny-principal, like User:alice",
+        ));
     }
     let operations = entries.operations(resources.resources());
     if operations.is_empty() {
-        return Err(usage(
+        return Err(Failure::usage(
             "name at least one resource: --topic, --group, --cluster, --transactional-id, --subject, --pipeline, --secret, --file or --host",
         ));
     }
@@ -196,7 +198,7 @@ pub(super) fn added(resources: &ResourceArgs, entries: &EntryArgs) -> Result<Vec
         let known = Operation::of(resource_type);
         if let Some(unknown) = operations.iter().find(|one| **one != Operation::All && !known.contains(one)) {
             let known = known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            return Err(usage(&format!(
+            return Err(Failure::Usage(format!(
                 "{resource_type} has no operation {unknown}; valid are ALL, {known}"
             )));
         }
@@ -222,7 +224,7 @@ pub(super) fn added(resources: &ResourceArgs, entries: &EntryArgs) -> Result<Vec
 pub(super) fn check_hosts(entries: &EntryArgs) -> Result<(), Failure> {
     let mut hosts = entries.allow_host.iter().chain(&entries.deny_host);
     match hosts.find(|host| !is_host(host)) {
-        Some(host) => Err(usage(&format!(
+        Some(host) => Err(Failure::Usage(format!(
             "no client comes from the host {host:?}, because names are not looked up: write an IP address, a network \
              like 10.0.0.0/8, or * for every host"
         ))),
@@ -304,10 +306,6 @@ fn exactly(AclEntry { pattern, rule }: AclEntry) -> AclSelection {
         operation: Some(rule.operation),
         permission: Some(rule.permission),
     }
-}
-
-fn usage(why: &str) -> Failure {
-    Failure::Usage(why.to_owned())
 }
 
 #[cfg(test)]

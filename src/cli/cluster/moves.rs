@@ -93,7 +93,7 @@ pub(super) fn run(args: &MoveArgs, output: &mut Output) -> Result<(), Failure> {
         if args.dry_run || args.throttle.is_some() {
             let what =
                 "say what to move: --from BROKER, --balance, --replicas N, or TOPIC[:PARTITION] --to BROKERS";
-            return Err(Failure::Usage(what.to_owned()));
+            return Err(Failure::usage(what));
         }
         return watch(&args.connection, output);
     };

@@ -269,7 +269,7 @@ pub(crate) fn check_stall(topic: &str, quiet_seconds: f64) -> Result<(), Failure
         return Ok(());
     }
     let reason = format!("nothing came for {} s: try again", REQUEST_TIMEOUT.as_secs());
-    Err(Failure::Client { action: format!("read {topic}"), reason })
+    Err(Failure::client(format!("read {topic}"), reason))
 }
 
 #[cfg(test)]

@@ -81,8 +81,7 @@ pub(super) fn send_lines(
     input: Option<&Path>,
     interrupt: &Interrupt,
 ) -> Result<Sent, Failure> {
-    let unreadable =
-        |source| Failure::Input { path: input.unwrap_or(Path::new("sample")).to_owned(), source };
+    let unreadable = Failure::reading(input.unwrap_or(Path::new("sample")));
     let reader: Box<dyn Read> = match input {
         Some(path) => Box::new(Utf8Reader::new(File::open(path).map_err(unreadable)?)),
         None => Box::new(SAMPLE),

@@ -55,8 +55,8 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
     let cluster = Cluster::connect(&args.connection)?;
     if args.to.as_ref() == Some(&args.topic) {
-        return Err(Failure::Usage(
-            "--to names the topic that already holds these dead letters: name another one".to_owned(),
+        return Err(Failure::usage(
+            "--to names the topic that already holds these dead letters: name another one",
         ));
     }
     let held = reader::offset_ranges(&cluster, &args.topic, args.filter.partition)?;
@@ -92,7 +92,7 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
 /// Sends requests, which take a few seconds each, until the replay is complete.
 fn replay(args: &ReplayArgs, interrupt: &Interrupt, report: &mut Report) -> Result<(), Failure> {
     let requests = args.connection.requests()?;
-    let failed = |reason| Failure::Client { action: format!("replay {}", args.topic), reason };
+    let failed = |reason| Failure::client(format!("replay {}", args.topic), reason);
     let mut request = ReplayRequest {
         filter: args.filter.conditions(),
         to: args.to.clone(),

@@ -140,7 +140,7 @@ fn one(
         })?;
     }
     let reason = format!("there is no letter at partition {partition} offset {offset}");
-    found.ok_or_else(|| Failure::Client { action: format!("read {}", args.topic), reason })
+    found.ok_or_else(|| Failure::client(format!("read {}", args.topic), reason))
 }
 
 fn show(topic: &str, letter: &Letter, decoder: &mut Decoder, output: &mut Output) -> Result<(), Failure> {

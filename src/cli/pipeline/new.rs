@@ -62,5 +62,5 @@ pub(super) fn run(args: &PipelineNewArgs, output: &mut Output) -> Result<(), Fai
 fn create(path: &Path, text: &str) -> Result<(), Failure> {
     let parent = path.parent().map_or(Ok(()), fs::create_dir_all);
     let written = parent.and_then(|()| File::create_new(path)?.write_all(text.as_bytes()));
-    written.map_err(|source| Failure::File { path: path.to_owned(), source })
+    written.map_err(Failure::writing(path))
 }

@@ -90,19 +90,16 @@ fn program_path(dir: &Path, program: &str) -> Result<PathBuf, Failure> {
 fn component(project: &Project) -> Result<Vec<u8>, Failure> {
     let path = project.module.clone();
     let mut module = fs::read(&path).map_err(|source| match source.kind() {
-        io::ErrorKind::NotFound => Failure::Plugin {
-            path: path.clone(),
-            reason:
-                "the build did not create this file: does `module` in plugin.toml name what `build` creates?"
-                    .to_owned(),
-        },
+        io::ErrorKind::NotFound => Failure::plugin(
+            &path,
+            "the build did not create this file: does `module` in plugin.toml name what `build` creates?",
+        ),
         _ => Failure::Input { path: path.clone(), source },
     })?;
     if module.len() > COMPONENT_BYTES_MAX {
         return Ok(module);
     }
-    let reason = |error| format!("it can't be made a component: {error:#}");
-    let unfit = |error| Failure::Plugin { path: path.clone(), reason: reason(error) };
+    let unfit = |error| Failure::plugin(&path, format!("it can't be made a component: {error:#}"));
     if let Some((contract, world)) = project.world() {
         let mut resolve = Resolve::default();
         let (package, _) = resolve.push_dir(&contract).map_err(unfit)?;
@@ -129,7 +126,7 @@ fn add_schema(project: &Project, component: &mut Vec<u8>) -> Result<(), Failure>
     let path = project.dir().join("config.schema.json");
     match read_text(&path) {
         Ok(schema) => config_schema::add(component, &schema)
-            .map_err(|error| Failure::Plugin { path, reason: format!("it is not a JSON object: {error}") }),
+            .map_err(|error| Failure::plugin(&path, format!("it is not a JSON object: {error}"))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(source) => Err(Failure::Input { path, source }),
     }
@@ -137,7 +134,7 @@ fn add_schema(project: &Project, component: &mut Vec<u8>) -> Result<(), Failure>
 
 /// Writes the file atomically, because a node may be watching the directory for new plugins.
 pub(super) fn write(path: &Path, component: &[u8]) -> Result<(), Failure> {
-    let failed = |source| Failure::File { path: path.to_owned(), source };
+    let failed = Failure::writing(path);
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     fs::create_dir_all(dir).map_err(failed)?;
     // The user's umask decides who may read the file: a node may run as another user.

@@ -60,7 +60,7 @@ pub(super) fn read(path: &Path) -> Result<Component, Failure> {
     }
     let bytes = match named(path)? {
         Some(builtin) => builtin.component(),
-        None => fs::read(path).map_err(|source| Failure::Input { path: path.to_owned(), source })?,
+        None => fs::read(path).map_err(Failure::reading(path))?,
     };
     Ok(Component::of_file(path, bytes))
 }

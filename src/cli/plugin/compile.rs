@@ -10,8 +10,7 @@ use millstream_runtime::limits::INSTANCES_MAX;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::plugin::Plugin;
 
-use crate::cli::up::chain;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 
 /// Most CPU time for compiling a plugin. It is far more than a node allows by default, because a slow laptop is
 /// no reason to refuse a plugin here.
@@ -25,7 +24,7 @@ pub(super) fn load(file: &Path, bytes: &[u8]) -> Result<Plugin, Failure> {
     let engine = engine();
     let plugin = engine.load(bytes);
     trim_cache(&engine);
-    plugin.map_err(|error| Failure::Plugin { path: file.to_owned(), reason: chain(&error) })
+    plugin.map_err(|error| Failure::plugin(file, chain(&error)))
 }
 
 /// Returns an engine that uses the user's cache.

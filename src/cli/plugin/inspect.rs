@@ -121,8 +121,7 @@ pub(super) fn checked_signature(
     component: &Component,
     keys: Option<&Path>,
 ) -> Result<Option<(Signature, Option<String>)>, Failure> {
-    let failed =
-        |error: SignatureError| Failure::Plugin { path: component.path.clone(), reason: error.to_string() };
+    let failed = |error: SignatureError| Failure::plugin(&component.path, error);
     let trusted = keys.map(TrustedKeys::read).transpose().map_err(|error| failed(error.into()))?;
     let Some(text) = component.signature()? else {
         return if trusted.is_some() { Err(failed(SignatureError::Missing)) } else { Ok(None) };

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use millstream_api::plugins::plugin_hash;
@@ -48,20 +48,15 @@ pub(super) fn keygen(args: &PluginKeygenArgs, output: &mut Output) -> Result<(),
         let reason = "has other characters than letters, digits, \".\", \"_\", \"@\" and \"-\": pass --name";
         return Err(Failure::Usage(format!("the key's name {name:?} {reason}")));
     }
-    let failed = |reason: String| Failure::Plugin { path: args.file.clone(), reason };
-    let key = PrivateKey::generate().map_err(|error| failed(error.to_string()))?;
+    let key = PrivateKey::generate().map_err(|error| Failure::plugin(&args.file, error))?;
     let public = args.file.with_added_extension("pub");
-    let unwritten = |path: &Path| {
-        let path = path.to_owned();
-        move |source| Failure::File { path, source }
-    };
     // Neither file may exist: an existing public key may be the only copy of a key that nodes trust.
-    let mut public_file = File::create_new(&public).map_err(unwritten(&public))?;
+    let mut public_file = File::create_new(&public).map_err(Failure::writing(&public))?;
     if let Err(source) = key.write(&args.file) {
-        fs::remove_file(&public).map_err(unwritten(&public))?;
-        return Err(unwritten(&args.file)(source));
+        fs::remove_file(&public).map_err(Failure::writing(&public))?;
+        return Err(Failure::writing(&args.file)(source));
     }
-    public_file.write_all(key.public_line(&name).as_bytes()).map_err(unwritten(&public))?;
+    public_file.write_all(key.public_line(&name).as_bytes()).map_err(Failure::writing(&public))?;
     let id = key.id().to_string();
     if output.json() {
         return output.document(&json!({"private": args.file, "public": public, "name": name, "id": id}));
@@ -72,18 +67,18 @@ pub(super) fn keygen(args: &PluginKeygenArgs, output: &mut Output) -> Result<(),
 
 pub(super) fn sign(args: &PluginSignArgs, output: &mut Output) -> Result<(), Failure> {
     let key = PrivateKey::read(&args.key);
-    let key = key.map_err(|error| Failure::Plugin { path: args.key.clone(), reason: error.to_string() })?;
+    let key = key.map_err(|error| Failure::plugin(&args.key, error))?;
     if let Some(reference) = as_reference(&args.file) {
         return sign_in_registry(reference, &args.registry, &key, output);
     }
-    let bytes = fs::read(&args.file).map_err(|source| Failure::Input { path: args.file.clone(), source })?;
+    let bytes = fs::read(&args.file).map_err(Failure::reading(&args.file))?;
     if bytes.len() > COMPONENT_BYTES_MAX {
         let reason = format!("it has more than {COMPONENT_BYTES_MAX} bytes: no node takes it");
-        return Err(Failure::Plugin { path: args.file.clone(), reason });
+        return Err(Failure::plugin(&args.file, reason));
     }
     let sha256 = plugin_hash(&bytes);
     let path = signature_path(&args.file);
-    write(&path, &key.sign(&sha256).to_text())?;
+    fs::write(&path, key.sign(&sha256).to_text()).map_err(Failure::writing(&path))?;
     if output.json() {
         return output.document(&json!({"signature": path, "key": key.id().to_string(), "sha256": sha256}));
     }
@@ -107,8 +102,4 @@ fn sign_in_registry(
     let document = json!({"reference": reference.to_string(), "digest": digest, "key": id, "sha256": sha256});
     let signed = format!("{reference}: signed the sha-256 {sha256} with the key {id}");
     output.result(&document, format_args!("{signed}\n  by digest: {}", reference.pinned(&digest)))
-}
-
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    fs::write(path, text).map_err(|source| Failure::File { path: path.to_owned(), source })
 }

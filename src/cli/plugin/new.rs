@@ -60,5 +60,5 @@ fn refuse_nonempty_dir(dir: &Path) -> Result<(), Failure> {
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let parent = path.parent().map_or(Ok(()), fs::create_dir_all);
     let written = parent.and_then(|()| fs::write(path, text));
-    written.map_err(|source| Failure::File { path: path.to_owned(), source })
+    written.map_err(Failure::writing(path))
 }

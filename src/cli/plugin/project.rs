@@ -60,13 +60,11 @@ impl Project {
             }
             Err(source) => return Err(Failure::Input { path, source }),
         };
-        let wrong = |reason: String| Failure::Plugin { path: path.clone(), reason };
-        let project: Self = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+        let project: Self = toml::from_str(&text).map_err(|error| Failure::plugin(&path, error))?;
         let of_release = project.release.iter().flat_map(|release| &release.build);
         if project.build.iter().chain(of_release).any(Vec::is_empty) {
-            return Err(wrong(
-                "a command in `build` is empty: write [\"PROGRAM\", \"ARGUMENT\", ...]".to_owned(),
-            ));
+            let reason = "a command in `build` is empty: write [\"PROGRAM\", \"ARGUMENT\", ...]";
+            return Err(Failure::plugin(&path, reason));
         }
         let module = dir.join(&project.module);
         Ok(Self { dir: dir.to_owned(), module, component: dir.join(&project.component), ..project })
@@ -103,7 +101,7 @@ impl Project {
         let pipeline = self.pipeline.as_ref().map(|pipeline| self.dir.join(pipeline));
         pipeline.ok_or_else(|| {
             let reason = "it names no `pipeline`: name a pipeline file, or say which plugin this is, as PIPELINE/PLUGIN";
-            Failure::Plugin { path: self.dir.join(FILE), reason: reason.to_owned() }
+            Failure::plugin(&self.dir.join(FILE), reason)
         })
     }
 

@@ -15,10 +15,9 @@ use super::build::write;
 use super::builtin;
 use super::inspect::checked_signature;
 use super::project::Project;
-use crate::cli::up::chain;
 use crate::input::component::Component;
 use crate::input::oci::{RegistryArgs, parse_reference};
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 use crate::terminal::output::Output;
 
 /// `millstream plugin push`.
@@ -89,16 +88,12 @@ pub(super) fn pull(args: &PluginPullArgs, output: &mut Output) -> Result<(), Fai
 /// Parses a reference that is written to.
 pub(super) fn parse_tag(text: &str) -> Result<Reference, Failure> {
     let reference = parse_reference(text)?;
-    if reference.has_digest() {
-        Err(Failure::Usage(RegistryError::NeedsTag.to_string()))
-    } else {
-        Ok(reference)
-    }
+    if reference.has_digest() { Err(Failure::usage(RegistryError::NeedsTag)) } else { Ok(reference) }
 }
 
 /// Checks that a component is a plugin, and returns its signature.
 fn check(component: &Component, keys: Option<&Path>) -> Result<Option<Signature>, Failure> {
-    let refused = |error| Failure::Plugin { path: component.path.clone(), reason: chain(&error) };
+    let refused = |error| Failure::plugin(&component.path, chain(&error));
     PluginEngine::check(&component.bytes).map_err(refused)?;
     Ok(checked_signature(component, keys)?.map(|(signature, _)| signature))
 }
@@ -127,7 +122,7 @@ fn save(path: &Path, component: &Component, signature: Option<&Signature>) -> Re
         write(&beside, signature.to_text().as_bytes())?;
     } else if old.is_some_and(|old| old.check_file(&component.sha256).is_err()) {
         // It belongs to the file that is replaced.
-        fs::remove_file(&beside).map_err(|source| Failure::File { path: beside, source })?;
+        fs::remove_file(&beside).map_err(Failure::writing(&beside))?;
     }
     write(path, &component.bytes)
 }

@@ -37,12 +37,12 @@ impl Encoding {
             ))),
             Ok((key, value)) => Ok(Self { key, value }),
             Err(EncoderError::Rule(reason)) => {
-                Err(Failure::Client { action: format!("encode records for {topic}"), reason })
+                Err(Failure::client(format!("encode records for {topic}"), reason))
             }
-            Err(why) => Err(Failure::Client {
-                action: format!("get the schema of {topic}"),
-                reason: format!("{why}; nothing was sent: --raw sends the lines as they are"),
-            }),
+            Err(why) => Err(Failure::client(
+                format!("get the schema of {topic}"),
+                format!("{why}; nothing was sent: --raw sends the lines as they are"),
+            )),
         }
     }
 

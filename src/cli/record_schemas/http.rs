@@ -36,7 +36,7 @@ impl HttpLookup {
         let Some(definition) = self.0.find::<Definition>(&format!("/schemas/ids/{id}"))? else {
             return Ok(None);
         };
-        let unusable = |reason: String| Failure::Client { action: format!("use schema {id}"), reason };
+        let unusable = |reason: String| Failure::client(format!("use schema {id}"), reason);
         let format = Format::from_schema_type(&definition.format)
             .ok_or_else(|| unusable(format!("its format {} is not known", definition.format)))?;
         let mut references = BTreeMap::new();

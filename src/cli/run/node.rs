@@ -10,8 +10,8 @@ use millstream_node::{Node, Owner, SECURITY_DIR};
 use tokio::runtime::Runtime;
 use tokio_util::task::TaskTracker;
 
-use crate::cli::up::{chain, is_cluster_dir};
-use crate::terminal::failure::Failure;
+use crate::cli::up::is_cluster_dir;
+use crate::terminal::failure::{Failure, chain};
 
 /// The largest record, and so the longest line of stdin: 32 MiB.
 const RECORD_BYTES_MAX: &str = "33554432";

@@ -97,5 +97,5 @@ impl Kafka {
 }
 
 fn failure(error: impl ToString) -> Failure {
-    Failure::Client { action: "read the offsets of the pipeline".to_owned(), reason: error.to_string() }
+    Failure::client("read the offsets of the pipeline", error)
 }

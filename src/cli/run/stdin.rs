@@ -49,8 +49,8 @@ impl Stdin {
         let topic: Arc<str> = part.topics[0].0.as_str().into();
         let port = kafka.open_port(PortConfig::new(CLIENT_ID, "", Vec::new()));
         let described = kafka.runtime.block_on(port.describe_topics(std::slice::from_ref(&topic)));
-        let info = described.map_err(|error| not_written(&topic, &error))?.pop().flatten();
-        let info = TopicInfo::require(&topic, info).map_err(|error| not_written(&topic, &error))?;
+        let info = described.map_err(|error| not_written(&topic, error))?.pop().flatten();
+        let info = TopicInfo::require(&topic, info).map_err(|error| not_written(&topic, error))?;
         let one_line = if Path::new("/dev/stdin").is_file() {
             OneLineArray::SplitIfObjects
         } else {
@@ -211,13 +211,13 @@ impl Writer {
         let lines = outputs.iter().map(|batch| u64::from(batch.records)).sum();
         let bytes = outputs.iter().map(|batch| batch.bytes.len() as u64).sum();
         let written = self.runtime.block_on(self.port.commit(Commit { outputs, ..Commit::default() }));
-        written.map_err(|error| not_written(&self.topic, &error))?;
+        written.map_err(|error| not_written(&self.topic, error))?;
         self.shared.lines.fetch_add(lines, Ordering::Relaxed);
         self.shared.bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
 }
 
-fn not_written(topic: &str, reason: &impl ToString) -> Failure {
-    Failure::Client { action: format!("write the lines of stdin to {topic}"), reason: reason.to_string() }
+fn not_written(topic: &str, reason: impl ToString) -> Failure {
+    Failure::client(format!("write the lines of stdin to {topic}"), reason)
 }

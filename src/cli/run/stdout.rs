@@ -157,5 +157,5 @@ impl Printer {
 }
 
 fn unreadable(reason: impl ToString) -> Failure {
-    Failure::Client { action: "read the records for stdout".to_owned(), reason: reason.to_string() }
+    Failure::client("read the records for stdout", reason)
 }

@@ -13,10 +13,9 @@ use tokio::runtime::Runtime;
 use tokio_util::task::TaskTracker;
 
 use super::node::{Settings, Started};
-use crate::cli::up::chain;
 use crate::input::pipeline_file::PipelineFile;
 use crate::kafka::connection::connect_worker;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 
 /// The worker's directory within the data directory, so that it removes nothing of a node that has used the same one.
 const WORKER_DIR: &str = "worker";
@@ -57,7 +56,7 @@ impl WorkerArgs {
             }
             (false, ..) => return Ok(None),
         };
-        Err(Failure::Usage(why.to_owned()))
+        Err(Failure::usage(why))
     }
 }
 
@@ -90,7 +89,7 @@ pub(super) fn start(
     };
     let worker = runtime.block_on(Worker::start(config, request)).map_err(|error| match error {
         WorkerError::Join(JoinError::Problems(problems)) => file.located(Failure::Problems(problems)),
-        WorkerError::AdminLogin => Failure::Usage(error.to_string()),
+        WorkerError::AdminLogin => Failure::usage(error),
         error => Failure::Node(chain(&error)),
     })?;
     Ok(Started {

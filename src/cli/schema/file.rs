@@ -79,7 +79,7 @@ impl SchemaFile {
     pub(super) fn read(&self, client: &RegistryClient, subject: &str) -> Result<Definition, Failure> {
         let text =
             if self.is_stdin() { text_of(io::stdin()) } else { File::open(&self.file).and_then(text_of) };
-        let schema = text.map_err(|source| Failure::Input { path: self.name().into(), source })?;
+        let schema = text.map_err(Failure::reading(&self.name()))?;
         let format = match self.format.or_else(|| format_of(&self.file, &schema)) {
             Some(SchemaFormat::Avro) => AVRO.to_owned(),
             Some(SchemaFormat::Protobuf) => "PROTOBUF".to_owned(),

@@ -63,7 +63,7 @@ pub(super) fn run(args: &AlterArgs, output: &mut Output) -> Result<(), Failure> 
             let reason = format!(
                 "it has {before} partitions, and partitions can't be removed: create another topic with {partitions}"
             );
-            return Err(Failure::Client { action: action(topic), reason });
+            return Err(Failure::client(action(topic), reason));
         }
         let mut warnings = Some(Vec::new());
         if partitions > before {
@@ -90,7 +90,7 @@ pub(super) fn run(args: &AlterArgs, output: &mut Output) -> Result<(), Failure> 
 fn check(args: &AlterArgs, topic: &str) -> Result<Option<Vec<String>>, Failure> {
     match AdminClient::with_timeout(&args.admin, ADMIN_TIMEOUT).call(&route::CheckGrowth::request(topic)) {
         Ok(Growth { refusal: Some(reason), .. }) if !args.force && !args.dry_run => {
-            Err(Failure::Client { action: action(topic), reason })
+            Err(Failure::client(action(topic), reason))
         }
         Ok(Growth { warnings, .. }) => {
             warnings.iter().for_each(|warning| remark(format!("warning: {warning}")));
@@ -113,7 +113,7 @@ fn add_partitions(args: &AlterArgs, topic: &str, partitions: usize) -> Result<()
     let Some((_, code)) = results.into_iter().find_map(Result::err) else { return Ok(()) };
     let is_explained = code != RDKafkaErrorCode::TopicAuthorizationFailed;
     Err(match is_explained.then(|| refusal::of_growth(&args.connection, topic, args.partitions)).flatten() {
-        Some(reason) => Failure::Client { action: action(topic), reason },
+        Some(reason) => Failure::client(action(topic), reason),
         None => Failure::Kafka { action: action(topic), code },
     })
 }

@@ -78,9 +78,8 @@ fn show(connection: &Connection, broker: i32, output: &mut Output) -> Result<(),
     let mut rows: Vec<_> = default_configs().filter_map(|def| row_of(def, &entries)).collect();
     if rows.is_empty() {
         // librdkafka's binding drops the error code of a resource.
-        let reason =
-            "the broker shows none: you need the permission DESCRIBE_CONFIGS on the cluster".to_owned();
-        return Err(Failure::Client { action: action(), reason });
+        let reason = "the broker shows none: you need the permission DESCRIBE_CONFIGS on the cluster";
+        return Err(Failure::client(action(), reason));
     }
     rows.sort_by_key(|row| row.name);
     let mut table = Table::new(["DEFAULT", "VALUE", "SET BY", "SETTING OF A TOPIC"]);
@@ -137,16 +136,16 @@ fn change(args: &DefaultsArgs, output: &mut Output) -> Result<(), Failure> {
         let result = response.responses.into_iter().next()?;
         Some((result.error_code, result.error_message.map(|message| message.into_owned())))
     });
-    let failed = |reason| Err(Failure::Client { action: "change the defaults of topics".to_owned(), reason });
     // The answer may have to wait for an election.
-    match requests.wait_at_most(REQUEST_TIMEOUT, call)?.flatten() {
-        Some((ErrorCode::NONE, _)) => {}
-        Some((code, message)) => return failed(message.unwrap_or_else(|| code.to_string())),
+    let refusal = match requests.wait_at_most(REQUEST_TIMEOUT, call)?.flatten() {
+        Some((ErrorCode::NONE, _)) => None,
+        Some((code, message)) => Some(message.unwrap_or_else(|| code.to_string())),
         None => {
-            return failed(
-                "no broker has answered; `millstream topic defaults` shows the values in force".to_owned(),
-            );
+            Some("no broker has answered; `millstream topic defaults` shows the values in force".to_owned())
         }
+    };
+    if let Some(reason) = refusal {
+        return Err(Failure::client("change the defaults of topics", reason));
     }
     if output.json() {
         return output.document(&Changed { defaults: changes.into_iter().collect(), altered: !args.dry_run });

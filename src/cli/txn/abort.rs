@@ -72,7 +72,7 @@ fn fence(brokers: &Brokers<'_>, transactional_id: &str) -> Result<(), Failure> {
     let state = Transaction::find(brokers, transactional_id)?.state;
     // Without this check, a producer between two transactions would be fenced for nothing.
     if state != "Ongoing" {
-        return Err(Failure::Client { action, reason: format!("it is not open, its state is {state}") });
+        return Err(Failure::client(action, format!("it is not open, its state is {state}")));
     }
     let request = InitProducerIdRequest {
         transactional_id: Some(transactional_id.into()),
@@ -99,12 +99,12 @@ fn abort_at(brokers: &Brokers<'_>, topic: &str, partition: i32, start_offset: i6
     })?;
     let Some(found) = open.into_iter().find(|open| open.start_offset == start_offset) else {
         let reason = "no open transaction begins there: `millstream txn find-hanging` shows those that hang";
-        return Err(Failure::Client { action, reason: reason.to_owned() });
+        return Err(Failure::client(action, reason));
     };
     // An epoch of a producer has 16 bits. Only in this answer it has 32.
     let producer_epoch = i16::try_from(found.producer_epoch).map_err(|_| {
         let reason = format!("{} is not a producer epoch", found.producer_epoch);
-        Failure::Client { action: action.clone(), reason }
+        Failure::client(&action, reason)
     })?;
     let topics = vec![WritableTxnMarkerTopic { name: topic.into(), partition_indexes: vec![partition] }];
     let marker = WritableTxnMarker {

@@ -33,10 +33,8 @@ impl<'a> Brokers<'a> {
         let cluster = Cluster::connect(connection)?;
         let requests = connection.requests()?;
         let brokers = attempts(|| requests.wait(Target::Any, requests.cluster.brokers()))?;
-        let all = brokers.ok_or_else(|| Failure::Client {
-            action: format!("ask {} about transactions", connection.bootstrap()),
-            reason: "it does not name its brokers".to_owned(),
-        })?;
+        let action = format!("ask {} about transactions", connection.bootstrap());
+        let all = brokers.ok_or_else(|| Failure::client(action, "it does not name its brokers"))?;
         Ok(Self { requests, cluster, all })
     }
 
@@ -111,7 +109,7 @@ pub(super) fn retrying<T>(action: &str, mut request: impl FnMut() -> Answer<T>) 
                 std::thread::sleep(RETRY_PAUSE);
             }
             Err(code) => {
-                return Err(Failure::Client { action: action.to_owned(), reason: explain(code).to_owned() });
+                return Err(Failure::client(action, explain(code)));
             }
         }
     }

@@ -11,10 +11,10 @@ use millstream_broker::security::unfit_cipher_suites;
 use super::local_cluster::first_broker_dir;
 use super::secure::{ADMIN, Security, SecuritySettings, with_protocol};
 use super::tolerated::Tolerated;
-use super::{SeedArgs, UpArgs, chain};
+use super::{SeedArgs, UpArgs};
 use crate::input::password::read_password_file;
 use crate::input::text::read_settings;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 use crate::terminal::output::{Output, remark};
 
 /// A value of `--join` that is at least this long and has no colon is a token, not an address.
@@ -34,7 +34,7 @@ pub(super) async fn read(
     if token.is_some() && settings.is_none() {
         // Otherwise the token would be taken for a malformed address, and the error would show it.
         let why = "--join has a token of `millstream cluster invite`, which works only with --secure";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::usage(why));
     }
     let mut loaded = BrokerConfig::load(&inputs.sources(settings.as_ref())).map_err(wrong)?;
     let own_dir = if args.brokers.is_some() { first_broker_dir(&data_dir) } else { data_dir };
@@ -43,7 +43,7 @@ pub(super) async fn read(
     let password = loaded.config.admin_password_file.as_deref().map(read_password_file).transpose()?;
     if password.is_some() && settings.is_none() {
         let why = "admin.password.file needs a secured node: add --secret-file FILE, or --secure";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::usage(why));
     }
     let mut security = None;
     if let Some(mut settings) = settings {

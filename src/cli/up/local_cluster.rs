@@ -18,9 +18,9 @@ use zeroize::Zeroizing;
 
 use self::processes::{Event, Processes};
 use super::secure::{FirstLogin, Security};
-use super::{ReadyDocument, START_GRACE, StopSignals, UpArgs, chain};
+use super::{ReadyDocument, START_GRACE, StopSignals, UpArgs};
 use crate::admin::console::console_url;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 use crate::terminal::output::{Output, remark};
 
 /// Settings that need a different value for each broker, and a text that says what the brokers use instead.

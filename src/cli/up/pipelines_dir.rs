@@ -68,8 +68,8 @@ impl PipelinesDirArgs {
                 Failure::Usage(format!("can't read the directory {} of --pipelines: {error}", dir.display()))
             }),
             None if self.variables.set.is_empty() => Ok(()),
-            None => Err(Failure::Usage(
-                "--set gives values to the variables of pipeline files: add --pipelines DIR".to_owned(),
+            None => Err(Failure::usage(
+                "--set gives values to the variables of pipeline files: add --pipelines DIR",
             )),
         }
     }
@@ -200,7 +200,7 @@ impl Follower<'_> {
             each_component(&of_thread, pinned, |component| {
                 let stored =
                     uploads.put(&component.sha256, &component.bytes, component.signature()?.as_deref());
-                stored.map_err(|error| Failure::Plugin { path: component.path, reason: error.to_string() })
+                stored.map_err(|error| Failure::plugin(&component.path, error))
             })
         };
         let Upload { request, mut refused } = blocking(upload).await?;

@@ -35,11 +35,11 @@ use millstream_node::{Node, SECURITY_DIR};
 use millstream_pipelines::regular_file;
 use zeroize::Zeroizing;
 
+use super::UpArgs;
 use super::configuration::is_token;
 use super::local_cluster::is_cluster_dir;
-use super::{UpArgs, chain};
 use crate::input::text::read_text;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 
 pub(super) use self::first_login::{ADMIN, FirstLogin, LoginDocument};
 
@@ -303,7 +303,7 @@ fn check_new(config: &BrokerConfig, token: Option<&str>, is_own: bool) -> Result
     }
     if token.is_some() {
         return match config.cluster_secret_file {
-            Some(_) => Err(Failure::Usage("a broker with the cluster's secret needs no token".to_owned())),
+            Some(_) => Err(Failure::usage("a broker with the cluster's secret needs no token")),
             None => Ok(()),
         };
     }
@@ -315,12 +315,12 @@ fn check_new(config: &BrokerConfig, token: Option<&str>, is_own: bool) -> Result
                 "secured seeds need the password of the first user: --admin-password-file FILE (admin.password.file)"
             }
         };
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::usage(why));
     }
     if needs_certificate && config.cluster_join.is_some() {
         let why = "a secured cluster lets a new broker in only with a token: `millstream cluster invite` prints one for \
                    --join";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::usage(why));
     }
     Ok(())
 }

@@ -12,9 +12,8 @@ use millstream_broker::admin::{OwnProblems, Problem};
 use millstream_broker::config::Unhonoured;
 use millstream_broker::metadata::is_member_dir;
 
-use super::chain;
 use super::secure::private_files;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 
 const FILE: &str = "tolerated-settings";
 const HEADER: &str =

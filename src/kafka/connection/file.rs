@@ -49,7 +49,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Setting>, Failure> {
 
 /// Reads the settings of a file, and also returns all its properties as they are written.
 pub(super) fn read_with_properties(path: &Path) -> Result<(Vec<Setting>, Vec<Property>), Failure> {
-    let unreadable = |source| Failure::Input { path: path.to_owned(), source };
+    let unreadable = Failure::reading(path);
     let wrong = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
     let file = File::open(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;

@@ -45,9 +45,8 @@ impl<'a> Requests<'a> {
         let tls = settings.protocol.has_tls().then(|| tls::client_config(settings)).transpose()?;
         let login = settings.protocol.has_sasl().then(|| login(settings));
         let security = Security { tls: tls.map(Arc::new), login };
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| {
-            Failure::Client { action: format!("start a client for {bootstrap}"), reason: error.to_string() }
-        })?;
+        let failed = |error| Failure::client(format!("start a client for {bootstrap}"), error);
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let bootstrap = addresses(bootstrap).map(str::to_owned).collect();
         let connector = SocketConnector::new(bootstrap, security, TaskTracker::new());
         // The brokers learn the principal from the login or the certificate.
@@ -153,7 +152,7 @@ pub(super) fn failure(
         SecurityError::Login(reason) => Problem::refused_login(&reason),
         SecurityError::Scram(error) => Problem::Scram(error),
     };
-    Failure::Client { action: format!("connect to {address}"), reason: problem.to_string() }
+    Failure::client(format!("connect to {address}"), problem)
 }
 
 /// Returns the login of a mechanism with a password.

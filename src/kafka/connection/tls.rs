@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use millstream_auth::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates, private_key};
+use millstream_auth::{ExpectedName, Identity, Passwords, Trust, certificates, private_key};
 use millstream_node::https::{system_authorities_file, tls_config_with};
 use millstream_pipelines::regular_file;
 use tokio_rustls::rustls::{ClientConfig, DEFAULT_VERSIONS, SupportedProtocolVersion};
@@ -60,7 +60,7 @@ fn authorities(settings: &ClientSettings) -> Result<Trust, Failure> {
         Some(pem) => pem,
         None => read(&system_authorities()?)?,
     };
-    certificates(&text, &place).and_then(|found| Trust::new(found, &place)).map_err(unusable)
+    certificates(&text, &place).and_then(|found| Trust::new(found, &place)).map_err(Failure::usage)
 }
 
 fn system_authorities() -> Result<PathBuf, Failure> {
@@ -76,20 +76,20 @@ fn identity(settings: &ClientSettings) -> Result<Option<Identity>, Failure> {
         Passwords { store: settings.get("ssl.keystore.password"), key: settings.get("ssl.key.password") };
     if let Some(path) = settings.get("ssl.keystore.location") {
         let (file, place) = read(Path::new(path))?;
-        return Identity::from_keystore(&file, passwords, &place).map(Some).map_err(unusable);
+        return Identity::from_keystore(&file, passwords, &place).map(Some).map_err(Failure::usage);
     }
     let certificate = pem(settings, "ssl.certificate.pem", "ssl.certificate.location")?;
     match (certificate, pem(settings, "ssl.key.pem", "ssl.key.location")?) {
         (None, None) => Ok(None),
         (Some((chain, place)), Some((key, place_of_key))) => {
-            let chain = certificates(&chain, &place).map_err(unusable)?;
-            let key = private_key(&key, passwords.key, &place_of_key).map_err(unusable)?;
-            Identity::new(chain, key, &place_of_key).map(Some).map_err(unusable)
+            let chain = certificates(&chain, &place).map_err(Failure::usage)?;
+            let key = private_key(&key, passwords.key, &place_of_key).map_err(Failure::usage)?;
+            Identity::new(chain, key, &place_of_key).map(Some).map_err(Failure::usage)
         }
         _ => {
             let reason =
                 "a client's certificate needs its key: set ssl.certificate.location and ssl.key.location";
-            Err(Failure::Usage(reason.to_owned()))
+            Err(Failure::usage(reason))
         }
     }
 }
@@ -103,13 +103,8 @@ fn pem(settings: &ClientSettings, of_text: &str, of_path: &str) -> Result<Option
 }
 
 pub(super) fn read(path: &Path) -> Result<Pem, Failure> {
-    let text = regular_file::read(path, FILE_BYTES_MAX);
-    let text = text.map_err(|source| Failure::Input { path: path.to_owned(), source })?;
+    let text = regular_file::read(path, FILE_BYTES_MAX).map_err(Failure::reading(path))?;
     Ok((Zeroizing::new(text), path.display().to_string()))
-}
-
-fn unusable(error: TlsError) -> Failure {
-    Failure::Usage(error.to_string())
 }
 
 #[cfg(test)]

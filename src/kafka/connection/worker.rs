@@ -116,7 +116,7 @@ async fn explain(error: ContactError, settings: &ClientSettings, connector: &Soc
             )
         }
     };
-    Failure::Client { action: format!("connect to {}", settings.bootstrap), reason }
+    Failure::client(format!("connect to {}", settings.bootstrap), reason)
 }
 
 /// Returns the reason if no address accepts a connection.

@@ -89,7 +89,7 @@ impl<'a> Transactions<'a> {
     fn failure(&self, action: &str, error: &KafkaError) -> Failure {
         let undelivered = || self.producer.context().0.counts.lock().first_error.clone();
         match fatal_reason(self.producer).or_else(undelivered) {
-            Some(reason) => Failure::Client { action: action.to_owned(), reason },
+            Some(reason) => Failure::client(action, reason),
             None => Failure::kafka(action, error),
         }
     }

@@ -10,8 +10,7 @@ use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::{Security, private_files};
-use crate::cli::up::chain;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 use crate::terminal::output::Output;
 
 /// The user who may do everything in a new cluster.
@@ -80,8 +79,7 @@ impl<'a> FirstLogin<'a> {
         private_files::write(&security.dir.join(JAVA_SETTINGS), &java_settings(&bootstrap, &authorities))?;
         private_files::write(&security.dir.join(KCAT_SETTINGS), &kcat_settings(&bootstrap, &authorities))?;
         if let Some(path) = password_file {
-            let failed = |source| Failure::File { path: path.to_owned(), source };
-            write_password(path, &password).map_err(failed)?;
+            write_password(path, &password).map_err(Failure::writing(path))?;
         }
         Ok(Self { security, password, password_file, bootstrap, admin })
     }

@@ -19,7 +19,7 @@ pub(super) fn create_dir(data_dir: &Path, dir: &Path) -> Result<(), Failure> {
         // The directory may have existed before.
         fs::set_permissions(dir, Permissions::from_mode(0o700))
     };
-    created().map_err(|source| Failure::File { path: dir.to_owned(), source })
+    created().map_err(Failure::writing(dir))
 }
 
 /// Replaces a file atomically.
@@ -33,7 +33,7 @@ pub(in crate::cli::up) fn write(path: &Path, text: &str) -> Result<(), Failure> 
         file.persist(path)?;
         File::open(dir)?.sync_all()
     };
-    written().map_err(|source| Failure::File { path: path.to_owned(), source })
+    written().map_err(Failure::writing(path))
 }
 
 /// Reads a file; none if it does not exist.

@@ -11,9 +11,8 @@ use millstream_broker::security::Authority;
 use zeroize::Zeroizing;
 
 use super::{AUTHORITIES, AUTHORITY, private_files};
-use crate::cli::up::chain;
 use crate::input::text::Utf8Reader;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, chain};
 
 /// Everyone who connects gets a certificate, and can try secrets against it without a limit.
 const SECRET_BYTES_MIN: usize = 32;
@@ -28,7 +27,7 @@ fn authority_of(path: &Path) -> Result<Authority, Failure> {
     // The memory must not grow, because that would leave a copy.
     let mut bytes = Zeroizing::new(Vec::with_capacity(2 * SECRET_BYTES_MAX));
     let read = |file| Utf8Reader::new(file).take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
-    File::open(path).and_then(read).map_err(|source| Failure::Input { path: path.to_owned(), source })?;
+    File::open(path).and_then(read).map_err(Failure::reading(path))?;
     let secret = bytes.trim_ascii();
     if secret.len() < SECRET_BYTES_MIN || bytes.len() > SECRET_BYTES_MAX {
         return Err(Failure::Usage(format!(
@@ -50,7 +49,7 @@ pub(super) fn read(config: &BrokerConfig, dir: &Path, is_own: bool) -> Result<Ve
         let why = "cluster.secret.file would have no effect, because this broker has its certificate from a token, \
                    or from ssl.keystore.location, ssl.truststore.location or ssl.authority.location: remove the \
                    secret, or set these keys for single listeners (listener.name.NAME.ssl.keystore.location)";
-        return Err(Failure::Usage(why.to_owned()));
+        return Err(Failure::usage(why));
     }
     let mut authorities = authorities_of(files)?;
     let path = dir.join(AUTHORITIES);
