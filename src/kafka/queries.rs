@@ -13,15 +13,15 @@ use rdkafka::metadata::{Metadata, MetadataTopic};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::kafka::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
-use crate::terminal::clock::Stopwatch;
+use crate::terminal::clock::retry_for;
 use crate::terminal::failure::Failure;
 use millstream_api::position::Position;
 
 /// Most partitions in one ListOffsets or OffsetFetch query, so that requests have a bounded size.
 const PARTITIONS_PER_QUESTION: usize = 5_000;
 
-/// Pause between two queries while partitions have no leader yet.
-const METADATA_POLL: Duration = Duration::from_millis(50);
+/// How long a poll waits for an error.
+const ERROR_POLL: Duration = Duration::from_millis(50);
 
 /// How long a query is retried while a leader or a coordinator moves.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -164,20 +164,14 @@ impl Cluster {
 
     /// Waits until each of the topic's partitions has a leader. After creation, this takes a moment.
     pub(crate) fn wait_for_leaders(&self, name: &str, partitions: usize) -> Result<(), Failure> {
-        let waited = Stopwatch::start();
-        loop {
-            if let Some(topic) = self.find_topic(name)? {
-                let with_leader = topic.partitions.iter().filter(|partition| partition.leader >= 0).count();
-                if with_leader >= partitions {
-                    return Ok(());
-                }
-            }
-            if waited.seconds() > REQUEST_TIMEOUT.as_secs_f64() {
-                let action = format!("use topic {name}");
-                return Err(Failure::Kafka { action, code: RDKafkaErrorCode::LeaderNotAvailable });
-            }
-            std::thread::sleep(METADATA_POLL);
+        let led = |topic: Topic| topic.partitions.iter().filter(|partition| partition.leader >= 0).count();
+        let are_led =
+            || self.find_topic(name).map(|found| found.is_some_and(|topic| led(topic) >= partitions));
+        if retry_for(REQUEST_TIMEOUT, are_led, |outcome| matches!(outcome, Ok(false)))? {
+            return Ok(());
         }
+        let action = format!("use topic {name}");
+        Err(Failure::Kafka { action, code: RDKafkaErrorCode::LeaderNotAvailable })
     }
 
     /// Returns the offset of `position` in each partition. For a time after the last record, that is the end.
@@ -282,19 +276,17 @@ impl Cluster {
     fn ask_coordinator(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionList, Failure> {
         let failed =
             |error| Failure::kafka(format!("ask for the committed offsets of group {}", self.group), &error);
-        if let Ok(answer) =
-            self.consumer.committed_offsets(list_of(partitions, Offset::Invalid)?, FIRST_ATTEMPT)
-        {
+        let ask = |timeout| {
+            list_of(partitions, Offset::Invalid).map(|list| self.consumer.committed_offsets(list, timeout))
+        };
+        if let Ok(answer) = ask(FIRST_ATTEMPT)? {
             return Ok(answer);
         }
-        let mut errors = std::iter::from_fn(|| self.consumer.poll(METADATA_POLL)?.err());
+        let mut errors = std::iter::from_fn(|| self.consumer.poll(ERROR_POLL)?.err());
         let refused = Some(RDKafkaErrorCode::GroupAuthorizationFailed);
         match errors.find(|error| error.rdkafka_error_code() == refused) {
             Some(error) => Err(failed(error)),
-            None => self
-                .consumer
-                .committed_offsets(list_of(partitions, Offset::Invalid)?, REQUEST_TIMEOUT)
-                .map_err(failed),
+            None => ask(REQUEST_TIMEOUT)?.map_err(failed),
         }
     }
 
@@ -310,18 +302,9 @@ impl Cluster {
 }
 
 /// Repeats a query while leaders or coordinators move, such as after the creation of a topic.
-pub(super) fn retrying<T>(mut query: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
-    let waited = Stopwatch::start();
-    loop {
-        match query() {
-            Err(Failure::Kafka { code, .. })
-                if is_transient(code) && waited.seconds() < RETRY_TIMEOUT.as_secs_f64() =>
-            {
-                std::thread::sleep(METADATA_POLL);
-            }
-            outcome => return outcome,
-        }
-    }
+pub(super) fn retrying<T>(query: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let may_pass = |failure: &Failure| matches!(failure, Failure::Kafka { code, .. } if is_transient(*code));
+    retry_for(RETRY_TIMEOUT, query, |outcome| outcome.as_ref().is_err_and(may_pass))
 }
 
 /// Returns true for an error that soon passes: a lost connection, or one that Kafka calls retriable.

@@ -1,6 +1,8 @@
 //! The clock of the command line. No other module of it reads the time.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Measures the time since its start. It never goes backwards.
 #[derive(Clone, Copy, Debug)]
@@ -23,5 +25,21 @@ impl Stopwatch {
 
     pub(crate) fn seconds(&self) -> f64 {
         self.started.elapsed().as_secs_f64()
+    }
+}
+
+/// Repeats an attempt while `repeats` is true for its outcome, until the time is over. Returns the last outcome.
+pub(crate) fn retry_for<T>(
+    time: Duration,
+    mut attempt: impl FnMut() -> T,
+    repeats: impl Fn(&T) -> bool,
+) -> T {
+    let waited = Stopwatch::start();
+    loop {
+        let outcome = attempt();
+        if !repeats(&outcome) || waited.started.elapsed() >= time {
+            return outcome;
+        }
+        std::thread::sleep(RETRY_PAUSE);
     }
 }

@@ -5,10 +5,10 @@ use millstream_node::codecs::query::Query;
 use millstream_node::codecs::{SchemaLookup, SchemaTexts};
 use serde::de::DeserializeOwned;
 
+use super::TIMEOUT;
 use super::topic::TopicLookup;
-use super::{POLL, TIMEOUT};
 use crate::kafka::connection::Connection;
-use crate::terminal::clock::Stopwatch;
+use crate::terminal::clock::retry_for;
 use crate::terminal::output::remark;
 
 pub(super) struct ClusterLookup {
@@ -27,16 +27,14 @@ impl ClusterLookup {
 
     /// Returns none if the brokers know no queries.
     fn query<T: DeserializeOwned>(&mut self, query: &Query) -> Option<Result<Option<T>, String>> {
-        let waited = Stopwatch::start();
-        while self.has_queries {
-            match self.topic.connection.requests().ok().and_then(|requests| requests.query(query)) {
-                // The broker may be starting, or the cluster may be electing a leader.
-                Some(Err(_)) if waited.seconds() < TIMEOUT.as_secs_f64() => std::thread::sleep(POLL),
-                Some(answer) => return Some(answer),
-                None => self.has_queries = false,
-            }
+        if !self.has_queries {
+            return None;
         }
-        None
+        let ask = || self.topic.connection.requests().ok()?.query(query);
+        // The broker may be starting, or the cluster may be electing a leader.
+        let answer = retry_for(TIMEOUT, ask, |answer| matches!(answer, Some(Err(_))));
+        self.has_queries = answer.is_some();
+        answer
     }
 
     /// Decides by a topic's newest records, on a cluster that does not tell if the topic has a schema.

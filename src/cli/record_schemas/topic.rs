@@ -10,7 +10,7 @@ use rdkafka::{Message as _, Offset, TopicPartitionList};
 
 use super::{POLL, TIMEOUT};
 use crate::kafka::connection::{Connection, LogToTracing};
-use crate::terminal::clock::Stopwatch;
+use crate::terminal::clock::{Stopwatch, retry_for};
 use crate::terminal::failure::{Failure, explain};
 
 #[derive(Debug, thiserror::Error)]
@@ -86,16 +86,9 @@ impl TopicLookup {
 
     /// Reads the records that were written since the last call. A topic that does not exist is empty.
     pub(super) fn catch_up(&mut self) -> Result<(), Unreadable> {
-        let waited = Stopwatch::start();
-        let (start, end) = loop {
-            match self.offsets() {
-                // The cluster may be electing a leader.
-                Err(Unreadable::Failed(_)) if waited.seconds() < TIMEOUT.as_secs_f64() => {
-                    std::thread::sleep(POLL)
-                }
-                offsets => break offsets?,
-            }
-        };
+        // The cluster may be electing a leader.
+        let (start, end) =
+            retry_for(TIMEOUT, || self.offsets(), |of| matches!(of, Err(Unreadable::Failed(_))))?;
         if end < self.next_offset {
             self.state = State::default();
             self.next_offset = 0;

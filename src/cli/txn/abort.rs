@@ -92,10 +92,7 @@ fn abort_at(brokers: &Brokers<'_>, topic: &str, partition: i32, start_offset: i6
     let action = format!("abort the transaction at offset {start_offset} of {topic}-{partition}");
     let open = brokers.at_leader(topic, partition, &action, |leader| {
         let open = OpenTransactions::find(brokers, leader, &[(topic.to_owned(), partition)])?;
-        Ok(match open.refused.into_values().next() {
-            Some(code) => Err(code),
-            None => Ok(open.found),
-        })
+        Ok(open.refused.into_values().next().map_or(Ok(open.found), Err))
     })?;
     let Some(found) = open.into_iter().find(|open| open.start_offset == start_offset) else {
         let reason = "no open transaction begins there: `millstream txn find-hanging` shows those that hang";

@@ -7,14 +7,13 @@ use millstream_wire::{Api, ErrorCode, Request};
 
 use crate::kafka::connection::{Connection, Requests};
 use crate::kafka::queries::Cluster;
-use crate::terminal::clock::Stopwatch;
+use crate::terminal::clock::retry_for;
 use crate::terminal::failure::Failure;
 
 /// How often a request is sent if there is no answer. All requests about transactions may be repeated.
 const ATTEMPTS_MAX: usize = 3;
 /// How long a request is repeated while a leader or a coordinator moves, or another request changes the transaction.
-const RETRY_SECONDS_MAX: f64 = 15.0;
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// The answer of a broker: a value, or the error code with which it refuses the request.
 pub(super) type Answer<T> = Result<Result<T, ErrorCode>, Failure>;
@@ -80,17 +79,13 @@ impl<'a> Brokers<'a> {
         request: impl Fn(i32) -> Answer<T>,
     ) -> Result<T, Failure> {
         retrying(action, || {
-            let found = self.cluster.topic(topic)?;
-            match self.broker(found.partition(partition, action)?.leader) {
-                Ok(leader) => request(leader),
-                Err(code) => Ok(Err(code)),
+            let leader = self.cluster.topic(topic)?.partition(partition, action)?.leader;
+            if self.all.contains(&leader) {
+                request(leader)
+            } else {
+                Ok(Err(ErrorCode::LEADER_NOT_AVAILABLE))
             }
         })
-    }
-
-    /// Returns the id of a partition's leader, if the cluster has named that broker.
-    pub(super) fn broker(&self, id: i32) -> Result<i32, ErrorCode> {
-        self.all.contains(&id).then_some(id).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)
     }
 }
 
@@ -100,19 +95,9 @@ fn attempts<T>(request: impl Fn() -> Result<Option<T>, Failure>) -> Result<Optio
 }
 
 /// Repeats a request while the broker refuses it with an error that soon passes.
-pub(super) fn retrying<T>(action: &str, mut request: impl FnMut() -> Answer<T>) -> Result<T, Failure> {
-    let waited = Stopwatch::start();
-    loop {
-        match request()? {
-            Ok(value) => return Ok(value),
-            Err(code) if code.is_retriable() && waited.seconds() < RETRY_SECONDS_MAX => {
-                std::thread::sleep(RETRY_PAUSE);
-            }
-            Err(code) => {
-                return Err(Failure::client(action, explain(code)));
-            }
-        }
-    }
+pub(super) fn retrying<T>(action: &str, request: impl FnMut() -> Answer<T>) -> Result<T, Failure> {
+    let answer = retry_for(RETRY_TIME_MAX, request, |of| matches!(of, Ok(Err(code)) if code.is_retriable()))?;
+    answer.map_err(|code| Failure::client(action, explain(code)))
 }
 
 /// Returns the reason for a refusal, with advice if there is any.

@@ -82,10 +82,9 @@ fn ask_leaders(brokers: &Brokers<'_>, topics: &[Topic]) -> Answer<OpenTransactio
     }
     let mut all = OpenTransactions::default();
     for (leader, partitions) in by_leader {
-        let leader = match brokers.broker(leader) {
-            Ok(leader) => leader,
-            Err(code) => return Ok(Err(code)),
-        };
+        if !brokers.all.contains(&leader) {
+            return Ok(Err(ErrorCode::LEADER_NOT_AVAILABLE));
+        }
         for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
             all.extend(OpenTransactions::find(brokers, leader, partitions)?);
         }
