@@ -8,7 +8,7 @@ use millstream_api::status::{NotRunning, Status};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
-use super::reader::{self, Next};
+use super::reader::{self, Next, Reader};
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::Cluster;
@@ -86,8 +86,10 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
     let cluster = Cluster::connect(&args.connection)?;
     let mut topics = Vec::new();
     for (topic, stages) in letter_topics(&status) {
+        let reader =
+            Reader { connection: &args.connection, cluster: &cluster, topic: &topic, interrupt: &interrupt };
         match cluster.find_topic(&topic)? {
-            Some(_) => topics.push(inspect(args, &cluster, topic, stages, &interrupt)?),
+            Some(_) => topics.push(inspect(args, &reader, stages)?),
             None => remark(format_args!("topic {topic} of {} does not exist", stages.join(", "))),
         }
     }
@@ -108,16 +110,10 @@ fn letter_topics(status: &Status) -> BTreeMap<String, Vec<String>> {
     topics
 }
 
-fn inspect(
-    args: &ListArgs,
-    cluster: &Cluster,
-    topic: String,
-    stages: Vec<String>,
-    interrupt: &Interrupt,
-) -> Result<Topic, Failure> {
-    let held = reader::offset_ranges(cluster, &topic, None)?;
+fn inspect(args: &ListArgs, reader: &Reader<'_>, stages: Vec<String>) -> Result<Topic, Failure> {
+    let held = reader.offset_ranges(None)?;
     let mut oldest = BTreeMap::new();
-    reader::read(&args.connection, &topic, &held, interrupt, |letter| {
+    reader.read(&held, |letter| {
         oldest.insert(letter.partition, letter.timestamp);
         Ok(Next::OtherPartition)
     })?;
@@ -125,7 +121,7 @@ fn inspect(
     let scanned = reader::newest_ranges(&held, args.scan);
     let mut letters: BTreeMap<i32, i64> =
         scanned.iter().map(|(partition, range)| (*partition, range.start - held[partition].start)).collect();
-    reader::read(&args.connection, &topic, &scanned, interrupt, |letter| {
+    reader.read(&scanned, |letter| {
         newest.insert(letter.partition, letter.timestamp);
         *letters.entry(letter.partition).or_default() += 1;
         if args.scan > 0 {
@@ -143,6 +139,7 @@ fn inspect(
     };
     let partitions: Vec<Partition> = held.into_iter().map(partition).collect();
     let letters = partitions.iter().map(|partition| partition.letters.unsigned_abs()).sum();
+    let topic = reader.topic.to_owned();
     Ok(Topic { topic, stages, letters, partitions, scanned: causes.scanned, causes: causes.sorted() })
 }
 

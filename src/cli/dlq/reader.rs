@@ -30,72 +30,91 @@ pub(super) enum Next {
     End,
 }
 
-/// Returns the offsets that each partition of the topic holds at present, or only those of `partition`.
-pub(super) fn offset_ranges(
-    cluster: &Cluster,
-    topic: &str,
-    partition: Option<i32>,
-) -> Result<Ranges, Failure> {
-    let wanted = cluster.partitions(&[topic.to_owned()], partition.as_slice(), "read")?;
-    let held = cluster.held(&wanted)?;
-    Ok(held.into_iter().map(|((_, partition), range)| (partition, range)).collect())
+/// Reads one dead letter topic, until the user interrupts.
+pub(super) struct Reader<'a> {
+    pub(super) connection: &'a Connection,
+    pub(super) cluster: &'a Cluster,
+    pub(super) topic: &'a str,
+    pub(super) interrupt: &'a Interrupt,
 }
 
-/// Cuts the ranges in `held` so that they begin at `position`.
-pub(super) fn ranges_from(
-    cluster: &Cluster,
-    topic: &str,
-    mut held: Ranges,
-    position: Position,
-) -> Result<Ranges, Failure> {
-    let partitions: Vec<TopicPartition> = held.keys().map(|index| (topic.to_owned(), *index)).collect();
-    for ((_, partition), offset) in cluster.offsets(&partitions, position)? {
-        if let Some(range) = held.get_mut(&partition) {
-            range.start = offset.clamp(range.start, range.end);
-        }
+impl Reader<'_> {
+    /// Returns the offsets that each partition of the topic holds at present, or only those of `partition`.
+    pub(super) fn offset_ranges(&self, partition: Option<i32>) -> Result<Ranges, Failure> {
+        let wanted = self.cluster.partitions(&[self.topic.to_owned()], partition.as_slice(), "read")?;
+        let held = self.cluster.held(&wanted)?;
+        Ok(held.into_iter().map(|((_, partition), range)| (partition, range)).collect())
     }
-    Ok(held)
-}
 
-/// Calls `visit` for each letter until it returns [`Next::End`] or there are no more letters. Returns false if the user
-/// has interrupted.
-pub(super) fn read(
-    connection: &Connection,
-    topic: &str,
-    ranges: &Ranges,
-    interrupt: &Interrupt,
-    mut visit: impl FnMut(Letter) -> Result<Next, Failure>,
-) -> Result<bool, Failure> {
-    if ranges.values().all(Range::is_empty) {
-        return Ok(true);
-    }
-    let mut source = Source::of_ranges(connection, topic, ranges)?;
-    let mut quiet = Stopwatch::start();
-    while !source.at_end() {
-        if interrupt.requested() {
-            return Ok(false);
-        }
-        match source.poll(POLL) {
-            Some(Ok(message)) => {
-                let (partition, offset) = (message.partition(), message.offset());
-                let is_wanted = ranges.get(&partition).is_some_and(|range| range.contains(&offset));
-                let letter = (is_wanted && source.is_unread(partition)).then(|| letter_of(&message));
-                drop(message);
-                source.mark_read(partition, offset);
-                match letter.map(&mut visit).transpose()? {
-                    Some(Next::End) => break,
-                    Some(Next::OtherPartition) => source.reached_end(partition),
-                    Some(Next::Letter) | None => {}
-                }
-                // The clock starts again after the visit, which may wait for the reader of the output.
-                quiet = Stopwatch::start();
+    /// Cuts the ranges in `held` so that they begin at `position`.
+    pub(super) fn ranges_from(&self, mut held: Ranges, position: Position) -> Result<Ranges, Failure> {
+        let partitions: Vec<TopicPartition> =
+            held.keys().map(|index| (self.topic.to_owned(), *index)).collect();
+        for ((_, partition), offset) in self.cluster.offsets(&partitions, position)? {
+            if let Some(range) = held.get_mut(&partition) {
+                range.start = offset.clamp(range.start, range.end);
             }
-            Some(Err(KafkaError::PartitionEOF(partition))) => source.reached_end(partition),
-            Some(Err(error)) => return Err(Failure::kafka(format!("read {topic}"), &error)),
-            None => check_stall(topic, quiet.seconds())?,
         }
+        Ok(held)
     }
-    Ok(true)
+
+    /// Calls `visit` for each letter until it returns [`Next::End`] or there are no more letters. Returns false if the user
+    /// has interrupted.
+    pub(super) fn read(
+        &self,
+        ranges: &Ranges,
+        mut visit: impl FnMut(Letter) -> Result<Next, Failure>,
+    ) -> Result<bool, Failure> {
+        if ranges.values().all(Range::is_empty) {
+            return Ok(true);
+        }
+        let Self { connection, topic, interrupt, .. } = *self;
+        let mut source = Source::of_ranges(connection, topic, ranges)?;
+        let mut quiet = Stopwatch::start();
+        while !source.at_end() {
+            if interrupt.requested() {
+                return Ok(false);
+            }
+            match source.poll(POLL) {
+                Some(Ok(message)) => {
+                    let (partition, offset) = (message.partition(), message.offset());
+                    let is_wanted = ranges.get(&partition).is_some_and(|range| range.contains(&offset));
+                    let letter = (is_wanted && source.is_unread(partition)).then(|| letter_of(&message));
+                    drop(message);
+                    source.mark_read(partition, offset);
+                    match letter.map(&mut visit).transpose()? {
+                        Some(Next::End) => break,
+                        Some(Next::OtherPartition) => source.reached_end(partition),
+                        Some(Next::Letter) | None => {}
+                    }
+                    // The clock starts again after the visit, which may wait for the reader of the output.
+                    quiet = Stopwatch::start();
+                }
+                Some(Err(KafkaError::PartitionEOF(partition))) => source.reached_end(partition),
+                Some(Err(error)) => return Err(Failure::kafka(format!("read {topic}"), &error)),
+                None => check_stall(topic, quiet.seconds())?,
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the number of letters in these ranges that wait. Transactions and compaction leave offsets without a letter, so
+    /// the newest offsets are read. Each older one counts as a letter, unless some of them may be done.
+    pub(super) fn count_waiting(
+        &self,
+        ranges: &Ranges,
+        replayed: &BTreeMap<i32, Replayed>,
+    ) -> Result<u64, Failure> {
+        let all_wait = replayed.values().all(|of| of.metadata().is_empty());
+        let newest = newest_ranges(ranges, if all_wait { COUNTED_MAX } else { u64::MAX });
+        let mut letters = 0;
+        let is_whole = self.read(&newest, |letter| {
+            letters += u64::from(!replayed.get(&letter.partition).is_some_and(|of| of.has(&letter)));
+            Ok(Next::Letter)
+        })?;
+        let letters = if is_whole { letters } else { offsets(&newest) };
+        Ok(offsets(ranges) - offsets(&newest) + letters)
+    }
 }
 
 fn letter_of(message: &BorrowedMessage<'_>) -> Letter {
@@ -112,26 +131,6 @@ fn letter_of(message: &BorrowedMessage<'_>) -> Letter {
             headers.into_iter().map(owned).collect(),
         )
     }
-}
-
-/// Returns the number of letters in these ranges that wait. Transactions and compaction leave offsets without a letter, so
-/// the newest offsets are read. Each older one counts as a letter, unless some of them may be done.
-pub(super) fn count_waiting(
-    connection: &Connection,
-    topic: &str,
-    ranges: &Ranges,
-    replayed: &BTreeMap<i32, Replayed>,
-    interrupt: &Interrupt,
-) -> Result<u64, Failure> {
-    let all_wait = replayed.values().all(|of| of.metadata().is_empty());
-    let newest = newest_ranges(ranges, if all_wait { COUNTED_MAX } else { u64::MAX });
-    let mut letters = 0;
-    let is_whole = read(connection, topic, &newest, interrupt, |letter| {
-        letters += u64::from(!replayed.get(&letter.partition).is_some_and(|of| of.has(&letter)));
-        Ok(Next::Letter)
-    })?;
-    let letters = if is_whole { letters } else { offsets(&newest) };
-    Ok(offsets(ranges) - offsets(&newest) + letters)
 }
 
 fn offsets(ranges: &Ranges) -> u64 {

@@ -17,7 +17,7 @@ use millstream_pipelines::dead_letters::{Replayed, replay_group};
 
 use self::filter::Filter;
 use self::report::Report;
-use super::reader;
+use super::reader::Reader;
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::{Cluster, Ranges};
 use crate::terminal::failure::Failure;
@@ -53,19 +53,19 @@ pub(crate) struct ReplayArgs {
 
 pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let cluster = Cluster::connect(&args.connection)?;
+    let ReplayArgs { connection, topic, .. } = args;
+    let reader = Reader { connection, cluster: &Cluster::connect(connection)?, topic, interrupt: &interrupt };
     if args.to.as_ref() == Some(&args.topic) {
         return Err(Failure::usage(
             "--to names the topic that already holds these dead letters: name another one",
         ));
     }
-    let held = reader::offset_ranges(&cluster, &args.topic, args.filter.partition)?;
+    let held = reader.offset_ranges(args.filter.partition)?;
     // A filtered replay is about some letters only, so it does not commit offsets.
     let group = args.filter.conditions().is_none().then(|| replay_group(&args.topic));
-    let progress =
-        group.as_ref().map(|group| Cluster::connect_for_group(&args.connection, group)).transpose()?;
+    let progress = group.as_ref().map(|group| Cluster::connect_for_group(connection, group)).transpose()?;
     if let Some(progress) = &progress {
-        let replayed = replayed(args, progress, &held)?;
+        let replayed = replayed(topic, progress, &held)?;
         let is_new = |partition: &i32| !held[partition].is_empty() && !replayed.contains_key(partition);
         let from_start: Vec<i32> = held.keys().copied().filter(is_new).collect();
         if !from_start.is_empty() {
@@ -78,8 +78,8 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
     let result = replay(args, &interrupt, &mut report);
     report.interrupted = interrupt.requested();
     // If these numbers can't be read, the replay has still succeeded.
-    if let Some(Ok(replayed)) = progress.map(|progress| replayed(args, &progress, &held)) {
-        report.left = left(args, &cluster, &replayed, &interrupt).ok();
+    if let Some(Ok(replayed)) = progress.map(|progress| replayed(topic, &progress, &held)) {
+        report.left = left(&reader, &replayed).ok();
         if !args.dry_run {
             report.positions = replayed.iter().map(|(partition, of)| (*partition, of.offset())).collect();
         }
@@ -123,12 +123,8 @@ fn replay(args: &ReplayArgs, interrupt: &Interrupt, report: &mut Report) -> Resu
 }
 
 /// Returns the letters that earlier replays have sent, by partition.
-fn replayed(
-    args: &ReplayArgs,
-    progress: &Cluster,
-    held: &Ranges,
-) -> Result<BTreeMap<i32, Replayed>, Failure> {
-    let partitions: Vec<_> = held.keys().map(|index| (args.topic.clone(), *index)).collect();
+fn replayed(topic: &str, progress: &Cluster, held: &Ranges) -> Result<BTreeMap<i32, Replayed>, Failure> {
+    let partitions: Vec<_> = held.keys().map(|index| (topic.to_owned(), *index)).collect();
     let committed = progress.committed(&partitions)?.into_iter();
     Ok(committed.map(|((_, partition), of)| (partition, Replayed::new(of.offset, &of.metadata))).collect())
 }
@@ -142,17 +138,12 @@ fn first_replay_remark(partitions: &[i32]) -> String {
 }
 
 /// Returns the number of letters that are left for the next replay.
-fn left(
-    args: &ReplayArgs,
-    cluster: &Cluster,
-    replayed: &BTreeMap<i32, Replayed>,
-    interrupt: &Interrupt,
-) -> Result<u64, Failure> {
-    let mut left = reader::offset_ranges(cluster, &args.topic, None)?;
+fn left(reader: &Reader<'_>, replayed: &BTreeMap<i32, Replayed>) -> Result<u64, Failure> {
+    let mut left = reader.offset_ranges(None)?;
     for (partition, held) in &mut left {
         held.start = replayed.get(partition).map_or(held.start, Replayed::offset).clamp(held.start, held.end);
     }
-    reader::count_waiting(&args.connection, &args.topic, &left, replayed, interrupt)
+    reader.count_waiting(&left, replayed)
 }
 
 /// Returns the failure of a replay that stopped at a letter. It names the letter, the reason, and what to do.

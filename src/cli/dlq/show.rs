@@ -8,7 +8,7 @@ use millstream_api::record_json::{self, Decoded, RecordHeader, key, value};
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
-use super::reader::{self, Next};
+use super::reader::{self, Next, Reader};
 use crate::cli::record_schemas::{Decoder, RecordJson, SchemaFields, SchemaOptions, readable};
 use crate::kafka::connection::Connection;
 use crate::kafka::queries::{Cluster, Ranges};
@@ -74,37 +74,38 @@ struct Shown<'a> {
 
 pub(super) fn run(args: &ShowArgs, output: &mut Output) -> Result<(), Failure> {
     let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    let cluster = Cluster::connect(&args.connection)?;
-    let held = reader::offset_ranges(&cluster, &args.topic, args.partition)?;
+    let ShowArgs { connection, topic, .. } = args;
+    let reader = Reader { connection, cluster: &Cluster::connect(connection)?, topic, interrupt: &interrupt };
+    let held = reader.offset_ranges(args.partition)?;
     let mut decoder = args.schemas.decoder(&args.connection)?;
     if let (Some(partition), Some(offset)) = (args.partition, args.offset) {
-        return show(&args.topic, &one(args, &held, partition, offset, &interrupt)?, &mut decoder, output);
+        return show(topic, &one(&reader, &held, partition, offset)?, &mut decoder, output);
     }
     if let Some(position) = args.from {
-        let ranges = reader::ranges_from(&cluster, &args.topic, held, position)?;
+        let ranges = reader.ranges_from(held, position)?;
         let mut left = args.max;
-        reader::read(&args.connection, &args.topic, &ranges, &interrupt, |letter| {
-            show(&args.topic, &letter, &mut decoder, output)?;
+        reader.read(&ranges, |letter| {
+            show(topic, &letter, &mut decoder, output)?;
             left -= 1;
             Ok(if left == 0 { Next::End } else { Next::Letter })
         })?;
         return Ok(());
     }
-    let newest = newest(args, &held, &interrupt)?;
+    let newest = newest(args, &reader, &held)?;
     if newest.is_empty() && !output.json() {
         return output.line(format_args!("{} holds no letters", args.topic));
     }
-    newest.iter().try_for_each(|letter| show(&args.topic, letter, &mut decoder, output))
+    newest.iter().try_for_each(|letter| show(topic, letter, &mut decoder, output))
 }
 
 /// Returns the newest letters, the oldest of them first.
-fn newest(args: &ShowArgs, held: &Ranges, interrupt: &Interrupt) -> Result<Vec<Letter>, Failure> {
+fn newest(args: &ShowArgs, reader: &Reader<'_>, held: &Ranges) -> Result<Vec<Letter>, Failure> {
     // The newest letters may all be in one partition, so this reads as many of each.
     let mut offsets = args.max.saturating_mul(held.len() as u64);
     loop {
         let ranges = reader::newest_ranges(held, offsets);
         let (mut newest, mut found) = (BTreeMap::new(), BTreeMap::<i32, u64>::new());
-        let is_whole = reader::read(&args.connection, &args.topic, &ranges, interrupt, |letter| {
+        let is_whole = reader.read(&ranges, |letter| {
             *found.entry(letter.partition).or_default() += 1;
             newest.insert((letter.timestamp, letter.partition, letter.offset), letter);
             if newest.len() as u64 > args.max {
@@ -124,23 +125,17 @@ fn newest(args: &ShowArgs, held: &Ranges, interrupt: &Interrupt) -> Result<Vec<L
     }
 }
 
-fn one(
-    args: &ShowArgs,
-    held: &Ranges,
-    partition: i32,
-    offset: i64,
-    interrupt: &Interrupt,
-) -> Result<Letter, Failure> {
+fn one(reader: &Reader<'_>, held: &Ranges, partition: i32, offset: i64) -> Result<Letter, Failure> {
     let mut found = None;
     if held.get(&partition).is_some_and(|range| range.contains(&offset)) {
         let ranges = BTreeMap::from([(partition, offset..offset + 1)]);
-        reader::read(&args.connection, &args.topic, &ranges, interrupt, |letter| {
+        reader.read(&ranges, |letter| {
             found = Some(letter);
             Ok(Next::End)
         })?;
     }
     let reason = format!("there is no letter at partition {partition} offset {offset}");
-    found.ok_or_else(|| Failure::client(format!("read {}", args.topic), reason))
+    found.ok_or_else(|| Failure::client(format!("read {}", reader.topic), reason))
 }
 
 fn show(topic: &str, letter: &Letter, decoder: &mut Decoder, output: &mut Output) -> Result<(), Failure> {
