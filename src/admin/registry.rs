@@ -23,7 +23,6 @@ use crate::terminal::failure::Failure;
 
 /// The variable with the login for `--registry`.
 pub(crate) const REGISTRY_LOGIN: &str = "MILLSTREAM_REGISTRY_LOGIN";
-pub(crate) const AVRO: &str = "AVRO";
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
@@ -55,7 +54,7 @@ pub(crate) struct Version {
 }
 
 fn avro() -> String {
-    AVRO.to_owned()
+    "AVRO".to_owned()
 }
 
 fn null_as_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<Reference>, D::Error> {

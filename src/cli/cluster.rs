@@ -13,7 +13,6 @@ use clap::{Args, Subcommand};
 use millstream_api::cluster::{ChooseRequest, ElectRequest, Outcomes, Partitions, RemoveBrokerParameters};
 use millstream_api::route;
 
-use self::partitions::PartitionsOf;
 pub(super) use self::status::problem_text;
 use super::up::authorities_of;
 use crate::admin::client::{AdminClient, AdminConnection};
@@ -51,8 +50,8 @@ pub(crate) struct ElectArgs {
     connection: AdminConnection,
 
     /// Topics or single partitions [default: all]
-    #[arg(value_name = "TOPIC[:PARTITION]")]
-    partitions: Vec<PartitionsOf>,
+    #[arg(value_name = "TOPIC[:PARTITION]", value_parser = partitions::parse)]
+    partitions: Vec<Partitions>,
 
     /// If no in-sync replica is alive, elect any other one: RECORDS THAT IT LACKS ARE LOST
     #[arg(long, requires = "partitions")]
@@ -111,8 +110,7 @@ fn elect(args: ElectArgs, output: &mut Output) -> Result<(), Failure> {
     if args.unclean {
         remark("warning: an unclean election loses the records that only replicas on other brokers have");
     }
-    let partitions: Vec<Partitions> = args.partitions.into_iter().map(|named| named.0).collect();
-    let partitions = (!partitions.is_empty()).then_some(partitions);
+    let partitions = (!args.partitions.is_empty()).then_some(args.partitions);
     let request = ElectRequest { partitions, unclean: args.unclean };
     let outcomes = AdminClient::new(&args.connection).send(&route::Elect::request(), &request)?;
     let line = match outcomes.done {

@@ -156,7 +156,7 @@ fn show(
     let minutes = follow(&connection, MINUTES_TOPIC)?;
     let hours = follow(&connection, HOURS_TOPIC)?;
     // The followers see all results that come after this.
-    let before = counts(&parts.queries.stages());
+    let before = parts.queries.stages();
     let watch = Stopwatch::start();
     let sent = send_lines(&connection, args.input.as_deref(), interrupt)?;
     let mut report = Report::default();
@@ -177,19 +177,18 @@ fn show(
         if let Some(failed) = stages.iter().find_map(failure) {
             return Err(Failure::Incomplete(failed));
         }
-        let now = counts(&stages);
-        let new = now.since(&before);
+        let new = counts(&before, &stages);
         if interrupt.requested() || (seconds.is_some() && report.in_windows + new.late >= new.parsed) {
             break;
         }
-        if seconds.is_none() && now.is_done(&before, &sent, report.complete()) {
+        if seconds.is_none() && new.is_done(&sent, report.complete()) {
             seconds = Some(watch.seconds());
             // The log has ended, so no later line closes its last hour.
             let flushed = runtime.block_on(parts.pipelines.flush(PIPELINE_NAME));
             flushed.map_err(|error| Failure::Node(chain(&error)))?;
             unchanged = Stopwatch::start();
         }
-        if std::mem::replace(&mut last, now) != now {
+        if std::mem::replace(&mut last, new) != new {
             unchanged = Stopwatch::start();
         } else if unchanged.seconds() > STALL_MAX.as_secs_f64() {
             return Err(Failure::Incomplete(format!("the pipeline made no progress for {STALL_MAX:?}")));
@@ -197,7 +196,7 @@ fn show(
         std::thread::sleep(LOOK_INTERVAL);
     }
     let seconds = seconds.unwrap_or_else(|| watch.seconds());
-    report.finish(&sent, &counts(&parts.queries.stages()).since(&before), seconds, output)
+    report.finish(&sent, &counts(&before, &parts.queries.stages()), seconds, output)
 }
 
 fn input_name(input: Option<&PathBuf>) -> String {
@@ -225,45 +224,34 @@ struct Counts {
     late: u64,
 }
 
-fn counts(stages: &[StageStatus]) -> Counts {
-    let stage = |name: &str| stages.iter().find(|stage| stage.stage == name);
-    let (parse, errors, minutes) = (stage(PARSE_STAGE), stage(ERRORS_STAGE), stage(MINUTES_STAGE));
+/// Returns the records that the stages have counted between two of their statuses.
+fn counts(before: &[StageStatus], now: &[StageStatus]) -> Counts {
+    let new = |name: &str, count: fn(&StageStatus) -> u64| {
+        let of = |stages: &[StageStatus]| stages.iter().find(|stage| stage.stage == name).map_or(0, count);
+        of(now) - of(before)
+    };
     Counts {
-        read: parse.map_or(0, |stage| stage.records_in),
-        parsed: parse.map_or(0, |stage| stage.records_out - stage.records_rejected.min(stage.records_out)),
-        rejected: parse.map_or(0, |stage| stage.records_rejected),
-        examined: errors.map_or(0, |stage| stage.records_in),
-        kept: errors.map_or(0, |stage| stage.records_out),
-        grouped: minutes.map_or(0, |stage| stage.records_in),
-        windowed: stage(HOURS_STAGE).map_or(0, |stage| stage.records_in),
-        late: stage(HOURS_STAGE).map_or(0, |stage| stage.records_late),
+        read: new(PARSE_STAGE, |stage| stage.records_in),
+        parsed: new(PARSE_STAGE, |stage| stage.records_out.saturating_sub(stage.records_rejected)),
+        rejected: new(PARSE_STAGE, |stage| stage.records_rejected),
+        examined: new(ERRORS_STAGE, |stage| stage.records_in),
+        kept: new(ERRORS_STAGE, |stage| stage.records_out),
+        grouped: new(MINUTES_STAGE, |stage| stage.records_in),
+        windowed: new(HOURS_STAGE, |stage| stage.records_in),
+        late: new(HOURS_STAGE, |stage| stage.records_late),
     }
 }
 
 impl Counts {
-    fn since(&self, before: &Self) -> Self {
-        Self {
-            read: self.read - before.read,
-            parsed: self.parsed - before.parsed,
-            rejected: self.rejected - before.rejected,
-            examined: self.examined - before.examined,
-            kept: self.kept - before.kept,
-            grouped: self.grouped - before.grouped,
-            windowed: self.windowed - before.windowed,
-            late: self.late - before.late,
-        }
-    }
-
     /// Returns true if every line has passed all stages, and the report has every result: `complete` errors. All
     /// counters of a stage are from the same commit, so a result that is not committed yet is missing from both sides
     /// of a comparison.
-    fn is_done(&self, before: &Self, sent: &Sent, complete: u64) -> bool {
-        let now = self.since(before);
-        now.read >= sent.lines
-            && now.examined >= now.parsed
-            && now.grouped >= now.kept
-            && now.windowed >= now.parsed
-            && complete >= now.kept
+    fn is_done(&self, sent: &Sent, complete: u64) -> bool {
+        self.read >= sent.lines
+            && self.examined >= self.parsed
+            && self.grouped >= self.kept
+            && self.windowed >= self.parsed
+            && complete >= self.kept
     }
 }
 

@@ -118,31 +118,22 @@ impl Decoder {
         value: Option<&[u8]>,
         headers: impl DoubleEndedIterator<Item = (&'a str, Option<&'a [u8]>)> + Clone,
     ) -> Result<RecordJson, Failure> {
-        let header =
-            |part: Part| headers.clone().rfind(|(name, _)| *name == part.header()).and_then(|(_, of)| of);
-        let key = self.decode_part(topic, Part::Key, header(Part::Key), key)?;
-        Ok(RecordJson { key, value: self.decode_part(topic, Part::Value, header(Part::Value), value)? })
-    }
-
-    fn decode_part(
-        &mut self,
-        topic: &str,
-        part: Part,
-        header: Option<&[u8]>,
-        bytes: Option<&[u8]>,
-    ) -> Result<Option<Decoded>, Failure> {
-        let Some(codecs) = &mut self.codecs else { return Ok(None) };
-        let why = match codecs.decode(topic, part, header, bytes) {
-            Ok(Some(Decoded { schema_id, error: Some(error), .. })) => {
-                format!("a {} does not match its schema {schema_id}: {error}", part.name())
+        let Some(codecs) = &mut self.codecs else { return Ok(RecordJson::default()) };
+        let mut decode = |part: Part, bytes| {
+            let header = headers.clone().rfind(|(name, _)| *name == part.header()).and_then(|(_, of)| of);
+            let why = match codecs.decode(topic, part, header, bytes) {
+                Ok(Some(Decoded { schema_id, error: Some(error), .. })) => {
+                    format!("a {} does not match its schema {schema_id}: {error}", part.name())
+                }
+                Ok(decoded) => return Ok(decoded),
+                Err(why) if self.is_named => return Err(Failure::Incomplete(why)),
+                Err(why) => why,
+            };
+            if !std::mem::replace(&mut self.has_remarked, true) {
+                remark(format_args!("some records are printed as bytes: {why}"));
             }
-            Ok(decoded) => return Ok(decoded),
-            Err(why) if self.is_named => return Err(Failure::Incomplete(why)),
-            Err(why) => why,
+            Ok(None)
         };
-        if !std::mem::replace(&mut self.has_remarked, true) {
-            remark(format_args!("some records are printed as bytes: {why}"));
-        }
-        Ok(None)
+        Ok(RecordJson { key: decode(Part::Key, key)?, value: decode(Part::Value, value)? })
     }
 }

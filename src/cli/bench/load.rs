@@ -35,6 +35,8 @@ const RECORDS_WAITING_MAX: &str = "2000000";
 /// they are delivered: with more of them, a transaction would take much longer than it should.
 const TRANSACTION_BUFFER_BYTES: u64 = 8 * 1024 * 1024;
 
+type LoadProducer = BaseProducer<LogToTracing<Deliveries>>;
+
 /// Counts delivered and failed records as the reports arrive.
 pub(super) struct Deliveries {
     watch: Stopwatch,
@@ -78,11 +80,7 @@ impl ProducerContext for LogToTracing<Deliveries> {
 }
 
 /// Creates the producer for `load`.
-fn producer(
-    topic: &TopicArgs,
-    load: &LoadArgs,
-    deliveries: Deliveries,
-) -> Result<BaseProducer<LogToTracing<Deliveries>>, Failure> {
+fn producer(topic: &TopicArgs, load: &LoadArgs, deliveries: Deliveries) -> Result<LoadProducer, Failure> {
     if load.is_idempotent() && load.delivery.acks != Acks::All {
         let option = if load.idempotent { "--idempotent" } else { "--transaction-ms" };
         return Err(Failure::Usage(format!("{option} needs --acks all")));
@@ -112,7 +110,7 @@ fn producer(
 
 /// A load that is about to be sent.
 pub(super) struct Load<'a> {
-    producer: BaseProducer<LogToTracing<Deliveries>>,
+    producer: LoadProducer,
     pub(super) topic: &'a str,
     pub(super) args: &'a LoadArgs,
     payload: Payload,

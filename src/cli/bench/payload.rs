@@ -42,10 +42,7 @@ impl Shape {
 
     /// Returns the size of the shortest value that has room for a stamp.
     pub(super) fn stamped_bytes_min(self) -> usize {
-        match self {
-            Self::Text => STAMP_BYTES,
-            Self::Json => JSON_BYTES_MIN,
-        }
+        self.bytes_min().max(STAMP_BYTES)
     }
 
     /// Writes a stamp into a value of this shape.

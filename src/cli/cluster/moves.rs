@@ -5,12 +5,11 @@ mod arrivals;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use millstream_api::cluster::{Goal, Move, Outcomes, Plan, StartRequest};
+use millstream_api::cluster::{Goal, Move, Outcomes, Partitions, Plan, StartRequest};
 use millstream_api::route;
 
 use self::arrivals::watch;
 use super::complete;
-use super::partitions::PartitionsOf;
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::input::units;
 use crate::terminal::failure::Failure;
@@ -28,8 +27,8 @@ pub(crate) struct MoveArgs {
 
     /// Topics or single partitions to move. If --to names exactly as many brokers as a single partition has replicas,
     /// the first of them becomes its preferred leader
-    #[arg(value_name = "TOPIC[:PARTITION]", requires = "aim")]
-    partitions: Vec<PartitionsOf>,
+    #[arg(value_name = "TOPIC[:PARTITION]", requires = "aim", value_parser = super::partitions::parse)]
+    partitions: Vec<Partitions>,
 
     /// The brokers that should have the replicas of these partitions, like 1,2,3
     #[arg(long, value_name = "BROKERS", value_delimiter = ',', group = "aim", requires = "partitions", value_parser = clap::value_parser!(i32).range(0..))]
@@ -69,17 +68,13 @@ pub(crate) struct MoveArgs {
 impl MoveArgs {
     /// Returns the goal of new moves; none if the arguments name no new moves.
     fn goal(&self) -> Option<Goal> {
-        match self.from {
-            Some(broker) => Some(Goal::Empty(broker)),
-            None if self.balance => Some(Goal::Balance),
-            None => {
-                let partitions: Vec<_> = self.partitions.iter().map(|named| named.0.clone()).collect();
-                match self.replicas {
-                    Some(count) => Some(Goal::Replicas { partitions, count }),
-                    None if partitions.is_empty() => None,
-                    None => Some(Goal::Onto { partitions, brokers: self.to.clone() }),
-                }
-            }
+        let partitions = self.partitions.clone();
+        match (self.from, self.replicas) {
+            (Some(broker), _) => Some(Goal::Empty(broker)),
+            _ if self.balance => Some(Goal::Balance),
+            (_, Some(count)) => Some(Goal::Replicas { partitions, count }),
+            _ if partitions.is_empty() => None,
+            _ => Some(Goal::Onto { partitions, brokers: self.to.clone() }),
         }
     }
 }

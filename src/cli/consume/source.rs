@@ -52,15 +52,7 @@ fn is_of_group(error: &KafkaError) -> bool {
 }
 
 impl Source {
-    pub(super) fn open(args: &ConsumeArgs) -> Result<Self, Failure> {
-        match &args.group {
-            Some(group) => Self::join(args, group),
-            None => Self::assign(args),
-        }
-    }
-
-    fn join(args: &ConsumeArgs, group: &str) -> Result<Self, Failure> {
-        let cluster = Cluster::connect(&args.connection)?;
+    fn join(args: &ConsumeArgs, cluster: &Cluster, group: &str) -> Result<Self, Failure> {
         let topics: Vec<Topic> =
             args.topics.iter().map(|topic| cluster.topic(topic)).collect::<Result<_, _>>()?;
         let first_ends = match &topics[..] {
@@ -94,8 +86,11 @@ impl Source {
         Ok(Self { consumer, in_group: true, unread: None, caught_up: BTreeSet::new(), first_ends })
     }
 
-    fn assign(args: &ConsumeArgs) -> Result<Self, Failure> {
+    pub(super) fn open(args: &ConsumeArgs) -> Result<Self, Failure> {
         let cluster = Cluster::connect(&args.connection)?;
+        if let Some(group) = &args.group {
+            return Self::join(args, &cluster, group);
+        }
         let partitions = cluster.partitions(&args.topics, &args.partitions, "consume")?;
         let starts = cluster.offsets(&partitions, args.from.unwrap_or(Position::End))?;
         let unread = if args.until_end {

@@ -146,16 +146,14 @@ pub(super) fn run(args: &PluginInspectArgs, output: &mut Output) -> Result<(), F
     // Every `plugin` command accepts a node's address, but this one needs no node.
     let PluginInspectArgs { connection: _, file, keys } = args;
     let component = builtin::read(file)?;
-    let findings = Findings::of(file, &component.bytes)?;
-    let findings = match builtin::named(file)? {
-        // It is part of the binary, and so needs no signature.
-        Some(builtin) => Findings { builtin: Some(Described::of(builtin)), ..findings },
-        None => {
-            let signature = checked_signature(&component, keys.as_deref())?.map(|(signature, trusted_as)| {
-                SignatureFindings { key: signature.key().to_string(), trusted_as }
-            });
-            Findings { digest: component.digest, signature, ..findings }
-        }
-    };
+    let mut findings = Findings::of(file, &component.bytes)?;
+    findings.builtin = builtin::named(file)?.map(Described::of);
+    // A built-in plugin is part of the binary, and so needs no signature.
+    if findings.builtin.is_none()
+        && let Some((signature, trusted_as)) = checked_signature(&component, keys.as_deref())?
+    {
+        findings.signature = Some(SignatureFindings { key: signature.key().to_string(), trusted_as });
+    }
+    findings.digest = component.digest;
     findings.show(&file.display().to_string(), output)
 }

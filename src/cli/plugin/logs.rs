@@ -74,14 +74,10 @@ fn print(answer: &Logs, output: &mut Output) -> Result<(), Failure> {
         remark(format_args!("{} lines, of these plugins or others, came too fast and are lost", answer.lost));
     }
     for line in &answer.lines {
-        if output.json() {
-            output.document(line)?;
-            continue;
-        }
         let LogLine { broker, time_ms, level, stage, plugin, version, text, .. } = line;
         let (time, level) = (timestamp::format(*time_ms), level.to_uppercase());
         let broker = broker.map_or_else(String::new, |broker| format!("broker {broker} "));
-        output.line(format_args!("{time} {level:<5} {broker}{stage}/{plugin}@v{version}: {text}"))?;
+        output.result(line, format_args!("{time} {level:<5} {broker}{stage}/{plugin}@v{version}: {text}"))?;
     }
     Ok(())
 }

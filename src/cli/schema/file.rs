@@ -8,8 +8,9 @@ use clap::{Args, ValueEnum};
 use millstream_registry::Reference;
 use serde_json::Value;
 
-use crate::admin::registry::{AVRO, Definition, RegistryClient, found};
+use crate::admin::registry::{Definition, RegistryClient, found};
 use crate::input::text::Utf8Reader;
+use crate::input::units::word_of;
 use crate::terminal::failure::Failure;
 
 /// No registry takes a larger schema.
@@ -81,9 +82,7 @@ impl SchemaFile {
             if self.is_stdin() { text_of(io::stdin()) } else { File::open(&self.file).and_then(text_of) };
         let schema = text.map_err(Failure::reading(&self.name()))?;
         let format = match self.format.or_else(|| format_of(&self.file, &schema)) {
-            Some(SchemaFormat::Avro) => AVRO.to_owned(),
-            Some(SchemaFormat::Protobuf) => "PROTOBUF".to_owned(),
-            Some(SchemaFormat::Json) => "JSON".to_owned(),
+            Some(format) => word_of(format).to_uppercase(),
             None => {
                 let name = self.name();
                 let unclear =

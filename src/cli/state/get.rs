@@ -38,15 +38,9 @@ pub(super) fn run(args: &GetArgs, output: &mut Output) -> Result<(), Failure> {
         return Err(Failure::Client { action, reason });
     }
     for entry in &entries {
-        if output.json() {
-            output.document(&serde_json::json!(entry))?;
-            continue;
-        }
         let value = whole(&entry.value.to_string());
-        match entries.len() {
-            1 => output.line(value)?,
-            _ => output.line(format_args!("partition {}: {value}", entry.partition))?,
-        }
+        let line = if entries.len() == 1 { value } else { format!("partition {}: {value}", entry.partition) };
+        output.result(&serde_json::json!(entry), line)?;
     }
     if !missing.is_empty() {
         output.flush()?;

@@ -4,11 +4,11 @@ use std::thread;
 use std::time::Duration;
 
 use rdkafka::error::KafkaError;
-use rdkafka::producer::{BaseProducer, Producer};
+use rdkafka::producer::Producer;
 
-use super::{Deliveries, NAP};
+use super::{LoadProducer, NAP};
 use crate::cli::bench::percentiles::Latencies;
-use crate::kafka::connection::{LogToTracing, REQUEST_TIMEOUT};
+use crate::kafka::connection::REQUEST_TIMEOUT;
 use crate::kafka::delivery::fatal_reason;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
@@ -16,7 +16,7 @@ use crate::terminal::failure::Failure;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 pub(super) struct Transactions<'a> {
-    producer: &'a BaseProducer<LogToTracing<Deliveries>>,
+    producer: &'a LoadProducer,
     watch: Stopwatch,
     /// How long a transaction takes records before it is committed.
     open_nanos: u64,
@@ -27,11 +27,7 @@ pub(super) struct Transactions<'a> {
 
 impl<'a> Transactions<'a> {
     /// Prepares the producer. That takes a while if the cluster has had no transactions yet.
-    pub(super) fn new(
-        producer: &'a BaseProducer<LogToTracing<Deliveries>>,
-        watch: Stopwatch,
-        open_ms: u64,
-    ) -> Result<Self, Failure> {
+    pub(super) fn new(producer: &'a LoadProducer, watch: Stopwatch, open_ms: u64) -> Result<Self, Failure> {
         producer
             .init_transactions(REQUEST_TIMEOUT)
             .map_err(|error| Failure::kafka("prepare transactions", &error))?;
