@@ -164,7 +164,6 @@ pub(crate) fn written(result: io::Result<()>) -> Result<(), Failure> {
 }
 
 /// Formats a number of bytes with a decimal unit.
-#[expect(clippy::cast_precision_loss, reason = "three digits are shown")]
 pub(crate) fn human_bytes(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["kB", "MB", "GB", "TB"];
     if bytes < 1000 {

@@ -233,12 +233,6 @@ impl<'a> Load<'a> {
 }
 
 /// Returns the time from the start until record number `sequence` is due.
-#[expect(
-    clippy::cast_precision_loss,
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "exact to the nanosecond for months of records"
-)]
 pub(super) fn nanos_until(sequence: u64, rate: f64) -> u64 {
     (sequence as f64 / rate * 1e9) as u64
 }

@@ -115,7 +115,6 @@ impl Payload {
     }
 
     /// Returns the value of record number `sequence`.
-    #[expect(clippy::cast_possible_truncation, reason = "taken modulo the pool's size anyway")]
     pub(super) fn value(&self, sequence: u64) -> &[u8] {
         let start = match self.shape {
             Shape::Text => (sequence as usize).wrapping_mul(STRIDE_BYTES) % POOL_BYTES,

@@ -63,7 +63,6 @@ struct LoadSettings {
 
 impl<'a> Report<'a> {
     /// Creates a report of `records` records, whose values have `bytes` bytes in total.
-    #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
     pub(super) fn new(
         bench: &'static str,
         args: &'a TopicArgs,
@@ -132,12 +131,10 @@ impl<'a> Report<'a> {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "shown with few digits")]
 pub(super) fn seconds_between(start_nanos: u64, end_nanos: u64) -> f64 {
     end_nanos.saturating_sub(start_nanos) as f64 / 1e9
 }
 
-#[expect(clippy::cast_precision_loss, reason = "shown with few digits")]
 pub(super) fn millis(nanos: u64) -> f64 {
     nanos as f64 / 1e6
 }

@@ -88,7 +88,6 @@ impl Report {
         seconds: f64,
         output: &mut Output,
     ) -> Result<(), Failure> {
-        #[expect(clippy::cast_precision_loss, reason = "a rate has three digits that count")]
         let rate = counts.read as f64 / seconds;
         if output.json() {
             return output.document(&json!({

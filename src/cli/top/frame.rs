@@ -152,7 +152,6 @@ fn rate(per_second: f64) -> String {
     format!("{per_second:.0}")
 }
 
-#[expect(clippy::cast_precision_loss, reason = "three digits are shown")]
 fn duration(us: u64) -> String {
     match us {
         0..1_000 => format!("{us} us"),

@@ -148,7 +148,6 @@ impl Rates<'_> {
 
     /// Returns the rate per second, summed over all brokers. None if no broker has an earlier count, or if all have
     /// restarted since.
-    #[expect(clippy::cast_precision_loss, reason = "a few digits are shown")]
     fn rate(&self, count: impl Fn(&BrokerPart) -> Option<u64>) -> Option<f64> {
         let of_broker = |(taken_at, now): &TimedPart| {
             let (earlier, before) = self.before.iter().find(|(_, before)| before.broker == now.broker)?;
