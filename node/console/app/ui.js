@@ -1,7 +1,6 @@
 // The shared components, for views to import in one line.
 export { Badge, Card, Facts, Meter, Notice, Prose, Stat, Stats } from './ui/card.js';
 export { Button, CopyButton, Segmented } from './ui/button.js';
-export { Sparkline, TimeChart } from './ui/chart.js';
 export { Confirm, Dialog, showDialog } from './ui/dialog.js';
 export { Checkbox, Field, Input, SearchBox, Select, TextArea } from './ui/form.js';
 export { Icon } from './ui/icon.js';

@@ -1,10 +1,10 @@
 // Hooks that load data for a view. They ask for nothing while the tab is hidden or the login has expired, and they
 // recover by themselves when the node answers again.
-import { useCallback, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
-import { ApiError, get, loginExpired, reachable } from './api.js';
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
+import { ApiError, get, loginExpired } from './api.js';
 import { Store, useStore } from './store.js';
 
-const POLL_MS = 3000;
+export const POLL_MS = 3000;
 
 const visible = new Store(!document.hidden);
 document.addEventListener('visibilitychange', () => visible.set(!document.hidden));
@@ -116,8 +116,16 @@ export function useAwaited(value) {
   return async () => value ?? new Promise((resolve) => waiting.current.push(resolve));
 }
 
-/** Returns false while the node does not answer. */
-export const useReachable = () => useStore(reachable);
+/**
+ * Calls `action` once the dependencies have not changed for `ms`.
+ * @param {(() => void) | false} action @param {number} ms @param {unknown[]} dependencies
+ */
+export function useTimeout(action, ms, dependencies) {
+  useEffect(() => {
+    const timer = action ? setTimeout(action, ms) : undefined;
+    return () => clearTimeout(timer);
+  }, dependencies);
+}
 
 /**
  * Wraps a change that the user asks for. `run` returns undefined if the action fails or is already running.

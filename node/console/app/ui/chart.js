@@ -3,7 +3,7 @@ import { compact, time } from '../lib/format.js';
 import { html, useLayoutEffect, useRef, useState } from '../vendor/preact.js';
 
 /** @typedef {(number | null | undefined)[]} Values */
-/** @typedef {{label: string, values: Values, tone?: Tone}} Series */
+/** @typedef {{label: string, values: Values}} Series */
 
 const MARGIN = { top: 8, right: 4, bottom: 22 };
 const TIME_STEPS_S = [5, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 21_600, 86_400];
@@ -60,15 +60,15 @@ export function useWidth() {
 
 /**
  * The legend shows the values under the pointer, and otherwise the newest. `binary` puts the grid on round numbers of
- * bytes. `from` is the time of the left edge, and `max` the least value of the upper edge.
+ * bytes. `max` is the least value of the upper edge.
  * @param {{label: string, times: number[], series: Series[], format?: (value: number | null | undefined) => string,
- *   height?: number, from?: number, max?: number, binary?: boolean}} props
+ *   height?: number, max?: number, binary?: boolean}} props
  */
-export function TimeChart({ label, times, series, format = compact, height = 160, from, max = 0, binary = false }) {
+export function TimeChart({ label, times, series, format = compact, height = 160, max = 0, binary = false }) {
   const [element, width] = useWidth();
   const [pointer, setPointer] = useState(/** @type {number | null} */ (null));
   const end = times.at(-1) ?? Date.now();
-  const start = Math.min(from ?? times[0] ?? end, end - 60_000);
+  const start = Math.min(times[0] ?? end, end - 60_000);
   const ticks = valueTicks(Math.max(max, ...series.map(({ values }) => highest(values))), binary);
   const left = 10 + 6.5 * Math.max(...ticks.map((tick) => format(tick).length));
   const bottom = height - MARGIN.bottom;
@@ -78,7 +78,7 @@ export function TimeChart({ label, times, series, format = compact, height = 160
   const distance = (/** @type {number} */ at) => Math.abs(x(at) - (pointer ?? width));
   const shown = times.reduce((best, _, at) => (distance(at) <= distance(best) ? at : best), 0);
   const isPointing = pointer !== null && times.length > 0;
-  const colours = series.map(({ tone }, at) => (tone ? `tone-${tone}` : `series-${at % 5}`));
+  const colours = series.map((_, at) => `series-${at % 5}`);
   /** @param {PointerEvent & {currentTarget: Element}} event */
   const point = (event) => setPointer(event.clientX - event.currentTarget.getBoundingClientRect().left);
 
@@ -110,14 +110,4 @@ export function TimeChart({ label, times, series, format = compact, height = 160
       ${isPointing && html`<time>${time(times[shown])}</time>`}
     </div>
   </div>`;
-}
-
-/** A small curve without axes, beside a figure. @param {{values: Values, tone?: Tone, width?: number, height?: number}} props */
-export function Sparkline({ values, tone = 'accent', width = 96, height = 24 }) {
-  const top = highest(values) || 1;
-  const x = (/** @type {number} */ at) => 1 + (at / Math.max(values.length - 1, 1)) * (width - 2);
-  const { line, area } = paths(values, x, (value) => height - 1 - (value / top) * (height - 3));
-  return html`<svg class="sparkline tone-${tone}" width=${width} height=${height} aria-hidden="true">
-    <path class="chart-area" d=${area} /><path class="chart-line" d=${line} />
-  </svg>`;
 }

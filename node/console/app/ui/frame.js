@@ -1,7 +1,7 @@
 // The frame around all views: the navigation, the view of the current address, the login, and the banner about a node
 // that does not answer.
 import { ApiError, loginExpired, probe, reachable } from '../lib/api.js';
-import { useLoad, useReachable } from '../lib/load.js';
+import { useLoad } from '../lib/load.js';
 import { address, href, loadView, navigate, parse } from '../lib/router.js';
 import { loadSession, session, sessionError } from '../lib/session.js';
 import { useStore } from '../lib/store.js';
@@ -22,7 +22,7 @@ export function Frame() {
   const current = useStore(session);
   const error = useStore(sessionError);
   const isExpired = useStore(loginExpired);
-  const isReachable = useReachable();
+  const isReachable = useStore(reachable);
   const { route, section, params, query } = parse(useStore(address));
   // The view loads beside the session.
   const loaded = useView(route);
@@ -87,7 +87,7 @@ function useView(route) {
 function View({ route, loaded, params, query }) {
   const [crash] = useErrorBoundary((error) => reportError(error));
   useEffect(() => void scrollTo(0, 0), []);
-  const canLoadAgain = useReachable() && loaded.error instanceof ApiError;
+  const canLoadAgain = useStore(reachable) && loaded.error instanceof ApiError;
   useEffect(() => void (canLoadAgain && location.reload()), [canLoadAgain]);
   if (!route) {
     const home = html`<${Button} href="#/">Go to the start<//>`;

@@ -1,15 +1,17 @@
 // A chart of curves from /v1/history, with notes about the parts that are missing.
 import { time } from '../lib/format.js';
+import { usePoll } from '../lib/load.js';
 import { html } from '../vendor/preact.js';
-import { Prose } from './card.js';
+import { Card, Prose } from './card.js';
 import { TimeChart } from './chart.js';
+import { Async } from './states.js';
 
 /** The history gets a new value after this time. */
 export const HISTORY_MS = 10_000;
 /** A young node shows at least this many intervals. */
 const SPAN_MIN = 30;
 
-/** @typedef {{label: string, values: (number | null)[], tone?: Tone}} Line */
+/** @typedef {{label: string, values: (number | null)[]}} Line */
 
 /** Returns the last value, unless it is older than two intervals. @param {(number | null)[]} values */
 export const newest = (values) => values.at(-1) ?? values.at(-2) ?? null;
@@ -40,4 +42,15 @@ export function HistoryChart({ history, lines, quiet, ...rest }) {
     <${TimeChart} times=${times} series=${series} ...${rest} />
     ${note && html`<p class="muted small"><${Prose} text=${note} /></p>`}
   </div>`;
+}
+
+/**
+ * A card that loads its history. Other properties go to the chart.
+ * @param {{title: string, of: ApiParameters, lines: (history: Api<'History'>) => Line[]} & Record<string, unknown>} props
+ */
+export function HistoryCard({ title, of, lines, ...rest }) {
+  const history = usePoll('/v1/history', of, { every: HISTORY_MS });
+  const chart = (/** @type {Api<'History'>} */ data) =>
+    html`<${HistoryChart} label=${title} history=${data} lines=${lines(data)} ...${rest} />`;
+  return html`<${Card} title=${title}><${Async} of=${history}>${chart}<//><//>`;
 }

@@ -5,6 +5,7 @@ import { href } from '../lib/router.js';
 import { session } from '../lib/session.js';
 import { html, useMemo, useState } from '../vendor/preact.js';
 import { Button, CopyButton, Segmented } from './button.js';
+import { Facts } from './card.js';
 import { highlighted, isJson, JsonTree } from './json-tree.js';
 
 /** @typedef {import('../lib/payload.js').Payload} Payload */
@@ -109,17 +110,12 @@ export function RecordView({ record, facts = [] }) {
   const [shown, setShown] = useState(HEADERS);
   const value = useMemo(() => payloadOf(record, 'value'), [record]);
   const { headers = [] } = record;
+  const key = html`<${Short} label="Key" payload=${payloadOf(record, 'key')} decoded=${record.key_decoded} />`;
   return html`<div class="record">
     <div class="record-parts">
       <${PayloadView} label="Value" payload=${value} decoded=${record.value_decoded} />
       <div class="stack tight record-facts">
-        <dl class="facts">
-          ${facts.map(([name, fact]) => html`<dt>${name}</dt><dd>${fact}</dd>`)}
-          <dt>Key</dt>
-          <dd><${Short} label="Key" payload=${payloadOf(record, 'key')} decoded=${record.key_decoded} /></dd>
-          <dt>Headers</dt>
-          <dd>${headers.length || html`<span class="muted">none</span>`}</dd>
-        </dl>
+        <${Facts} items=${[...facts, ['Key', key], ['Headers', headers.length || html`<span class="muted">none</span>`]]} />
         ${
           headers.length > 0 &&
           html`<dl class="facts record-headers">

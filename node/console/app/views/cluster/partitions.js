@@ -13,6 +13,9 @@ const nameOf = ({ topic, partition }) => `${topic}-${partition}`;
 /** @param {Partition} partition */
 const linkOf = ({ topic }) => href('topics', topic, 'partitions');
 
+/** @param {number[]} brokers @param {Partition} partition */
+const notInSync = (brokers, { in_sync }) => brokers.filter((id) => !in_sync.includes(id));
+
 /** @param {number[]} brokers @param {Tone} tone */
 function chips(brokers, tone = 'neutral') {
   if (brokers.length === 0) return html`<span class="muted">None</span>`;
@@ -40,14 +43,7 @@ export function TroubledPartitions({ health }) {
     { label: 'Problem', class: 'full', cell: ({ badge }) => badge },
     { label: 'Leader', cell: ({ leader }) => chips(leader == null ? [] : [leader]) },
     { label: 'In sync', cell: ({ in_sync }) => chips(in_sync) },
-    {
-      label: 'Out of sync',
-      cell: (of) =>
-        chips(
-          of.replicas.filter((id) => !of.in_sync.includes(id)),
-          'danger',
-        ),
-    },
+    { label: 'Out of sync', cell: (of) => chips(notInSync(of.replicas, of), 'danger') },
   ];
   const isCut = kinds.some(([affected]) => affected.count > affected.partitions.length);
   const title = 'Partitions with problems';
@@ -73,14 +69,7 @@ export function Moves({ health: { moving, throttle }, onChanged }) {
     { label: 'Partition', cell: nameOf },
     { label: 'In sync on', cell: ({ in_sync }) => chips(in_sync) },
     { label: 'Moves to', cell: ({ to }) => chips(to ?? []) },
-    {
-      label: 'Still copying',
-      cell: ({ to, in_sync }) =>
-        chips(
-          (to ?? []).filter((id) => !in_sync.includes(id)),
-          'accent',
-        ),
-    },
+    { label: 'Still copying', cell: (of) => chips(notInSync(of.to ?? [], of), 'accent') },
   ];
   const hint = [
     count(moving.count, 'partition'),

@@ -8,7 +8,7 @@ import { html, useState } from '../../vendor/preact.js';
 import { change } from './change.js';
 import { downloadText } from './draft.js';
 import { ResetDialog } from './reset.js';
-import { hasState, isPaused, nameOf, send } from './target.js';
+import { hasState, isPaused, nameOf, namesOf, send } from './target.js';
 
 /** @typedef {import('./target.js').Target} Target */
 
@@ -55,18 +55,11 @@ function PauseButton({ verb, target, small }) {
   return html`<${Button} ...${{ small, icon, busy }} onClick=${() => run()}>${label}<//>`;
 }
 
-/** @param {Api<'Stage'>[]} stages */
-const namesWithState = (stages) =>
-  stages
-    .filter(hasState)
-    .map(({ stage }) => stage)
-    .join(', ');
-
 /** @param {{target: Target, onClose: () => void}} props */
 function FlushDialog({ target, onClose }) {
   const flush = () => change(`Flushed ${nameOf(target)}`, send(target, 'flush'), target.onChanged);
   return html`<${Confirm} title="Flush ${nameOf(target)}?" action="Flush" onConfirm=${flush} onClose=${onClose}>
-    <p>This closes all open windows of <b>${namesWithState(target.stages)}</b>, and writes their results now.</p>
+    <p>This closes all open windows of <b>${namesOf(target.stages.filter(hasState))}</b>, and writes their results now.</p>
     <p>Records that arrive for these windows afterwards are late, and are missing from the results.</p>
     <p class="muted">The flush first waits until the input is processed, for 8 minutes at most.</p>
   <//>`;
@@ -78,14 +71,10 @@ function DeleteDialog({ pipeline, stages, onClose }) {
   const remove = () => change(`Deleted ${pipeline}`, del('/v1/pipelines/{pipeline}', { pipeline }), leave);
   const save = () =>
     get('/v1/pipelines/{pipeline}/file', { pipeline }).then(({ text }) => downloadText(pipeline, text), toast);
-  const named = (/** @type {string} */ position) =>
-    stages
-      .filter((stage) => stage.position === position)
-      .map(({ stage }) => stage)
-      .join(', ');
+  const named = (/** @type {string} */ position) => namesOf(stages.filter((stage) => stage.position === position));
   return html`<${Confirm} title="Delete pipeline ${pipeline}?" action="Delete" typed=${pipeline} onConfirm=${remove} onClose=${onClose}>
     <p>All of its parts stop. Its text and the history of its plugins' versions are lost.</p>
-    ${stages.some(hasState) && html`<p>Open windows of <b>${namesWithState(stages)}</b> write no results. Flush them first if you need these.</p>`}
+    ${stages.some(hasState) && html`<p>Open windows of <b>${namesOf(stages.filter(hasState))}</b> write no results. Flush them first if you need these.</p>`}
     ${named('ingest') && html`<p>Producers' records no longer pass the ingest <b>${named('ingest')}</b>.</p>`}
     ${named('view') && html`<p>Consumers can no longer read the view <b>${named('view')}</b>.</p>`}
     <p class="muted">Topics, offsets and state stay. If you apply the same text again, the pipeline continues.</p>

@@ -10,12 +10,11 @@ export function report(title, warnings = []) {
 }
 
 /**
- * @template {{warnings?: Api<'FileProblem'>[]}} T
- * @param {string} title the message after a success @param {Promise<T>} answer @param {() => void} [onChanged]
+ * @param {string} title the message after a success @param {Promise<{warnings?: Api<'FileProblem'>[]}>} answer
+ * @param {() => void} [onChanged]
  */
 export async function change(title, answer, onChanged) {
   const outcome = await answer.catch((error) => Promise.reject(withProblems(error)));
   report(title, outcome.warnings);
   onChanged?.();
-  return outcome;
 }

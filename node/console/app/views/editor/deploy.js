@@ -7,8 +7,6 @@ import { DeployDialog } from './deploy-dialog.js';
 import { Pending } from './pending.js';
 import { FileButton, useWasmDrop } from './upload.js';
 
-export { DeployDialog, useWasmDrop };
-
 /** @param {{stage: Api<'Stage'>, onChanged?: () => void}} props */
 export function StageDeploy({ stage, onChanged: tell }) {
   const { pipeline, plugins } = stage;

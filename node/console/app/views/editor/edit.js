@@ -1,7 +1,7 @@
 // The view that edits the text of a pipeline, or of a new one.
 import { get, post } from '../../lib/api.js';
 import { count, sentence } from '../../lib/format.js';
-import { useAction, useAwaited, useGet, useLoad } from '../../lib/load.js';
+import { useAction, useAwaited, useGet, useLoad, useTimeout } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Confirm, Empty, Icon, Notice, Page, PipelinePage, Prose, toast } from '../../ui.js';
@@ -55,16 +55,6 @@ function ReadOnly({ pipeline, loaded }) {
   return html`<${PipelinePage} name=${pipeline} tab="edit"><${Async} of=${loaded}>${show}<//><//>`;
 }
 
-/** Returns the value when it has not changed for a moment. @template T @param {T} value */
-function useSettled(value) {
-  const [settled, setSettled] = useState(value);
-  useEffect(() => {
-    const timer = setTimeout(() => setSettled(value), CHECK_DELAY_MS);
-    return () => clearTimeout(timer);
-  }, [value]);
-  return settled;
-}
-
 /** Returns the function that completes words. It waits for the schemas. @param {Record<string, string>} components */
 function useCompletion(components) {
   const pipeline = /** @type {import('./schema.js').Schema | undefined} */ (useGet('/v1/pipeline-schema').data);
@@ -100,7 +90,8 @@ function Editor({ pipeline, applied, reload, draft, setDraft }) {
   const [dialog, setDialog] = useState('');
   const reveal = useRef(/** @type {((problem: Api<'FileProblem'>) => void) | null} */ (null));
   const components = { ...applied?.plugins, ...applied?.deployed, ...uploads };
-  const settled = useSettled(text);
+  const [settled, setSettled] = useState(text);
+  useTimeout(() => setSettled(text), CHECK_DELAY_MS, [text]);
   const file = { file: applied?.file ?? OWN_FILE, text: settled, plugins: pluginsOf(settled, components) };
   const check = useLoad(
     async (signal) => ({ file, problems: await post('/v1/pipelines/validate', {}, file, { signal }) }),

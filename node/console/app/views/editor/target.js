@@ -12,6 +12,9 @@ import { post } from '../../lib/api.js';
 /** @param {Target} target */
 export const nameOf = ({ pipeline, stage }) => (stage === undefined ? pipeline : `${pipeline}/${stage}`);
 
+/** @param {{stage: string}[]} stages */
+export const namesOf = (stages) => stages.map(({ stage }) => stage).join(', ');
+
 /** @param {Api<'Stage'>} stage */
 export const isPaused = (stage) => stage.state === 'paused';
 

@@ -4,21 +4,19 @@ import { count, number } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
 import { href, navigate } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
-import { Async, Button, Card, Confirm, Dialog, Notice, Page, Stat, Stats, toast } from '../../ui.js';
-import { HISTORY_MS, HistoryChart } from '../../ui/history-chart.js';
+import { Async, Button, Confirm, Dialog, Notice, Page, Stat, Stats, toast } from '../../ui.js';
+import { HistoryCard } from '../../ui/history-chart.js';
 import { html, useState } from '../../vendor/preact.js';
 import { SilentBrokers } from '../topics/lists.js';
 import { Members, Offsets } from './details.js';
 import { ResetGroup } from './reset.js';
 import { GroupState, NO_NAME } from './table.js';
 
-const POLL_MS = 3000;
-
 /** @param {ViewProps} props */
 export default function GroupView({ params: { group: name } }) {
   const { worker } = useSession();
   const [dialog, setDialog] = useState('');
-  const group = usePoll('/v1/group', { name }, { every: POLL_MS });
+  const group = usePoll('/v1/group', { name });
   const may = (/** @type {string} */ operation) =>
     !worker && !group.data?.stage && group.data?.allowed.includes(operation);
   const actions = html`
@@ -31,7 +29,7 @@ export default function GroupView({ params: { group: name } }) {
         <${SilentBrokers} brokers=${data.silent_brokers}>The lag in some partitions is not known.<//>
         ${data.stage && html`<${StageNotice} ...${data.stage} />`}
         <${Figures} group=${data} />
-        ${!worker && name && html`<${LagCurve} group=${name} />`}
+        ${!worker && name && html`<${HistoryCard} title="Lag over time" of=${{ group: name }} lines=${lagLines} />`}
         <${Offsets} group=${data} />
         <${Members} group=${data} />
         ${dialog && html`<${Change} kind=${dialog} group=${data} onChanged=${group.refresh} onClose=${() => setDialog('')} />`}`}
@@ -63,16 +61,8 @@ function Figures({ group }) {
   <//>`;
 }
 
-/** @param {{group: string}} props */
-function LagCurve({ group }) {
-  const history = usePoll('/v1/history', { group }, { every: HISTORY_MS });
-  return html`<${Card} title="Lag over time">
-    <${Async} of=${history}>
-      ${(/** @type {Api<'History'>} */ data) =>
-        html`<${HistoryChart} label="Lag over time" history=${data} lines=${[{ label: 'Lag', values: data.lag }]} />`}
-    <//>
-  <//>`;
-}
+/** @param {Api<'History'>} history */
+const lagLines = ({ lag }) => [{ label: 'Lag', values: lag }];
 
 /**
  * The dialog that resets or deletes the group. While the group has members, it says what to do first.

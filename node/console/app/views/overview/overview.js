@@ -11,14 +11,13 @@ import { Charts } from './charts.js';
 import { Problems, problemsOf } from './problems.js';
 import { Welcome } from './welcome.js';
 
-const STATUS_MS = 3000;
 /** The health of a cluster looks at all its partitions. */
 const CLUSTER_MS = 5000;
 const OWN_TOPICS_MAX = 10;
 
 export default function Overview() {
   const { may, worker } = useSession();
-  const status = useLiveStatus(STATUS_MS);
+  const status = useLiveStatus();
   const cluster = usePoll(may.describe_cluster && !worker ? '/v1/cluster' : null, {}, { every: CLUSTER_MS });
   const history = usePoll('/v1/history', { partial: true }, { every: HISTORY_MS });
   // The status also counts the node's own topics, such as those that a removed demo has needed.

@@ -38,25 +38,14 @@ export function problemsOf(status, { data: cluster, error }) {
     all.push({ tone: 'danger', what, remedy, link: ['Edit', href('pipelines', pipeline, 'edit')] });
   }
   const nameOf = (/** @type {Api<'Stage'>} */ stage) => `${kindOf(stage)} ${stage.pipeline}/${stage.stage}`;
-  const placeOf = (/** @type {Api<'Stage'>} */ stage) => href('pipelines', stage.pipeline, 'stages', stage.stage);
+  /** @param {Api<'Stage'>} stage @returns {Problem['link']} */
+  const linkOf = (stage) => ['Show the stage', href('pipelines', stage.pipeline, 'stages', stage.stage)];
   for (const { stage, tone, verb, why, remedy = '' } of holdupsOf(status.stages)) {
-    all.push({
-      tone,
-      what: `${nameOf(stage)} ${verb}`,
-      remedy: `${why} ${remedy}`,
-      link: ['Show the stage', placeOf(stage)],
-    });
+    all.push({ tone, what: `${nameOf(stage)} ${verb}`, remedy: `${why} ${remedy}`, link: linkOf(stage) });
   }
   for (const stage of status.stages) {
-    const link = /** @type {Problem['link']} */ (['Show the stage', placeOf(stage)]);
-    all.push(
-      ...stage.warnings.map((remedy) => ({
-        tone: /** @type {Tone} */ ('warning'),
-        what: `${nameOf(stage)} has a warning`,
-        remedy,
-        link,
-      })),
-    );
+    const what = `${nameOf(stage)} has a warning`;
+    for (const remedy of stage.warnings) all.push({ tone: 'warning', what, remedy, link: linkOf(stage) });
   }
   for (const { file, error } of status.not_deployed)
     all.push({ tone: 'warning', what: `File ${file} is not deployed`, remedy: error });

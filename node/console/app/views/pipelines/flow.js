@@ -1,11 +1,11 @@
 // The records that go into a stage and come out of it, side by side.
 import { count, dateTime, sentence, time } from '../../lib/format.js';
-import { usePoll } from '../../lib/load.js';
+import { usePoll, useTimeout } from '../../lib/load.js';
 import { readableOf } from '../../lib/payload.js';
 import { href } from '../../lib/router.js';
 import { Badge, Button, Dialog, ErrorNotice, Loading, Notice, Prose, Segmented } from '../../ui.js';
 import { Preview, RecordView } from '../../ui/record.js';
-import { html, useEffect, useState } from '../../vendor/preact.js';
+import { html, useState } from '../../vendor/preact.js';
 import { useTap } from './tap.js';
 
 /** @typedef {import('./meter.js').LiveStage} LiveStage */
@@ -41,10 +41,7 @@ export function Flow({ stage }) {
   const hasTap = stage.state !== 'paused' && stage.state !== 'failed' && (!stage.runner || fate !== '');
   const selection = { pipeline: stage.pipeline, stage: stage.stage, fate: fate || null };
   const { pairs, isSample, isOpen, error } = useTap(selection, hasTap && !isFrozen);
-  useEffect(() => {
-    const timer = setTimeout(() => setQuiet(true), QUIET_MS);
-    return () => clearTimeout(timer);
-  }, []);
+  useTimeout(() => setQuiet(true), QUIET_MS, []);
 
   const showsStored = pairs.length === 0 && fate === '' && (isQuiet || !hasTap);
   let note = isSample

@@ -5,7 +5,7 @@ import { href } from '../../lib/router.js';
 import { Async, Button, Card, Empty, Notice, PipelinePage, Prose, SearchBox, Table } from '../../ui.js';
 import { html, useMemo, useState } from '../../vendor/preact.js';
 import { PipelineActions } from '../editor/actions.js';
-import { DeployDialog } from '../editor/deploy.js';
+import { DeployDialog } from '../editor/deploy-dialog.js';
 import { Canvas } from './canvas.js';
 import { RemoveDemo } from './demo.js';
 import { holdupsOf, kindOf, PipelineBadge, StateBadge } from './health.js';

@@ -7,11 +7,9 @@ import { StartDemo } from './demo.js';
 import { useLiveStatus } from './meter.js';
 import { PipelineTable } from './table.js';
 
-const STATUS_MS = 3000;
-
 /** @param {ViewProps} props */
 export default function Pipelines({ query: { search = '' } }) {
-  const status = useLiveStatus(STATUS_MS);
+  const status = useLiveStatus();
   const { worker, may } = useSession();
   const mayApply = !worker && may.alter_pipelines;
   const create = mayApply && html`<${Button} kind="primary" icon="plus" href="#/pipelines/+">New pipeline<//>`;

@@ -1,7 +1,7 @@
 // Computes the rates of stages from successive answers of /v1/status. Each broker is compared with itself, because
 // the sum would jump whenever a broker is missing from an answer.
 import { get } from '../../lib/api.js';
-import { useLoad } from '../../lib/load.js';
+import { POLL_MS, useLoad } from '../../lib/load.js';
 import { useState } from '../../vendor/preact.js';
 
 /** Rates are averages over this time. */
@@ -85,7 +85,7 @@ export class Meter {
 }
 
 /** Polls the status, and adds the rates. @param {number} every in milliseconds */
-export function useLiveStatus(every) {
+export function useLiveStatus(every = POLL_MS) {
   const [meter] = useState(() => new Meter());
   const load = async (/** @type {AbortSignal} */ signal) =>
     meter.measure(await get('/v1/status', {}, { signal }), performance.now());

@@ -3,7 +3,7 @@ import { compact, count, dateTime, rate, time } from '../../lib/format.js';
 import { href } from '../../lib/router.js';
 import { Icon } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
-import { useWasmDrop } from '../editor/deploy.js';
+import { useWasmDrop } from '../editor/upload.js';
 import { toneOf } from './health.js';
 import { fit, TOPIC_TEXT_LEFT, widthOf } from './layout.js';
 

@@ -1,7 +1,7 @@
 // The records of a topic: page by page, live, or those that a search finds.
 import { ApiError } from '../../lib/api.js';
 import { bytes, count, number, sentence } from '../../lib/format.js';
-import { useGet, usePoll } from '../../lib/load.js';
+import { useGet, usePoll, useTimeout } from '../../lib/load.js';
 import { setQuery } from '../../lib/router.js';
 import {
   Async,
@@ -17,7 +17,7 @@ import {
   TopicPage,
 } from '../../ui.js';
 import { RecordView } from '../../ui/record.js';
-import { html, useEffect, useState } from '../../vendor/preact.js';
+import { html, useState } from '../../vendor/preact.js';
 import { TopicBadges } from '../topics/badges.js';
 import { ExportDialog } from './export.js';
 import { CopyLink, factsOf, idOf, RecordList, Whole } from './list.js';
@@ -86,10 +86,7 @@ function Pages({ selection, onResend, cursor, isLive }) {
   const isNewestFirst = !selection.from;
   // An empty topic tells people how to send records, so it shows the first ones by itself.
   const isWaiting = !isLive && isNewestFirst && !cursor && page.data?.records.length === 0 && !page.data.older;
-  useEffect(() => {
-    const timer = isWaiting ? setTimeout(page.refresh, EMPTY_POLL_MS) : undefined;
-    return () => clearTimeout(timer);
-  }, [isWaiting, page.data]);
+  useTimeout(isWaiting && page.refresh, EMPTY_POLL_MS, [isWaiting, page.data]);
   // A page comes in the direction of its cursor.
   const isReversed = cursor !== undefined && cursor.startsWith('older') !== isNewestFirst;
   const rows = isReversed ? live.rows.toReversed() : live.rows;

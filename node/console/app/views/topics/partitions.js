@@ -4,7 +4,7 @@ import { usePoll } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Card, Notice, Stat, Stats, Table, TopicPage } from '../../ui.js';
-import { HISTORY_MS, HistoryChart } from '../../ui/history-chart.js';
+import { HistoryCard } from '../../ui/history-chart.js';
 import { html, useState } from '../../vendor/preact.js';
 import { TopicBadges } from './badges.js';
 import { AddPartitions } from './grow.js';
@@ -41,7 +41,7 @@ export default function Partitions({ params: { topic: name } }) {
           ${may.describe_pipelines && html`<${TopicStages} stages=${data.stages} />`}
           <${TopicGroups} key=${name} topic=${name} />
         </div>
-        ${!worker && html`<${Traffic} topic=${name} />`}
+        ${!worker && html`<${HistoryCard} title="Records per second" of=${{ topic: name, partial: true }} lines=${trafficLines} format=${rate} />`}
         ${isGrowing && html`<${AddPartitions} topic=${data} onChanged=${topic.refresh} onClose=${() => setGrowing(false)} />`}`}
     <//>
   <//>`;
@@ -80,18 +80,8 @@ function PartitionTable({ topic: { partitions } }) {
   return html`<${Table} label="Partitions" columns=${columns} rows=${partitions} pageSize=${PAGE_SIZE} />`;
 }
 
-/** @param {{topic: string}} props */
-function Traffic({ topic }) {
-  const history = usePoll('/v1/history', { topic, partial: true }, { every: HISTORY_MS });
-  return html`<${Card} title="Records per second">
-    <${Async} of=${history}>
-      ${(/** @type {Api<'History'>} */ data) => {
-        const lines = [
-          { label: 'In', values: data.records_in },
-          { label: 'Out', values: data.records_out },
-        ];
-        return html`<${HistoryChart} label="Records per second" history=${data} lines=${lines} format=${rate} />`;
-      }}
-    <//>
-  <//>`;
-}
+/** @param {Api<'History'>} history */
+const trafficLines = ({ records_in, records_out }) => [
+  { label: 'In', values: records_in },
+  { label: 'Out', values: records_out },
+];
