@@ -3,7 +3,6 @@
 //! Partitions are assigned by hand, so that the bench measures fetching without a rebalance.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use super::report::{Report, millis, seconds_between};
 use super::topic::{BenchTopic, with_topic};
 use super::{LoadArgs, TopicArgs};
 use crate::kafka::connection::LogToTracing;
-use crate::kafka::queries::{Offsets, TopicPartition, offset_list};
+use crate::kafka::queries::{Offsets, offset_list};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -45,17 +44,16 @@ pub(crate) struct ConsumeArgs {
 
 pub(super) fn run(args: &ConsumeArgs, output: &mut Output) -> Result<(), Failure> {
     args.load.check_size()?;
-    let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    with_topic(&args.topic, |cluster, topic| {
+    with_topic(&args.topic, |topic| {
         if topic.created {
-            fill(args, topic, &interrupt)?;
+            let load = Load::new(topic, &args.load, 0)?;
+            load.send_all("filling")?;
+            if let Some(error) = &load.counts().first_error {
+                return Err(Failure::Incomplete(format!("the topic could not be filled: {error}")));
+            }
         }
-        let held = cluster.held(&topic.partitions)?;
-        let there: u64 = held.values().map(|range| range.end.abs_diff(range.start)).sum();
-        let wanted = there.min(args.load.records);
-        let read = read_all(args, &held, wanted, &interrupt)?;
-        let mut report =
-            Report::new("consume", &args.topic, topic, (read.records, read.bytes, read.seconds()));
+        let (read, wanted) = read_all(args, topic)?;
+        let mut report = Report::new("consume", topic, read.records, read.bytes, read.seconds());
         report.consumers = Some(usize::from(args.consumers));
         report.first_record_ms = read.first_nanos.map(millis);
         if read.stalled {
@@ -66,15 +64,6 @@ pub(super) fn run(args: &ConsumeArgs, output: &mut Output) -> Result<(), Failure
         }
         report.print(output)
     })
-}
-
-fn fill(args: &ConsumeArgs, topic: &BenchTopic, interrupt: &Interrupt) -> Result<(), Failure> {
-    let load = Load::new(&args.topic, &topic.name, &args.load, 0, interrupt)?;
-    load.send_all("filling")?;
-    match &load.counts().first_error {
-        None => Ok(()),
-        Some(error) => Err(Failure::Incomplete(format!("the topic could not be filled: {error}"))),
-    }
 }
 
 /// The records that the consumers have read.
@@ -101,20 +90,20 @@ impl Read {
     }
 }
 
-fn read_all(
-    args: &ConsumeArgs,
-    held: &BTreeMap<TopicPartition, Range<i64>>,
-    wanted: u64,
-    interrupt: &Interrupt,
-) -> Result<Read, Failure> {
+/// Also returns the number of records that were to be read.
+fn read_all(args: &ConsumeArgs, topic: &BenchTopic) -> Result<(Read, u64), Failure> {
+    let held = topic.cluster.held(&topic.partitions)?;
+    let there: u64 = held.values().map(|range| range.end.abs_diff(range.start)).sum();
+    let wanted = there.min(args.load.records);
     let full = held.iter().filter(|(_, range)| !range.is_empty());
     let starts = full.map(|(key, range)| (key.clone(), range.start)).collect();
     let mut readers = Vec::new();
     for share in split_evenly(&starts, args.consumers) {
         let unread = share.keys().map(|key| (key.1, held[key].end)).collect();
-        readers.push(Reader { consumer: assigned_consumer(&args.topic, &share, "true")?, unread });
+        readers.push(Reader { consumer: assigned_consumer(topic, &share, "true")?, unread });
     }
     let bar = progress::bar("consuming", wanted);
+    let interrupt = topic.interrupt;
     let progress =
         Progress { watch: Stopwatch::start(), read: AtomicU64::new(0), wanted, interrupt, bar: &bar };
     let mut total = Read::default();
@@ -126,7 +115,7 @@ fn read_all(
         }
     });
     bar.finish_and_clear();
-    Ok(total)
+    Ok((total, wanted))
 }
 
 /// The state that the consumers share.
@@ -192,7 +181,7 @@ impl Reader {
 
 /// Returns a consumer that reads the partitions of `share` from their offsets on.
 pub(super) fn assigned_consumer(
-    topic: &TopicArgs,
+    topic: &BenchTopic,
     share: &Offsets,
     partition_eof: &str,
 ) -> Result<BaseConsumer<LogToTracing>, Failure> {

@@ -20,7 +20,6 @@ use super::report::{Report, seconds_between};
 use super::topic::{BenchTopic, with_topic};
 use super::{LoadArgs, TopicArgs};
 use crate::kafka::connection::LogToTracing;
-use crate::kafka::queries::Cluster;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
@@ -75,29 +74,22 @@ pub(super) fn run(args: &LatencyArgs, output: &mut Output) -> Result<(), Failure
             "--size must be at least {bytes_min}: a record carries its time"
         )));
     }
-    let interrupt = Interrupt::watch().map_err(Failure::Signals)?;
-    with_topic(&args.topic, |cluster, topic| measure(args, cluster, topic, &interrupt, output))
+    with_topic(&args.topic, |topic| measure(args, topic, output))
 }
 
-fn measure(
-    args: &LatencyArgs,
-    cluster: &Cluster,
-    topic: &BenchTopic,
-    interrupt: &Interrupt,
-    output: &mut Output,
-) -> Result<(), Failure> {
+fn measure(args: &LatencyArgs, topic: &BenchTopic, output: &mut Output) -> Result<(), Failure> {
     let read = match &args.read_from {
-        Some(other) => &cluster.topic(other)?.topic_partitions().collect(),
+        Some(other) => &topic.cluster.topic(other)?.topic_partitions().collect(),
         None => &topic.partitions,
     };
-    let ends = cluster.offsets(read, Position::End)?;
+    let ends = topic.cluster.offsets(read, Position::End)?;
     let mut consumers = Vec::new();
     for share in split_evenly(&ends, args.consumers) {
-        consumers.push(assigned_consumer(&args.topic, &share, "false")?);
+        consumers.push(assigned_consumer(topic, &share, "false")?);
     }
     // A share of the records at a rate takes as long as all of them at the rate divided by the share.
     let counted_from_nanos = nanos_until(args.load.records, args.rate / WARM_UP);
-    let mut load = Load::new(&args.topic, &topic.name, &args.load, counted_from_nanos, interrupt)?;
+    let mut load = Load::new(topic, &args.load, counted_from_nanos)?;
     let shared = Shared {
         watch: load.watch,
         mark: RandomState::new().build_hasher().finish(),
@@ -106,7 +98,7 @@ fn measure(
         received: AtomicU64::new(0),
         expected: AtomicU64::new(u64::MAX),
         stop: AtomicBool::new(false),
-        interrupt,
+        interrupt: topic.interrupt,
     };
     load.rate = Some(args.rate);
     load.stamp = Some(shared.mark);
@@ -129,11 +121,11 @@ fn measure(
     let received = shared.received.load(Ordering::Relaxed);
     let seconds = seconds_between(sent.started_nanos, latencies.last_nanos);
     let bytes = received * args.load.size as u64;
-    let mut report = Report::new("latency", &args.topic, topic, (received, bytes, seconds));
+    let mut report = Report::new("latency", topic, received, bytes, seconds);
     report.add_load(&load, &sent, &counts);
     report.consumers = Some(consumers.len());
     report.end_to_end_ms = latencies.percentiles();
-    if report.error.is_none() && received != sent.records && !interrupt.requested() {
+    if report.error.is_none() && received != sent.records && !topic.interrupt.requested() {
         report.error = Some(format!("{} records were sent and {received} received", sent.records));
     }
     report.print(output)

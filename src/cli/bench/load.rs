@@ -9,17 +9,16 @@ use parking_lot::{Mutex, MutexGuard};
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext};
 
 use self::transactions::Transactions;
+use super::LoadArgs;
 use super::payload::{Payload, Stamp};
 use super::percentiles::Latencies;
-use super::topic::unique_name;
-use super::{LoadArgs, TopicArgs};
+use super::topic::{BenchTopic, unique_name};
 use crate::cli::produce::Acks;
 use crate::input::units::word_of;
 use crate::kafka::connection::LogToTracing;
 use crate::kafka::delivery::enqueue;
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::{Failure, explain};
-use crate::terminal::interrupt::Interrupt;
 use crate::terminal::progress::{self, RECORDS_PER_STEP};
 
 /// Number of records between two polls for delivery reports, if the sender has no time to spare.
@@ -80,7 +79,7 @@ impl ProducerContext for LogToTracing<Deliveries> {
 }
 
 /// Creates the producer for `load`.
-fn producer(topic: &TopicArgs, load: &LoadArgs, deliveries: Deliveries) -> Result<LoadProducer, Failure> {
+fn producer(topic: &BenchTopic, load: &LoadArgs, deliveries: Deliveries) -> Result<LoadProducer, Failure> {
     if load.is_idempotent() && load.delivery.acks != Acks::All {
         let option = if load.idempotent { "--idempotent" } else { "--transaction-ms" };
         return Err(Failure::Usage(format!("{option} needs --acks all")));
@@ -111,7 +110,7 @@ fn producer(topic: &TopicArgs, load: &LoadArgs, deliveries: Deliveries) -> Resul
 /// A load that is about to be sent.
 pub(super) struct Load<'a> {
     producer: LoadProducer,
-    pub(super) topic: &'a str,
+    topic: &'a BenchTopic<'a>,
     pub(super) args: &'a LoadArgs,
     payload: Payload,
     /// Records per second. None sends as fast as possible.
@@ -119,7 +118,6 @@ pub(super) struct Load<'a> {
     /// If set, each value carries its due time and this mark.
     pub(super) stamp: Option<u64>,
     pub(super) watch: Stopwatch,
-    pub(super) interrupt: &'a Interrupt,
 }
 
 /// The outcome of sending a load.
@@ -134,17 +132,15 @@ pub(super) struct Sent {
 impl<'a> Load<'a> {
     /// Makes the values, starts the clock, and connects. Latencies count from `counted_from_nanos` on.
     pub(super) fn new(
-        target: &TopicArgs,
-        topic: &'a str,
+        topic: &'a BenchTopic,
         args: &'a LoadArgs,
         counted_from_nanos: u64,
-        interrupt: &'a Interrupt,
     ) -> Result<Self, Failure> {
         let payload = Payload::new(args.size, args.shape());
         let watch = Stopwatch::start();
         let producer =
-            producer(target, args, Deliveries { watch, counted_from_nanos, counts: Mutex::default() })?;
-        Ok(Self { producer, topic, args, payload, rate: None, stamp: None, watch, interrupt })
+            producer(topic, args, Deliveries { watch, counted_from_nanos, counts: Mutex::default() })?;
+        Ok(Self { producer, topic, args, payload, rate: None, stamp: None, watch })
     }
 
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -165,7 +161,7 @@ impl<'a> Load<'a> {
             let sequence = sent.records;
             if sequence.is_multiple_of(RECORDS_PER_STEP) {
                 bar.set_position(sequence);
-                if self.interrupt.requested() {
+                if self.topic.interrupt.requested() {
                     break;
                 }
             }
@@ -198,7 +194,7 @@ impl<'a> Load<'a> {
             }
         }
         sent.commits = transactions.map(Transactions::finish).transpose()?.unwrap_or_default();
-        while self.producer.in_flight_count() > 0 && !self.interrupt.requested() {
+        while self.producer.in_flight_count() > 0 && !self.topic.interrupt.requested() {
             self.producer.poll(POLL);
         }
         bar.finish_and_clear();
@@ -210,11 +206,12 @@ impl<'a> Load<'a> {
         let mut digits = itoa::Buffer::new();
         let key = digits.format(self.args.keys.map_or(sequence, |keys| sequence % keys));
         let due = usize::try_from(due_nanos).unwrap_or(usize::MAX);
-        let mut record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(self.topic, due).payload(value);
+        let mut record =
+            BaseRecord::<[u8], [u8], usize>::with_opaque_to(&self.topic.name, due).payload(value);
         if !self.args.no_key {
             record = record.key(key.as_bytes());
         }
-        enqueue(&self.producer, record, POLL, || Ok(!self.interrupt.requested()))
+        enqueue(&self.producer, record, POLL, || Ok(!self.topic.interrupt.requested()))
     }
 
     /// Handles delivery reports until `due_nanos`. Returns by how many nanoseconds it is late.

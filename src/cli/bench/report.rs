@@ -2,16 +2,16 @@
 
 use serde::Serialize;
 
-use super::TopicArgs;
 use super::load::{Counts, Load, Sent};
 use super::percentiles::Percentiles;
+use super::topic::BenchTopic;
 use crate::input::units::word_of;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, human_bytes};
 
 #[derive(Default, Serialize)]
 pub(super) struct Report<'a> {
-    pub(super) bench: &'static str,
+    pub(super) bench: &'a str,
     bootstrap: &'a str,
     topic: &'a str,
     partitions: usize,
@@ -63,16 +63,11 @@ struct LoadSettings {
 
 impl<'a> Report<'a> {
     /// Creates a report of `records` records, whose values have `bytes` bytes in total.
-    pub(super) fn new(
-        bench: &'static str,
-        args: &'a TopicArgs,
-        topic: &'a super::topic::BenchTopic,
-        (records, bytes, seconds): (u64, u64, f64),
-    ) -> Self {
+    pub(super) fn new(bench: &'a str, topic: &'a BenchTopic, records: u64, bytes: u64, seconds: f64) -> Self {
         let per_second = |amount: u64| if seconds > 0.0 { amount as f64 / seconds } else { 0.0 };
         Self {
             bench,
-            bootstrap: args.connection.bootstrap(),
+            bootstrap: topic.connection.bootstrap(),
             topic: &topic.name,
             partitions: topic.partitions.len(),
             records,

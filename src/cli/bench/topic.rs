@@ -4,11 +4,17 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 
 use super::TopicArgs;
 use crate::cli::topic::{NewTopic, create_topic, delete_topic};
+use crate::kafka::connection::Connection;
 use crate::kafka::queries::{Cluster, TopicPartition};
 use crate::terminal::failure::Failure;
+use crate::terminal::interrupt::Interrupt;
 use crate::terminal::output::remark;
 
-pub(super) struct BenchTopic {
+/// The topic, with the means to reach it and to stop early.
+pub(super) struct BenchTopic<'a> {
+    pub(super) connection: &'a Connection,
+    pub(super) cluster: &'a Cluster,
+    pub(super) interrupt: &'a Interrupt,
     pub(super) name: String,
     pub(super) partitions: Vec<TopicPartition>,
     /// True if the topic was created for this bench. Then it is empty.
@@ -18,16 +24,18 @@ pub(super) struct BenchTopic {
 /// Runs `bench` with the topic that `args` name. A topic that had to be created is deleted, even if the bench fails.
 pub(super) fn with_topic(
     args: &TopicArgs,
-    bench: impl FnOnce(&Cluster, &BenchTopic) -> Result<(), Failure>,
+    bench: impl FnOnce(&BenchTopic<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let cluster = Cluster::connect(&args.connection)?;
+    let interrupt = &Interrupt::watch().map_err(Failure::Signals)?;
+    let connection = &args.connection;
+    let cluster = &Cluster::connect(connection)?;
     let name = args.topic.clone().unwrap_or_else(unique_name);
     let existing = if args.topic.is_some() { cluster.find_topic(&name)? } else { None };
     if let Some(topic) = existing {
         let partitions = topic.topic_partitions().collect();
-        return bench(&cluster, &BenchTopic { name, partitions, created: false });
+        return bench(&BenchTopic { connection, cluster, interrupt, name, partitions, created: false });
     }
-    let admin = args.connection.admin()?;
+    let admin = connection.admin()?;
     let shape = NewTopic {
         partitions: Some(args.partitions),
         replication_factor: args.replication_factor,
@@ -35,9 +43,8 @@ pub(super) fn with_topic(
     };
     create_topic(&admin, &name, &shape)?;
     let partitions = (0..args.partitions).map(|partition| (name.clone(), partition)).collect();
-    let topic = BenchTopic { name, partitions, created: true };
-    let outcome =
-        cluster.wait_for_leaders(&topic.name, topic.partitions.len()).and_then(|()| bench(&cluster, &topic));
+    let topic = BenchTopic { connection, cluster, interrupt, name, partitions, created: true };
+    let outcome = cluster.wait_for_leaders(&topic.name, topic.partitions.len()).and_then(|()| bench(&topic));
     if args.keep {
         return outcome;
     }
