@@ -219,7 +219,7 @@ fn start_logging(default_filter: &str) {
     // A line that can't be written is lost. By default, the subscriber would report that on stderr, and panic if it
     // can't.
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours).log_internal_errors(false);
-    log.with_writer(LogLines::stderr).init();
+    log.with_writer(|| LogLines(std::io::stderr())).init();
 }
 
 #[cfg(test)]

@@ -167,7 +167,7 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     deliver_rest(&producer, &args.topic, &interrupt, || sending.has_full_disk())?;
     sending.explain_refusal();
     let mut summary = Summary::new(&args.topic, deliveries, watch.seconds());
-    summary.value_schema_id = sending.encoding.value_schema_id();
+    summary.value_schema_id = sending.encoding.value.as_ref().map(|encoder| encoder.id());
     // With acks=0, brokers acknowledge nothing: the records are sent, but may not have arrived.
     summary.confirmed = args.delivery.acks != Acks::None;
     let full_disk =

@@ -37,7 +37,7 @@ use tempfile::TempDir;
 use self::files::{Applier, Files};
 use self::node::{Settings, Started};
 use self::offsets::Kafka;
-use self::session::{Mode, Session};
+use self::session::Session;
 use self::worker::WorkerArgs;
 use super::up::runtime;
 use crate::admin::client::AdminClient;
@@ -110,13 +110,13 @@ pub(super) fn run(args: &RunArgs, output: &mut Output) -> Result<(), Failure> {
         None => node::start(&args.listen, &settings, &runtime)?,
     };
     report_addresses(&node, args, output);
-    let mode = Mode { until_end: args.until_end, is_quiet: args.quiet, is_json: output.json() };
     let client = AdminClient::with_token(&node.admin, &token);
     // Each run with a temporary node starts from the beginning anyway.
     let force = args.force || (settings.is_temporary && !node.is_shared);
     let applier = Applier { client: &client, settings: &settings, node: &node, force };
     let kafka = Kafka::new(&node.connector, runtime.handle());
-    let ran = Session::start(mode, files, applier, kafka).and_then(|session| session.run(&interrupt, output));
+    let session = Session::start(args, output.json(), files, applier, kafka);
+    let ran = session.and_then(|session| session.run(&interrupt, output));
     runtime.block_on(node.stop);
     // A thread that is blocked on a pipe may still use the runtime, so the runtime ends with the process.
     std::mem::forget(runtime);

@@ -1,16 +1,10 @@
 //! Writes the log: one line for each event, whatever text clients put into it.
 
-use std::io::{self, Stderr, Write};
+use std::io::{self, Write};
 
 /// Escapes the line breaks within an event. Clients choose the names of consumer groups and transactions, and could
 /// otherwise write lines of their own into the log.
-pub(crate) struct LogLines<W>(W);
-
-impl LogLines<Stderr> {
-    pub(crate) fn stderr() -> Self {
-        Self(io::stderr())
-    }
-}
+pub(crate) struct LogLines<W>(pub(crate) W);
 
 impl<W: Write> Write for LogLines<W> {
     /// Writes a whole event, which ends with a line break.

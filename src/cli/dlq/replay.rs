@@ -3,19 +3,18 @@
 //! The replay itself is that of the console. A broker of Millstream runs it for the command's Kafka user. On another
 //! Kafka, it runs in this process.
 
-mod filter;
 mod report;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use millstream_api::dead_letters::{LetterPlace, ReplayOutcome, ReplayRequest};
+use millstream_api::dead_letters::{LetterFilter, LetterPlace, ReplayOutcome, ReplayRequest};
+use millstream_api::position::Position;
 use millstream_node::codecs::query::Query;
 use millstream_node::replay_without_node;
 use millstream_pipelines::dead_letters::{Replayed, replay_group};
 
-use self::filter::Filter;
 use self::report::Report;
 use super::reader::Reader;
 use crate::kafka::connection::Connection;
@@ -49,6 +48,44 @@ pub(crate) struct ReplayArgs {
     /// Show which records would be written, and write none
     #[arg(long)]
     dry_run: bool,
+}
+
+/// Conditions that a letter must meet, all of them. Without any, a replay continues where the last one ended.
+#[derive(Debug, Clone, Args)]
+struct Filter {
+    /// Replay letters of this partition
+    #[arg(long, short, value_name = "P")]
+    partition: Option<i32>,
+
+    /// Replay the letter at this offset
+    #[arg(long, short, value_name = "O", requires = "partition", conflicts_with = "from")]
+    offset: Option<i64>,
+
+    /// Replay letters from this position on: beginning, an offset, or @TIME (like 2026-01-31T12:00, or seconds or
+    /// milliseconds since 1970)
+    #[arg(long, value_name = "POSITION")]
+    from: Option<Position>,
+
+    /// Replay letters that any version of this plugin rejected
+    #[arg(long, value_name = "NAME")]
+    plugin: Option<String>,
+
+    /// Replay letters of this stage, given as STAGE or PIPELINE.STAGE
+    #[arg(long, value_name = "STAGE")]
+    stage: Option<String>,
+
+    /// Replay letters whose reason contains this text
+    #[arg(long, value_name = "TEXT")]
+    reason_contains: Option<String>,
+}
+
+impl Filter {
+    /// Returns none if no condition is set.
+    fn conditions(&self) -> Option<LetterFilter> {
+        let Self { partition, offset, from, plugin, stage, reason_contains } = self.clone();
+        let filter = LetterFilter { partition, offset, from, plugin, stage, reason_contains };
+        (filter != LetterFilter::default()).then_some(filter)
+    }
 }
 
 pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure> {

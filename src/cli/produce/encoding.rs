@@ -10,7 +10,7 @@ use crate::terminal::failure::Failure;
 #[derive(Default)]
 pub(super) struct Encoding {
     key: Option<Encoder>,
-    value: Option<Encoder>,
+    pub(super) value: Option<Encoder>,
 }
 
 /// A key and a value.
@@ -44,10 +44,6 @@ impl Encoding {
                 format!("{why}; nothing was sent: --raw sends the lines as they are"),
             )),
         }
-    }
-
-    pub(super) fn value_schema_id(&self) -> Option<u32> {
-        self.value.as_ref().map(Encoder::id)
     }
 
     /// Returns none for a blank line among those that are encoded. A key with an empty value is a tombstone then.

@@ -11,13 +11,13 @@ use millstream_api::status::Status;
 
 use super::ending::{Ending, Look};
 use super::files::{Applier, Files, stdin_of};
-use super::flow_control;
 use super::offsets::Kafka;
 use super::parts::{Kind, Part, Parts};
 use super::progress::Progress;
 use super::stdin::Stdin;
 use super::stdout::Stdout;
 use super::summary::{Row, Summary};
+use super::{RunArgs, flow_control};
 use crate::admin::client::{AdminClient, report_warnings};
 use crate::input::pipeline_file::PipelineFile;
 use crate::terminal::clock::Stopwatch;
@@ -35,15 +35,9 @@ const WATCH_SECONDS: f64 = 0.15;
 /// A temporary node deletes the records that have passed each time that its parts have read this much more.
 const TRIM_BYTES: u64 = 256 * 1024 * 1024;
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Mode {
-    pub(super) until_end: bool,
-    pub(super) is_quiet: bool,
-    pub(super) is_json: bool,
-}
-
 pub(super) struct Session<'a> {
-    mode: Mode,
+    args: &'a RunArgs,
+    is_json: bool,
     files: Files,
     applier: Applier<'a>,
     client: &'a AdminClient,
@@ -61,13 +55,14 @@ pub(super) struct Session<'a> {
 impl<'a> Session<'a> {
     /// Applies the files, and begins to read stdin.
     pub(super) fn start(
-        mode: Mode,
+        args: &'a RunArgs,
+        is_json: bool,
         mut files: Files,
         applier: Applier<'a>,
         kafka: Kafka,
     ) -> Result<Self, Failure> {
         let parts = Parts::of(files.loaded().map(|file| &file.spec));
-        let held = Ending::new(&parts, mode.until_end).held(&parts);
+        let held = Ending::new(&parts, args.until_end).held(&parts);
         // No pipeline begins before all files have been accepted.
         let begins_paused = !applier.node.is_shared && (!held.is_empty() || files.loaded().count() > 1);
         let paused = begins_paused && applier.pause_ahead(&files)?;
@@ -79,7 +74,7 @@ impl<'a> Session<'a> {
         };
         files.adopt_plans(applier.client)?;
         let parts = Parts::of(files.loaded().map(|file| &file.spec));
-        let ending = Ending::new(&parts, mode.until_end);
+        let ending = Ending::new(&parts, args.until_end);
         // The plan may have moved the tables of a stage before its shuffle.
         for (at, part) in parts.0.iter().enumerate().filter(|_| applier.node.is_shared) {
             if !ending.is_held(at) && held.iter().any(|held| held.is_named_as(part)) {
@@ -90,7 +85,8 @@ impl<'a> Session<'a> {
         let was_paused =
             !applier.node.is_shared && outcomes.iter().any(|outcome| !outcome.stages.paused.is_empty());
         let mut session = Self {
-            mode,
+            args,
+            is_json,
             files,
             client: applier.client,
             applier,
@@ -129,11 +125,11 @@ impl<'a> Session<'a> {
         if self.is_throwaway() {
             summary.add_unread(&self.parts, &self.kafka)?;
         }
-        match (self.mode.is_json, self.stdouts.is_empty()) {
+        match (self.is_json, self.stdouts.is_empty()) {
             (true, true) => output.document(&summary)?,
             (true, false) => remark(serde_json::json!(summary)),
             (false, _) => {
-                if !self.mode.is_quiet {
+                if !self.args.quiet {
                     summary.print_table();
                 }
                 summary.print_problems();
@@ -148,34 +144,34 @@ impl<'a> Session<'a> {
     }
 
     fn note(&self, note: impl std::fmt::Display) {
-        if !self.mode.is_quiet && !self.mode.is_json {
+        if !self.args.quiet && !self.is_json {
             remark(note);
         }
     }
 
     fn follow(&mut self, interrupt: &Interrupt, watch: &Stopwatch) -> Result<(), Failure> {
-        let mut progress = Progress::new(self.mode.is_json);
+        let mut progress = Progress::new(self.is_json);
         let (mut advanced, mut watched) = (Stopwatch::start(), Stopwatch::start());
         while !interrupt.requested() {
             if self.step()? {
                 advanced = Stopwatch::start();
             }
-            if self.mode.until_end && self.ending.is_done() && !interrupt.requested() {
+            if self.args.until_end && self.ending.is_done() && !interrupt.requested() {
                 return self.look();
             }
-            progress.watch(&self.parts, &self.status, watch.seconds(), !self.mode.until_end);
-            if !self.mode.is_quiet {
+            progress.watch(&self.parts, &self.status, watch.seconds(), !self.args.until_end);
+            if !self.args.quiet {
                 let awaited = self.ending.awaited().map(|at| &self.parts.0[at]);
                 progress.count(&self.rows(), awaited, watch.seconds());
             }
-            if !self.mode.until_end && watched.seconds() >= WATCH_SECONDS {
+            if !self.args.until_end && watched.seconds() >= WATCH_SECONDS {
                 self.files.changed().into_iter().try_for_each(|at| self.reload(at))?;
                 watched = Stopwatch::start();
             }
             let pause_max = if self.applier.node.is_shared { PAUSE_SHARED } else { PAUSE_MAX };
             std::thread::sleep(Duration::from_nanos(advanced.nanos() / 4).clamp(PAUSE_MIN, pause_max));
         }
-        match self.mode.until_end {
+        match self.args.until_end {
             true => Err(Failure::Incomplete("interrupted before the end of the input".to_owned())),
             false => self.look(),
         }
@@ -194,15 +190,15 @@ impl<'a> Session<'a> {
         }
         self.stdouts.iter_mut().try_for_each(Stdout::check)?;
         match self.stdin.as_mut().and_then(Stdin::take_result) {
-            Some(Err(failure)) if self.mode.until_end => self.stdin_failure = Some(failure),
+            Some(Err(failure)) if self.args.until_end => self.stdin_failure = Some(failure),
             Some(Err(failure)) => return Err(failure),
-            Some(Ok(())) if !self.mode.until_end => {
+            Some(Ok(())) if !self.args.until_end => {
                 self.note("stdin has ended; the pipeline runs until Ctrl-C. --until-end closes the windows and exits");
             }
             Some(Ok(())) | None => {}
         }
         self.look()?;
-        if self.mode.until_end {
+        if self.args.until_end {
             self.check_failures()?;
         }
         let has_stdin_ended = self.stdin.as_ref().is_none_or(Stdin::has_ended);
@@ -314,7 +310,7 @@ impl<'a> Session<'a> {
         let was_held = |part: &Part| was_held.iter().any(|other| other.is_named_as(part));
         let changed = &self.files.get(at).spec.name;
         let may_hold = |stage| self.parts.tables_depend_on(stage, changed) || was_held(&self.parts.0[stage]);
-        self.ending = Ending::holding(&self.parts, self.mode.until_end, may_hold);
+        self.ending = Ending::holding(&self.parts, self.args.until_end, may_hold);
         for (at, part) in self.parts.0.iter().enumerate() {
             // A new part begins paused if the run has paused its pipeline, and has resumed the parts one by one.
             let is_new =
@@ -338,7 +334,7 @@ impl<'a> Session<'a> {
         let files = self.files.loaded().enumerate();
         let parts = Parts::of(files.map(|(index, other)| if index == at { &file.spec } else { &other.spec }));
         let may_hold = |stage| parts.tables_depend_on(stage, &file.spec.name);
-        let held = Ending::holding(&parts, self.mode.until_end, may_hold).held(&parts);
+        let held = Ending::holding(&parts, self.args.until_end, may_hold).held(&parts);
         let stages = self.applier.holding(&held, || self.applier.apply(&file))?.stages;
         let changes = [
             (held.iter().map(|part| part.name.clone()).collect::<Vec<String>>(), "waiting for tables"),

@@ -1,5 +1,6 @@
 //! Starts a worker on an existing Kafka cluster, in place of a node with a broker.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -71,7 +72,11 @@ pub(super) fn start(
     let mut flags = vec![("data.dir", dir.as_str()), ("admin.listener", &settings.admin)];
     flags.extend(settings.keys.iter().map(|(key, value)| (*key, value.as_str())));
     let config = BrokerConfig::from_flags(&flags).map_err(|error| Failure::Usage(chain(&error)))?;
-    let request = request_of(file)?;
+    // The plugins are not uploaded yet.
+    let mut plugins = BTreeMap::new();
+    for plugin in file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN)) {
+        plugins.insert(plugin.file.clone(), file.component(&plugin.file)?.sha256);
+    }
     let connected = connect_worker(
         args.bootstrap.as_deref(),
         args.client_config.as_deref(),
@@ -79,13 +84,12 @@ pub(super) fn start(
         TaskTracker::new(),
     );
     let (connector, registry) = runtime.block_on(connected)?;
-    let owner = settings.owner.clone();
     let request = WorkerRequest {
         connector: connector.clone(),
         registry,
-        file: request,
+        file: ApplyRequest { file: file.name.clone(), text: file.text.clone(), plugins },
         replaces: args.replace,
-        owner,
+        owner: settings.owner.clone(),
     };
     let worker = runtime.block_on(Worker::start(config, request)).map_err(|error| match error {
         WorkerError::Join(JoinError::Problems(problems)) => file.located(Failure::Problems(problems)),
@@ -100,17 +104,5 @@ pub(super) fn start(
         is_applied: !worker.has_to_apply,
         failure: worker.failure(),
         stop: worker.stop(),
-    })
-}
-
-/// Returns the request that applies a file, without uploading its plugins.
-fn request_of(file: &PipelineFile) -> Result<ApplyRequest, Failure> {
-    let own = file.spec.plugins.iter().filter(|plugin| !plugin.file.starts_with(BUILTIN));
-    let hashes =
-        own.map(|plugin| file.component(&plugin.file).map(|read| (plugin.file.clone(), read.sha256)));
-    Ok(ApplyRequest {
-        file: file.name.clone(),
-        text: file.text.clone(),
-        plugins: hashes.collect::<Result<_, _>>()?,
     })
 }
