@@ -227,11 +227,9 @@ fn text(record: &TapRecord) -> String {
         format!("  ({by}{})", short(reason))
     });
     let broker = record.broker.map_or_else(String::new, |broker| format!("broker {broker} "));
-    format!(
-        "{broker}{side}  key={}  {}{why}",
-        short(&record.key.to_string()),
-        short(&record.value.to_string())
-    )
+    let key = short(&record.key.to_string());
+    let value = short(&record.value.to_string());
+    format!("{broker}{side}  key={key}  {value}{why}")
 }
 
 #[cfg(test)]

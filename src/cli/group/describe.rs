@@ -139,15 +139,10 @@ fn member_row(member: MemberDescription) -> MemberRow {
 }
 
 fn print(description: &Description, output: &mut Output) -> Result<(), Failure> {
-    output.line(format_args!(
-        "group {}: {}, {} member(s), lag {}",
-        description.group,
-        description.state,
-        description.members.len(),
-        description.lag
-    ))?;
-    output.line(format_args!("{}", protocol_line(description)))?;
-    if !description.members.is_empty() {
+    let Description { group, state, members, lag, .. } = description;
+    output.line(format_args!("group {group}: {state}, {} member(s), lag {lag}", members.len()))?;
+    output.line(protocol_line(description))?;
+    if !members.is_empty() {
         print_members(description, output)?;
     }
     if description.partitions.is_empty() {

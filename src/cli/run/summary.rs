@@ -129,22 +129,19 @@ impl Summary {
     /// Prints the records that are missing from the results, and the warnings of the parts.
     pub(super) fn print_problems(&self) {
         for row in &self.parts {
+            let Row { records_rejected: rejected, records_late: late, .. } = row;
             let label = row.label();
             row.warnings.iter().for_each(|warning| remark(format_args!("warning: {label}: {warning}")));
             if row.records_rejected > 0 {
                 let place = row.dead_letter.as_ref().map(|topic| format!(" to {topic}")).unwrap_or_default();
                 let last =
                     row.last_rejection.as_ref().map(|why| format!("; the last: {why}")).unwrap_or_default();
-                remark(format_args!(
-                    "warning: {label} has rejected {} record(s){place}{last}",
-                    row.records_rejected
-                ));
+                remark(format_args!("warning: {label} has rejected {rejected} record(s){place}{last}"));
             }
             if row.records_late > 0 {
                 remark(format_args!(
-                    "warning: {label} has had {} late record(s), which its results lack: raise its \"grace\"; or, if an \
-                     earlier run has closed their windows, reset the pipeline",
-                    row.records_late
+                    "warning: {label} has had {late} late record(s), which its results lack: raise its \"grace\"; or, if an \
+                     earlier run has closed their windows, reset the pipeline"
                 ));
             }
         }

@@ -142,22 +142,16 @@ pub(super) fn source_name(source: &ConfigSource) -> &'static str {
 }
 
 fn print(description: &Description, output: &mut Output) -> Result<(), Failure> {
-    let offsets: i64 =
-        description.partitions.iter().map(|row| row.log_end_offset - row.log_start_offset).sum();
+    let Description { topic, partitions: rows, .. } = description;
+    let offsets: i64 = rows.iter().map(|row| row.log_end_offset - row.log_start_offset).sum();
     let records = match description.records {
         Some(records) => records.to_string(),
-        None if description.partitions.iter().any(|row| row.log_end_offset < 0) => {
-            "an unknown number of".to_owned()
-        }
+        None if rows.iter().any(|row| row.log_end_offset < 0) => "an unknown number of".to_owned(),
         None => format!("at most {offsets}"),
     };
-    output.line(format_args!(
-        "topic {}: {} partition(s), {records} record(s)",
-        description.topic,
-        description.partitions.len()
-    ))?;
+    output.line(format_args!("topic {topic}: {} partition(s), {records} record(s)", rows.len()))?;
     let mut partitions = Table::new(["PARTITION", "LEADER", "REPLICAS", "ISR", "START", "END"]);
-    for PartitionRow { partition, log_start_offset: start, log_end_offset: end } in &description.partitions {
+    for PartitionRow { partition, log_start_offset: start, log_end_offset: end } in rows {
         let Partition { index, leader, replicas, isr } = partition;
         partitions.row([index, leader, &joined(replicas, ","), &joined(isr, ","), start, end]);
     }

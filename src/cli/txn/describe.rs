@@ -82,17 +82,12 @@ impl Transaction {
     }
 
     fn print(&self, output: &mut Output) -> Result<(), Failure> {
+        let Self { transactional_id, state, producer_id, producer_epoch, timeout_ms, coordinator, .. } = self;
         let start =
             self.start_ms.map_or_else(String::new, |ms| format!("started {}, ", timestamp::format(ms)));
         output.line(safe(format_args!(
-            "transactional id {}: {}, {start}timeout {} ms, producer {} with epoch {}, coordinator {}",
-            self.transactional_id,
-            self.state,
-            self.timeout_ms,
-            self.producer_id,
-            self.producer_epoch,
-            self.coordinator
-        )))?;
+            "transactional id {transactional_id}: {state}, {start}timeout {timeout_ms} ms, producer {producer_id} \
+             with epoch {producer_epoch}, coordinator {coordinator}")))?;
         if self.partitions.is_empty() {
             return Ok(());
         }
