@@ -174,8 +174,7 @@ fn controllers(args: &ControllersArgs, output: &mut Output) -> Result<(), Failur
     let get = route::GetControllers::request();
     let mut found = client.call(&get)?;
     if args.automatic || !args.ids.is_empty() {
-        let controllers = args.ids.iter().copied().collect();
-        let request = ChooseRequest { controllers };
+        let request = ChooseRequest { controllers: args.ids.iter().copied().collect() };
         found = client.send(&route::ChooseControllers::request(), &request)?;
         let waiting = Stopwatch::start();
         let wanted = request.controllers;

@@ -147,7 +147,10 @@ fn show(
         output.line(
             "         access-log.parsed -> [aggregate, in windows of an hour] -> access-log.per-hour",
         )?;
-        output.line(format_args!("input    {}", input_name(args.input.as_ref())))?;
+        match &args.input {
+            Some(path) => output.line(format_args!("input    {}", path.display()))?,
+            None => output.line("input    the example's sample; --input FILE takes your own access log")?,
+        }
         output.line("")?;
         output.flush()?;
     }
@@ -197,13 +200,6 @@ fn show(
     }
     let seconds = seconds.unwrap_or_else(|| watch.seconds());
     report.finish(&sent, &counts(&before, &parts.queries.stages()), seconds, output)
-}
-
-fn input_name(input: Option<&PathBuf>) -> String {
-    match input {
-        Some(path) => path.display().to_string(),
-        None => "the example's sample; --input FILE takes your own access log".to_owned(),
-    }
 }
 
 fn failure(stage: &StageStatus) -> Option<String> {

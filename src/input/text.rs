@@ -68,13 +68,6 @@ impl<R: Read> Utf8Reader<R> {
     }
 }
 
-fn not_utf16() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        "it begins like UTF-16, but is not valid UTF-16: save it as UTF-8",
-    )
-}
-
 impl<R: Read> Read for Utf8Reader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
@@ -106,7 +99,8 @@ impl<R: Read> Read for Utf8Reader<R> {
                         self.state = State::Ended;
                     }
                     if result != DecoderResult::InputEmpty {
-                        return Err(not_utf16());
+                        let reason = "it begins like UTF-16, but is not valid UTF-16: save it as UTF-8";
+                        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
                     }
                     self.decoded = io::Cursor::new(text.into_bytes());
                 }

@@ -241,28 +241,24 @@ pub(crate) fn first_reachable<'a>(
     let mut reason = "no address given".to_owned();
     for (index, address) in addresses.enumerate() {
         match connect(address, default_port) {
-            Ok(_) => return Ok(index),
+            Ok(()) => return Ok(index),
             Err(error) => reason = error,
         }
     }
     Err(reason)
 }
 
-fn connect(address: &str, default_port: u16) -> Result<TcpStream, String> {
+fn connect(address: &str, default_port: u16) -> Result<(), String> {
     let address = without_protocol(address);
     let resolved = address.to_socket_addrs().or_else(|_| (address, default_port).to_socket_addrs());
     let mut reason = "the host name can't be resolved".to_owned();
     for address in resolved.into_iter().flatten() {
-        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => {
-                reason = match error.kind() {
-                    std::io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-                    std::io::ErrorKind::TimedOut => "no answer in time".to_owned(),
-                    _ => error.to_string(),
-                };
-            }
-        }
+        let Err(error) = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) else { return Ok(()) };
+        reason = match error.kind() {
+            std::io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+            std::io::ErrorKind::TimedOut => "no answer in time".to_owned(),
+            _ => error.to_string(),
+        };
     }
     Err(reason)
 }

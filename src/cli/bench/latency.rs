@@ -4,7 +4,7 @@
 //! run, by which the consumers recognise it among other records of the topic.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use rdkafka::message::Message;
 
 use super::consume::{assigned_consumer, split_evenly};
 use super::load::{Load, nanos_until, rate};
-use super::payload::Shape;
+use super::payload::{Shape, Stamp};
 use super::percentiles::Latencies;
 use super::report::{Report, seconds_between};
 use super::topic::{BenchTopic, with_topic};
@@ -63,7 +63,6 @@ struct Shared<'a> {
     received: AtomicU64,
     /// Number of records to receive; `u64::MAX` until the last one is sent.
     expected: AtomicU64,
-    stop: AtomicBool,
     interrupt: &'a Interrupt,
 }
 
@@ -97,7 +96,6 @@ fn measure(args: &LatencyArgs, topic: &BenchTopic, output: &mut Output) -> Resul
         counted_from_nanos,
         received: AtomicU64::new(0),
         expected: AtomicU64::new(u64::MAX),
-        stop: AtomicBool::new(false),
         interrupt: topic.interrupt,
     };
     load.rate = Some(args.rate);
@@ -107,10 +105,9 @@ fn measure(args: &LatencyArgs, topic: &BenchTopic, output: &mut Output) -> Resul
         let receivers: Vec<_> =
             consumers.iter().map(|consumer| scope.spawn(|| receive(consumer, &shared))).collect();
         let sent = load.send_all("measuring");
-        match &sent {
-            Ok(_) => shared.expected.store(load.counts().delivered, Ordering::Relaxed),
-            Err(_) => shared.stop.store(true, Ordering::Relaxed),
-        }
+        // After a failure, the consumers wait for no record.
+        let expected = if sent.is_ok() { load.counts().delivered } else { 0 };
+        shared.expected.store(expected, Ordering::Relaxed);
         for receiver in receivers {
             latencies.merge(&receiver.join().expect("a receiver does not panic"));
         }
@@ -138,7 +135,8 @@ fn receive(consumer: &BaseConsumer<LogToTracing>, shared: &Shared<'_>) -> Latenc
         match consumer.poll(POLL) {
             Some(Ok(message)) => {
                 let now = shared.watch.nanos();
-                if let Some(due_nanos) = message.payload().and_then(|value| shared.due_time(value)) {
+                let stamp = message.payload().and_then(|value| shared.shape.stamp_of(value));
+                if let Some(Stamp { due_nanos, .. }) = stamp.filter(|stamp| stamp.mark == shared.mark) {
                     quiet = Stopwatch::start();
                     received.last_nanos = now;
                     shared.received.fetch_add(1, Ordering::Relaxed);
@@ -153,18 +151,9 @@ fn receive(consumer: &BaseConsumer<LogToTracing>, shared: &Shared<'_>) -> Latenc
         }
         let expected = shared.expected.load(Ordering::Relaxed);
         let all_sent = expected != u64::MAX;
-        let stopped = shared.stop.load(Ordering::Relaxed) || shared.interrupt.requested();
         let lost = all_sent && quiet.seconds() > LOST_AFTER_SECONDS;
-        if stopped || lost || shared.received.load(Ordering::Relaxed) >= expected {
+        if shared.interrupt.requested() || lost || shared.received.load(Ordering::Relaxed) >= expected {
             return received;
         }
-    }
-}
-
-impl Shared<'_> {
-    /// Returns the time when the record was due; none if it is not a record of this run.
-    fn due_time(&self, value: &[u8]) -> Option<u64> {
-        let stamp = self.shape.stamp_of(value)?;
-        (stamp.mark == self.mark).then_some(stamp.due_nanos)
     }
 }

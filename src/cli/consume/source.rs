@@ -14,6 +14,7 @@ use crate::kafka::connection::{Connection, LogToTracing, REQUEST_TIMEOUT};
 use crate::kafka::queries::{Cluster, Offsets, Ranges, Topic, offset_list};
 use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
+use crate::terminal::output::joined;
 use millstream_api::position::Position;
 
 /// How long a member that has printed its last record looks for the ends of its partitions.
@@ -93,15 +94,12 @@ impl Source {
         }
         let partitions = cluster.partitions(&args.topics, &args.partitions, "consume")?;
         let starts = cluster.offsets(&partitions, args.from.unwrap_or(Position::End))?;
-        let unread = if args.until_end {
-            let ends = cluster.offsets(&partitions, Position::End)?;
-            let unread = starts
-                .iter()
-                .filter(|&(partition, start)| ends.get(partition).is_some_and(|end| start < end));
-            Some(unread.map(|(partition, _)| (partition.1, ends[partition])).collect())
-        } else {
-            None
-        };
+        let mut unread = None;
+        if args.until_end {
+            let mut ends = cluster.offsets(&partitions, Position::End)?;
+            ends.retain(|partition, end| starts[partition] < *end);
+            unread = Some(ends.into_iter().map(|((_, partition), end)| (partition, end)).collect());
+        }
         Self::of_partitions(&args.connection, &starts, unread)
     }
 
@@ -128,10 +126,8 @@ impl Source {
             ("auto.offset.reset", "error"),
         ];
         let consumer: BaseConsumer<_> = connection.client(&settings, LogToTracing(Membership::default()))?;
-        let action = || {
-            let topics: BTreeSet<&str> = starts.keys().map(|(topic, _)| topic.as_str()).collect();
-            format!("consume {}", topics.into_iter().collect::<Vec<_>>().join(", "))
-        };
+        let topics = BTreeSet::from_iter(starts.keys().map(|(topic, _)| topic));
+        let action = || format!("consume {}", joined(&topics, ", "));
         consumer.assign(&offset_list(starts)?).map_err(|error| Failure::kafka(action(), &error))?;
         Ok(Self {
             consumer,

@@ -106,7 +106,11 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
         let is_new = |partition: &i32| !held[partition].is_empty() && !replayed.contains_key(partition);
         let from_start: Vec<i32> = held.keys().copied().filter(is_new).collect();
         if !from_start.is_empty() {
-            remark(first_replay_remark(&from_start));
+            remark(format_args!(
+                "begins with the first letter of partition {}: no replay is remembered there (it is forgotten when \
+                 nobody replays for the cluster's offsets.retention.minutes)",
+                joined(from_start, ", ")
+            ));
         }
     } else if !args.dry_run {
         remark("a replay with a filter is not remembered: another replay can send the same letters");
@@ -164,14 +168,6 @@ fn replayed(topic: &str, progress: &Cluster, held: &Ranges) -> Result<BTreeMap<i
     let partitions: Vec<_> = held.keys().map(|index| (topic.to_owned(), *index)).collect();
     let committed = progress.committed(&partitions)?.into_iter();
     Ok(committed.map(|((_, partition), of)| (partition, Replayed::new(of.offset, &of.metadata))).collect())
-}
-
-fn first_replay_remark(partitions: &[i32]) -> String {
-    format!(
-        "begins with the first letter of partition {}: no replay is remembered there (it is forgotten when nobody \
-         replays for the cluster's offsets.retention.minutes)",
-        joined(partitions, ", ")
-    )
 }
 
 /// Returns the number of letters that are left for the next replay.

@@ -24,9 +24,7 @@ pub(super) fn run(client: &AdminClient, file: &PipelineFile, output: &mut Output
     let failed =
         checks.connections.iter().filter(|check| check.findings.iter().any(|of| of.level == "error"));
     let failed: Vec<String> = failed
-        .map(|ConnectionCheck { runner, stage, .. }| {
-            format!("{}: {runner} {stage:?} has failed its check", file.name)
-        })
+        .map(|of| format!("{}: {} {:?} has failed its check", file.name, of.runner, of.stage))
         .collect();
     match (failed.is_empty(), output.json()) {
         (false, _) => Err(Failure::Problems(failed)),

@@ -3,7 +3,7 @@
 use clap::Args;
 use millstream_api::pipelines::{PauseOutcome, ResetOffset, ResetRequest};
 use millstream_api::position::Position;
-use millstream_api::request::{Empty, Request, WithJson};
+use millstream_api::request::{Empty, Request};
 use millstream_api::route;
 use millstream_api::stage::StageState;
 
@@ -72,21 +72,17 @@ pub(crate) struct PipelineResetArgs {
 }
 
 pub(super) fn pause(args: &PipelinePauseArgs, output: &mut Output) -> Result<(), Failure> {
-    let outcome = change(args, pause_request(&args.name))?;
-    if output.json() {
-        return output.document(&outcome);
-    }
-    let StageName { pipeline, stage } = &args.name;
-    if stage.is_some() {
-        return output.line(format_args!("paused {}", args.name));
-    }
-    output.line(format_args!("paused {pipeline}: {}", outcome.paused.join(", ")))?;
-    match outcome.not_paused.join(", ") {
-        inlines if inlines.is_empty() => Ok(()),
-        inlines => {
-            output.line(format_args!("  not paused, as they are in the path of produce and fetch: {inlines}"))
+    let outcome = AdminClient::new(&args.connection).call(&pause_request(&args.name).with_json())?;
+    report_warnings(&outcome.warnings);
+    let mut text = format!("paused {}", args.name);
+    if args.name.stage.is_none() {
+        text += &format!(": {}", outcome.paused.join(", "));
+        if !outcome.not_paused.is_empty() {
+            text += "\n  not paused, as they are in the path of produce and fetch: ";
+            text += &outcome.not_paused.join(", ");
         }
     }
+    output.result(&outcome, text)
 }
 
 pub(super) fn resume(args: &PipelinePauseArgs, output: &mut Output) -> Result<(), Failure> {
@@ -95,7 +91,8 @@ pub(super) fn resume(args: &PipelinePauseArgs, output: &mut Output) -> Result<()
         Some(stage) => route::ResumeStage::request(pipeline, stage),
         None => route::Resume::request(pipeline),
     };
-    let outcome = change(args, request)?;
+    let outcome = AdminClient::new(&args.connection).call(&request.with_json())?;
+    report_warnings(&outcome.warnings);
     if output.json() {
         return output.document(&outcome);
     }
@@ -114,16 +111,6 @@ pub(super) fn resume(args: &PipelinePauseArgs, output: &mut Output) -> Result<()
         ));
     }
     Ok(())
-}
-
-fn change(
-    args: &PipelinePauseArgs,
-    request: Request<Empty, Empty, PauseOutcome>,
-) -> Result<WithJson<PauseOutcome>, Failure> {
-    let client = AdminClient::new(&args.connection);
-    let outcome = client.call(&request.with_json())?;
-    report_warnings(&outcome.warnings);
-    Ok(outcome)
 }
 
 pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(), Failure> {

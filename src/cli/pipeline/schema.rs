@@ -1,6 +1,6 @@
 //! `millstream pipeline schema`: prints the JSON Schema of pipeline files, with the `config:` of each plugin.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use millstream_pipelines::{PluginSchemas, config_schema};
@@ -23,13 +23,12 @@ pub(crate) struct PipelineSchemaArgs {
 pub(super) fn run(args: &PipelineSchemaArgs, output: &mut Output) -> Result<(), Failure> {
     let mut schemas = PluginSchemas::of_builtins();
     if let Some(file) = &args.file {
-        add_plugins_of(&mut schemas, file, &args.variables)?;
+        add_plugins_of(&mut schemas, &PipelineFile::load(file, &args.variables)?)?;
     }
     output.line(format_args!("{:#}", schemas.into_schema()))
 }
 
-fn add_plugins_of(schemas: &mut PluginSchemas, file: &Path, variables: &VariableArgs) -> Result<(), Failure> {
-    let file = PipelineFile::load(file, variables)?;
+fn add_plugins_of(schemas: &mut PluginSchemas, file: &PipelineFile) -> Result<(), Failure> {
     for plugin in &file.spec.plugins {
         if !plugin.file.starts_with(BUILTIN) {
             match config_schema::read(&file.component(&plugin.file)?.bytes) {

@@ -16,29 +16,21 @@ const INTERVAL_SECONDS_MAX: f64 = 10.0;
 /// A part that waits for less than this is not reported.
 const WAIT_SECONDS_MIN: f64 = 2.0;
 
+#[derive(Default)]
 pub(super) struct Progress {
-    is_json: bool,
-    due_seconds: f64,
-    interval_seconds: f64,
+    /// The time of the last look at the counters.
+    counted_seconds: f64,
+    lines: i32,
     last_line: String,
     /// The parts that wait or have failed: since when, and the message that was printed.
     troubles: BTreeMap<String, (f64, Option<String>)>,
 }
 
 impl Progress {
-    pub(super) fn new(is_json: bool) -> Self {
-        Self {
-            is_json,
-            due_seconds: INTERVAL_SECONDS_MIN,
-            interval_seconds: INTERVAL_SECONDS_MIN,
-            last_line: String::new(),
-            troubles: BTreeMap::new(),
-        }
-    }
-
     /// Prints the counters if they are due and have changed. `awaited` is a part on which the end of the run waits.
-    pub(super) fn count(&mut self, rows: &[Row], awaited: Option<&Part>, seconds: f64) {
-        if seconds < self.due_seconds {
+    pub(super) fn count(&mut self, rows: &[Row], awaited: Option<&Part>, seconds: f64, is_json: bool) {
+        let interval = INTERVAL_SECONDS_MAX.min(INTERVAL_SECONDS_MIN * 2_f64.powi(self.lines));
+        if seconds < self.counted_seconds + interval {
             return;
         }
         let count = |row: &Row| {
@@ -51,14 +43,14 @@ impl Progress {
         let mut line = rows.iter().map(count).collect::<Vec<_>>().join(", ");
         line.extend(awaited.map(|part| format!("; waiting for the end of {}", part.label())));
         if line != self.last_line {
-            match self.is_json {
+            match is_json {
                 true => remark(json!({"seconds": seconds, "progress": rows})),
                 false => remark(format_args!("{seconds:.0} s, records: {line}")),
             }
             self.last_line = line;
-            self.interval_seconds = INTERVAL_SECONDS_MAX.min(self.interval_seconds * 2.0);
+            self.lines += 1;
         }
-        self.due_seconds = seconds + self.interval_seconds;
+        self.counted_seconds = seconds;
     }
 
     /// Prints each part that has begun to wait, and with `shows_failures` each that has failed.

@@ -150,7 +150,7 @@ impl<'a> Session<'a> {
     }
 
     fn follow(&mut self, interrupt: &Interrupt, watch: &Stopwatch) -> Result<(), Failure> {
-        let mut progress = Progress::new(self.is_json);
+        let mut progress = Progress::default();
         let (mut advanced, mut watched) = (Stopwatch::start(), Stopwatch::start());
         while !interrupt.requested() {
             if self.step()? {
@@ -162,7 +162,7 @@ impl<'a> Session<'a> {
             progress.watch(&self.parts, &self.status, watch.seconds(), !self.args.until_end);
             if !self.args.quiet {
                 let awaited = self.ending.awaited().map(|at| &self.parts.0[at]);
-                progress.count(&self.rows(), awaited, watch.seconds());
+                progress.count(&self.rows(), awaited, watch.seconds(), self.is_json);
             }
             if !self.args.until_end && watched.seconds() >= WATCH_SECONDS {
                 self.files.changed().into_iter().try_for_each(|at| self.reload(at))?;

@@ -52,12 +52,9 @@ impl Stdout {
         config.group_instance_id = (!is_shared).then(|| CLIENT_ID.to_owned());
         // A write through `io::stdout` would hold its lock while it blocks, and so delay the end of the command.
         let file = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(Failure::Output)?);
-        let printer = Printer {
-            file,
-            key_separator: part.config.key_separator.as_deref().map(unescape),
-            lines: Arc::default(),
-        };
-        let lines = Arc::clone(&printer.lines);
+        let key_separator = part.config.key_separator.as_deref().map(unescape);
+        let lines = Arc::default();
+        let printer = Printer { file, key_separator, lines: Arc::clone(&lines) };
         let stop = CancellationToken::new();
         let (port, runtime, stopped) = (kafka.open_port(config), kafka.runtime.clone(), stop.clone());
         let thread = thread::spawn(move || {

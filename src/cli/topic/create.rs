@@ -60,13 +60,9 @@ pub(super) fn run(args: &CreateArgs, output: &mut Output) -> Result<(), Failure>
             }
             Err(Failure::Kafka { action, code: code @ RDKafkaErrorCode::InvalidConfig }) => {
                 let reason = refusal::of_creation(&args.connection, topic, &args.shape);
-                return Err(match reason {
-                    Some(reason) => {
-                        let reason = format!("the cluster refuses one of the settings: {reason}");
-                        Failure::Client { action, reason }
-                    }
-                    None => Failure::Kafka { action, code },
-                });
+                let Some(reason) = reason else { return Err(Failure::Kafka { action, code }) };
+                let reason = format!("the cluster refuses one of the settings: {reason}");
+                return Err(Failure::Client { action, reason });
             }
             Err(failure) => return Err(failure),
         };
@@ -91,8 +87,6 @@ pub(crate) fn create_topic(
     let action = || format!("create topic {name}");
     let results = wait(admin.create_topics([&topic], &admin_options()))
         .map_err(|error| Failure::kafka(action(), &error))?;
-    match results.into_iter().find_map(Result::err) {
-        Some((_, code)) => Err(Failure::Kafka { action: action(), code }),
-        None => Ok(()),
-    }
+    let Some((_, code)) = results.into_iter().find_map(Result::err) else { return Ok(()) };
+    Err(Failure::Kafka { action: action(), code })
 }

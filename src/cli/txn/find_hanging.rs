@@ -39,17 +39,18 @@ type Coordinated = BTreeMap<i64, Vec<Partition>>;
 
 pub(super) fn run(args: &FindHangingArgs, output: &mut Output) -> Result<(), Failure> {
     let brokers = Brokers::connect(&args.connection)?;
-    let topics = topics(&brokers, args)?;
-    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let partitions = topics(&brokers, args)?.into_iter().flat_map(|topic| topic.partitions);
     let without_leader = partitions.filter(|partition| partition.leader < 0).count();
     if without_leader > 0 {
         remark(format_args!("warning: {without_leader} partition(s) have no leader, and are not searched"));
     }
-    let OpenTransactions { found: mut hanging, refused } = open_transactions(&brokers, args)?;
+    // This asks the leaders of all partitions, again while leaders move.
+    let ask = || retrying("find the open transactions", || ask_leaders(&brokers, &topics(&brokers, args)?));
+    let OpenTransactions { found: mut hanging, refused } = ask()?;
     let coordinated = coordinated(&brokers, &hanging)?;
     hanging.retain(|open| !is_coordinated(open, &coordinated));
     if !hanging.is_empty() {
-        let later = open_transactions(&brokers, args)?.found;
+        let later = ask()?.found;
         let still_open: BTreeSet<_> = later.iter().map(place).collect();
         hanging.retain(|open| still_open.contains(&place(open)));
     }
@@ -66,11 +67,6 @@ fn topics(brokers: &Brokers<'_>, args: &FindHangingArgs) -> Result<Vec<Topic>, F
         return brokers.cluster.topics();
     }
     args.topics.iter().map(|name| brokers.cluster.topic(name)).collect()
-}
-
-/// Asks the leaders of all partitions, again while leaders move.
-fn open_transactions(brokers: &Brokers<'_>, args: &FindHangingArgs) -> Result<OpenTransactions, Failure> {
-    retrying("find the open transactions", || ask_leaders(brokers, &topics(brokers, args)?))
 }
 
 fn ask_leaders(brokers: &Brokers<'_>, topics: &[Topic]) -> Answer<OpenTransactions> {

@@ -73,15 +73,13 @@ pub(super) fn run(args: &ListArgs, output: &mut Output) -> Result<(), Failure> {
 }
 
 fn request(args: &ListArgs) -> ListTransactionsRequest<'_> {
-    let mut request = ListTransactionsRequest {
+    let all = ListTransactionsRequest::default();
+    ListTransactionsRequest {
         state_filters: args.states.iter().map(|state| state.as_str().into()).collect(),
         producer_id_filters: args.producer_ids.clone(),
-        ..Default::default()
-    };
-    if let Some(ms) = args.longer_than {
-        request.duration_filter = ms;
+        duration_filter: args.longer_than.unwrap_or(all.duration_filter),
+        ..all
     }
-    request
 }
 
 /// Returns the oldest version that has all filters of the request.

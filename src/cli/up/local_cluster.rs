@@ -115,9 +115,7 @@ impl Broker {
         if let Some(member) = join {
             command.arg("--join").arg(member.to_string());
         }
-        if args.insecure {
-            command.arg("--insecure");
-        }
+        command.args(args.insecure.then_some("--insecure"));
         if let Some(file) = &args.config {
             command.arg("--config").arg(file);
         }
@@ -182,7 +180,12 @@ pub(super) async fn run(
     let admin_scheme = if config.admin_protocol().has_tls() { "https://" } else { "" };
     let cluster = LocalCluster { args, brokers: brokers?, security, admin_scheme };
     check_ports(&cluster.brokers).await?;
-    cluster.secure_brokers()?;
+    // All brokers get the cluster's authority.
+    if let Some(security) = security {
+        for Broker { id, data_dir, kafka, .. } in &cluster.brokers {
+            security.share_with(data_dir, kafka, *id == FIRST && security.wants_password())?;
+        }
+    }
     let mut processes = Processes::new();
     let served = cluster.serve(&mut processes, output, signals).await;
     processes.stop().await;
@@ -206,15 +209,6 @@ struct Started {
 }
 
 impl LocalCluster<'_> {
-    /// Gives all brokers the cluster's authority.
-    fn secure_brokers(&self) -> Result<(), Failure> {
-        let Some(security) = self.security else { return Ok(()) };
-        for Broker { id, data_dir, kafka, .. } in &self.brokers {
-            security.share_with(data_dir, kafka, *id == FIRST && security.wants_password())?;
-        }
-        Ok(())
-    }
-
     async fn serve(
         &self,
         processes: &mut Processes,

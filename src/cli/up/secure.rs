@@ -99,14 +99,12 @@ impl Security {
             private_files::write(&dir.join(NEW_PASSWORD), "")?;
         }
         let path = dir.join(SETTINGS);
-        match path.exists() {
-            true => Ok(()),
-            // The broker signs its own certificate when it starts.
-            false => {
-                let certificates = Certificates::Signed { dir: "../../security/" };
-                private_files::write(&path, &settings_text(&listener.to_string(), &certificates))
-            }
+        if path.exists() {
+            return Ok(());
         }
+        // The broker signs its own certificate when it starts.
+        let certificates = Certificates::Signed { dir: "../../security/" };
+        private_files::write(&path, &settings_text(&listener.to_string(), &certificates))
     }
 }
 

@@ -1,6 +1,6 @@
 //! TLS for connections that do not go through librdkafka. They take the same settings.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use millstream_auth::{ExpectedName, Identity, Passwords, Trust, certificates, private_key};
 use millstream_node::https::{system_authorities_file, tls_config_with};
@@ -56,18 +56,13 @@ fn check_supported(settings: &ClientSettings) -> Result<(), Failure> {
 fn authorities(settings: &ClientSettings) -> Result<Trust, Failure> {
     let is_public = settings.get("ssl.ca.pem").is_none() && settings.get("ssl.ca.location") == Some(PROBE);
     let named = if is_public { None } else { pem(settings, "ssl.ca.pem", "ssl.ca.location")? };
+    let advice = "name the authority that signed the brokers' certificates with ssl.ca.location";
+    let missing = || Failure::Usage(format!("this system has no file of public authorities: {advice}"));
     let (text, place) = match named {
         Some(pem) => pem,
-        None => read(&system_authorities()?)?,
+        None => read(&system_authorities_file().ok_or_else(missing)?)?,
     };
     certificates(&text, &place).and_then(|found| Trust::new(found, &place)).map_err(Failure::usage)
-}
-
-fn system_authorities() -> Result<PathBuf, Failure> {
-    system_authorities_file().ok_or_else(|| {
-        let advice = "name the authority that signed the brokers' certificates with ssl.ca.location";
-        Failure::Usage(format!("this system has no file of public authorities: {advice}"))
-    })
 }
 
 /// Returns the client's own certificate, if it has one.
