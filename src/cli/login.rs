@@ -80,14 +80,11 @@ pub(super) fn logout(connection: &AdminConnection, output: &mut Output) -> Resul
         StoredCredentials::change(|stored| stored.retain(|url, _| !known.contains_key(url)))?;
         // The addresses of a cluster may have the same token or different ones.
         let tokens: BTreeSet<&str> = known.values().map(|known| known.token.as_str()).collect();
-        let mut revoked = tokens.into_iter().map(|token| client.revoke(token));
-        revoked.try_for_each(|revoked| revoked).map_err(|failure| {
+        tokens.into_iter().try_for_each(|token| client.revoke(token)).map_err(|failure| {
             let why = "the login is deleted here, but its token stays valid until it expires";
             Failure::Incomplete(format!("{why}: {failure}"))
         })?;
     }
-    output.result(
-        &json!({ "logged_out": client.address() }),
-        format_args!("logged out at {}", client.address()),
-    )
+    let address = client.address();
+    output.result(&json!({ "logged_out": address }), format_args!("logged out at {address}"))
 }

@@ -248,11 +248,9 @@ fn delete(args: &DeleteArgs, output: &mut Output) -> Result<(), Failure> {
         Value::Array(versions) => versions,
         version => vec![version],
     };
-    if output.json() {
-        return output.document(&json!({"subject": subject, "versions": versions, "permanent": permanent}));
-    }
+    let document = json!({"subject": subject, "versions": versions, "permanent": permanent});
     let numbers = Vec::from_iter(versions.iter().map(Value::to_string)).join(", ");
     let noun = if versions.len() == 1 { "version" } else { "versions" };
     let effect = if *permanent { " permanently" } else { "; existing records can still be decoded" };
-    output.line(format_args!("deleted {noun} {numbers} of {subject}{effect}"))
+    output.result(&document, format_args!("deleted {noun} {numbers} of {subject}{effect}"))
 }

@@ -247,28 +247,26 @@ impl Cluster {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
-        retrying(|| self.request_committed(partitions))
-    }
-
-    fn request_committed(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, Committed>, Failure> {
-        let mut committed = BTreeMap::new();
-        for chunk in partitions.chunks(PARTITIONS_PER_QUESTION) {
-            let answer = self.ask_coordinator(chunk)?;
-            for element in answer.elements() {
-                let partition = (element.topic().to_owned(), element.partition());
-                element.error().map_err(|error| {
-                    Failure::kafka(format!("ask for the offset of {}-{}", partition.0, partition.1), &error)
-                })?;
-                if let Offset::Offset(offset) = element.offset() {
-                    let metadata = element.metadata().to_owned();
-                    committed.insert(partition, Committed { offset, metadata });
+        retrying(|| {
+            let mut committed = BTreeMap::new();
+            for chunk in partitions.chunks(PARTITIONS_PER_QUESTION) {
+                let answer = self.ask_coordinator(chunk)?;
+                for element in answer.elements() {
+                    let partition = (element.topic().to_owned(), element.partition());
+                    element.error().map_err(|error| {
+                        Failure::kafka(
+                            format!("ask for the offset of {}-{}", partition.0, partition.1),
+                            &error,
+                        )
+                    })?;
+                    if let Offset::Offset(offset) = element.offset() {
+                        let metadata = element.metadata().to_owned();
+                        committed.insert(partition, Committed { offset, metadata });
+                    }
                 }
             }
-        }
-        Ok(committed)
+            Ok(committed)
+        })
     }
 
     /// Asks for committed offsets. If the user has no right to the group, librdkafka waits for a coordinator until the time is

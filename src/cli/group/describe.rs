@@ -121,12 +121,9 @@ fn describe(cluster: &Cluster, of_group: &Cluster, group: GroupDescription) -> R
 }
 
 fn member_row(member: MemberDescription) -> MemberRow {
-    let assigned = |partitions: Vec<stage::TopicPartition>| -> Vec<Assigned> {
-        partitions
-            .iter()
-            .map(|of| Assigned { topic: of.topic.to_string(), partition: of.partition })
-            .collect()
-    };
+    let partition =
+        |of: stage::TopicPartition| Assigned { topic: of.topic.to_string(), partition: of.partition };
+    let assigned = |all: Vec<_>| all.into_iter().map(partition).collect();
     MemberRow {
         assignment: assigned(member.assignment),
         target_assignment: member.target_assignment.map(assigned),

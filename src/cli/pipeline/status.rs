@@ -29,7 +29,7 @@ pub(in crate::cli) fn status(connection: &AdminConnection, output: &mut Output) 
         return output.line("no pipeline is applied: `millstream apply FILE` does it");
     }
     if !status.stages.is_empty() {
-        stage_table(&status.stages, output)?;
+        output.line(stage_table(&status.stages))?;
     }
     for stage in &status.stages {
         let name = format!("{}/{}", stage.pipeline, stage.stage);
@@ -54,7 +54,7 @@ pub(in crate::cli) fn status(connection: &AdminConnection, output: &mut Output) 
     Ok(())
 }
 
-fn stage_table(stages: &[Stage], output: &mut Output) -> Result<(), Failure> {
+fn stage_table(stages: &[Stage]) -> Table {
     let mut table = Table::new([
         "PIPELINE", "STAGE", "POSITION", "STATE", "BROKERS", "IN", "OUT", "REJECTED", "LATE", "LAG",
     ]);
@@ -74,7 +74,7 @@ fn stage_table(stages: &[Stage], output: &mut Output) -> Result<(), Failure> {
     }
     table.hide("LATE", stages.iter().all(|stage| stage.records_late == 0));
     table.hide("BROKERS", stages.iter().all(|stage| stage.brokers.len() <= 1));
-    output.line(table)
+    table
 }
 
 /// Says that a broker has not answered.

@@ -65,8 +65,8 @@ pub(super) fn push(args: &PluginPushArgs, output: &mut Output) -> Result<(), Fai
     let digest = args.registry.call("push", &reference, |client| {
         client.push(&reference, &component.bytes, text.as_deref(), &created)
     })?;
-    Transfer { reference: &reference, digest: &digest, file: &path, component: &component, signature }
-        .show(&format!("pushed {} to {reference}", path.display()), output)
+    let title = format!("pushed {} to {reference}", path.display());
+    show(&title, &reference, &digest, &path, &component, signature, output)
 }
 
 pub(super) fn pull(args: &PluginPullArgs, output: &mut Output) -> Result<(), Failure> {
@@ -81,8 +81,8 @@ pub(super) fn pull(args: &PluginPullArgs, output: &mut Output) -> Result<(), Fai
         other => other.clone().unwrap_or(name),
     };
     save(&path, &component, signature.as_ref())?;
-    Transfer { reference: &reference, digest: &digest, file: &path, component: &component, signature }
-        .show(&format!("pulled {reference} to {}", path.display()), output)
+    let title = format!("pulled {reference} to {}", path.display());
+    show(&title, &reference, &digest, &path, &component, signature, output)
 }
 
 /// Parses a reference that is written to.
@@ -127,29 +127,27 @@ fn save(path: &Path, component: &Component, signature: Option<&Signature>) -> Re
     write(path, &component.bytes)
 }
 
-/// The result of a push or a pull.
-struct Transfer<'a> {
-    reference: &'a Reference,
-    digest: &'a Digest,
-    file: &'a Path,
-    component: &'a Component,
+/// Prints the result of a push or a pull.
+fn show(
+    title: &str,
+    reference: &Reference,
+    digest: &Digest,
+    file: &Path,
+    component: &Component,
     signature: Option<Signature>,
-}
-
-impl Transfer<'_> {
-    fn show(&self, title: &str, output: &mut Output) -> Result<(), Failure> {
-        let Component { sha256, bytes, .. } = self.component;
-        let pinned = self.reference.pinned(self.digest).to_string();
-        let key = self.signature.as_ref().map(|signature| signature.key().to_string());
-        if output.json() {
-            return output.document(&json!({
-                "reference": self.reference.to_string(), "digest": self.digest, "pinned": pinned,
-                "file": self.file.display().to_string(), "sha256": sha256, "bytes": bytes.len(), "key": key,
-            }));
-        }
-        let signed = key.map_or("not signed".to_owned(), |key| format!("signed with the key {key}"));
-        output.line(title)?;
-        output.line(format_args!("  {} bytes, sha-256 {sha256}, {signed}", bytes.len()))?;
-        output.line(format_args!("  by digest: {pinned}"))
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let Component { sha256, bytes, .. } = component;
+    let pinned = reference.pinned(digest).to_string();
+    let key = signature.as_ref().map(|signature| signature.key().to_string());
+    if output.json() {
+        return output.document(&json!({
+            "reference": reference.to_string(), "digest": digest, "pinned": pinned,
+            "file": file.display().to_string(), "sha256": sha256, "bytes": bytes.len(), "key": key,
+        }));
     }
+    let signed = key.map_or("not signed".to_owned(), |key| format!("signed with the key {key}"));
+    output.line(title)?;
+    output.line(format_args!("  {} bytes, sha-256 {sha256}, {signed}", bytes.len()))?;
+    output.line(format_args!("  by digest: {pinned}"))
 }

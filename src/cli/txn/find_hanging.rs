@@ -82,7 +82,9 @@ fn ask_leaders(brokers: &Brokers<'_>, topics: &[Topic]) -> Answer<OpenTransactio
             return Ok(Err(ErrorCode::LEADER_NOT_AVAILABLE));
         }
         for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
-            all.extend(OpenTransactions::find(brokers, leader, partitions)?);
+            let open = OpenTransactions::find(brokers, leader, partitions)?;
+            all.found.extend(open.found);
+            all.refused.extend(open.refused);
         }
     }
     // Views of Millstream are topics without producers.

@@ -78,11 +78,6 @@ impl OpenTransactions {
         }
         all
     }
-
-    pub(super) fn extend(&mut self, others: Self) {
-        self.found.extend(others.found);
-        self.refused.extend(others.refused);
-    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::path::PathBuf;
 
 use millstream_broker::config::{BrokerConfig, LoadError, Loaded, Sources};
 use millstream_broker::security::unfit_cipher_suites;
@@ -25,10 +24,15 @@ pub(super) async fn read(
     args: &UpArgs,
     output: &Output,
 ) -> Result<(BrokerConfig, Option<Security>, Tolerated), Failure> {
-    let inputs = Inputs::read(args)?;
+    let path = args.config.as_deref();
+    let text = path.map(|path| File::open(path).and_then(read_settings).map_err(Failure::reading(path)));
+    let text = text.transpose()?;
+    let file = path.zip(text.as_deref());
+    let environment = text_variables(std::env::vars_os());
+    let of_user = || Sources { security: None, file, environment: environment.clone(), flags: flags(args) };
     let wrong = |error: LoadError| Failure::Usage(chain(&error));
-    let data_dir = BrokerConfig::data_dir_of(&inputs.sources(None)).map_err(wrong)?;
-    let has_secret = BrokerConfig::is_set_in(&inputs.sources(None), "cluster.secret.file").map_err(wrong)?;
+    let data_dir = BrokerConfig::data_dir_of(&of_user()).map_err(wrong)?;
+    let has_secret = BrokerConfig::is_set_in(&of_user(), "cluster.secret.file").map_err(wrong)?;
     let settings = SecuritySettings::find(&data_dir, args.secure || has_secret)?;
     let token = args.join.iter().find(|member| is_token(member));
     if token.is_some() && settings.is_none() {
@@ -36,7 +40,7 @@ pub(super) async fn read(
         let why = "--join has a token of `millstream cluster invite`, which works only with --secure";
         return Err(Failure::usage(why));
     }
-    let mut loaded = BrokerConfig::load(&inputs.sources(settings.as_ref())).map_err(wrong)?;
+    let mut loaded = BrokerConfig::load(&secured(of_user(), settings.as_ref())).map_err(wrong)?;
     let own_dir = if args.brokers.is_some() { first_broker_dir(&data_dir) } else { data_dir };
     // A node that can't start gets no certificate.
     Tolerated::check(&own_dir, loaded.unhonoured.clone())?;
@@ -50,7 +54,7 @@ pub(super) async fn read(
         // The certificate needs host names from the configuration. Afterwards the configuration is read again, because
         // the settings of the new certificate are part of it.
         security = Some(settings.complete(&loaded.config, args, output.json()).await?);
-        loaded = BrokerConfig::load(&inputs.sources(Some(&settings))).map_err(wrong)?;
+        loaded = BrokerConfig::load(&secured(of_user(), Some(&settings))).map_err(wrong)?;
     }
     let Loaded { mut config, warnings, mut unhonoured } = loaded;
     if let Some(password) = password {
@@ -77,36 +81,12 @@ pub(super) fn node_id(text: &str) -> Result<u32, &'static str> {
     number.parse().map_err(|_| "it is neither a number, nor a name that ends with one, like millstream-2")
 }
 
-/// The sources of settings that the user controls.
-struct Inputs {
-    file: Option<(PathBuf, String)>,
-    environment: Vec<(String, String)>,
-    flags: Vec<(&'static str, String)>,
-}
-
-impl Inputs {
-    fn read(args: &UpArgs) -> Result<Self, Failure> {
-        let read = |path: &PathBuf| match File::open(path).and_then(read_settings) {
-            Ok(text) => Ok((path.clone(), text)),
-            Err(source) => Err(Failure::Input { path: path.clone(), source }),
-        };
-        let file = args.config.as_ref().map(read).transpose()?;
-        Ok(Self { file, environment: text_variables(std::env::vars_os()), flags: flags(args) })
-    }
-
-    fn sources<'a>(&'a self, security: Option<&'a SecuritySettings>) -> Sources<'a> {
-        let mut flags = self.flags.clone();
-        if security.is_some() {
-            let listeners = flags.iter_mut().filter(|(key, _)| *key == "listeners");
-            listeners.for_each(|(_, value)| *value = with_protocol(value));
-        }
-        Sources {
-            security: security.map(SecuritySettings::source),
-            file: self.file.as_ref().map(|(path, text)| (path.as_path(), text.as_str())),
-            environment: self.environment.clone(),
-            flags,
-        }
-    }
+/// Returns the sources with the settings of a secured node, if there are any.
+fn secured<'a>(mut sources: Sources<'a>, security: Option<&'a SecuritySettings>) -> Sources<'a> {
+    let Some(security) = security else { return sources };
+    let listeners = sources.flags.iter_mut().filter(|(key, _)| *key == "listeners");
+    listeners.for_each(|(_, value)| *value = with_protocol(value));
+    Sources { security: Some(security.source()), ..sources }
 }
 
 fn flags(args: &UpArgs) -> Vec<(&'static str, String)> {

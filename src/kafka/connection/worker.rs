@@ -62,15 +62,10 @@ fn read_settings(
 /// Refuses an address that begins with another protocol than the one that is used.
 fn check_addresses(settings: &ClientSettings) -> Result<(), String> {
     let named = |address: &str| SecurityProtocol::from_name(address.split_once("://")?.0);
-    match addresses(&settings.bootstrap)
-        .find(|address| named(address).is_some_and(|of| of != settings.protocol))
-    {
-        Some(address) => Err(format!(
-            "security.protocol is {}, and the address is {address}: make them agree",
-            settings.protocol
-        )),
-        None => Ok(()),
-    }
+    let ClientSettings { bootstrap, protocol, .. } = settings;
+    let is_other = |address: &&str| named(address).is_some_and(|of| of != *protocol);
+    let Some(address) = addresses(bootstrap).find(is_other) else { return Ok(()) };
+    Err(format!("security.protocol is {protocol}, and the address is {address}: make them agree"))
 }
 
 fn login(settings: &ClientSettings, properties: &[Property]) -> Result<Login, String> {
