@@ -48,11 +48,12 @@ use self::records::produce;
 pub(crate) use self::throttle::Mute;
 use self::throttle::{Cost, answer_fetch};
 use crate::broker::Broker;
+use crate::config::HostPort;
 use crate::ids::Principal;
 use crate::memory::ResponseSlice;
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::security::acl::{Operation, ResourceType};
-use crate::security::{Address, ListenerSecurity, Resource, Session, Subject};
+use crate::security::{ListenerSecurity, Resource, Session, Subject};
 use crate::write_order::Confirm;
 
 /// The permissions that a client needs for an API, each on the resources that the request names. Every API's file
@@ -305,7 +306,7 @@ impl RequestContext {
     fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let broker = &self.broker;
         // Without an authorizer, a check costs nothing.
-        !broker.access.is_enabled()
+        !broker.access.is_enabled
             || broker.access.allows(&broker.metadata.image(), self.subject(), operation, resource)
     }
 
@@ -347,7 +348,7 @@ impl RequestContext {
     }
 
     /// Returns where this client reaches a broker; none if that broker doesn't serve the client's listener.
-    fn address_of(&self, image: &Arc<MetadataImage>, of: &BrokerImage) -> Option<Address> {
+    fn address_of(&self, image: &Arc<MetadataImage>, of: &BrokerImage) -> Option<HostPort> {
         self.broker.endpoints.address(image, of, self.peer.listener.as_deref())
     }
 

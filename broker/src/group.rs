@@ -80,12 +80,11 @@ pub use ids::{GenerationId, GroupId, GroupInstanceId, MemberId};
 pub(crate) use pattern_matcher::{PatternMatcher, TopicList};
 pub use record::{CommittedOffset, GroupMetadata, GroupRecord, MemberMetadata, OffsetKey, PendingOffset};
 pub use reply::{
-    FetchedTopic, GroupDescription, JoinRefused, Joined, JoinedMember, ListedGroup, MemberDescription,
-    MemberLeft, Reply, Synced,
+    FetchedTopic, GroupDescription, JoinRefused, Joined, JoinedMember, ListedGroup, MemberLeft, Reply, Synced,
 };
 pub use request::{
-    CommitOffsets, DeleteOffsets, EndTransaction, FetchOffsets, FetchOffsetsTopic, Heartbeat, JoinGroup,
-    LeaveGroup, LeavingMember, ListGroups, OffsetToCommit, Protocol, Request, SyncGroup, VerifiedProducer,
+    CommitOffsets, DeleteOffsets, FetchOffsets, FetchOffsetsTopic, Heartbeat, JoinGroup, LeaveGroup,
+    LeavingMember, ListGroups, OffsetToCommit, Protocol, Request, SyncGroup, VerifiedProducer,
 };
 pub use shard::{Event, Shard};
 pub use step::Command;

@@ -1,8 +1,6 @@
 //! The broker's metrics. Their registry is passed as an argument.
 
-mod cluster;
 mod disks;
-mod fetch_sessions;
 mod groups;
 mod hooks;
 mod new_metric;
@@ -20,9 +18,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
-use self::cluster::ClusterMetrics;
 use self::disks::DiskMetrics;
-use self::fetch_sessions::FetchSessionMetrics;
 use self::groups::GroupMetrics;
 pub(crate) use self::groups::{GroupLag, LagTotals};
 pub(crate) use self::hooks::{HookMetrics, HookOutcome};
@@ -70,8 +66,12 @@ pub(crate) struct BrokerMetrics {
     pub(crate) views: HookMetrics,
     pub(crate) topics: TopicMetrics,
     pub(crate) groups: GroupMetrics,
-    pub(crate) cluster: ClusterMetrics,
-    pub(crate) fetch_sessions: FetchSessionMetrics,
+    /// This and the next two count partitions of the whole cluster: each broker shows the same numbers.
+    pub(crate) without_leader: Gauge,
+    pub(crate) under_replicated: Gauge,
+    pub(crate) under_min_isr: Gauge,
+    pub(crate) fetch_sessions: Gauge,
+    pub(crate) fetch_session_partitions: Gauge,
 }
 
 fn api_metrics(registry: &mut Registry) -> HashMap<ApiKey, ApiMetrics> {
@@ -100,8 +100,25 @@ impl BrokerMetrics {
             views: HookMetrics::new(registry, "view"),
             topics: TopicMetrics::new(registry),
             groups: GroupMetrics::new(registry),
-            cluster: ClusterMetrics::new(registry),
-            fetch_sessions: FetchSessionMetrics::new(registry),
+            without_leader: registry.metric(
+                "cluster_partitions_without_leader",
+                "Partitions of the cluster that have no leader: they can't be read or written",
+            ),
+            under_replicated: registry.metric(
+                "cluster_partitions_under_replicated",
+                "Partitions of the cluster with replicas that are not in sync",
+            ),
+            under_min_isr: registry.metric(
+                "cluster_partitions_under_min_isr",
+                "Partitions of the cluster with fewer replicas in sync than min.insync.replicas: \
+                 acks=all is refused",
+            ),
+            fetch_sessions: registry.metric(
+                "fetch_sessions",
+                "Fetch sessions of consumers; max.incremental.fetch.session.cache.slots limits them",
+            ),
+            fetch_session_partitions: registry
+                .metric("fetch_session_partitions", "Partitions in these sessions"),
             apis: api_metrics(registry),
             errors: registry.metric(
                 "request_errors",

@@ -55,7 +55,7 @@ pub(crate) use self::preferred_log_dirs::PlaceError;
 use self::producers::Producers;
 pub(crate) use self::ready_slots::{ReadySlots, Slot, SlotNotifier};
 pub(crate) use self::replica::{FollowError, FollowerPosition, OnDisk, Truncation};
-pub(crate) use self::transaction::{ActiveProducer, EndTransactionError, TransactionEnd};
+pub(crate) use self::transaction::{ActiveProducer, EndTransactionError};
 pub use self::validate::{InvalidBatch, Origin, RecordRefusal};
 pub(crate) use self::validate::{REFUSALS_MAX, is_compressed, must_decompress, redated};
 pub(crate) use self::verifications::Verification;
@@ -112,12 +112,12 @@ pub struct Bounds {
 }
 
 pub struct Partition {
-    id: TopicPartition,
+    pub id: TopicPartition,
     me: BrokerId,
-    log: Arc<Log>,
+    pub log: Arc<Log>,
     clock: SharedClock,
     /// Orders the batches that can't be appended as soon as they arrive.
-    lane: Lane,
+    pub(crate) lane: Lane,
     state: Mutex<State>,
     /// True if this follower stays out of the ISR because its disk is full.
     waits_for_disk_space: AtomicBool,
@@ -173,18 +173,6 @@ impl Partition {
         partition
     }
 
-    pub fn id(&self) -> &TopicPartition {
-        &self.id
-    }
-
-    pub fn log(&self) -> &Arc<Log> {
-        &self.log
-    }
-
-    pub(crate) fn lane(&self) -> &Lane {
-        &self.lane
-    }
-
     pub fn config(&self) -> Arc<TopicConfig> {
         Arc::clone(&self.state().config)
     }
@@ -204,15 +192,15 @@ impl Partition {
     /// The newest leader epoch that this replica knows.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         match &self.state().role {
-            Role::Leader(leader) => leader.epoch(),
-            Role::Follower(follower) => follower.epoch(),
+            Role::Leader(leader) => leader.epoch,
+            Role::Follower(follower) => follower.epoch,
         }
     }
 
     /// The leader epoch, if this broker leads the partition.
     pub(crate) fn led_epoch(&self) -> Option<LeaderEpoch> {
         match &self.state().role {
-            Role::Leader(leader) => Some(leader.epoch()),
+            Role::Leader(leader) => Some(leader.epoch),
             Role::Follower(_) => None,
         }
     }
@@ -260,9 +248,9 @@ impl Partition {
     /// knows, is the partition's.
     pub fn check_reader(&self, from: ReadFrom, epoch: Option<LeaderEpoch>) -> Result<(), PositionError> {
         let current = match &self.state().role {
-            Role::Leader(leader) => leader.epoch(),
+            Role::Leader(leader) => leader.epoch,
             Role::Follower(follower) if from == ReadFrom::AnyReplica && follower.serves_consumers() => {
-                follower.epoch()
+                follower.epoch
             }
             Role::Follower(_) => return Err(PositionError::NotLeader),
         };
@@ -276,7 +264,7 @@ impl Partition {
     /// Wakes `waiter` at the partition's next change: the high watermark advances, and perhaps the last stable offset
     /// with it, the log fails, or the partition is deleted.
     pub fn wait(&self, waiter: &Arc<FetchWaiter>) {
-        self.state().waiters.register(waiter);
+        self.state().waiters.add(waiter, None);
     }
 
     /// Advances the log start offset to `before`, by default the high watermark, and returns the new log start
@@ -322,7 +310,7 @@ impl Partition {
         state.is_deleted = true;
         if let Role::Leader(leader) = &mut state.role {
             leader.resign(&Unacknowledged::NotLeader);
-            state.role = Role::Follower(Follower::after(leader, leader.epoch()));
+            state.role = Role::Follower(Follower::after(leader, leader.epoch));
         }
         state.waiters.wake_all();
     }
@@ -360,7 +348,7 @@ impl State {
         let leads = image.leader == Some(partition.me);
         partition.log.set_replicated(leads && image.replicas.len() > 1);
         match &mut self.role {
-            Role::Leader(leader) if leads && leader.epoch() == image.leader_epoch => {
+            Role::Leader(leader) if leads && leader.epoch == image.leader_epoch => {
                 if leader.update(image, min_insync) {
                     self.waiters.wake_all();
                 }
@@ -413,7 +401,8 @@ impl State {
             leader.fail(error);
         }
         self.role = Role::Leader(leader);
-        self.producers.end_verifications();
+        // Another leader may have appended markers since.
+        self.producers.verifications.end_all();
         self.waiters.wake_all();
     }
 }

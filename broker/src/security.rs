@@ -43,7 +43,7 @@ pub use self::access::{REGISTRY_PRINCIPAL, Resource};
 pub(crate) use self::authentication::is_password_of;
 pub(crate) use self::authorizer::{Subject, by_pattern};
 pub use self::cipher_suites::unfit_cipher_suites;
-pub(crate) use self::endpoints::{Address, BrokerListeners, Endpoints, LISTENERS};
+pub(crate) use self::endpoints::{BrokerListeners, Endpoints, LISTENERS};
 pub use self::invitations::InviteError;
 pub(crate) use self::invitations::{
     brokers_with_authority, has_authority, invite, own_authority, publish_authority,

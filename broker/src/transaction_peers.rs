@@ -21,9 +21,8 @@ pub(crate) use self::markers::{EndError, Markers};
 use self::members::Members;
 use self::message::{EndTransaction, JoinTransaction, TransactionEnded, TransactionJoined};
 use crate::codec::{read, written};
-use crate::ids::{BrokerId, ProducerId, TopicPartition, TransactionalId};
+use crate::ids::{BrokerId, ProducerId, TopicPartition, TransactionEnd, TransactionalId};
 use crate::metadata::Metadata;
-use crate::partition::TransactionEnd;
 use crate::peer::Call as _;
 use crate::transaction::{
     AddPartitions, ProducerIds, TRANSACTIONS_TOPIC, TransactionCoordinator, TransactionError,

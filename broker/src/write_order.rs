@@ -45,7 +45,7 @@ impl WriteOrder {
     /// Returns true if no later write of the cluster can be committed without the writes that are queued now. Call it
     /// after the write is queued.
     pub(crate) fn is_total(&self) -> bool {
-        self.topics.log_dirs().len() == 1
+        self.topics.log_dirs.len() == 1
             && !self.has_follower.load(Ordering::SeqCst)
             && self.metadata.image().brokers().nth(1).is_none()
     }
@@ -61,7 +61,7 @@ impl WriteOrder {
     pub(crate) async fn admit_follower(&self) -> bool {
         self.has_follower.store(true, Ordering::SeqCst);
         let topics = Arc::clone(&self.topics);
-        let flush = move || match topics.log_dirs() {
+        let flush = move || match topics.log_dirs.as_slice() {
             [only] => only.flush().is_ok(),
             _ => true,
         };
@@ -71,7 +71,7 @@ impl WriteOrder {
     /// Waits until all partitions show the last commit. They learn of it one after the other, within microseconds. A
     /// client that has seen the end of a transaction in one partition must find its records in all others.
     pub(crate) fn wait_for_partitions(&self) {
-        if let [only] = self.topics.log_dirs() {
+        if let [only] = self.topics.log_dirs.as_slice() {
             only.wait_for_listeners();
         }
     }

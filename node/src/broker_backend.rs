@@ -161,7 +161,7 @@ impl Topics for BrokerBackend {
         let metadata = self.0.metadata();
         let image = metadata.image();
         let of_topic = |name: &&str| {
-            let topic = image.listed(name)?.stored();
+            let topic = image.listed(name)?.stored;
             let leader_epochs = topic.partitions.iter().map(|of| i64::from(of.leader_epoch.0)).sum();
             let is_writable = self.0.is_writable(&image, topic);
             Some(((*name).to_owned(), TopicHealth { leader_epochs, is_writable }))

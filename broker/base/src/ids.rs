@@ -110,7 +110,7 @@ impl Principal {
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
         pub struct $name(std::sync::Arc<str>);
 
         impl $name {
@@ -130,12 +130,6 @@ macro_rules! text_id {
         impl std::borrow::Borrow<str> for $name {
             fn borrow(&self) -> &str {
                 &self.0
-            }
-        }
-
-        impl std::fmt::Display for $name {
-            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str(&self.0)
             }
         }
 
@@ -216,6 +210,27 @@ pub struct Producer {
 text_id! {
     /// A transactional id, chosen by its producer (`transactional.id`). Transactions of one id follow each other.
     TransactionalId
+}
+
+/// A coordinator's decision on a transaction. Brokers send it to each other, so its fields must not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionEnd {
+    /// With the epoch that the marker gets.
+    pub producer: Producer,
+    pub is_commit: bool,
+    pub coordinator_epoch: i32,
+    /// True if the marker's epoch is higher than that of the transaction's batches (transactions v2).
+    pub raises_epoch: bool,
+    /// The number of the attempt to end the transaction, ascending in each coordinator epoch. `None` if an
+    /// administrator ends the transaction.
+    pub attempt: Option<u64>,
+}
+
+impl TransactionEnd {
+    /// Returns the producer's epoch in the transaction.
+    pub fn transaction_epoch(&self) -> ProducerEpoch {
+        ProducerEpoch(self.producer.epoch.0.saturating_sub(i16::from(self.raises_epoch)))
+    }
 }
 
 #[cfg(test)]

@@ -65,9 +65,7 @@ pub(crate) fn cluster_health(
     };
     let loads = look_at_partitions(&mut health, &mut facts, image, config, managed);
     let members = image.members().map(|member| member.id).chain(image.brokers().map(|broker| broker.id));
-    let mut ids: Vec<BrokerId> = members.chain(loads.keys().copied()).collect();
-    ids.sort_unstable();
-    ids.dedup();
+    let ids: BTreeSet<BrokerId> = members.chain(loads.keys().copied()).collect();
     health.brokers = ids
         .into_iter()
         .map(|id| {

@@ -368,8 +368,8 @@ pub(crate) fn stored_topic<'a>(
 ) -> Result<&'a Arc<TopicImage>, TopicError> {
     let unknown = || TopicError::Unknown(name.to_owned());
     let topic = image.listed(name).ok_or_else(unknown)?;
-    match topic.view() {
+    match topic.view {
         Some(view) => Err(TopicError::IsView(view.name.clone())),
-        None => Ok(topic.stored()),
+        None => Ok(topic.stored),
     }
 }

@@ -17,6 +17,6 @@ fn unwritable(dir: &LogDir) -> Option<UnwritableLogDir> {
 
 impl Broker {
     pub(crate) fn unwritable_log_dirs(&self) -> Vec<UnwritableLogDir> {
-        self.topics.log_dirs().iter().filter_map(unwritable).collect()
+        self.topics.log_dirs.iter().filter_map(unwritable).collect()
     }
 }

@@ -155,7 +155,7 @@ impl RequestContext {
         let Some(cost) = &self.cost else { return };
         let (image, now) = (broker.metadata.image(), broker.clock.monotonic());
         let key = QuotaKey::ProducerByteRate;
-        self.throttle(cost, broker.quotas.record(&image, self.quota_client(), key, bytes as f64, now));
+        self.throttle(cost, broker.quotas.measure(&image, self.quota_client(), key, Some(bytes as f64), now));
     }
 
     /// Limits a Fetch to the bytes that the client may fetch at once. Returns false if the client has exceeded its
@@ -167,7 +167,7 @@ impl RequestContext {
         if let Some(bytes_max) = broker.quotas.fetch_bytes_max(&image, self.quota_client()) {
             request.max_bytes = request.max_bytes.min(i32::try_from(bytes_max).unwrap_or(i32::MAX));
         }
-        let wait = broker.quotas.excess(&image, self.quota_client(), QuotaKey::ConsumerByteRate, now);
+        let wait = broker.quotas.measure(&image, self.quota_client(), QuotaKey::ConsumerByteRate, None, now);
         !self.throttle(cost, wait)
     }
 
@@ -199,8 +199,8 @@ impl RequestContext {
         let (image, now) = (broker.metadata.image(), broker.clock.monotonic());
         let is_admitted = !cost.is_throttled();
         let percent = cost.spent(now).as_secs_f64() * 100.0;
-        let wait =
-            broker.quotas.record(&image, self.quota_client(), QuotaKey::RequestPercentage, percent, now);
+        let record = |key, amount| broker.quotas.measure(&image, self.quota_client(), key, Some(amount), now);
+        let wait = record(QuotaKey::RequestPercentage, percent);
         if millis(wait) > 0 {
             // Requests that were read before are still answered. The client gains nothing by that, because the throttle
             // times add up.
@@ -208,8 +208,7 @@ impl RequestContext {
             self.throttle(cost, wait);
         }
         if self.api == ApiKey::Fetch && is_admitted {
-            let key = QuotaKey::ConsumerByteRate;
-            self.throttle(cost, broker.quotas.record(&image, self.quota_client(), key, bytes as f64, now));
+            self.throttle(cost, record(QuotaKey::ConsumerByteRate, bytes as f64));
         }
         let throttle_ms = cost.throttle_ms.load(Ordering::Acquire);
         (throttle_ms > 0).then(|| i32::try_from(throttle_ms).unwrap_or(i32::MAX))

@@ -3,13 +3,14 @@
 use std::fmt;
 
 use derive_more::Display;
+use serde::{Deserialize, Serialize};
 
 use super::SecurityProtocol;
 use super::definition::{ConfigType, InvalidValue};
 use super::value::ConfigValue;
 
 /// `host:port`, with IPv6 hosts in brackets; an empty host is every interface.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostPort {
     /// Without brackets.
     pub host: String,

@@ -8,7 +8,7 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use millstream_wire::Chunk;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
@@ -19,7 +19,7 @@ use tokio::net::tcp::OwnedWriteHalf;
 
 use crate::blocking::blocking;
 use crate::gathered_writes::{Pace, StallLimits};
-use crate::log::stored_bytes::FilePart;
+use crate::log::stored_bytes::{FilePart, StoredBytes};
 
 const WRITE_SLICES_MAX: usize = 64;
 
@@ -47,7 +47,7 @@ pub(super) async fn write(
     limits: &StallLimits<'_>,
 ) -> io::Result<()> {
     let mut pace = Pace::begin(limits, chunks.iter().map(Chunk::len).sum());
-    let mut pieces: VecDeque<Piece> = chunks.into_iter().map(Piece::from).collect();
+    let mut pieces: VecDeque<StoredBytes> = chunks.into_iter().map(stored).collect();
     loop {
         let target = socket.as_fd().try_clone_to_owned()?;
         let written = blocking(move || write_until_full(target.as_fd(), &mut pieces).map(|()| pieces));
@@ -61,35 +61,28 @@ pub(super) async fn write(
     }
 }
 
-enum Piece {
-    Memory(Bytes),
-    File(FilePart),
-}
-
-impl From<Chunk> for Piece {
-    fn from(chunk: Chunk) -> Self {
-        match chunk {
-            Chunk::Memory(bytes) => Self::Memory(bytes),
-            Chunk::Opaque(opaque) => {
-                let part = opaque.into_owner::<FilePart>().expect("only a Fetch has opaque chunks");
-                Self::File(Arc::unwrap_or_clone(part))
-            }
+fn stored(chunk: Chunk) -> StoredBytes {
+    match chunk {
+        Chunk::Memory(bytes) => StoredBytes::Memory(bytes),
+        Chunk::Opaque(opaque) => {
+            let part = opaque.into_owner::<FilePart>().expect("only a Fetch has opaque chunks");
+            StoredBytes::File(Arc::unwrap_or_clone(part))
         }
     }
 }
 
 /// Writes until nothing is left, or until the socket takes no more. Removes what was written.
-fn write_until_full(socket: BorrowedFd<'_>, pieces: &mut VecDeque<Piece>) -> io::Result<()> {
+fn write_until_full(socket: BorrowedFd<'_>, pieces: &mut VecDeque<StoredBytes>) -> io::Result<()> {
     while let Some(first) = pieces.front_mut() {
         let written = match first {
-            Piece::Memory(_) => write_memory(socket, pieces),
-            Piece::File(part) if part.len() == 0 => {
+            StoredBytes::Memory(_) => write_memory(socket, pieces),
+            StoredBytes::File(part) if part.len() == 0 => {
                 pieces.pop_front();
                 continue;
             }
-            Piece::File(part) => match part.send_some(socket) {
+            StoredBytes::File(part) => match part.send_some(socket) {
                 Err(error) if is_unsupported(&error) => {
-                    part.read().map(|bytes| *first = Piece::Memory(bytes))
+                    part.read().map(|bytes| *first = StoredBytes::Memory(bytes))
                 }
                 sent => sent.map(drop),
             },
@@ -109,17 +102,17 @@ fn is_unsupported(error: &io::Error) -> bool {
 }
 
 /// Writes the pieces in memory that come first.
-fn write_memory(socket: BorrowedFd<'_>, pieces: &mut VecDeque<Piece>) -> io::Result<()> {
+fn write_memory(socket: BorrowedFd<'_>, pieces: &mut VecDeque<StoredBytes>) -> io::Result<()> {
     let in_memory = pieces.iter().map_while(|piece| match piece {
-        Piece::Memory(bytes) => Some(IoSlice::new(bytes)),
-        Piece::File(_) => None,
+        StoredBytes::Memory(bytes) => Some(IoSlice::new(bytes)),
+        StoredBytes::File(_) => None,
     });
     let slices: Vec<IoSlice<'_>> = in_memory.take(WRITE_SLICES_MAX).collect();
     // The peer needn't wake up for the few bytes before a part of a file.
     let more = if slices.len() < pieces.len() { SendFlags::MORE } else { SendFlags::empty() };
     let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more;
     let mut written = sendmsg(socket, &slices, &mut SendAncillaryBuffer::default(), flags)?;
-    while let Some(Piece::Memory(first)) = pieces.front_mut() {
+    while let Some(StoredBytes::Memory(first)) = pieces.front_mut() {
         if written < first.len() {
             first.advance(written);
             break;

@@ -165,7 +165,7 @@ impl TopicLog for LocalLog {
                 tokio::time::sleep(END_INTERVAL).await;
             }
             let upper_bound = partition.bounds().high_watermark;
-            let log = Arc::clone(partition.log());
+            let log = Arc::clone(&partition.log);
             let chunk = blocking(move || read_chunk(&log, topic, from, upper_bound)).await;
             chunk.map_err(|error| coordinator::ReadError::Storage(Box::new(error)))
         }
@@ -192,7 +192,7 @@ async fn committed(
         if high_watermark >= end {
             return Ok(());
         }
-        if partition.log().has_failed() {
+        if partition.log.has_failed() {
             return Err(coordinator::AppendError::StorageFailed);
         }
         wait.0.changed().await;

@@ -42,7 +42,7 @@ pub trait Core: Sized + Send + 'static {
 }
 
 /// The time of a step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Now {
     /// For deadlines.
     pub monotonic: Duration,
@@ -79,4 +79,11 @@ pub enum Command<Reply, Record> {
     Reply(Token, Reply),
     /// Append these records and report the result with [`Event::Appended`]. Only one append is in flight at a time.
     Append(Vec<Record>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Loading,
+    Active,
+    Unloaded,
 }

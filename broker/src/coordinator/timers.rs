@@ -12,11 +12,13 @@ pub(crate) struct Timers<K> {
     next_sequence: u64,
 }
 
-impl<K: Clone + Eq + Hash> Timers<K> {
-    pub(crate) fn new() -> Self {
+impl<K> Default for Timers<K> {
+    fn default() -> Self {
         Self { by_deadline: BTreeMap::new(), by_key: HashMap::new(), next_sequence: 0 }
     }
+}
 
+impl<K: Clone + Eq + Hash> Timers<K> {
     /// Sets the key's deadline. Replaces the previous one.
     pub(crate) fn set(&mut self, key: K, deadline: Duration) {
         let slot = (deadline, self.next_sequence);
@@ -62,7 +64,7 @@ mod tests {
 
     #[test]
     fn keys_expire_in_order_with_one_deadline_each() {
-        let mut timers = Timers::new();
+        let mut timers = Timers::default();
         for (key, ms) in [("b", 20), ("a", 10), ("c", 20), ("a", 30), ("d", 5)] {
             timers.set(key, Duration::from_millis(ms));
         }

@@ -51,7 +51,7 @@ impl<W: Write> Writes<W> {
     /// Queues a write.
     pub(crate) fn push(&mut self, write: W) {
         self.queued_bytes += size_bound(&write);
-        *self.writes_by_key.entry(write.key().clone()).or_default() += 1;
+        count_up(&mut self.writes_by_key, write.key());
         self.queued.push_back(write);
     }
 
@@ -71,7 +71,7 @@ impl<W: Write> Writes<W> {
             return None;
         }
         let write = self.pop()?;
-        self.completed(write.key());
+        count_down(&mut self.writes_by_key, write.key());
         Some(write)
     }
 
@@ -102,7 +102,7 @@ impl<W: Write> Writes<W> {
     pub(crate) fn end_append(&mut self) -> Vec<W> {
         let batch = self.in_flight.take().expect("an append ends after it began");
         for write in &batch {
-            self.completed(write.key());
+            count_down(&mut self.writes_by_key, write.key());
         }
         batch
     }
@@ -116,7 +116,7 @@ impl<W: Write> Writes<W> {
         let (kept, dropped): (VecDeque<_>, _) = queued.partition(|write| !write.is_awaited());
         self.queued_bytes = kept.iter().map(size_bound).sum();
         self.queued = kept;
-        dropped.iter().for_each(|write| self.completed(write.key()));
+        dropped.iter().for_each(|write| count_down(&mut self.writes_by_key, write.key()));
         timed_out.extend(dropped);
         timed_out
     }
@@ -145,16 +145,20 @@ impl<W: Write> Writes<W> {
         self.queued_bytes -= size_bound(&write);
         Some(write)
     }
-
-    fn completed(&mut self, key: &W::Key) {
-        let count = self.writes_by_key.get_mut(key).expect("a queued write is counted");
-        *count -= 1;
-        if *count == 0 {
-            self.writes_by_key.remove(key);
-        }
-    }
 }
 
 fn size_bound<W: Write>(write: &W) -> usize {
     write.records().iter().map(W::size_bound).sum()
+}
+
+pub(crate) fn count_up<K: Clone + Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
+    *counts.entry(key.clone()).or_default() += 1;
+}
+
+pub(crate) fn count_down<K: Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
+    let count = counts.get_mut(key).expect("the key was counted");
+    *count -= 1;
+    if *count == 0 {
+        counts.remove(key);
+    }
 }

@@ -22,9 +22,9 @@ use super::{
     GenerationId, GroupError, GroupId, GroupInstanceId, GroupRecord, GroupState, JoinRefused, Joined,
     JoinedMember, MemberId, Protocol, Reply,
 };
-use crate::coordinator::Token;
+use crate::coordinator::{Token, count_down, count_up};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ClassicGroup {
     pub(super) id: GroupId,
     pub(super) offsets: Offsets,
@@ -63,26 +63,7 @@ pub(super) struct InitialRebalance {
 
 impl ClassicGroup {
     pub(super) fn new(id: GroupId, now_ms: i64) -> Self {
-        Self {
-            id,
-            offsets: Offsets::default(),
-            initial_rebalance: None,
-            was_converted: false,
-            state: GroupState::Empty,
-            state_timestamp_ms: Some(now_ms),
-            generation_id: GenerationId(0),
-            protocol_type: None,
-            protocol_name: None,
-            leader: None,
-            members: BTreeMap::new(),
-            static_members: HashMap::new(),
-            pending_members: BTreeSet::new(),
-            pending_sync: BTreeSet::new(),
-            protocol_counts: HashMap::new(),
-            protocols_bytes: 0,
-            awaiting_join_count: 0,
-            subscribed_topics: None,
-        }
+        Self { id, state_timestamp_ms: Some(now_ms), ..Self::default() }
     }
 
     /// Restores a group from its last record. Skips contradictory parts, because the record comes from disk.
@@ -525,18 +506,14 @@ impl ClassicGroup {
     fn count_protocols(&mut self, protocols: &[Protocol]) {
         self.protocols_bytes += protocols.iter().map(Protocol::bytes).sum::<usize>();
         for protocol in protocols {
-            *self.protocol_counts.entry(protocol.name.clone()).or_default() += 1;
+            count_up(&mut self.protocol_counts, &protocol.name);
         }
     }
 
     fn uncount_protocols(&mut self, protocols: &[Protocol]) {
         self.protocols_bytes -= protocols.iter().map(Protocol::bytes).sum::<usize>();
         for protocol in protocols {
-            let count = self.protocol_counts.get_mut(&protocol.name).expect("a known protocol is counted");
-            *count -= 1;
-            if *count == 0 {
-                self.protocol_counts.remove(&protocol.name);
-            }
+            count_down(&mut self.protocol_counts, &protocol.name);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{GroupId, GroupInstanceId, GroupState, MemberId};
+use super::{GroupId, GroupInstanceId, GroupState, MemberId, MemberProfile};
 use crate::ids::{PartitionIndex, TopicId};
 
 /// A set of partitions.
@@ -84,17 +84,10 @@ pub struct ConsumerGroupDescription {
 pub struct ConsumerDescription {
     pub member_id: MemberId,
     pub member_epoch: MemberEpoch,
-    pub instance_id: Option<GroupInstanceId>,
-    pub rack_id: Option<Arc<str>>,
-    pub client_id: Arc<str>,
-    pub client_host: Arc<str>,
-    pub topics: TopicNames,
-    pub pattern: Option<Arc<str>>,
+    pub profile: MemberProfile,
     /// Without the partitions that the member has been told to give up.
     pub assignment: Assignment,
     pub target: Assignment,
-    /// True if the member uses the classic protocol.
-    pub is_classic: bool,
 }
 
 /// Groups partitions by topic, as messages and records list them. The partitions of a topic must follow each other.

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use super::{
     ClusterView, CommitOffsets, CommittedTopics, ConsumerGroupDescription, ConsumerHeartbeat,
-    ConsumerHeartbeatReply, DeleteOffsets, EndTransaction, FetchOffsets, FetchedTopic, GroupConfig,
-    GroupDescription, GroupError, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, ListGroups,
-    ListedGroup, MemberEpoch, MemberId, MemberLeft, Reply, Request, Shard, SyncGroup, Synced, UpdatePattern,
+    ConsumerHeartbeatReply, DeleteOffsets, FetchOffsets, FetchedTopic, GroupConfig, GroupDescription,
+    GroupError, GroupId, Heartbeat, JoinGroup, JoinRefused, Joined, LeaveGroup, ListGroups, ListedGroup,
+    MemberEpoch, MemberId, MemberLeft, Reply, Request, Shard, SyncGroup, Synced, UpdatePattern,
     VerifiedProducer,
 };
 use crate::clock::SharedClock;
 use crate::coordinator::{Inbox, Slots, TopicLog, partition_for};
-use crate::ids::{LeaderEpoch, PartitionIndex, Producer, TopicId, TopicName};
+use crate::ids::{LeaderEpoch, PartitionIndex, Producer, TopicId, TopicName, TransactionEnd};
 use crate::write_order::Confirm;
 
 /// Coordinates the groups of the loaded partitions of `__consumer_offsets`.
@@ -191,7 +191,7 @@ impl GroupCoordinator {
     pub(crate) async fn end_transaction(
         &self,
         partition: PartitionIndex,
-        end: EndTransaction,
+        end: TransactionEnd,
         confirm: Confirm,
     ) -> Result<(), GroupError> {
         let inbox = self.slots.inbox(|_| partition).ok_or(GroupError::NotCoordinator)?;

@@ -26,9 +26,10 @@ impl GroupType {
 ///   |  v      |    |
 ///   | Dead    +----+----> Empty                             the last member has left
 /// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Display)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Display, Default)]
 pub enum GroupState {
     /// No members; committed offsets may remain.
+    #[default]
     Empty,
     /// Waits for the members to join. Their joins are parked.
     PreparingRebalance,

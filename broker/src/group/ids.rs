@@ -24,7 +24,7 @@ impl MemberId {
 }
 
 /// Counts a group's rebalances; 0 before the first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Display)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Display, Default)]
 pub struct GenerationId(pub i32);
 
 impl GenerationId {

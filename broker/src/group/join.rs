@@ -8,7 +8,7 @@ use super::{GroupError, GroupInstanceId, GroupState, JoinGroup, JoinRefused, Mem
 use crate::coordinator::Token;
 
 impl JoinGroup {
-    fn timeouts(&self) -> MemberTimeouts {
+    pub(super) fn timeouts(&self) -> MemberTimeouts {
         MemberTimeouts { session_ms: self.session_timeout_ms, rebalance_ms: self.rebalance_timeout_ms }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::record::MemberMetadata;
-use super::{GroupInstanceId, JoinGroup, MemberDescription, MemberId, Protocol};
+use super::{GroupInstanceId, JoinGroup, MemberId, Protocol};
 use crate::coordinator::Token;
 
 #[derive(Debug)]
@@ -51,10 +51,7 @@ impl Member {
             instance_id: request.group_instance_id.clone(),
             client_id: request.client_id.clone(),
             client_host: request.client_host.clone(),
-            timeouts: MemberTimeouts {
-                session_ms: request.session_timeout_ms,
-                rebalance_ms: request.rebalance_timeout_ms,
-            },
+            timeouts: request.timeouts(),
             protocols: request.protocols.clone(),
             assignment: Bytes::new(),
             awaiting_join: None,
@@ -93,17 +90,6 @@ impl Member {
     /// its group.
     pub(super) fn satisfies_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
-    }
-
-    pub(super) fn describe(&self, protocol_name: Option<&str>) -> MemberDescription {
-        MemberDescription {
-            member_id: self.id.clone(),
-            group_instance_id: self.instance_id.clone(),
-            client_id: self.client_id.clone(),
-            client_host: self.client_host.clone(),
-            metadata: self.metadata(protocol_name),
-            assignment: self.assignment.clone(),
-        }
     }
 
     pub(super) fn as_metadata(&self, protocol_name: Option<&str>, assignment: Bytes) -> MemberMetadata {

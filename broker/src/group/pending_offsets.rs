@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{EndTransaction, GroupRecord, OffsetKey, PendingOffset};
-use crate::ids::{PartitionIndex, ProducerId, TopicName, TopicPartition};
+use super::{GroupRecord, OffsetKey, PendingOffset};
+use crate::ids::{PartitionIndex, ProducerId, TopicName, TopicPartition, TransactionEnd};
 
 #[derive(Debug, Default)]
 pub(super) struct PendingOffsets {
@@ -62,7 +62,7 @@ impl PendingOffsets {
 
     /// Returns the records that end a transaction for one offset. Returns none if the transaction has no offset there.
     /// An offset of a later epoch belongs to the next transaction: the request was repeated.
-    pub(super) fn end(&self, key: &OffsetKey, end: EndTransaction) -> Vec<GroupRecord> {
+    pub(super) fn end(&self, key: &OffsetKey, end: TransactionEnd) -> Vec<GroupRecord> {
         let pending = self.at(&key.topic, key.partition);
         let is_ended = |pending: &Pending| {
             pending.producer_id == end.producer.id && pending.value.producer_epoch <= end.transaction_epoch()

@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use super::config::{FENCE_TIME, FENCED_PRODUCERS_MAX, PENDING_OFFSETS_MAX};
-use super::{EndTransaction, GroupError, OffsetKey, VerifiedProducer};
+use super::{GroupError, OffsetKey, VerifiedProducer};
 use crate::coordinator::Timers;
-use crate::ids::{Producer, ProducerEpoch, ProducerId};
+use crate::ids::{Producer, ProducerEpoch, ProducerId, TransactionEnd};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Producers {
     /// The latest requests. They are not stored: they only keep out delayed ones, and those don't reach the next
     /// coordinator of the groups.
@@ -36,16 +36,6 @@ struct Latest {
 type EndAttempt = (i32, Option<u64>);
 
 impl Producers {
-    pub(super) fn new() -> Self {
-        Self {
-            latest: HashMap::new(),
-            expiry: Timers::new(),
-            pending: HashMap::new(),
-            pending_count: 0,
-            ended_count: 0,
-        }
-    }
-
     pub(super) fn ended_count(&self) -> u64 {
         self.ended_count
     }
@@ -74,7 +64,7 @@ impl Producers {
 
     /// Checks whether a coordinator may end the producer's transaction, and fences all that came before this attempt.
     /// Without transactions v2, a delayed attempt would end the producer's next transaction.
-    pub(super) fn admit_end(&mut self, end: &EndTransaction, now: Duration) -> Result<(), GroupError> {
+    pub(super) fn admit_end(&mut self, end: &TransactionEnd, now: Duration) -> Result<(), GroupError> {
         let latest = self.latest.get(&end.producer.id).and_then(|latest| latest.end);
         if let Some((coordinator_epoch, attempt)) = latest {
             if end.coordinator_epoch < coordinator_epoch {
@@ -141,7 +131,7 @@ mod tests {
 
     #[test]
     fn earlier_epochs_are_fenced_for_a_while() {
-        let mut producers = Producers::new();
+        let mut producers = Producers::default();
         let mut check = |epoch, now, expected| {
             assert_eq!(producers.admit(producer(1, epoch), now), expected, "epoch {epoch} at {now:?}");
         };
@@ -157,7 +147,7 @@ mod tests {
 
     #[test]
     fn the_number_of_fenced_producers_is_limited() {
-        let mut producers = Producers::new();
+        let mut producers = Producers::default();
         for id in 0..=FENCED_PRODUCERS_MAX as i64 {
             producers.fence(producer(id, 1), None, Duration::ZERO);
         }

@@ -9,7 +9,7 @@ use crate::ids::{PartitionIndex, TopicName};
 
 use super::{
     CommittedOffset, ConsumerGroupDescription, ConsumerHeartbeatReply, GenerationId, GroupError, GroupId,
-    GroupInstanceId, GroupState, GroupType, MemberId,
+    GroupInstanceId, GroupState, GroupType, MemberId, MemberMetadata,
 };
 
 /// The reply to the [`Request`](super::Request) of the same name.
@@ -88,19 +88,8 @@ pub struct GroupDescription {
     pub state: GroupState,
     pub protocol_type: Option<Arc<str>>,
     pub protocol_name: Option<Arc<str>>,
-    pub members: Vec<MemberDescription>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberDescription {
-    pub member_id: MemberId,
-    pub group_instance_id: Option<GroupInstanceId>,
-    pub client_id: Arc<str>,
-    pub client_host: Arc<str>,
-    /// Empty unless the group is stable.
-    pub metadata: Bytes,
-    /// During a rebalance, the one before it.
-    pub assignment: Bytes,
+    /// The subscriptions are empty unless the group is stable. During a rebalance, the assignments are the old ones.
+    pub members: Vec<MemberMetadata>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

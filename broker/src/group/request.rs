@@ -6,7 +6,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::ids::{
-    LeaderEpoch, Offset, PartitionIndex, Producer, ProducerEpoch, TopicId, TopicName, TopicPartition,
+    LeaderEpoch, Offset, PartitionIndex, Producer, TopicId, TopicName, TopicPartition, TransactionEnd,
 };
 
 use super::{
@@ -23,7 +23,7 @@ pub enum Request {
     CommitOffsets(CommitOffsets),
     /// Commits offsets that count when the producer's transaction commits. The reply is that of `CommitOffsets`.
     CommitTransactionOffsets(CommitOffsets, VerifiedProducer),
-    EndTransaction(EndTransaction),
+    EndTransaction(TransactionEnd),
     FetchOffsets(FetchOffsets),
     DeleteOffsets(DeleteOffsets),
     DeleteGroup(GroupId),
@@ -131,27 +131,6 @@ pub struct VerifiedProducer {
     pub producer: Producer,
     /// The number of transactions that had ended in the partition before the coordinator was asked.
     pub since: u64,
-}
-
-/// Ends a producer's transaction in all groups of a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EndTransaction {
-    /// With the marker's epoch.
-    pub producer: Producer,
-    pub is_commit: bool,
-    pub coordinator_epoch: i32,
-    /// True if the marker's epoch is higher than that of the transaction's offsets (transactions v2).
-    pub raises_epoch: bool,
-    /// The number of the coordinator's attempt, ascending in each of its epochs. `None` if an administrator ends the
-    /// transaction.
-    pub attempt: Option<u64>,
-}
-
-impl EndTransaction {
-    /// Returns the producer's epoch in the transaction.
-    pub(super) fn transaction_epoch(&self) -> ProducerEpoch {
-        ProducerEpoch(self.producer.epoch.0.saturating_sub(i16::from(self.raises_epoch)))
-    }
 }
 
 #[derive(Debug, Clone)]

@@ -2,14 +2,14 @@
 
 /// Borrows all of the shard's fields that a [`Step`] needs, but not its groups.
 macro_rules! step {
-    ($shard:ident, $now:ident, $commands:ident) => {
+    ($shard:ident) => {
         Step {
-            now: $now,
+            now: $shard.now,
             config: &$shard.config,
             settings: &$shard.settings,
             timers: &mut $shard.timers,
             writes: &mut $shard.writes,
-            commands: $commands,
+            commands: &mut $shard.commands,
         }
     };
 }
@@ -24,7 +24,6 @@ mod model_test;
 #[cfg(test)]
 mod tests;
 
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -36,22 +35,15 @@ use super::producers::Producers;
 use super::step::{Command, Step, TimerKey};
 use super::writes::{Completion, Write, Writes};
 use super::{
-    CommitOffsets, CommittedTopics, EndTransaction, FetchOffsets, FetchedTopic, GroupConfig,
-    GroupDescription, GroupError, GroupId, GroupRecord, GroupState, GroupType, JoinGroup, ListGroups,
-    ListedGroup, MemberLeft, Protocol, Reply, Request, Settings, record_codec,
+    CommitOffsets, CommittedTopics, FetchOffsets, FetchedTopic, GroupConfig, GroupDescription, GroupError,
+    GroupId, GroupRecord, GroupState, GroupType, JoinGroup, ListGroups, ListedGroup, MemberLeft, Protocol,
+    Reply, Request, Settings, record_codec,
 };
-use crate::coordinator::{self, AppendError, Core, LogRecord, Now, Timers, Token};
-use crate::ids::{Producer, TopicId, TopicName};
+use crate::coordinator::{self, AppendError, Core, LogRecord, Now, Phase, Timers, Token};
+use crate::ids::{Producer, TopicId, TopicName, TransactionEnd};
 
 /// An event for a shard.
 pub type Event = coordinator::Event<Request, GroupRecord, Settings>;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Loading,
-    Active,
-    Unloaded,
-}
 
 /// The groups of one partition.
 pub struct Shard {
@@ -64,12 +56,16 @@ pub struct Shard {
     stored_consumers: BTreeMap<GroupId, StoredGroup>,
     producers: Producers,
     /// Transactions whose offsets are all known. Empty between two steps.
-    ready_to_end: Vec<(Token, EndTransaction)>,
+    ready_to_end: Vec<(Token, TransactionEnd)>,
     timers: Timers<TimerKey>,
     writes: Writes,
     /// Topics that were deleted while the shard was loading.
     deleted_topics: Vec<(TopicName, TopicId)>,
     settings: Settings,
+    /// The time of the current step.
+    now: Now,
+    /// The commands that the current step returns.
+    commands: Vec<Command>,
 }
 
 impl Core for Shard {
@@ -82,19 +78,19 @@ impl Core for Shard {
     const TOPIC: &'static str = "offsets";
 
     fn step(&mut self, now: Now, event: Event) -> Vec<Command> {
-        let mut commands = Vec::new();
+        self.now = now;
         match event {
-            Event::Request(token, request) => self.request(now, token, request, &mut commands),
-            Event::Replay(records) => self.replay(now, records),
-            Event::Loaded => self.loaded(now, &mut commands),
-            Event::Appended(result) => self.appended(now, result, &mut commands),
-            Event::Tick => self.tick(now, &mut commands),
-            Event::TopicsDeleted(topics) => self.topics_deleted(now, topics, &mut commands),
+            Event::Request(token, request) => self.request(token, request),
+            Event::Replay(records) => self.replay(records),
+            Event::Loaded => self.loaded(),
+            Event::Appended(result) => self.appended(result),
+            Event::Tick => self.tick(),
+            Event::TopicsDeleted(topics) => self.topics_deleted(topics),
             Event::Settings(settings) => self.settings = settings,
-            Event::Unload => self.unload(now, &mut commands),
+            Event::Unload => self.unload(),
         }
-        self.append_next(now, &mut commands);
-        commands
+        self.append_next();
+        std::mem::take(&mut self.commands)
     }
 
     fn next_deadline(&self) -> Option<Duration> {
@@ -119,12 +115,14 @@ impl Shard {
             groups: HashMap::new(),
             consumers: HashMap::new(),
             stored_consumers: BTreeMap::new(),
-            producers: Producers::new(),
+            producers: Producers::default(),
             ready_to_end: Vec::new(),
-            timers: Timers::new(),
+            timers: Timers::default(),
             writes: Writes::default(),
             deleted_topics: Vec::new(),
             settings: Settings::default(),
+            now: Now::default(),
+            commands: Vec::new(),
         }
     }
 
@@ -144,7 +142,16 @@ impl Shard {
         self.producers.ended_count()
     }
 
-    fn request(&mut self, now: Now, token: Token, request: Request, commands: &mut Vec<Command>) {
+    fn reply(&mut self, token: Token, reply: Reply) {
+        self.commands.push(Command::Reply(token, reply));
+    }
+
+    fn refuse(&mut self, completion: Completion, error: AppendError) {
+        self.commands
+            .extend(completion.into_refusal(error).map(|(token, reply)| Command::Reply(token, reply)));
+    }
+
+    fn request(&mut self, token: Token, request: Request) {
         let refusal = match self.phase {
             Phase::Active => None,
             Phase::Loading => Some(GroupError::CoordinatorLoadInProgress),
@@ -152,76 +159,72 @@ impl Shard {
         };
         let is_valid = request.group_id().is_none_or(|group_id| group_id.as_str().len() <= NAME_BYTES_MAX);
         if let Some(error) = refusal.or((!is_valid).then_some(GroupError::InvalidGroupId)) {
-            return commands.push(Command::Reply(token, request.refuse(error)));
+            return self.reply(token, request.refuse(error));
         }
         if let Request::Join(join) = &request
             && let Err(error) = self.validate_join(join)
         {
-            return commands.push(Command::Reply(token, request.refuse(error)));
+            return self.reply(token, request.refuse(error));
         }
-        if let Some((token, request)) = self.consumer_request(now, token, request, commands) {
-            self.dispatch(now, token, request, commands);
+        if let Some((token, request)) = self.consumer_request(token, request) {
+            self.dispatch(token, request);
         }
     }
 
-    fn dispatch(&mut self, now: Now, token: Token, request: Request, commands: &mut Vec<Command>) {
+    fn dispatch(&mut self, token: Token, request: Request) {
         match request {
-            Request::ConsumerHeartbeat(request) => self.consumer_heartbeat(now, token, &request, commands),
+            Request::ConsumerHeartbeat(request) => self.consumer_heartbeat(token, &request),
             Request::UpdatePattern(_) | Request::DescribeConsumerGroup(_) => {
-                commands.push(Command::Reply(token, request.refuse(GroupError::GroupIdNotFound)));
+                self.reply(token, request.refuse(GroupError::GroupIdNotFound))
             }
-            Request::Join(request) => self.join(now, token, request, commands),
-            Request::CommitOffsets(request) => self.commit_offsets(now, token, &request, None, commands),
+            Request::Join(request) => self.join(token, request),
+            Request::CommitOffsets(request) => self.commit_offsets(token, &request, None),
             Request::CommitTransactionOffsets(request, verified) => {
                 match self.producers.check_verified(&verified) {
-                    Ok(()) => {
-                        self.commit_offsets(now, token, &request, Some(verified.producer), commands);
-                    }
-                    Err(error) => commands.push(Command::Reply(token, Reply::CommitOffsets(Err(error)))),
+                    Ok(()) => self.commit_offsets(token, &request, Some(verified.producer)),
+                    Err(error) => self.reply(token, Reply::CommitOffsets(Err(error))),
                 }
             }
-            Request::EndTransaction(end) => self.end_transaction(now, token, end, commands),
-            Request::FetchOffsets(request) => self.fetch_offsets(token, request, commands),
-            Request::DeleteGroup(group_id) => self.delete_group(now, token, &group_id, commands),
+            Request::EndTransaction(end) => self.end_transaction(token, end),
+            Request::FetchOffsets(request) => self.fetch_offsets(token, request),
+            Request::DeleteGroup(group_id) => self.delete_group(token, &group_id),
             Request::ListGroups(request) => {
-                commands.push(Command::Reply(token, Reply::ListGroups(Ok(self.list_groups(&request)))));
+                self.reply(token, Reply::ListGroups(Ok(self.list_groups(&request))))
             }
             Request::DescribeGroup(group_id) => {
                 let described = self.groups.get(&group_id).map(describe).ok_or(GroupError::GroupIdNotFound);
-                commands.push(Command::Reply(token, Reply::DescribeGroup(described)));
+                self.reply(token, Reply::DescribeGroup(described));
             }
             Request::Sync(ref sync) => match self.groups.get_mut(&sync.group_id) {
-                Some(group) => group.sync(token, sync.clone(), &mut step!(self, now, commands)),
-                None => refuse_unknown(token, &request, commands),
+                Some(group) => group.sync(token, sync.clone(), &mut step!(self)),
+                None => self.reply(token, unknown_group_reply(&request)),
             },
             Request::Heartbeat(ref heartbeat) => match self.groups.get_mut(&heartbeat.group_id) {
                 Some(group) => {
-                    let result = group.heartbeat(heartbeat, &mut step!(self, now, commands));
-                    commands.push(Command::Reply(token, Reply::Heartbeat(result)));
+                    let result = group.heartbeat(heartbeat, &mut step!(self));
+                    self.reply(token, Reply::Heartbeat(result));
                 }
-                None => refuse_unknown(token, &request, commands),
+                None => self.reply(token, unknown_group_reply(&request)),
             },
             Request::Leave(ref leave) => match self.groups.get_mut(&leave.group_id) {
-                Some(group) => group.leave(token, leave.clone(), &mut step!(self, now, commands)),
-                None => refuse_unknown(token, &request, commands),
+                Some(group) => group.leave(token, leave.clone(), &mut step!(self)),
+                None => self.reply(token, unknown_group_reply(&request)),
             },
             Request::DeleteOffsets(ref delete) => match self.groups.get_mut(&delete.group_id) {
                 Some(group) => {
                     let consumer = self.consumers.get(&group.id).filter(|group| group.is_live());
-                    group.delete_offsets(token, delete, consumer, &mut step!(self, now, commands));
+                    group.delete_offsets(token, delete, consumer, &mut step!(self));
                 }
-                None => refuse_unknown(token, &request, commands),
+                None => self.reply(token, unknown_group_reply(&request)),
             },
         }
     }
 
-    fn join(&mut self, now: Now, token: Token, request: JoinGroup, commands: &mut Vec<Command>) {
+    fn join(&mut self, token: Token, request: JoinGroup) {
         let group_id = request.group_id.clone();
-        let group = match self.groups.entry(group_id.clone()) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(ClassicGroup::new(group_id.clone(), now.wall_ms)),
-        };
-        group.join(token, request, &mut step!(self, now, commands));
+        let new_group = || ClassicGroup::new(group_id.clone(), self.now.wall_ms);
+        let group = self.groups.entry(group_id.clone()).or_insert_with(new_group);
+        group.join(token, request, &mut step!(self));
         self.drop_if_blank(&group_id);
     }
 
@@ -249,28 +252,20 @@ impl Shard {
         Ok(())
     }
 
-    fn commit_offsets(
-        &mut self,
-        now: Now,
-        token: Token,
-        request: &CommitOffsets,
-        producer: Option<Producer>,
-        commands: &mut Vec<Command>,
-    ) {
-        if let Err(error) = self.validate_commit(now, request, producer) {
-            return commands.push(Command::Reply(token, Reply::CommitOffsets(Err(error))));
+    fn commit_offsets(&mut self, token: Token, request: &CommitOffsets, producer: Option<Producer>) {
+        if let Err(error) = self.validate_commit(request, producer) {
+            return self.reply(token, Reply::CommitOffsets(Err(error)));
         }
         // A group that is used only for offsets has no members and no protocol type.
-        let new_group = || ClassicGroup::new(request.group_id.clone(), now.wall_ms);
+        let new_group = || ClassicGroup::new(request.group_id.clone(), self.now.wall_ms);
         let group = self.groups.entry(request.group_id.clone()).or_insert_with(new_group);
         let consumer = self.consumers.get(&group.id).filter(|group| group.is_live());
-        group.commit_offsets(token, request, producer, consumer, &mut step!(self, now, commands));
+        group.commit_offsets(token, request, producer, consumer, &mut step!(self));
         self.drop_if_blank(&request.group_id);
     }
 
     fn validate_commit(
         &mut self,
-        now: Now,
         request: &CommitOffsets,
         producer: Option<Producer>,
     ) -> Result<(), GroupError> {
@@ -278,7 +273,7 @@ impl Shard {
             return Err(GroupError::CoordinatorNotAvailable);
         }
         if let Some(producer) = producer {
-            self.producers.admit(producer, now.monotonic)?;
+            self.producers.admit(producer, self.now.monotonic)?;
         }
         if self.groups.contains_key(&request.group_id) {
             return Ok(());
@@ -292,17 +287,17 @@ impl Shard {
         if self.groups.len() < GROUPS_MAX { Ok(()) } else { Err(GroupError::CoordinatorNotAvailable) }
     }
 
-    fn fetch_offsets(&mut self, token: Token, request: FetchOffsets, commands: &mut Vec<Command>) {
+    fn fetch_offsets(&mut self, token: Token, request: FetchOffsets) {
         if let Some(Err(error)) = self.consumer(&request.group_id).map(|group| group.validate_fetch(&request))
         {
-            return commands.push(Command::Reply(token, Reply::FetchOffsets(Err(error))));
+            return self.reply(token, Reply::FetchOffsets(Err(error)));
         }
         if request.require_stable && self.writes.has_pending(&request.group_id) {
             let group_id = request.group_id.clone();
             let completion = Completion::Fetch(token, request);
             return self.writes.push(Write { group_id, records: Vec::new(), completion });
         }
-        commands.push(Command::Reply(token, Reply::FetchOffsets(Ok(self.look_up(&request)))));
+        self.reply(token, Reply::FetchOffsets(Ok(self.look_up(&request))));
     }
 
     fn look_up(&self, request: &FetchOffsets) -> Vec<FetchedTopic> {
@@ -323,37 +318,37 @@ impl Shard {
         self.groups.values().map(listed).filter(|group| request.states.contains(&group.state)).collect()
     }
 
-    fn loaded(&mut self, now: Now, commands: &mut Vec<Command>) {
+    fn loaded(&mut self) {
         assert_eq!(self.phase, Phase::Loading, "a shard is loaded once");
         self.phase = Phase::Active;
-        let step = &mut step!(self, now, commands);
+        let step = &mut step!(self);
         step.set_timer(TimerKey::ExpireOffsets, step.config.offsets_retention_check_interval);
         for group in self.groups.values_mut() {
             group.resume(step);
         }
-        self.load_consumers(now, commands);
+        self.load_consumers();
         let deleted = std::mem::take(&mut self.deleted_topics);
-        self.topics_deleted(now, deleted, commands);
+        self.topics_deleted(deleted);
     }
 
     /// Completes writes without records at the front of the queue, then starts the next append.
-    fn append_next(&mut self, now: Now, commands: &mut Vec<Command>) {
+    fn append_next(&mut self) {
         loop {
             while let Some(write) = self.writes.pop_completed() {
-                self.complete(now, write, Ok(()), commands);
+                self.complete(write, Ok(()));
             }
             if self.ready_to_end.is_empty() {
                 break;
             }
-            self.write_ended_transactions(commands);
+            self.write_ended_transactions();
         }
         if let Some(records) = self.writes.begin_append() {
-            self.timers.set(TimerKey::Append, now.monotonic.saturating_add(APPEND_TIME_MAX));
-            commands.push(Command::Append(records));
+            self.timers.set(TimerKey::Append, self.now.monotonic.saturating_add(APPEND_TIME_MAX));
+            self.commands.push(Command::Append(records));
         }
     }
 
-    fn appended(&mut self, now: Now, result: Result<(), AppendError>, commands: &mut Vec<Command>) {
+    fn appended(&mut self, result: Result<(), AppendError>) {
         if self.phase == Phase::Unloaded {
             // All requests that waited for this append were answered when the shard was unloaded.
             return;
@@ -363,74 +358,62 @@ impl Shard {
         }
         self.timers.cancel(&TimerKey::Append);
         for write in self.writes.end_append() {
-            self.complete(now, write, result, commands);
+            self.complete(write, result);
         }
     }
 
     /// Answers all requests that wait for an append with an error, because it takes too long. The records in flight
     /// are neither applied nor dropped until the result is known: the next coordinator may or may not find them in
     /// the log.
-    fn append_is_late(&mut self, now: Now, commands: &mut Vec<Command>) {
+    fn append_is_late(&mut self) {
         tracing::warn!("an append to the offsets topic is slow");
-        self.timers.set(TimerKey::Append, now.monotonic.saturating_add(APPEND_TIME_MAX));
+        self.timers.set(TimerKey::Append, self.now.monotonic.saturating_add(APPEND_TIME_MAX));
         for write in self.writes.time_out() {
-            self.complete(now, write, Err(AppendError::TimedOut), commands);
+            self.complete(write, Err(AppendError::TimedOut));
         }
-        self.abandon_consumer_requests(now, AppendError::TimedOut, commands);
+        self.abandon_consumer_requests(AppendError::TimedOut);
     }
 
-    fn complete(
-        &mut self,
-        now: Now,
-        write: Write,
-        result: Result<(), AppendError>,
-        commands: &mut Vec<Command>,
-    ) {
+    fn complete(&mut self, write: Write, result: Result<(), AppendError>) {
         let Write { group_id, records, completion } = write;
         if matches!(completion, Completion::ConsumerGroup) {
-            return self.consumer_written(now, &group_id, records, result, commands);
+            return self.consumer_written(&group_id, records, result);
         }
         // As in Kafka, a group without offsets exists until the next check, so that a client can delete it, too.
         let deletes_offsets = matches!(completion, Completion::Reply(_, Reply::DeleteOffsets(_)));
         if result.is_ok() {
-            records.into_iter().for_each(|record| self.apply_offset(now, record));
+            records.into_iter().for_each(|record| self.apply_offset(record));
         }
         match (completion, result) {
             (Completion::Assignment { generation_id, assignment }, result) => {
                 if let Some(group) = self.groups.get_mut(&group_id) {
-                    let step = &mut step!(self, now, commands);
+                    let step = &mut step!(self);
                     group.assignment_written(generation_id, assignment, result, step);
                 }
             }
             (Completion::StaticMember(replaced), result) => {
                 if let Some(group) = self.groups.get_mut(&group_id) {
-                    group.static_member_written(*replaced, result, &mut step!(self, now, commands));
+                    group.static_member_written(*replaced, result, &mut step!(self));
                 }
             }
             (Completion::Nothing | Completion::Ended | Completion::ConsumerGroup, _) => {}
             (Completion::EndTransaction(token, end), Ok(())) => self.ready_to_end.push((token, end)),
-            (Completion::Reply(token, reply), Ok(())) => commands.push(Command::Reply(token, reply)),
+            (Completion::Reply(token, reply), Ok(())) => self.reply(token, reply),
             (Completion::Fetch(token, request), Ok(())) => {
-                commands.push(Command::Reply(token, Reply::FetchOffsets(Ok(self.look_up(&request)))));
+                self.reply(token, Reply::FetchOffsets(Ok(self.look_up(&request))))
             }
             (Completion::Delete(token), Ok(())) => self.write_tombstones(&group_id, token),
             (Completion::Deleted(token), Ok(())) => {
-                self.remove_group(now, &group_id, commands);
-                commands.extend(token.map(|token| Command::Reply(token, Reply::DeleteGroup(Ok(())))));
+                self.remove_group(&group_id);
+                self.commands.extend(token.map(|token| Command::Reply(token, Reply::DeleteGroup(Ok(())))));
             }
             (completion @ (Completion::Delete(_) | Completion::Deleted(_)), Err(error)) => {
                 if let Some(group) = self.groups.get_mut(&group_id) {
-                    group.transition_to(GroupState::Empty, now.wall_ms);
+                    group.transition_to(GroupState::Empty, self.now.wall_ms);
                 }
-                commands.extend(
-                    completion.into_refusal(error).map(|(token, reply)| Command::Reply(token, reply)),
-                );
+                self.refuse(completion, error);
             }
-            (completion, Err(error)) => {
-                commands.extend(
-                    completion.into_refusal(error).map(|(token, reply)| Command::Reply(token, reply)),
-                );
-            }
+            (completion, Err(error)) => self.refuse(completion, error),
         }
         if !deletes_offsets {
             self.drop_if_blank(&group_id);
@@ -447,36 +430,26 @@ impl Shard {
         }
     }
 
-    fn tick(&mut self, now: Now, commands: &mut Vec<Command>) {
-        while let Some(key) = self.timers.pop_due(now.monotonic) {
+    fn tick(&mut self) {
+        while let Some(key) = self.timers.pop_due(self.now.monotonic) {
             match key {
                 TimerKey::Session(group_id, member_id) => {
-                    self.fire(now, commands, &group_id, |group, step| {
-                        group.session_expired(&member_id, step)
-                    });
+                    self.fire(&group_id, |group, step| group.session_expired(&member_id, step));
                     self.drop_if_blank(&group_id);
                 }
-                TimerKey::Join(group_id) => {
-                    self.fire(now, commands, &group_id, ClassicGroup::join_timer_fired);
-                }
-                TimerKey::Sync(group_id) => {
-                    self.fire(now, commands, &group_id, ClassicGroup::sync_timer_fired);
-                }
+                TimerKey::Join(group_id) => self.fire(&group_id, ClassicGroup::join_timer_fired),
+                TimerKey::Sync(group_id) => self.fire(&group_id, ClassicGroup::sync_timer_fired),
                 TimerKey::ConsumerSession(group_id, id) => {
-                    self.with_consumer(now, commands, &group_id, |group, step| {
-                        group.session_expired(&id, step)
-                    });
+                    self.with_consumer(&group_id, |group, step| group.session_expired(&id, step));
                 }
                 TimerKey::ConsumerProgress(group_id, id) => {
-                    self.with_consumer(now, commands, &group_id, |group, step| {
-                        group.rebalance_timed_out(&id, step)
-                    });
+                    self.with_consumer(&group_id, |group, step| group.rebalance_timed_out(&id, step));
                 }
                 TimerKey::ConsumerRetry(group_id) => {
-                    self.with_consumer(now, commands, &group_id, |group, _| group.end_pause());
+                    self.with_consumer(&group_id, |group, _| group.end_pause())
                 }
-                TimerKey::ExpireOffsets => self.expire_offsets(now, commands),
-                TimerKey::Append => self.append_is_late(now, commands),
+                TimerKey::ExpireOffsets => self.expire_offsets(),
+                TimerKey::Append => self.append_is_late(),
             }
         }
     }
@@ -484,36 +457,33 @@ impl Shard {
     /// Handles a timer of a group.
     fn fire(
         &mut self,
-        now: Now,
-        commands: &mut Vec<Command>,
         group_id: &GroupId,
         handle: impl FnOnce(&mut ClassicGroup, &mut Step<'_>) -> Option<GroupRecord>,
     ) {
         let group = self.groups.get_mut(group_id).expect("a group's timers are cancelled when it is removed");
-        let step = &mut step!(self, now, commands);
+        let step = &mut step!(self);
         let emptied = handle(group, step);
         group.write_if_emptied(emptied, step);
     }
 
-    fn unload(&mut self, now: Now, commands: &mut Vec<Command>) {
+    fn unload(&mut self) {
         self.phase = Phase::Unloaded;
-        self.abandon_consumer_requests(now, AppendError::NotLeader, commands);
+        self.abandon_consumer_requests(AppendError::NotLeader);
         self.consumers.clear();
         for write in self.writes.drain() {
-            let refusal = write.completion.into_refusal(AppendError::NotLeader);
-            commands.extend(refusal.map(|(token, reply)| Command::Reply(token, reply)));
+            self.refuse(write.completion, AppendError::NotLeader);
         }
         for (_, group) in self.groups.drain() {
-            group.dismiss(GroupError::NotCoordinator, commands);
+            group.dismiss(GroupError::NotCoordinator, &mut self.commands);
         }
-        self.producers = Producers::new();
-        self.timers = Timers::new();
+        self.producers = Producers::default();
+        self.timers = Timers::default();
     }
 }
 
-/// Answers a request for a group that does not exist.
-fn refuse_unknown(token: Token, request: &Request, commands: &mut Vec<Command>) {
-    let reply = match request {
+/// Returns the reply to a request for a group that does not exist.
+fn unknown_group_reply(request: &Request) -> Reply {
+    match request {
         Request::Leave(leave) => {
             let unknown = |member: &super::LeavingMember| MemberLeft {
                 member_id: member.member_id.clone(),
@@ -524,17 +494,17 @@ fn refuse_unknown(token: Token, request: &Request, commands: &mut Vec<Command>) 
         }
         Request::DeleteOffsets(_) => request.refuse(GroupError::GroupIdNotFound),
         _ => request.refuse(GroupError::UnknownMemberId),
-    };
-    commands.push(Command::Reply(token, reply));
+    }
 }
 
 fn describe(group: &ClassicGroup) -> GroupDescription {
     // Metadata and assignments are consistent only in a stable generation.
     let protocol_name = group.protocol_name().filter(|_| group.state() == GroupState::Stable);
+    let name = protocol_name.map(|name| &**name);
     GroupDescription {
         state: group.state(),
         protocol_type: group.protocol_type().cloned(),
         protocol_name: protocol_name.cloned(),
-        members: group.members().map(|member| member.describe(protocol_name.map(|name| &**name))).collect(),
+        members: group.members().map(|member| member.as_metadata(name, member.assignment.clone())).collect(),
     }
 }

@@ -43,10 +43,7 @@ impl ClassicGroup {
             old_timeouts: member.timeouts,
         };
         self.replace_member(&old_id, new_id.clone(), step);
-        let timeouts = MemberTimeouts {
-            session_ms: request.session_timeout_ms,
-            rebalance_ms: request.rebalance_timeout_ms,
-        };
+        let timeouts = request.timeouts();
         self.update_member(&new_id, request.protocols, timeouts);
         self.park_join(&new_id, token, step);
         self.reset_session(&new_id, step);

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::{
-    Command, CommitOffsets, EndTransaction, Event, FetchOffsets, FetchOffsetsTopic, GenerationId,
-    GroupConfig, GroupError, GroupId, GroupInstanceId, GroupRecord, GroupState, Heartbeat, JoinGroup, Joined,
-    LeaveGroup, LeavingMember, MemberId, OffsetToCommit, Protocol, Reply, Request, Shard, SyncGroup, Synced,
+    Command, CommitOffsets, Event, FetchOffsets, FetchOffsetsTopic, GenerationId, GroupConfig, GroupError,
+    GroupId, GroupInstanceId, GroupRecord, GroupState, Heartbeat, JoinGroup, Joined, LeaveGroup,
+    LeavingMember, MemberId, OffsetToCommit, Protocol, Reply, Request, Shard, SyncGroup, Synced,
     VerifiedProducer,
 };
 use crate::coordinator::{AppendError, Core as _, Now, Token};
-use crate::ids::{Offset, PartitionIndex, Producer, ProducerEpoch, ProducerId, TopicName};
+use crate::ids::{Offset, PartitionIndex, Producer, ProducerEpoch, ProducerId, TopicName, TransactionEnd};
 
 pub(super) const START_MS: i64 = 1_767_225_600_000;
 
@@ -343,8 +343,8 @@ pub(super) fn verified(producer: Producer) -> VerifiedProducer {
 }
 
 /// Creates the end of a transaction whose offsets have the same epoch as the marker.
-pub(super) fn ended(producer: Producer, is_commit: bool) -> EndTransaction {
-    EndTransaction { producer, is_commit, coordinator_epoch: 0, raises_epoch: false, attempt: None }
+pub(super) fn ended(producer: Producer, is_commit: bool) -> TransactionEnd {
+    TransactionEnd { producer, is_commit, coordinator_epoch: 0, raises_epoch: false, attempt: None }
 }
 
 pub(super) fn end_transaction(producer: Producer, is_commit: bool) -> Request {

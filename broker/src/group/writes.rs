@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 
 use super::static_member::ReplacedMember;
-use super::{EndTransaction, FetchOffsets, GenerationId, GroupError, GroupId, GroupRecord, MemberId, Reply};
+use super::{FetchOffsets, GenerationId, GroupError, GroupId, GroupRecord, MemberId, Reply};
 use crate::coordinator::{self, AppendError, Token};
+use crate::ids::TransactionEnd;
 
 /// Records to append together, with their completion. A write without records completes after all earlier writes.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ pub(super) enum Completion {
     Fetch(Token, FetchOffsets),
     /// End the transaction, or answer the request if no offsets are left to end. The results of all earlier commits are
     /// known.
-    EndTransaction(Token, EndTransaction),
+    EndTransaction(Token, TransactionEnd),
     /// No action. The records end transactions, and an `EndTransaction` behind them checks the result.
     Ended,
     /// Write the dead group's next tombstones. The results of all earlier writes are known.

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::ids::TopicId;
+use crate::memory::{acquire, units_of};
 
 /// Most batches at hooks.
 const BATCHES_MAX: usize = 64;
@@ -15,9 +16,7 @@ const BATCHES_MAX: usize = 64;
 const TOPIC_BATCHES_MAX: usize = 16;
 /// Most bytes of the batches at hooks, as they came. A larger batch waits until no other is at a hook.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Bytes of a permit, because a semaphore counts in `u32`.
-const UNIT_BYTES: usize = 1024;
-const UNITS_MAX: usize = BYTES_MAX / UNIT_BYTES;
+const UNITS_MAX: usize = units_of(BYTES_MAX);
 /// Places beside all these, for batches that are first in their partition's lane.
 const RESERVE: usize = 8;
 
@@ -61,11 +60,11 @@ impl HookLimits {
     /// Waits until a batch of `bytes` may go to its hook.
     pub(super) async fn admit(&self, topic: TopicId, bytes: usize) -> HookPermit {
         let (user, limit) = self.user(topic);
-        let units = bytes.div_ceil(UNIT_BYTES).min(UNITS_MAX);
+        let units = units_of(bytes).min(UNITS_MAX);
         let permits = vec![
-            acquire(limit, 1).await,
-            acquire(Arc::clone(&self.units), units).await,
-            acquire(Arc::clone(&self.batches), 1).await,
+            acquire(&limit, 1).await,
+            acquire(&self.units, units).await,
+            acquire(&self.batches, 1).await,
         ];
         HookPermit { _permits: permits, _user: Some(user) }
     }
@@ -73,7 +72,7 @@ impl HookLimits {
     /// Admits a batch that is first in its lane. Batches keep their places until their turn comes, so all places may be
     /// taken by batches that wait for this one.
     pub(super) async fn admit_first(&self) -> HookPermit {
-        HookPermit { _permits: vec![acquire(Arc::clone(&self.reserve), 1).await], _user: None }
+        HookPermit { _permits: vec![acquire(&self.reserve, 1).await], _user: None }
     }
 
     fn user(&self, topic: TopicId) -> (TopicUser, Arc<Semaphore>) {
@@ -99,14 +98,10 @@ impl Drop for TopicUser {
     }
 }
 
-async fn acquire(semaphore: Arc<Semaphore>, permits: usize) -> OwnedSemaphorePermit {
-    let permits = u32::try_from(permits).unwrap_or(u32::MAX);
-    semaphore.acquire_many_owned(permits).await.expect("the semaphore is never closed")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::memory::UNIT_BYTES;
     use futures_util::FutureExt;
     use uuid::Uuid;
 

@@ -20,7 +20,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millstream_record::{BuildError, RecordBatch};
+use millstream_record::RecordBatch;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ use super::hook_limits::{HookLimits, HookPermit};
 use super::{INGEST_TIME_MAX, Ingest, IngestBinding, IngestOutcome, IngestRequest, Rewrite};
 use crate::ids::Principal;
 use crate::log::batch::{BatchMeta, ProducerBatch};
-use crate::memory::Decompression;
+use crate::memory::{Decompression, with_lease};
 use crate::metrics::{BrokerMetrics, HookOutcome};
 use crate::partition::{
     Acks, AppendError, Appended, LocalTopic, Origin, Partition, REFUSALS_MAX, RecordRefusal, Sent, Turn,
@@ -111,12 +111,6 @@ struct HookInput {
     arrived: Instant,
 }
 
-/// The decision on a batch after its hook.
-enum Verdict {
-    Store(Bytes, Origin),
-    Reject(IngestError),
-}
-
 impl Lanes {
     pub(crate) fn new(
         tasks: TaskTracker,
@@ -159,7 +153,7 @@ impl Lanes {
         let request = IngestRequest {
             topic: topic.image().name.clone(),
             topic_id: topic.image().id,
-            partition: partition.id().partition,
+            partition: partition.id.partition,
             client_id: Arc::clone(sender.client_id),
             principal: sender.principal.clone(),
             batch: batch.clone(),
@@ -177,9 +171,7 @@ impl Lanes {
         batch: Bytes,
         sender: &Sender<'_>,
     ) -> Appending {
-        if partition.lane().is_idle()
-            && !must_decompress(&batch, topic.config())
-            && !sender.may_misdate(&batch)
+        if partition.lane.is_idle() && !must_decompress(&batch, &topic.config) && !sender.may_misdate(&batch)
         {
             return Appending::Done(self.append(partition, batch, Origin::Client, sender.acks));
         }
@@ -205,7 +197,7 @@ impl Lanes {
             let message = format!("{IN_LANES_MAX} batches are waiting already");
             return Appending::Done(Err(IngestError::Later(message)));
         };
-        let turn = partition.lane().enter();
+        let turn = partition.lane.enter();
         let in_lane = InLane {
             partition: Arc::clone(partition),
             may_be_misdated: sender.may_misdate(&batch),
@@ -258,10 +250,10 @@ impl Lanes {
         let verdict = self.rebuild(&in_lane, outcome).await;
         in_lane.turn.come().await;
         match verdict {
-            Verdict::Store(bytes, origin) => {
+            Ok((bytes, origin)) => {
                 Ok(Appended { dropped, ..self.append_in_turn(&in_lane, bytes, origin).await? })
             }
-            Verdict::Reject(error) => {
+            Err(error) => {
                 if let (IngestError::Later(_), Some(producer)) = (&error, &meta.producer) {
                     in_lane.partition.expect_retry(producer);
                 }
@@ -306,34 +298,33 @@ impl Lanes {
     }
 
     /// Builds the batch to store. Compression runs outside the network threads.
-    async fn rebuild(&self, in_lane: &InLane, outcome: IngestOutcome) -> Verdict {
+    async fn rebuild(
+        &self,
+        in_lane: &InLane,
+        outcome: IngestOutcome,
+    ) -> Result<(Bytes, Origin), IngestError> {
         let rewrite = match outcome {
-            IngestOutcome::Unchanged => return Verdict::Store(in_lane.batch.clone(), Origin::Client),
+            IngestOutcome::Unchanged => return Ok((in_lane.batch.clone(), Origin::Client)),
             IngestOutcome::Rewritten(rewrite) => rewrite,
             IngestOutcome::Refused { message, mut records } => {
                 records.truncate(REFUSALS_MAX);
                 for record in &mut records {
-                    shorten(&mut record.message);
+                    record.message = shortened(std::mem::take(&mut record.message));
                 }
-                return Verdict::Reject(IngestError::Refused { message: shortened(message), records });
+                return Err(IngestError::Refused { message: shortened(message), records });
             }
             IngestOutcome::TryLater { message } => {
-                return Verdict::Reject(IngestError::Later(shortened(message)));
+                return Err(IngestError::Later(shortened(message)));
             }
         };
         let (sent, must_compress) = (in_lane.batch.clone(), rewrite.is_compressed());
-        let build = move || {
-            let bytes = rewrite.finish(&sent)?;
-            Ok::<_, BuildError>(Bytes::from_owner(Rewritten { bytes, _sent: sent }))
-        };
+        // The sent batch has the lease of the request budget, which the rewritten batch must keep.
+        let build = move || rewrite.finish(&sent).map(|bytes| with_lease(bytes, sent));
         let built = match must_compress {
             true => self.decompression.run(build).await,
             false => build(),
         };
-        match built {
-            Ok(bytes) => Verdict::Store(bytes, Origin::Ingest),
-            Err(error) => Verdict::Reject(IngestError::Later(error.to_string())),
-        }
+        built.map(|bytes| (bytes, Origin::Ingest)).map_err(|error| IngestError::Later(error.to_string()))
     }
 
     async fn append_in_turn(
@@ -365,21 +356,8 @@ impl Lanes {
     ) -> Result<Appended, IngestError> {
         let length = bytes.len();
         let appended = partition.append(bytes, origin, acks)?;
-        self.metrics.produced(&partition.id().topic, appended.records, length);
+        self.metrics.produced(&partition.id.topic, appended.records, length);
         Ok(appended)
-    }
-}
-
-/// A rewritten batch that waits to be written to the disk. It holds the client's batch, and so the lease of that batch.
-/// This limits the memory of waiting batches, as it does without a hook.
-struct Rewritten {
-    bytes: Bytes,
-    _sent: Bytes,
-}
-
-impl AsRef<[u8]> for Rewritten {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 
@@ -390,12 +368,8 @@ fn turn_away(partition: &Partition, batch: &Bytes) {
 }
 
 fn shortened(mut message: String) -> String {
-    shorten(&mut message);
-    message
-}
-
-fn shorten(message: &mut String) {
     message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+    message
 }
 
 #[cfg(test)]

@@ -66,14 +66,6 @@ struct Shared {
     metrics: Arc<BrokerMetrics>,
 }
 
-/// A stored batch, and the call of the hook that maps it.
-struct HookTask {
-    hook: Arc<dyn View>,
-    view_id: TopicId,
-    request: ViewRequest,
-    call: HookCall,
-}
-
 impl ViewReader {
     pub(crate) fn new(
         config: &BrokerConfig,
@@ -169,8 +161,7 @@ impl ViewReader {
                     batch: stored.clone(),
                     rewrite,
                 };
-                let task = HookTask { hook: Arc::clone(hook), view_id: view.id, request, call };
-                self.0.tasks.spawn(Arc::clone(&self.0).answer(task));
+                self.0.tasks.spawn(Arc::clone(&self.0).answer(Arc::clone(hook), view.id, request, call));
                 pending
             }
         };
@@ -180,8 +171,13 @@ impl ViewReader {
 }
 
 impl Shared {
-    async fn answer(self: Arc<Self>, task: HookTask) {
-        let HookTask { hook, view_id, request, call } = task;
+    async fn answer(
+        self: Arc<Self>,
+        hook: Arc<dyn View>,
+        view_id: TopicId,
+        request: ViewRequest,
+        call: HookCall,
+    ) {
         let (view, stored, begun) = (request.view.clone(), request.batch.clone(), Instant::now());
         let records_in = RecordBatch::new(&stored).map_or(0, |batch| i64::from(batch.records_count()));
         // Held until the batch is rebuilt, because the hook's result takes memory until then.

@@ -29,15 +29,9 @@ pub(crate) struct FetchSessions(Arc<Mutex<Places<Weak<dyn SessionHolder>>>>);
 
 /// The place of one session. Dropping it frees it.
 pub(crate) struct SessionPlace {
-    id: i32,
+    /// The session's id, which is positive.
+    pub(crate) id: i32,
     sessions: FetchSessions,
-}
-
-impl SessionPlace {
-    /// Returns the session's id, which is positive.
-    pub(crate) fn id(&self) -> i32 {
-        self.id
-    }
 }
 
 impl Drop for SessionPlace {
@@ -312,7 +306,7 @@ mod tests {
     impl SessionHolder for Holder {
         fn evict(&self, id: i32) {
             let mut held = self.0.lock();
-            drop(held.take_if(|place| place.id() == id));
+            drop(held.take_if(|place| place.id == id));
         }
     }
 

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bytes of a permit, because a semaphore counts in `u32`.
-const UNIT_BYTES: usize = 1024;
+use super::{acquire, units_of, with_lease};
+
 /// The budget divided by this is a connection's share.
 const SHARE_DIVISOR: usize = 4;
 
@@ -106,7 +106,7 @@ impl RequestLease {
 
     /// Attaches the lease to `bytes`. It ends when their last slice is dropped.
     pub(crate) fn attach_to(self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Leased { bytes, _lease: self })
+        with_lease(bytes, self)
     }
 }
 
@@ -118,7 +118,7 @@ impl Counted {
         // A frame larger than the share waits until the connection holds no other frame.
         let limit = self.budget.share_units;
         let more_of_share = wanted.min(limit) - self.units.min(limit);
-        acquire(&self.share, more_of_share, &mut self.held_of_share).await;
+        acquire_more(&self.share, more_of_share, &mut self.held_of_share).await;
         let more = wanted - self.units;
         self.units = wanted;
         if self.overdraft.is_some() {
@@ -126,37 +126,17 @@ impl Counted {
         }
         tokio::select! {
             biased;
-            () = acquire(&self.budget.units, more, &mut self.held) => {}
-            permit = Arc::clone(&self.budget.overdraft).acquire_owned() => {
-                self.overdraft = Some(permit.expect("the budget's semaphore is never closed"));
-            }
+            () = acquire_more(&self.budget.units, more, &mut self.held) => {}
+            permit = acquire(&self.budget.overdraft, 1) => self.overdraft = Some(permit),
         }
     }
 }
 
-async fn acquire(semaphore: &Arc<Semaphore>, units: usize, held: &mut Option<OwnedSemaphorePermit>) {
-    let units = u32::try_from(units).unwrap_or(u32::MAX);
-    let permit = Arc::clone(semaphore).acquire_many_owned(units).await;
-    let permit = permit.expect("the budget's semaphore is never closed");
+async fn acquire_more(semaphore: &Arc<Semaphore>, units: usize, held: &mut Option<OwnedSemaphorePermit>) {
+    let permit = acquire(semaphore, units).await;
     match held {
         Some(held) => held.merge(permit),
         None => *held = Some(permit),
-    }
-}
-
-fn units_of(bytes: usize) -> usize {
-    bytes.div_ceil(UNIT_BYTES)
-}
-
-/// The bytes of a frame with their lease.
-struct Leased {
-    bytes: Bytes,
-    _lease: RequestLease,
-}
-
-impl AsRef<[u8]> for Leased {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

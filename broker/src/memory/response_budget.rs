@@ -15,7 +15,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-const UNIT_BYTES: usize = 1024;
+use super::{UNIT_BYTES, acquire, permits, units_of, with_lease};
+
 /// The budget divided by this is the most that one response may lease.
 const SHARE_DIVISOR: usize = 4;
 /// A fetch waits until this much memory is free.
@@ -107,11 +108,6 @@ impl ResponseBudget {
     }
 }
 
-async fn acquire(semaphore: &Arc<Semaphore>, units: usize) -> OwnedSemaphorePermit {
-    let held = Arc::clone(semaphore).acquire_many_owned(permits(units)).await;
-    held.expect("the budget's semaphores are never closed")
-}
-
 /// Counts a fetch that waits, until it is dropped.
 struct Waiting(Arc<AtomicUsize>);
 
@@ -187,26 +183,7 @@ impl ResponseLease {
 
     /// Attaches the lease to `bytes`. It ends when they are dropped.
     pub(crate) fn attach_to(self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Leased { bytes, _lease: self })
-    }
-}
-
-fn units_of(bytes: usize) -> usize {
-    bytes.div_ceil(UNIT_BYTES)
-}
-
-fn permits(units: usize) -> u32 {
-    u32::try_from(units).unwrap_or(u32::MAX)
-}
-
-struct Leased {
-    bytes: Bytes,
-    _lease: ResponseLease,
-}
-
-impl AsRef<[u8]> for Leased {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+        with_lease(bytes, self)
     }
 }
 

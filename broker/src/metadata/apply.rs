@@ -363,10 +363,8 @@ impl MetadataImage {
         expected: Option<u64>,
         delta: &mut MetadataDelta,
     ) -> Applied {
-        let key = || (kind.to_owned(), name.to_owned());
         let Some(document) = self.document(kind, name) else {
-            let (kind, name) = key();
-            return Err(Rejection::UnknownDocument { kind, name });
+            return Err(Rejection::UnknownDocument { kind: kind.to_owned(), name: name.to_owned() });
         };
         let found = document.version;
         if let Some(expected) = expected.filter(|expected| *expected != found) {
@@ -379,8 +377,7 @@ impl MetadataImage {
                 documents.remove(kind);
             }
         }
-        let (kind, name) = key();
-        delta.rows.insert(RowKey::Document { kind, name });
+        delta.rows.insert(RowKey::Document { kind: kind.to_owned(), name: name.to_owned() });
         Ok(Response::Done)
     }
 }

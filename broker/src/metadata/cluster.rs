@@ -381,7 +381,7 @@ impl Metadata {
     }
 
     pub(crate) fn connector(&self) -> &Arc<dyn Connect> {
-        self.peers().pool.connector()
+        &self.peers().pool.connector
     }
 
     /// Returns the greeting to any other broker.

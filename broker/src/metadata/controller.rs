@@ -331,7 +331,7 @@ impl Metadata {
 
     pub(super) async fn probe(&self, id: BrokerId) -> Probe {
         let Some(address) = self.address_of(id) else { return Probe::Unreachable };
-        let connecting = self.peers().pool.connector().probe(&address);
+        let connecting = self.peers().pool.connector.probe(&address);
         match tokio::time::timeout(PROBE_TIME_MAX, connecting).await {
             Ok(Ok(_)) => Probe::Listening,
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Probe::Refused,
@@ -355,7 +355,7 @@ impl Metadata {
     pub(crate) async fn unreachable(&self) -> BTreeSet<BrokerId> {
         let image = self.image();
         let probe = async |member: &MemberImage| {
-            let connecting = self.peers().pool.connector().connect(&member.address);
+            let connecting = self.peers().pool.connector.connect(&member.address);
             let connected = tokio::time::timeout(PROBE_TIME_MAX, connecting).await;
             (!matches!(connected, Ok(Ok(_)))).then_some(member.id)
         };

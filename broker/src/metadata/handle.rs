@@ -25,7 +25,7 @@ use super::peer_network::PeerNetwork;
 use super::placement::{PlacementError, place};
 use super::predecessor::LastAppend;
 use super::producer_ids::ProducerIds;
-use super::proposer::{self, COMMAND_BYTES_MAX, Proposal, QUEUE_COMMANDS_MAX, WriteError};
+use super::proposer::{self, COMMAND_BYTES_MAX, Proposal, QUEUE_COMMANDS_MAX};
 use super::raft::{Identity, Origin, Raft, raft_config};
 use super::registration::Registration;
 use super::retry::outcome_of_retry;
@@ -325,8 +325,7 @@ impl Metadata {
         // A controller that is cut off from the other voters does not know that it has lost its majority.
         let answered = tokio::time::timeout(PROPOSE_TIME_MAX, answered).await;
         let answered = answered.map_err(|_| ProposeError::Unknown("no majority has answered".to_owned()))?;
-        let outcome = answered.map_err(|_| stopped("it is shutting down"))?;
-        Ok(outcome?)
+        answered.map_err(|_| stopped("it is shutting down"))?
     }
 
     pub(super) fn raft(&self) -> &Raft {
@@ -453,19 +452,6 @@ impl Metadata {
         let purged = |id: Option<openraft::LogId<u64>>| id.is_some_and(|id| id.index >= index);
         let mut metrics = self.inner.raft.metrics();
         metrics.wait_for(|now| purged(now.purged)).await.expect("raft runs");
-    }
-}
-
-impl From<WriteError> for ProposeError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::NotController { leader } => {
-                let leader = leader.and_then(|id| i32::try_from(id).ok()).map(BrokerId);
-                Self::NotController { leader }
-            }
-            WriteError::Stopped(why) => Self::Stopped(why),
-            error @ WriteError::Unknown => Self::Unknown(error.to_string()),
-        }
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! The rest of a block is lost in a crash. It is not reused.
 
+use std::ops::Range;
+
 use parking_lot::Mutex;
 
 use super::command::{Command, Response};
@@ -17,15 +19,8 @@ const ATTEMPTS_MAX: u32 = 3;
 #[derive(Debug, Default)]
 pub(super) struct ProducerIds {
     /// Locked while a block is allocated, so that concurrent callers share one new block.
-    block: tokio::sync::Mutex<Block>,
+    block: tokio::sync::Mutex<Range<i64>>,
     epoch: Mutex<Option<BrokerEpoch>>,
-}
-
-#[derive(Debug, Default)]
-struct Block {
-    next: i64,
-    /// The end of the block, exclusive.
-    end: i64,
 }
 
 impl ProducerIds {
@@ -37,7 +32,7 @@ impl ProducerIds {
     pub(super) async fn next(&self, metadata: &Metadata) -> Result<ProducerId, ProposeError> {
         let mut block = self.block.lock().await;
         let mut attempts = 0;
-        while block.next == block.end {
+        while block.is_empty() {
             attempts += 1;
             match self.allocate(metadata).await {
                 Ok(next) => *block = next,
@@ -46,12 +41,12 @@ impl ProducerIds {
                 Err(error) => return Err(error),
             }
         }
-        let id = ProducerId(block.next);
-        block.next += 1;
+        let id = ProducerId(block.start);
+        block.start += 1;
         Ok(id)
     }
 
-    async fn allocate(&self, metadata: &Metadata) -> Result<Block, ProposeError> {
+    async fn allocate(&self, metadata: &Metadata) -> Result<Range<i64>, ProposeError> {
         let epoch = *self.epoch.lock();
         let broker_epoch = epoch.ok_or(ProposeError::NotRegistered)?;
         let broker_id = metadata.node_id();
@@ -59,6 +54,6 @@ impl ProducerIds {
         let Response::ProducerIds { first, count } = metadata.propose(command).await? else {
             unreachable!("apply answers an allocation with a block");
         };
-        Ok(Block { next: first.0, end: first.0 + i64::from(count) })
+        Ok(first.0..first.0 + i64::from(count))
     }
 }

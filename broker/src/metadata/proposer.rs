@@ -12,8 +12,10 @@ use tokio_util::sync::CancellationToken;
 use openraft::ServerState;
 use openraft::error::{ClientWriteError, RaftError};
 
+use super::ProposeError;
 use super::command::{Command, CommandBatch, DOCUMENT_BYTES_MAX, Outcome};
 use super::raft::Raft;
+use crate::ids::BrokerId;
 
 /// The most commands in the queue. When it is full, proposers wait.
 pub(super) const QUEUE_COMMANDS_MAX: usize = 1024;
@@ -24,18 +26,7 @@ const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// The size limit of an encoded command. The largest document fits.
 pub(super) const COMMAND_BYTES_MAX: usize = DOCUMENT_BYTES_MAX + 64 * 1024;
 
-/// The reason why Raft has not confirmed a command.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum WriteError {
-    #[error("another broker is the controller")]
-    NotController { leader: Option<u64> },
-    #[error("raft has stopped: {0}")]
-    Stopped(String),
-    #[error("another broker became the controller meanwhile")]
-    Unknown,
-}
-
-type OutcomeSender = oneshot::Sender<Result<Outcome, WriteError>>;
+type OutcomeSender = oneshot::Sender<Result<Outcome, ProposeError>>;
 
 #[derive(Debug)]
 pub(super) struct Proposal {
@@ -85,9 +76,10 @@ async fn write(raft: &Raft, commands: Vec<Command>, answers: Vec<OutcomeSender>)
         biased;
         written = raft.client_write(CommandBatch(commands)) => written,
         () = leadership_lost(raft) => {
+            let why = "another broker became the controller meanwhile";
             // The new leader may or may not have the entry.
             for answer in answers {
-                let _ = answer.send(Err(WriteError::Unknown));
+                let _ = answer.send(Err(ProposeError::Unknown(why.to_owned())));
             }
             return;
         }
@@ -103,9 +95,10 @@ async fn write(raft: &Raft, commands: Vec<Command>, answers: Vec<OutcomeSender>)
         Err(error) => {
             let error = match error {
                 RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => {
-                    WriteError::NotController { leader: to.leader_id }
+                    let leader = to.leader_id.and_then(|id| i32::try_from(id).ok()).map(BrokerId);
+                    ProposeError::NotController { leader }
                 }
-                other => WriteError::Stopped(other.to_string()),
+                other => ProposeError::Stopped(other.to_string()),
             };
             for answer in answers {
                 let _ = answer.send(Err(error.clone()));

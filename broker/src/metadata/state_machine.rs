@@ -4,12 +4,13 @@
 //! written and before Raft responds to the proposer, so a proposer that has a response sees the effect of its
 //! command.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{
     EntryPayload, ErrorSubject, ErrorVerb, LogId, OptionalSend, RaftSnapshotBuilder, StoredMembership,
 };
+use parking_lot::Mutex;
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, WriteTransaction};
 use tokio::sync::watch;
 
@@ -176,13 +177,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.store.run(install).await.map_err(failed)?;
         self.image = image;
         self.applied = applied;
-        *lock(&self.current) = Some((meta.clone(), Arc::new(self.image.clone())));
+        *self.current.lock() = Some((meta.clone(), Arc::new(self.image.clone())));
         self.publish();
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
-        let current = lock(&self.current).clone();
+        let current = self.current.lock().clone();
         Ok(current.map(|(meta, image)| Snapshot { meta, snapshot: Box::new(SnapshotData::of(image)) }))
     }
 }
@@ -203,11 +204,6 @@ impl StateMachine {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    // The snapshot is replaced as a whole, so a panic elsewhere can't leave it incomplete.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Builds a snapshot of the image at the time of its creation, while the state machine continues.
 #[derive(Debug)]
 pub(super) struct SnapshotBuilder {
@@ -223,7 +219,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let last = self.meta.last_log_id.unwrap_or_default();
         let mark = move |db: &Database| write(db, Durability::None, |txn| put(txn, SNAPSHOT, &last));
         self.store.run(mark).await.map_err(fatal(ErrorSubject::Snapshot(None), ErrorVerb::Write))?;
-        *lock(&self.current) = Some((self.meta.clone(), self.image.clone()));
+        *self.current.lock() = Some((self.meta.clone(), self.image.clone()));
         let snapshot = Box::new(SnapshotData::of(self.image.clone()));
         Ok(Snapshot { meta: self.meta.clone(), snapshot })
     }

@@ -263,10 +263,7 @@ pub(super) fn put<T: Encoded>(
 
 pub(super) fn get<T: Encoded>(db: &Database, name: &str) -> Result<Option<T>, StoreError> {
     let table = db.begin_read()?.open_table(META)?;
-    match table.get(name)? {
-        Some(value) => Ok(Some(codec::decode(value.value())?)),
-        None => Ok(None),
-    }
+    Ok(table.get(name)?.map(|value| codec::decode(value.value())).transpose()?)
 }
 
 /// Opens `meta.redb` in a directory, or creates it.

@@ -293,9 +293,9 @@ fn a_view_has_its_own_id_and_the_partitions_of_its_source() {
     let before = image(&given);
     let listed = before.listed("a.view").unwrap();
     assert_eq!((listed.id(), listed.name().as_str(), listed.partition_count()), (topic_id(3), "a.view", 2));
-    assert_eq!(before.listed_by_id(topic_id(3)).unwrap().stored().id, topic_id(1));
+    assert_eq!(before.listed_by_id(topic_id(3)).unwrap().stored.id, topic_id(1));
     assert!(before.topic("a.view").is_none() && before.topic_by_id(topic_id(3)).is_none());
-    assert!(before.listed("a").unwrap().view().is_none());
+    assert!(before.listed("a").unwrap().view.is_none());
     let mut names: Vec<_> = before.all_listed().map(|topic| topic.name().to_string()).collect();
     names.sort();
     assert_eq!(names, ["a", "a.view", "b"]);
@@ -306,7 +306,7 @@ fn a_view_has_its_own_id_and_the_partitions_of_its_source() {
     let again = image(&[&given[..], &[view("a.view", 9, 1)]].concat());
     assert_eq!(again.listed("a.view").unwrap().id(), topic_id(3));
     let moved = image(&[&given[..], &[view("a.view", 9, 2)]].concat());
-    assert_eq!(moved.listed("a.view").unwrap().stored().id, topic_id(2));
+    assert_eq!(moved.listed("a.view").unwrap().stored.id, topic_id(2));
     assert_eq!(moved.listed("a.view").unwrap().id(), topic_id(9));
     assert!(moved.listed_by_id(topic_id(3)).is_none() && moved.views_of(topic_id(1)).count() == 0);
     let dropped = image(&[&given[..], &[drop_view(3), delete(1)]].concat());

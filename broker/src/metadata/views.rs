@@ -48,8 +48,9 @@ impl Views {
 /// A topic as clients see it: a topic that stores records, or a view of one.
 #[derive(Debug, Clone, Copy)]
 pub struct ListedTopic<'a> {
-    stored: &'a Arc<TopicImage>,
-    view: Option<&'a Arc<ViewImage>>,
+    /// The topic itself, or the source of the view.
+    pub stored: &'a Arc<TopicImage>,
+    pub view: Option<&'a Arc<ViewImage>>,
 }
 
 impl<'a> ListedTopic<'a> {
@@ -59,15 +60,6 @@ impl<'a> ListedTopic<'a> {
 
     pub fn name(&self) -> &'a TopicName {
         self.view.map_or(&self.stored.name, |view| &view.name)
-    }
-
-    /// Returns the topic itself, or the source of the view.
-    pub fn stored(&self) -> &'a Arc<TopicImage> {
-        self.stored
-    }
-
-    pub fn view(&self) -> Option<&'a Arc<ViewImage>> {
-        self.view
     }
 
     pub fn is_internal(&self) -> bool {

@@ -6,7 +6,9 @@ use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
+
+use super::new_metric::NewMetric;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
@@ -37,7 +39,6 @@ pub(crate) struct LagTotals {
     pub(crate) unknown_partitions: usize,
 }
 
-#[derive(Default)]
 pub(crate) struct GroupMetrics {
     states: Family<StateLabels, Gauge>,
     lag: Family<GroupLabels, Gauge>,
@@ -48,30 +49,22 @@ pub(crate) struct GroupMetrics {
 
 impl GroupMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        registry.register(
-            "groups",
-            "Groups that this broker coordinates, by protocol and state",
-            metrics.states.clone(),
-        );
+        let states = registry.metric("groups", "Groups that this broker coordinates, by protocol and state");
         let groups = registry.sub_registry_with_prefix("group");
-        groups.register_with_unit(
-            "lag",
-            "Records between a group's committed offsets and the end of a topic, where this broker coordinates the group",
-            Unit::Other("records".to_owned()),
-            metrics.lag.clone(),
-        );
-        groups.register(
-            "lag_left_out",
-            "Topics of groups whose lag is not shown because there are too many",
-            metrics.left_out.clone(),
-        );
-        groups.register(
-            "lag_unknown_partitions",
-            "Partitions that the lag does not count because this broker has no replica of them",
-            metrics.unknown_partitions.clone(),
-        );
-        metrics
+        Self {
+            states,
+            lag: groups.records(
+                "lag",
+                "Records between a group's committed offsets and the end of a topic, where this broker coordinates the group",
+            ),
+            left_out: groups
+                .metric("lag_left_out", "Topics of groups whose lag is not shown because there are too many"),
+            unknown_partitions: groups.metric(
+                "lag_unknown_partitions",
+                "Partitions that the lag does not count because this broker has no replica of them",
+            ),
+            shown: Mutex::default(),
+        }
     }
 
     /// Sets the number of groups of a protocol that are in a state. States that no group has had are not shown.

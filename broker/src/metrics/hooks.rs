@@ -12,6 +12,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::durations;
+use super::new_metric::NewMetric;
 use crate::ids::TopicName;
 
 /// Most topics with counters of their own.
@@ -72,26 +73,21 @@ struct TopicMetrics {
 
 impl HookMetrics {
     pub(crate) fn new(registry: &mut Registry, prefix: &'static str) -> Self {
-        let metrics = Self {
-            batches: Family::default(),
-            records: Family::default(),
-            duration: Family::new_with_constructor(durations),
-            topics: Mutex::default(),
-        };
         let hooks = registry.sub_registry_with_prefix(prefix);
-        hooks.register("batches", "Batches, by outcome", metrics.batches.clone());
-        hooks.register(
-            "records",
-            "Records that came in, went out, were dropped, or were refused with their batch",
-            metrics.records.clone(),
-        );
-        hooks.register_with_unit(
-            "duration",
-            "Time from a batch's arrival to the plugin's answer, including the wait for a free place",
-            Unit::Seconds,
-            metrics.duration.clone(),
-        );
-        metrics
+        Self {
+            batches: hooks.metric("batches", "Batches, by outcome"),
+            records: hooks.metric(
+                "records",
+                "Records that came in, went out, were dropped, or were refused with their batch",
+            ),
+            duration: hooks.measure(
+                "duration",
+                "Time from a batch's arrival to the plugin's answer, including the wait for a free place",
+                Unit::Seconds,
+                Family::new_with_constructor(durations as fn() -> _),
+            ),
+            topics: Mutex::default(),
+        }
     }
 
     /// Counts a batch with `records_in` records.

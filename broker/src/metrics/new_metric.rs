@@ -10,6 +10,10 @@ pub(super) trait NewMetric {
     fn bytes<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
         self.measure(name, help, Unit::Bytes, M::default())
     }
+
+    fn records<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
+        self.measure(name, help, Unit::Other("records".to_owned()), M::default())
+    }
 }
 
 impl NewMetric for Registry {

@@ -6,63 +6,51 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 
 use super::hooks::{OTHERS, TOPICS_MAX, TopicLabel};
+use super::new_metric::NewMetric;
 use crate::ids::TopicName;
 
-type Counters = Family<TopicLabel, Counter>;
-
-#[derive(Default)]
 pub(crate) struct TopicMetrics {
-    records_in: Counters,
-    bytes_in: Counters,
-    records_out: Counters,
-    bytes_out: Counters,
+    families: Traffic<Family<TopicLabel, Counter>>,
     topics: RwLock<HashMap<String, Arc<Traffic>>>,
 }
 
-/// The counters of one topic, resolved once.
-struct Traffic {
-    records_in: Counter,
-    bytes_in: Counter,
-    records_out: Counter,
-    bytes_out: Counter,
-}
+/// Records in, bytes in, records out, bytes out.
+type Traffic<C = Counter> = [C; 4];
 
 impl TopicMetrics {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
         let topics = registry.sub_registry_with_prefix("topic");
-        let (records, bytes) = (|| Unit::Other("records".to_owned()), || Unit::Bytes);
-        let help = "Records appended to a topic by clients";
-        topics.register_with_unit("in", help, records(), metrics.records_in.clone());
-        let help = "Record batch bytes appended to a topic by clients";
-        topics.register_with_unit("in", help, bytes(), metrics.bytes_in.clone());
-        let help = "Records of a topic that were sent to consumers, as their offsets count them";
-        topics.register_with_unit("out", help, records(), metrics.records_out.clone());
-        let help = "Record batch bytes of a topic that were sent to consumers";
-        topics.register_with_unit("out", help, bytes(), metrics.bytes_out.clone());
-        metrics
+        let families = [
+            topics.records("in", "Records appended to a topic by clients"),
+            topics.bytes("in", "Record batch bytes appended to a topic by clients"),
+            topics.records(
+                "out",
+                "Records of a topic that were sent to consumers, as their offsets count them",
+            ),
+            topics.bytes("out", "Record batch bytes of a topic that were sent to consumers"),
+        ];
+        Self { families, topics: RwLock::default() }
     }
 
     pub(crate) fn produced(&self, topic: &TopicName, records: i64, bytes: usize) {
-        let traffic = self.topic(topic.as_str());
-        traffic.records_in.inc_by(records.max(0) as u64);
-        traffic.bytes_in.inc_by(bytes as u64);
+        let [records_in, bytes_in, ..] = &*self.topic(topic.as_str());
+        records_in.inc_by(records.max(0) as u64);
+        bytes_in.inc_by(bytes as u64);
     }
 
     pub(crate) fn fetched(&self, topic: &TopicName, records: i64, bytes: usize) {
-        let traffic = self.topic(topic.as_str());
-        traffic.records_out.inc_by(records.max(0) as u64);
-        traffic.bytes_out.inc_by(bytes as u64);
+        let [.., records_out, bytes_out] = &*self.topic(topic.as_str());
+        records_out.inc_by(records.max(0) as u64);
+        bytes_out.inc_by(bytes as u64);
     }
 
     /// Returns records in, bytes in, records out and bytes out of each topic. The sum of the others has no name.
     pub(crate) fn counters(&self) -> Vec<(Option<String>, [u64; 4])> {
         let read = |(topic, of): (&String, &Arc<Traffic>)| {
-            let counters = [&of.records_in, &of.bytes_in, &of.records_out, &of.bytes_out];
-            ((topic != OTHERS).then(|| topic.clone()), counters.map(|counter| counter.get()))
+            ((topic != OTHERS).then(|| topic.clone()), of.each_ref().map(Counter::get))
         };
         self.topics.read().iter().map(read).collect()
     }
@@ -73,7 +61,7 @@ impl TopicMetrics {
             let stays = topic == OTHERS || exists(topic);
             if !stays {
                 let label = TopicLabel { topic: topic.clone() };
-                for family in [&self.records_in, &self.bytes_in, &self.records_out, &self.bytes_out] {
+                for family in &self.families {
                     family.remove(&label);
                 }
             }
@@ -87,18 +75,10 @@ impl TopicMetrics {
         }
         let mut topics = self.topics.write();
         let name = if topics.len() < TOPICS_MAX || topics.contains_key(topic) { topic } else { OTHERS };
-        Arc::clone(topics.entry(name.to_owned()).or_insert_with(|| Arc::new(self.resolve(name))))
-    }
-
-    fn resolve(&self, topic: &str) -> Traffic {
-        let label = TopicLabel { topic: topic.to_owned() };
-        let counter = |family: &Counters| family.get_or_create(&label).clone();
-        Traffic {
-            records_in: counter(&self.records_in),
-            bytes_in: counter(&self.bytes_in),
-            records_out: counter(&self.records_out),
-            bytes_out: counter(&self.bytes_out),
-        }
+        let counter =
+            |family: &Family<_, Counter>| family.get_or_create(&TopicLabel { topic: name.into() }).clone();
+        let traffic = || Arc::new(self.families.each_ref().map(counter));
+        Arc::clone(topics.entry(name.to_owned()).or_insert_with(traffic))
     }
 }
 
@@ -139,8 +119,8 @@ mod tests {
         for n in 0..TOPICS_MAX + 5 {
             metrics.produced(&TopicName::new(&format!("t{n}")).unwrap(), 1, 10);
         }
-        assert_eq!(metrics.topic(OTHERS).records_in.get(), 5);
+        assert_eq!(metrics.topic(OTHERS)[0].get(), 5);
         metrics.retain(|_| false);
-        assert_eq!(metrics.topic(OTHERS).records_in.get(), 5);
+        assert_eq!(metrics.topic(OTHERS)[0].get(), 5);
     }
 }

@@ -142,7 +142,7 @@ impl Partition {
         });
         let batch = validate(bytes, &config, origin, now_ms)?;
         let mut state = self.state();
-        let leader_epoch = state.leader_for(batch.meta.producer.as_ref(), now_ms)?.epoch();
+        let leader_epoch = state.leader_for(batch.meta.producer.as_ref(), now_ms)?.epoch;
         if matches!(origin, Origin::Coordinator(epoch) if epoch != leader_epoch) {
             return Err(AppendError::NotLeader);
         }
@@ -181,7 +181,7 @@ impl Partition {
         let (base_offset, log_start_offset) = (leader.next_offset(), self.log.log_start_offset());
         meta.base_offset = base_offset;
         meta.last_offset = base_offset.plus(offsets - 1);
-        meta.leader_epoch = leader.epoch();
+        meta.leader_epoch = leader.epoch;
         if let Err(error) = self.log.append(bytes, vec![meta]) {
             // A marker has no sequence.
             if let Some(producer) = meta.producer.filter(|_| !meta.is_control) {

@@ -72,11 +72,7 @@ pub(super) struct FetchWaiters {
 }
 
 impl FetchWaiters {
-    pub(super) fn register(&mut self, waiter: &Arc<FetchWaiter>) {
-        self.add(waiter, None);
-    }
-
-    fn add(&mut self, waiter: &Arc<FetchWaiter>, number: Option<u32>) {
+    pub(super) fn add(&mut self, waiter: &Arc<FetchWaiter>, number: Option<u32>) {
         if self.waiters.len() >= self.prune_at.max(PRUNE_MIN) {
             self.waiters.retain(|(waiter, _)| !waiter.gone.load(Ordering::Acquire));
             self.prune_at = self.waiters.len() * 2;
@@ -108,7 +104,7 @@ mod tests {
     async fn a_change_before_the_wait_is_not_lost() {
         let wait = FetchWait::default();
         let mut waiters = FetchWaiters::default();
-        waiters.register(&wait.0);
+        waiters.add(&wait.0, None);
         assert!(wait.0.changed().now_or_never().is_none());
         waiters.wake_all();
         assert!(wait.0.changed().now_or_never().is_some());
@@ -135,7 +131,7 @@ mod tests {
     fn waiters_of_ended_fetches_are_removed() {
         let mut waiters = FetchWaiters::default();
         for _ in 0..10_000 {
-            waiters.register(&FetchWait::default().0);
+            waiters.add(&FetchWait::default().0, None);
         }
         assert!(waiters.waiters.len() <= PRUNE_MIN);
     }

@@ -10,16 +10,16 @@ use crate::metadata::PartitionImage;
 
 /// The state of a replica that does not lead.
 pub(super) struct Follower {
-    epoch: LeaderEpoch,
+    pub(super) epoch: LeaderEpoch,
     /// The newest partition epoch that this replica has applied; none before the first.
-    partition_epoch: Option<i32>,
+    pub(super) partition_epoch: Option<i32>,
     /// The leader's last high watermark, limited to the end of this log.
     high_watermark: Offset,
     /// The end of what consumers could read when their waiting fetches were last woken.
     readable_end: Offset,
     /// Reports flushed records to the leader. None until the leader has accepted this replica's position, which
     /// proves that this log is a prefix of the leader's.
-    leader: Option<SlotNotifier>,
+    pub(super) leader: Option<SlotNotifier>,
     /// True if the leader of this epoch may have received this replica's position, and may have proposed to add it to
     /// the ISR.
     pub(super) has_sent_position: bool,
@@ -54,16 +54,8 @@ impl Follower {
         Self { failed, has_sent_position: false, ..Self::new(epoch, leader.high_watermark()) }
     }
 
-    pub(super) fn epoch(&self) -> LeaderEpoch {
-        self.epoch
-    }
-
     pub(super) fn high_watermark(&self) -> Offset {
         self.high_watermark
-    }
-
-    pub(super) fn partition_epoch(&self) -> Option<i32> {
-        self.partition_epoch
     }
 
     /// Applies changed metadata. Returns true if waiting consumers may have to read from another replica: the leader
@@ -90,12 +82,6 @@ impl Follower {
     /// True if this log is known to be a prefix of the leader's.
     pub(super) fn matches_leader(&self) -> bool {
         self.leader.is_some()
-    }
-
-    /// Sets the connection to the leader once this log is known to be a prefix of the leader's; none if it must be
-    /// checked again.
-    pub(super) fn set_leader(&mut self, leader: Option<SlotNotifier>) {
-        self.leader = leader;
     }
 
     /// Advances the high watermark to the leader's, but not beyond `log_end`, the end of this log.

@@ -12,7 +12,7 @@ use crate::metadata::{PartitionImage, Replicas};
 
 #[derive(Debug)]
 pub(super) struct InSync {
-    partition_epoch: i32,
+    pub(super) partition_epoch: i32,
     isr: Replicas,
     /// Replicas in proposals that may still take effect in this partition epoch.
     proposed: BTreeSet<BrokerId>,
@@ -46,10 +46,6 @@ impl InSync {
             has_open_proposal: false,
             is_uncertain: false,
         }
-    }
-
-    pub(super) fn partition_epoch(&self) -> i32 {
-        self.partition_epoch
     }
 
     /// Returns the size of the ISR in the metadata.

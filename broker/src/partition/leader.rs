@@ -63,11 +63,9 @@ impl Delayed {
     }
 
     fn complete(&mut self, reached: Offset, outcome: &Result<(), Unacknowledged>) {
-        while self.0.front().is_some_and(|first| first.required <= reached) {
-            if let Some(first) = self.0.pop_front() {
-                // The request may have been dropped.
-                drop(first.done.send(outcome.clone()));
-            }
+        while let Some(first) = self.0.pop_front_if(|first| first.required <= reached) {
+            // The request may have been dropped.
+            drop(first.done.send(outcome.clone()));
         }
     }
 
@@ -108,7 +106,7 @@ pub(crate) struct InSyncFollower {
 
 pub(super) struct Leader {
     me: BrokerId,
-    epoch: LeaderEpoch,
+    pub(super) epoch: LeaderEpoch,
     /// The first offset of this leader epoch.
     epoch_start: Offset,
     /// The offset of the next record.
@@ -163,10 +161,6 @@ impl Leader {
             follower.behind_since = leader.in_sync.contains(*id).then_some(now);
         }
         leader
-    }
-
-    pub(super) fn epoch(&self) -> LeaderEpoch {
-        self.epoch
     }
 
     pub(super) fn next_offset(&self) -> Offset {
@@ -411,7 +405,7 @@ impl Leader {
         };
         let has_caught_up = |follower: &Progress| {
             let reached = |flushed| flushed >= self.high_watermark && flushed >= self.epoch_start;
-            let knows = follower.partition_epoch >= Some(self.in_sync.partition_epoch());
+            let knows = follower.partition_epoch >= Some(self.in_sync.partition_epoch);
             knows && follower.notifier.is_some() && follower.flushed.is_some_and(reached)
         };
         let mut wanted = vec![self.me];

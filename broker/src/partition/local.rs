@@ -47,7 +47,7 @@ pub(crate) struct Source {
 /// A topic and this broker's replicas of its partitions.
 pub struct LocalTopic {
     image: Arc<TopicImage>,
-    config: Arc<TopicConfig>,
+    pub config: Arc<TopicConfig>,
     /// By partition index.
     partitions: Vec<Replica>,
 }
@@ -55,10 +55,6 @@ pub struct LocalTopic {
 impl LocalTopic {
     pub fn image(&self) -> &Arc<TopicImage> {
         &self.image
-    }
-
-    pub fn config(&self) -> &Arc<TopicConfig> {
-        &self.config
     }
 
     pub fn is_internal(&self) -> bool {
@@ -105,8 +101,8 @@ pub struct LocalTopics {
     clock: SharedClock,
     config: Arc<BrokerConfig>,
     managed: ManagedTopics,
-    dirs: Vec<LogDir>,
-    preferred_dirs: PreferredLogDirs,
+    pub log_dirs: Vec<LogDir>,
+    pub(super) preferred_dirs: PreferredLogDirs,
     applied: Mutex<Arc<MetadataImage>>,
     tables: RwLock<Tables>,
 }
@@ -115,15 +111,15 @@ impl LocalTopics {
     /// Creates an empty table over the log dirs, which it owns from here on. Logs without a partition in the metadata
     /// are deleted by [`delete_strays`](Self::delete_strays).
     pub fn new(
-        dirs: Vec<LogDir>,
+        log_dirs: Vec<LogDir>,
         config: Arc<BrokerConfig>,
         managed: ManagedTopics,
         clock: SharedClock,
     ) -> Self {
-        assert!(!dirs.is_empty(), "a broker has a log dir");
+        assert!(!log_dirs.is_empty(), "a broker has a log dir");
         let preferred_dirs = PreferredLogDirs::default();
         let (applied, tables) = (Mutex::default(), RwLock::default());
-        Self { clock, config, managed, dirs, preferred_dirs, applied, tables }
+        Self { clock, config, managed, log_dirs, preferred_dirs, applied, tables }
     }
 
     pub fn by_name(&self, name: &str) -> Option<Arc<LocalTopic>> {
@@ -210,9 +206,9 @@ impl LocalTopics {
         for topic in self.replicated() {
             for (partition, _) in topic.image.partitions().filter(|(_, state)| state.replicas.len() > 1) {
                 let (has_failed, may_be_in_isr) = match topic.replica(partition.0) {
-                    Ok(replica) if replica.log().is_damaged() => (true, replica.may_be_in_isr()),
+                    Ok(replica) if replica.log.is_damaged() => (true, replica.may_be_in_isr()),
                     // A replica on a full disk enters the ISR again by itself when there is free space.
-                    Ok(replica) => (replica.log().has_failed() || replica.log().is_full(), false),
+                    Ok(replica) => (replica.log.has_failed() || replica.log.is_full(), false),
                     Err(unavailable) => (unavailable == Unavailable::Offline, false),
                 };
                 let id = TopicIdPartition { topic_id: topic.image.id, partition };
@@ -238,30 +234,22 @@ impl LocalTopics {
     /// deleted while the broker was down.
     pub fn delete_strays(&self) {
         let applied = self.applied();
-        for dir in &self.dirs {
+        for dir in &self.log_dirs {
             for log in dir.logs() {
                 let id = log.topic_id_partition();
                 let known = applied.topic_by_id(id.topic_id).and_then(|t| t.partition(id.partition));
                 if known.is_none_or(|partition| !partition.replicas.contains(&self.me())) {
                     tracing::info!(partition = %id, dir = %dir.path().display(), "deleting the log of a deleted partition");
-                    log_failure(dir.delete_log(&id).err(), id, "delete");
+                    dir.delete_log(&id).unwrap_or_else(|error| log_failure(&error, id, "delete"));
                 }
             }
         }
     }
 
-    pub fn log_dirs(&self) -> &[LogDir] {
-        &self.dirs
-    }
-
-    pub(super) fn preferred_log_dirs(&self) -> &PreferredLogDirs {
-        &self.preferred_dirs
-    }
-
     /// Writes all queued records and closes the log dirs. Returns the log dirs that failed. Blocks.
     pub fn close(&self) -> Vec<(PathBuf, Arc<StorageError>)> {
         let failed = |dir: &LogDir| Some((dir.path().to_owned(), dir.close().err()?));
-        self.dirs.iter().filter_map(failed).collect()
+        self.log_dirs.iter().filter_map(failed).collect()
     }
 
     fn apply(
@@ -323,9 +311,9 @@ impl LocalTopics {
     ) {
         follow(partition, None);
         partition.close();
-        let id = partition.log().topic_id_partition();
-        for dir in &self.dirs {
-            log_failure(dir.delete_log(&id).err(), id, "delete");
+        let id = partition.log.topic_id_partition();
+        for dir in &self.log_dirs {
+            dir.delete_log(&id).unwrap_or_else(|error| log_failure(&error, id, "delete"));
         }
     }
 
@@ -344,7 +332,7 @@ impl LocalTopics {
             let running = before.and_then(|before| before.replica(index.0).ok());
             if !image.replicas.contains(&self.me()) {
                 if let Some(partition) = running {
-                    self.preferred_dirs.remember_current(&self.dirs, partition.log().topic_id_partition());
+                    self.preferred_dirs.remember_current(&self.log_dirs, partition.log.topic_id_partition());
                     self.remove_replica(partition, follow);
                 }
                 partitions.push(Replica::Elsewhere);
@@ -386,7 +374,7 @@ impl LocalTopics {
         config: &Arc<TopicConfig>,
     ) -> Option<Arc<Partition>> {
         let id = TopicIdPartition { topic_id: topic.id, partition: index };
-        let log = self.preferred_dirs.open_log(&self.dirs, id)?;
+        let log = self.preferred_dirs.open_log(&self.log_dirs, id)?;
         let name = TopicPartition { topic: topic.name.clone(), partition: index };
         Some(Partition::open(name, self.me(), log, image, Arc::clone(config), Arc::clone(&self.clock)))
     }
@@ -408,15 +396,8 @@ impl LocalTopics {
     }
 }
 
-pub(super) fn log_failure<E: std::error::Error + 'static>(
-    error: Option<E>,
-    id: TopicIdPartition,
-    action: &str,
-) {
-    if let Some(error) = error {
-        let error = &error as &dyn std::error::Error;
-        tracing::error!(partition = %id, error, "can't {action} the log of a partition");
-    }
+pub(super) fn log_failure(error: &(dyn std::error::Error + 'static), id: TopicIdPartition, action: &str) {
+    tracing::error!(partition = %id, error, "can't {action} the log of a partition");
 }
 
 #[cfg(test)]

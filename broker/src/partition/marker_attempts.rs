@@ -8,8 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::transaction::TransactionEnd;
-use crate::ids::ProducerId;
+use crate::ids::{ProducerId, TransactionEnd};
 
 /// Limit of producers per partition. Beyond it, the lowest producer ids are forgotten.
 const PRODUCERS_MAX: usize = 10_000;

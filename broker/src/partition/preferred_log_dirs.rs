@@ -56,20 +56,14 @@ impl PreferredLogDirs {
         let working = || dirs.iter().filter(|dir| dir.failure().is_none());
         let preferred = preferred.and_then(|path| working().find(|dir| dir.absolute_path() == path));
         let dir = preferred.or_else(|| working().min_by_key(|dir| dir.log_count()))?;
-        match dir.create_log(id) {
-            Ok(log) => Some(log),
-            Err(error) => {
-                log_failure(Some(error), id, "create");
-                None
-            }
-        }
+        dir.create_log(id).inspect_err(|error| log_failure(error, id, "create")).ok()
     }
 }
 
 impl LocalTopics {
     /// Chooses the log dir for this broker's future replica of the partition.
     pub(crate) fn place_replica(&self, topic: &str, index: i32, path: &Path) -> Result<(), PlaceError> {
-        let mut dirs = self.log_dirs().iter();
+        let mut dirs = self.log_dirs.iter();
         let dir = dirs.find(|dir| dir.absolute_path() == path).ok_or(PlaceError::UnknownDir)?;
         let topic = self.by_name(topic).ok_or(PlaceError::UnknownPartition)?;
         let partition =
@@ -80,7 +74,7 @@ impl LocalTopics {
             (Some(_), _) => Ok(()),
             (None, Ok(_)) => Err(PlaceError::Elsewhere),
             (None, Err(_)) => {
-                self.preferred_log_dirs().dirs().insert(id, dir.absolute_path());
+                self.preferred_dirs.dirs().insert(id, dir.absolute_path());
                 Err(PlaceError::NotHere)
             }
         }

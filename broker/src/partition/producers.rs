@@ -6,19 +6,20 @@
 use super::append::AppendError;
 use super::expected_sequence::ExpectedSequences;
 use super::marker_attempts::MarkerAttempts;
-use super::transaction::{ActiveProducer, EndTransactionError, TransactionEnd};
+use super::transaction::{ActiveProducer, EndTransactionError};
 use super::uncommitted_markers::UncommittedMarkers;
 use super::verifications::{Verification, Verifications};
-use crate::ids::{Offset, Producer};
+use crate::ids::{Offset, Producer, TransactionEnd};
 use crate::log::batch::{BatchMeta, ProducerBatch};
 use crate::log::producer_states::{ProducerCheck, ProducerCheckError, ProducerStates};
 
+#[derive(Default)]
 pub(super) struct Producers {
     /// Includes batches that are not on disk yet.
     states: ProducerStates,
     /// The next sequence of producers whose batch was rejected.
     expected_sequences: ExpectedSequences,
-    verifications: Verifications,
+    pub(super) verifications: Verifications,
     marker_attempts: MarkerAttempts,
     uncommitted_markers: UncommittedMarkers,
 }
@@ -26,13 +27,7 @@ pub(super) struct Producers {
 impl Producers {
     /// `states` are those of the log.
     pub(super) fn new(states: ProducerStates) -> Self {
-        Self {
-            states,
-            expected_sequences: ExpectedSequences::default(),
-            verifications: Verifications::default(),
-            marker_attempts: MarkerAttempts::default(),
-            uncommitted_markers: UncommittedMarkers::default(),
-        }
+        Self { states, ..Self::default() }
     }
 
     /// Checks that a client's batch follows the last one of its producer.
@@ -99,15 +94,6 @@ impl Producers {
         // No later batch of the producer may be appended before this one, even if its verification ends earlier.
         self.expect_retry(batch, now_ms);
         Some(self.verifications.begin(producer_of(batch), now_ms))
-    }
-
-    pub(super) fn confirm(&mut self, verification: Verification) {
-        self.verifications.confirm(verification);
-    }
-
-    /// Ends all verifications: another leader may have appended markers since.
-    pub(super) fn end_verifications(&mut self) {
-        self.verifications.end_all();
     }
 
     /// Returns true if the marker must be appended, and false if the log has it already. Ends the verification of the

@@ -82,7 +82,7 @@ impl Partition {
         let mut state = self.state();
         let Role::Leader(leader) = &mut state.role else { return Err(FollowError::NotLeader) };
         // The leader can't notify a replica that its metadata does not contain yet.
-        if leader.epoch() != epoch || leader.failed().is_some() || !leader.has_follower(id) {
+        if leader.epoch != epoch || leader.failed().is_some() || !leader.has_follower(id) {
             return Err(FollowError::NotLeader);
         }
         // An older connection may still deliver reports. Its subscription ends here, and the follower subscribes
@@ -119,7 +119,7 @@ impl Partition {
         slot: Slot,
     ) -> bool {
         match &self.state().role {
-            Role::Leader(leader) => leader.epoch() == epoch && leader.is_notified_through(id, ready, slot),
+            Role::Leader(leader) => leader.epoch == epoch && leader.is_notified_through(id, ready, slot),
             Role::Follower(_) => false,
         }
     }
@@ -143,7 +143,7 @@ impl Partition {
         let now = self.clock.monotonic();
         let mut state = self.state();
         let Role::Leader(leader) = &mut state.role else { return };
-        if leader.epoch() != epoch || !leader.is_notified_through(id, ready, slot) {
+        if leader.epoch != epoch || !leader.is_notified_through(id, ready, slot) {
             return;
         }
         leader.reported(id, &on_disk);
@@ -220,7 +220,7 @@ impl Partition {
     pub(crate) fn position(&self, epoch: LeaderEpoch) -> Option<FollowerPosition> {
         let mut state = self.state();
         let follower = following(&mut state.role, epoch).filter(|follower| follower.failed.is_none())?;
-        follower.set_leader(None);
+        follower.leader = None;
         follower.has_sent_position = true;
         let (offset, last_epoch) = (self.log.log_end_offset(), self.log.leader_epochs().latest());
         Some(FollowerPosition { epoch, offset, last_epoch })
@@ -236,7 +236,7 @@ impl Partition {
         Some(OnDisk {
             log_start: self.log.log_start_offset(),
             log_end: self.log.log_end_offset(),
-            partition_epoch: follower.partition_epoch().filter(|_| !is_full),
+            partition_epoch: follower.partition_epoch.filter(|_| !is_full),
         })
     }
 
@@ -253,7 +253,7 @@ impl Partition {
     /// The leader has accepted the position: from here on, `leader` reports flushed records to it.
     pub(crate) fn accepted(&self, epoch: LeaderEpoch, leader: SlotNotifier) {
         if let Some(follower) = following(&mut self.state().role, epoch) {
-            follower.set_leader(Some(leader));
+            follower.leader = Some(leader);
         }
     }
 
@@ -428,7 +428,7 @@ impl Truncation {
 /// Returns the follower state, if this broker follows the leader of that epoch and no truncation is running.
 fn following(role: &mut Role, epoch: LeaderEpoch) -> Option<&mut Follower> {
     match role {
-        Role::Follower(follower) if follower.epoch() == epoch && !follower.is_truncating => Some(follower),
+        Role::Follower(follower) if follower.epoch == epoch && !follower.is_truncating => Some(follower),
         _ => None,
     }
 }

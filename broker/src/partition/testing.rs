@@ -89,7 +89,7 @@ impl Node {
     /// Applies the cluster's metadata. Returns each partition whose source may have changed, with the new source.
     pub(crate) fn learn(&self, cluster: &Cluster) -> Vec<(i32, Option<Source>)> {
         let mut changed = Vec::new();
-        let follow = |partition: &Arc<Partition>, source| changed.push((partition.id().partition.0, source));
+        let follow = |partition: &Arc<Partition>, source| changed.push((partition.id.partition.0, source));
         self.topics.reconcile(|| Arc::clone(&cluster.0), follow);
         changed
     }
@@ -110,22 +110,22 @@ impl Node {
     pub(crate) fn fill_disk(&mut self) {
         let capacity_bytes = Some(self.disk.used_bytes() + 1);
         self.disk.set_faults(Faults { capacity_bytes, ..Faults::default() });
-        self.topics.log_dirs()[0].check_space();
+        self.topics.log_dirs[0].check_space();
     }
 
     /// Undoes [`Self::fill_disk`].
     pub(crate) fn make_room(&mut self) {
         self.disk.set_faults(Faults::default());
-        self.topics.log_dirs()[0].check_space();
+        self.topics.log_dirs[0].check_space();
     }
 
     /// Makes every later write to the disk fail.
     pub(crate) fn lose_disk(&mut self) {
         self.disk.set_faults(Faults { fail_syncs_after: Some(0), ..Faults::default() });
-        let log = Arc::clone(self.partition(0).log());
+        let log = Arc::clone(&self.partition(0).log);
         log.advance_log_start_offset(log.log_start_offset()).unwrap();
         self.write();
-        assert!(self.topics.log_dirs()[0].failure().is_some(), "the disk has failed");
+        assert!(self.topics.log_dirs[0].failure().is_some(), "the disk has failed");
     }
 
     /// Builds a batch of an idempotent producer.

@@ -158,7 +158,7 @@ fn a_damaged_log_is_emptied_only_when_its_replica_can_not_enter_the_isr() {
     node.learn(&cluster);
     let (partition, before) = (node.partition(0), cluster.partition(0));
     partition.position(before.leader_epoch).unwrap();
-    partition.log().set_damaged();
+    partition.log.set_damaged();
     assert!(partition.rebuild(before.leader_epoch).is_none());
     let failed = node.topics.failed_replicas(&cluster.0);
     assert_eq!(failed.len(), 1);
@@ -170,7 +170,7 @@ fn a_damaged_log_is_emptied_only_when_its_replica_can_not_enter_the_isr() {
     node.learn(&cluster);
     assert!(node.topics.failed_replicas(&cluster.0).is_empty(), "the failure is reported once");
     partition.rebuild(after.leader_epoch).unwrap().end();
-    assert!(!partition.log().is_damaged());
+    assert!(!partition.log.is_damaged());
 }
 
 #[test]
@@ -206,7 +206,7 @@ async fn a_deletion_is_confirmed_when_followers_have_deleted_the_records() {
         assert_eq!(deleted.as_mut().now_or_never(), None);
         tokio::task::yield_now().await;
     }
-    assert_eq!(partition.log().log_start_offset(), Offset(2));
+    assert_eq!(partition.log.log_start_offset(), Offset(2));
     assert_eq!(tokio::time::timeout(DELETED_INTERVAL * 5, deleted.as_mut()).await.ok(), None);
     let on_disk = OnDisk { log_start: Offset(2), log_end: Offset(2), partition_epoch: Some(0) };
     partition.replicated(BrokerId(2), LeaderEpoch(0), (&ready, 0), on_disk);
@@ -242,9 +242,9 @@ fn a_follower_serves_committed_records_that_are_on_its_disk() {
     let mut copy = |base_offset: i32, high_watermark: i64| {
         from.append(leader.batch(base_offset, 2), Origin::Client, Acks::Leader).unwrap();
         leader.write();
-        let (first, upper_bound) = (Offset(base_offset.into()), from.log().log_end_offset());
+        let (first, upper_bound) = (Offset(base_offset.into()), from.log.log_end_offset());
         let request = ReadRequest { from: first, upper_bound, bytes_max: 10_000, min_one_batch: true };
-        let records = Bytes::from(from.log().read_blocking(&request).unwrap().data.concat());
+        let records = Bytes::from(from.log.read_blocking(&request).unwrap().data.concat());
         partition.replicate(epoch, records, Offset(0), Offset(high_watermark)).unwrap();
     };
     partition.position(epoch).unwrap();

@@ -7,29 +7,14 @@
 
 use bytes::Bytes;
 use millstream_record::{EndTransactionMarker, RecordBatch};
-use serde::{Deserialize, Serialize};
 
 use super::Partition;
 use super::append::{AppendError, Appended};
 use super::leader::Acks;
 use super::validate::{InvalidBatch, ValidBatch};
 use super::verifications::Verification;
-use crate::ids::{LeaderEpoch, Offset, Producer};
+use crate::ids::{LeaderEpoch, Offset, Producer, TransactionEnd};
 use crate::log::batch::{BatchMeta, ProducerBatch};
-
-/// A coordinator's decision on a transaction. Brokers send it to each other, so its fields must not change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TransactionEnd {
-    /// With the epoch that the marker gets.
-    pub(crate) producer: Producer,
-    pub(crate) is_commit: bool,
-    pub(crate) coordinator_epoch: i32,
-    /// True if the marker's epoch is higher than that of the transaction's batches (transactions v2).
-    pub(crate) raises_epoch: bool,
-    /// The number of the attempt to end the transaction, ascending in each coordinator epoch. `None` if an
-    /// administrator ends the transaction.
-    pub(crate) attempt: Option<u64>,
-}
 
 /// Why a marker was not written.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +60,7 @@ impl Partition {
     /// Lets the producer begin its transaction here. Without effect if the marker of that transaction has come since
     /// the verification began.
     pub(crate) fn verified(&self, verification: Verification) {
-        self.state().producers.confirm(verification);
+        self.state().producers.verifications.confirm(verification);
     }
 
     /// Appends the marker that ends a transaction. `None` if it had ended before, which is a success.

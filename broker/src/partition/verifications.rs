@@ -22,15 +22,9 @@ const PRODUCERS_MAX: usize = 10_000;
 /// A question for the coordinator: does this partition belong to an open transaction of the producer?
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Verification {
-    producer: Producer,
+    pub(crate) producer: Producer,
     /// Differs for each transaction, so that a late answer can't confirm the next one.
     number: u64,
-}
-
-impl Verification {
-    pub(crate) fn producer(&self) -> Producer {
-        self.producer
-    }
 }
 
 #[derive(Debug, Default)]
@@ -119,7 +113,7 @@ mod tests {
     fn a_producer_is_confirmed_until_its_next_marker() {
         let mut verifications = Verifications::default();
         let first = verifications.begin(producer(1, 0), 0);
-        assert_eq!(first.producer(), producer(1, 0));
+        assert_eq!(first.producer, producer(1, 0));
         assert!(!verifications.is_confirmed(producer(1, 0)), "the coordinator has not answered");
         assert_eq!(verifications.begin(producer(1, 0), 0), first, "another batch waits for the same answer");
         verifications.confirm(first);

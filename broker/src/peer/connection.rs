@@ -107,10 +107,8 @@ impl Connection {
         request: Request,
         time_max: Duration,
     ) -> Result<Bytes, PeerError> {
-        let address = self.address.clone();
         let answered = timeout(time_max, self.exchange(request)).await;
-        let source = || MessageError::Io(io::ErrorKind::TimedOut.into());
-        answered.unwrap_or_else(|_| Err(PeerError::Broken { address, source: source() }))
+        answered.unwrap_or_else(|_| Err(broken(&self.address, io::Error::from(io::ErrorKind::TimedOut))))
     }
 
     /// Returns the response's body.
@@ -119,16 +117,11 @@ impl Connection {
         self.is_busy = true;
         let correlation = self.next_correlation;
         self.next_correlation = correlation.wrapping_add(1);
-        match exchange(&mut self.stream, request, correlation, FRAME_BYTES_MAX).await {
-            Ok(answer) => {
-                self.is_busy = false;
-                Ok(answer)
-            }
-            Err(failure) => {
-                self.is_busy = matches!(failure, Failure::Message(_));
-                Err(failure.of(&self.address))
-            }
-        }
+        let answer = exchange(&mut self.stream, request, correlation, FRAME_BYTES_MAX).await;
+        let answer = answer.map_err(|error| broken(&self.address, error))?;
+        // A refusal leaves the connection usable.
+        self.is_busy = false;
+        answer.map_err(|reason| refused(&self.address, reason))
     }
 }
 
@@ -154,23 +147,24 @@ async fn begin(
     let stream = timeout(CONNECT_TIME_MAX, connector.connect(address)).await.map_err(late)?;
     let mut stream = stream.map_err(unreachable)?;
     let answered = timeout(CONNECT_TIME_MAX, exchange(&mut stream, request, 0, response_bytes_max)).await;
-    let answer = answered.map_err(late)?.map_err(|failure| match failure {
-        Failure::Message(MessageError::Io(error)) if is_tls_alert(&error) => {
-            unreachable(io::Error::new(error.kind(), CertificateRefused(error)))
+    match answered.map_err(late)? {
+        Ok(Ok(answer)) => Ok((stream, answer)),
+        Err(MessageError::Io(error)) if is_tls_alert(&error) => {
+            Err(unreachable(io::Error::new(error.kind(), CertificateRefused(error))))
         }
         // A refusal is final, but this broker is only like one that has not started yet.
-        Failure::Refused(reason) if reason == NO_CLUSTER => unreachable(io::Error::other(reason)),
-        failure => failure.of(address),
-    })?;
-    Ok((stream, answer))
+        Ok(Err(reason)) if reason == NO_CLUSTER => Err(unreachable(io::Error::other(reason))),
+        Ok(Err(reason)) => Err(refused(address, reason)),
+        Err(error) => Err(broken(address, error)),
+    }
 }
 
 pub(super) fn encode<C: Call>(call: &C, address: &str) -> Result<Request, PeerError> {
-    Request::new(call).map_err(|error| Failure::from(error).of(address))
+    Request::new(call).map_err(|error| broken(address, error))
 }
 
 pub(super) fn decode<C: Call>(answer: &[u8], address: &str) -> Result<C::Response, PeerError> {
-    codec::decode(answer).map_err(|error| Failure::from(error).of(address))
+    codec::decode(answer).map_err(|error| broken(address, error))
 }
 
 /// With TLS 1.3, a broker learns only from its first read that the other one has refused its certificate.
@@ -183,35 +177,23 @@ fn is_tls_alert(error: &io::Error) -> bool {
     matches!(source, Some(rustls::Error::AlertReceived(_)))
 }
 
-enum Failure {
-    Message(MessageError),
-    Refused(String),
+fn broken(address: &str, source: impl Into<MessageError>) -> PeerError {
+    PeerError::Broken { address: address.to_owned(), source: source.into() }
 }
 
-impl Failure {
-    fn of(self, address: &str) -> PeerError {
-        let address = address.to_owned();
-        match self {
-            Self::Message(source) => PeerError::Broken { address, source },
-            Self::Refused(reason) => PeerError::Refused { address, reason },
-        }
-    }
+fn refused(address: &str, reason: String) -> PeerError {
+    PeerError::Refused { address: address.to_owned(), reason }
 }
 
-impl<E: Into<MessageError>> From<E> for Failure {
-    fn from(error: E) -> Self {
-        Self::Message(error.into())
-    }
-}
-
+/// The inner error is the reason of a refusal.
 async fn exchange(
     stream: &mut BoxedStream,
     request: Request,
     correlation: i32,
     response_bytes_max: usize,
-) -> Result<Bytes, Failure> {
+) -> Result<Result<Bytes, String>, MessageError> {
     write_frame(stream, &request.into_frame(correlation)).await?;
     let answer = read_frame(stream, response_bytes_max).await?;
     let answer = answer.ok_or(MessageError::Truncated(0))?;
-    split_response(answer, correlation)?.map_err(Failure::Refused)
+    split_response(answer, correlation)
 }

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::connection::{Connection, PeerError, decode, encode};
-use super::message::{Call, Hello, Request};
+use super::message::{Call, Hello};
 use super::transport::Connect;
 use crate::ids::BrokerId;
 
@@ -18,7 +17,7 @@ use crate::ids::BrokerId;
 const IDLE_MAX: usize = 64;
 
 pub(crate) struct ConnectionPool {
-    connector: Arc<dyn Connect>,
+    pub(crate) connector: Arc<dyn Connect>,
     /// Never held across an await.
     idle: Mutex<BTreeMap<String, Vec<Connection>>>,
 }
@@ -26,10 +25,6 @@ pub(crate) struct ConnectionPool {
 impl ConnectionPool {
     pub(crate) fn new(connector: Arc<dyn Connect>) -> Self {
         Self { connector, idle: Mutex::default() }
-    }
-
-    pub(crate) fn connector(&self) -> &Arc<dyn Connect> {
-        &self.connector
     }
 
     /// Sends a request and returns the response. `hello` is sent if a new connection is needed. That connection is
@@ -43,18 +38,6 @@ impl ConnectionPool {
         is_stranger: impl FnOnce(BrokerId) -> bool,
     ) -> Result<C::Response, PeerError> {
         let request = encode(call, address)?;
-        let answer = self.exchange(address, hello, request, time_max, is_stranger).await?;
-        decode::<C>(&answer, address)
-    }
-
-    async fn exchange(
-        &self,
-        address: &str,
-        hello: &Hello,
-        request: Request,
-        time_max: Duration,
-        is_stranger: impl FnOnce(BrokerId) -> bool,
-    ) -> Result<Bytes, PeerError> {
         let idle = self.take(address);
         let is_new = idle.is_none();
         let mut connection = match idle {
@@ -65,7 +48,7 @@ impl ConnectionPool {
         if !(is_new && is_stranger(connection.peer.member.id)) {
             self.keep(address, connection);
         }
-        answered
+        decode::<C>(&answered?, address)
     }
 
     /// Keeps a connection for a later request, if it is usable.

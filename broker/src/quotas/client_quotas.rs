@@ -55,31 +55,9 @@ impl ClientQuotas {
         self.has_limits.load(Ordering::Acquire)
     }
 
-    /// Records what a client has used, and returns how long it must wait. `amount` is in bytes, or in percent of a
-    /// second.
-    pub(crate) fn record(
-        &self,
-        image: &Arc<MetadataImage>,
-        client: Client<'_>,
-        key: QuotaKey,
-        amount: f64,
-        now: Duration,
-    ) -> Duration {
-        self.measure(image, client, key, Some(amount), now)
-    }
-
-    /// Returns how long a client must wait because of what it has used before.
-    pub(crate) fn excess(
-        &self,
-        image: &Arc<MetadataImage>,
-        client: Client<'_>,
-        key: QuotaKey,
-        now: Duration,
-    ) -> Duration {
-        self.measure(image, client, key, None, now)
-    }
-
-    fn measure(
+    /// Records what a client has used, if anything, and returns how long it must wait. `amount` is in bytes, or in
+    /// percent of a second.
+    pub(crate) fn measure(
         &self,
         image: &Arc<MetadataImage>,
         client: Client<'_>,
@@ -184,19 +162,20 @@ mod tests {
         let (alice, bob) = (Principal::user("alice"), Principal::user("bob"));
         let record = |user, client_id, bytes| {
             let client = Client::new(user, client_id);
-            quotas.record(&image, client, QuotaKey::ConsumerByteRate, bytes, SECOND)
+            quotas.measure(&image, client, QuotaKey::ConsumerByteRate, Some(bytes), SECOND)
         };
         assert_eq!(record(&alice, "one", 10_000.0), Duration::ZERO);
         assert_eq!(record(&alice, "other", 3000.0), 3 * SECOND);
         assert_eq!(record(&bob, "one", 10_000.0), Duration::ZERO);
-        let excess = |user| quotas.excess(&image, Client::new(user, ""), QuotaKey::ConsumerByteRate, SECOND);
+        let excess =
+            |user| quotas.measure(&image, Client::new(user, ""), QuotaKey::ConsumerByteRate, None, SECOND);
         assert_eq!((excess(&alice), excess(&bob)), (3 * SECOND, Duration::ZERO));
         assert_eq!(quotas.fetch_bytes_max(&image, Client::new(&bob, "")), Some(10_000));
-        let produced = quotas.record(
+        let produced = quotas.measure(
             &image,
             Client::new(&alice, "one"),
             QuotaKey::ProducerByteRate,
-            f64::from(i32::MAX),
+            Some(f64::from(i32::MAX)),
             SECOND,
         );
         assert_eq!(produced, Duration::ZERO, "it has no quota for that");
@@ -210,7 +189,7 @@ mod tests {
         let image = image(QuotaKey::RequestPercentage, 1.0);
         let alice = Principal::user("alice");
         let client = Client::new(&alice, "");
-        let wait = quotas(&image).record(&image, client, QuotaKey::RequestPercentage, 6000.0, SECOND);
+        let wait = quotas(&image).measure(&image, client, QuotaKey::RequestPercentage, Some(6000.0), SECOND);
         assert_eq!(wait, SECOND);
     }
 

@@ -121,14 +121,11 @@ impl Fetcher {
     async fn follow(&self, stream: BoxedStream) -> FrameError {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let ready = self.following.connected(Instant::now());
-        let ended = tokio::select! {
+        let Err(error) = tokio::select! {
             ended = self.receive(&mut reader, &ready) => ended,
             ended = self.send(&mut writer, &ready) => ended,
         };
-        match ended {
-            Ok(never) => match never {},
-            Err(error) => error,
-        }
+        error
     }
 
     async fn receive(
@@ -195,16 +192,16 @@ impl Fetcher {
     async fn prepare(&self, due: &[Followed]) {
         let (image, me) = (self.metadata.image(), self.metadata.node_id());
         let is_in_isr = |partition: &Partition| {
-            let id = partition.log().topic_id_partition();
+            let id = partition.log.topic_id_partition();
             let known = image.topic_by_id(id.topic_id).and_then(|topic| topic.partition(id.partition));
             known.is_none_or(|known| known.isr.contains(&me))
         };
         let must_rebuild =
-            |followed: &&Followed| followed.partition.log().is_damaged() && !is_in_isr(&followed.partition);
+            |followed: &&Followed| followed.partition.log.is_damaged() && !is_in_isr(&followed.partition);
         let damaged: Vec<Followed> = due.iter().filter(must_rebuild).cloned().collect();
         let mut dirs: Vec<Arc<Partition>> = Vec::new();
         for Followed { partition, .. } in due {
-            if !dirs.iter().any(|other| other.log().shares_dir(partition.log())) {
+            if !dirs.iter().any(|other| other.log.shares_dir(&partition.log)) {
                 dirs.push(Arc::clone(partition));
             }
         }
@@ -214,7 +211,7 @@ impl Fetcher {
             rebuilt.for_each(|truncation| truncations.finish(truncation));
             for partition in dirs {
                 // A failed log dir has no queued records, and its partitions do not subscribe.
-                let _ = partition.log().flush();
+                let _ = partition.log.flush();
             }
         })
         .await;

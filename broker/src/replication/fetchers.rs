@@ -22,7 +22,7 @@ pub(crate) struct Fetchers {
     tasks: TaskTracker,
     stop: CancellationToken,
     unwritten: Unwritten,
-    truncations: Truncations,
+    pub(crate) truncations: Truncations,
     /// Never held across an await.
     state: Mutex<State>,
 }
@@ -76,15 +76,11 @@ impl Fetchers {
         Self { metadata, tasks, stop, unwritten, truncations, state: Mutex::default() }
     }
 
-    pub(crate) fn truncations(&self) -> &Truncations {
-        &self.truncations
-    }
-
     /// Fetches the partition from `source`, and from no other broker.
     pub(crate) fn follow(&self, partition: &Arc<Partition>, source: Option<Source>) {
         let mut guard = self.state.lock().expect("no code panics while it holds this lock");
         let state = &mut *guard;
-        let id = partition.log().topic_id_partition();
+        let id = partition.log.topic_id_partition();
         if let Some(previous) = state.leaders.follow(id, source.map(|source| source.leader)) {
             state.by_leader[&previous].want(partition, None);
         }

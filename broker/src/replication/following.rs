@@ -80,7 +80,7 @@ impl Following {
                     }
                     return PartOutcome::Nothing;
                 };
-                tracing::warn!(partition = %partition.id(), %error, "can't replicate: trying again");
+                tracing::warn!(partition = %partition.id, %error, "can't replicate: trying again");
                 self.subscriptions().retry(slot, now, true);
                 return PartOutcome::Retry;
             }
@@ -124,7 +124,7 @@ impl Following {
             let Some(slot) = subscriptions.begin(&followed) else { continue };
             message.subscribe.push(Subscribe {
                 slot,
-                partition: followed.partition.log().topic_id_partition(),
+                partition: followed.partition.log.topic_id_partition(),
                 epoch: position.epoch,
                 offset: position.offset,
                 last_epoch: position.last_epoch,

@@ -51,7 +51,7 @@ async fn propose(metadata: &Metadata, proposals: &[(Arc<Partition>, IsrProposal)
 }
 
 pub(super) fn command(partition: &Partition, proposal: &IsrProposal) -> Command {
-    let id = partition.log().topic_id_partition();
+    let id = partition.log.topic_id_partition();
     Command::PartitionChange(PartitionChange {
         topic_id: id.topic_id,
         partition: id.partition,
@@ -67,7 +67,7 @@ pub(super) fn outcome(partition: &Partition, answer: Option<&Result<Response, Re
     match answer {
         Some(Ok(_) | Err(Rejection::StalePartitionEpoch { .. })) => IsrOutcome::Changed,
         Some(Err(error)) => {
-            tracing::debug!(partition = %partition.id(), %error, "the ISR stays as it is");
+            tracing::debug!(partition = %partition.id, %error, "the ISR stays as it is");
             IsrOutcome::Refused
         }
         None => IsrOutcome::Unknown,

@@ -109,19 +109,19 @@ impl Session {
         let Followers { metadata, throttle, .. } = &*self.followers;
         let (image, me) = (metadata.image(), metadata.node_id());
         while let Some(mut wanted) = self.shipping.next(&mut load) {
-            let throttled = throttle.limits(&image, me, wanted.partition(), self.shipping.follower());
+            let throttled = throttle.limits(&image, me, wanted.partition(), self.shipping.follower);
             if let Some(throttled) = &throttled {
                 match throttled.available(Instant::now()) {
                     Ok(bytes) => wanted.request.bytes_max = wanted.request.bytes_max.min(bytes),
                     Err(wait) => {
-                        self.throttle(wanted.slot(), wait);
+                        self.throttle(wanted.slot, wait);
                         continue;
                     }
                 }
             }
             let read = match wanted.read_in_flight() {
                 Some(outcome) => Ok(outcome),
-                None => wanted.partition().log().read(wanted.request).await,
+                None => wanted.partition().log.read(wanted.request).await,
             };
             if let (Some(throttled), Ok(outcome)) = (throttled, &read) {
                 throttled.sent(outcome.bytes, Instant::now());

@@ -19,7 +19,7 @@ const PARTITION_BYTES_MAX: usize = 1024 * 1024;
 
 /// One follower's subscriptions at this broker.
 pub(super) struct Shipping {
-    follower: BrokerId,
+    pub(super) follower: BrokerId,
     pub(super) ready: Arc<ReadySlots>,
     /// Never held across an await.
     state: Mutex<State>,
@@ -53,17 +53,13 @@ pub(super) struct Load {
 
 /// A read that a shipment needs.
 pub(super) struct Wanted {
-    slot: Slot,
+    pub(super) slot: Slot,
     subscribed: Subscribed,
     bounds: Bounds,
     pub(super) request: ReadRequest,
 }
 
 impl Wanted {
-    pub(super) fn slot(&self) -> Slot {
-        self.slot
-    }
-
     pub(super) fn partition(&self) -> &Arc<Partition> {
         &self.subscribed.partition
     }
@@ -71,17 +67,13 @@ impl Wanted {
     /// Reads records that are still being written to this broker's disk. None if the follower lacks older records,
     /// too.
     pub(super) fn read_in_flight(&self) -> Option<ReadOutcome> {
-        self.partition().log().read_in_flight(&self.request)
+        self.partition().log.read_in_flight(&self.request)
     }
 }
 
 impl Shipping {
     pub(super) fn new(follower: BrokerId, ready: ReadySlots) -> Self {
         Self { follower, ready: Arc::new(ready), state: Mutex::default() }
-    }
-
-    pub(super) fn follower(&self) -> BrokerId {
-        self.follower
     }
 
     /// Applies a follower's message. `replica` returns this broker's replica of a partition.
@@ -145,7 +137,7 @@ impl Shipping {
             let Subscribed { partition, next, .. } = &subscribed;
             let request = ReadRequest {
                 from: *next,
-                upper_bound: partition.log().in_flight_end(),
+                upper_bound: partition.log.in_flight_end(),
                 bytes_max: (SHIPMENT_BYTES_MAX - load.bytes).min(PARTITION_BYTES_MAX),
                 min_one_batch: true,
             };
@@ -171,7 +163,7 @@ impl Shipping {
                 return self.refuse(load, slot, refusal);
             }
             Err(ReadError::Storage(error)) => {
-                tracing::error!(partition = %partition.id(), %error, "can't read records for a follower");
+                tracing::error!(partition = %partition.id, %error, "can't read records for a follower");
                 return self.refuse(load, slot, FollowError::NotLeader);
             }
         };
@@ -187,7 +179,7 @@ impl Shipping {
         if let Some(subscribed) = self.state().subscriptions.get_mut(&slot) {
             subscribed.next = next;
         }
-        if next < partition.log().in_flight_end() {
+        if next < partition.log.in_flight_end() {
             self.ready.push(slot);
         }
     }

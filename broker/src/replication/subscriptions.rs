@@ -56,7 +56,7 @@ pub(super) struct Subscriptions {
 impl Subscriptions {
     /// Follows the partition in that epoch, or stops if `epoch` is none.
     pub(super) fn want(&mut self, partition: &Arc<Partition>, epoch: Option<LeaderEpoch>, now: Instant) {
-        let key = partition.log().topic_id_partition();
+        let key = partition.log.topic_id_partition();
         let is_known = |wanted: &Wanted| {
             Some(wanted.followed.epoch) == epoch && Arc::ptr_eq(&wanted.followed.partition, partition)
         };
@@ -99,7 +99,7 @@ impl Subscriptions {
 
     /// Starts a subscription and returns its slot. None if the partition is no longer followed in that epoch.
     pub(super) fn begin(&mut self, followed: &Followed) -> Option<Slot> {
-        let key = followed.partition.log().topic_id_partition();
+        let key = followed.partition.log.topic_id_partition();
         // The replica may have been removed and created again while its position was read.
         let wanted = self.wanted.get_mut(&key).filter(|wanted| wanted.followed.is(followed))?;
         let slot = self.next_slot;
@@ -116,7 +116,7 @@ impl Subscriptions {
 
     /// Delays a subscription because the replica can't fetch: it is being truncated, or its disk has failed.
     pub(super) fn postpone(&mut self, followed: &Followed, now: Instant) {
-        let key = followed.partition.log().topic_id_partition();
+        let key = followed.partition.log.topic_id_partition();
         if self.wanted.get(&key).is_some_and(|wanted| wanted.followed.is(followed)) {
             self.schedule_retry(key, now, RETRY_LONGEST);
         }

@@ -56,7 +56,7 @@ impl Throttle {
         partition: &Partition,
         follower: BrokerId,
     ) -> Option<Throttled<'_>> {
-        let (config, index) = (partition.config(), partition.id().partition);
+        let (config, index) = (partition.config(), partition.id.partition);
         let by_leader = &config.leader_replication_throttled_replicas;
         let by_follower = &config.follower_replication_throttled_replicas;
         if (by_leader.is_empty() && by_follower.is_empty()) || partition.may_be_in_sync(follower) {

@@ -15,7 +15,7 @@ use crate::security::{
 impl RunningBroker {
     /// Returns true if clients may do only what access control entries allow.
     pub fn has_authorizer(&self) -> bool {
-        self.broker.access.is_enabled()
+        self.broker.access.is_enabled
     }
 
     /// Returns true if a client that is known to be `principal` may do this.

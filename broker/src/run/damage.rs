@@ -22,7 +22,7 @@ pub(super) async fn watch(broker: Arc<Broker>) {
             broker.metadata.confirm_last_commit();
             confirmed = image;
         }
-        for dir in broker.topics.log_dirs() {
+        for dir in &broker.topics.log_dirs {
             let mut damaged = dir.watch_for_damage();
             damaged.sort_unstable();
             let problem = (!damaged.is_empty()).then(|| Problem {

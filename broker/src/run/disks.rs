@@ -7,30 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use super::RunningBroker;
 use super::files::USER_WAIT_MAX;
-use super::peers::PeerService;
 use crate::admin::UnwritableLogDir;
-use crate::codec::written;
 use crate::ids::BrokerId;
-use crate::peer::{Call, calls};
+use crate::peer::calls;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct AskUnwritable;
+pub(super) struct AskUnwritable;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct UnwritableAnswer(Vec<UnwritableLogDir>);
+pub(super) struct UnwritableAnswer(pub(super) Vec<UnwritableLogDir>);
 
 calls! {
     AskUnwritable -> UnwritableAnswer;
-}
-
-impl PeerService {
-    /// Returns `None` if the request is about something else.
-    pub(super) fn answer_unwritable(&self, api_key: i16) -> Option<Result<Vec<u8>, String>> {
-        (api_key == AskUnwritable::API_KEY).then(|| {
-            let answer = UnwritableAnswer(self.broker()?.unwritable_log_dirs());
-            written(&answer)
-        })
-    }
 }
 
 impl RunningBroker {
@@ -40,7 +28,7 @@ impl RunningBroker {
     }
 
     pub fn log_dir_count(&self) -> usize {
-        self.broker.topics.log_dirs().len()
+        self.broker.topics.log_dirs.len()
     }
 
     /// Returns the log dirs that refuse records, of all brokers that answer soon.

@@ -40,14 +40,14 @@ pub(super) struct AskFile {
 pub(super) struct FileAnswer(#[serde(with = "serde_bytes")] pub(super) Vec<u8>);
 
 #[derive(Debug, Serialize, Deserialize)]
-struct KeepFile {
+pub(super) struct KeepFile {
     name: String,
     #[serde(with = "serde_bytes")]
     bytes: Vec<u8>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct FileKept;
+pub(super) struct FileKept;
 
 calls! {
     AskFile -> FileAnswer;
@@ -55,16 +55,7 @@ calls! {
 }
 
 impl PeerService {
-    /// Returns `None` if the request is not about a file.
-    pub(super) async fn answer_file(&self, api_key: i16, body: &[u8]) -> Option<Result<Vec<u8>, String>> {
-        Some(match api_key {
-            AskFile::API_KEY => self.give_file(body).await,
-            KeepFile::API_KEY => self.keep_file(body).await,
-            _ => return None,
-        })
-    }
-
-    async fn give_file(&self, body: &[u8]) -> Result<Vec<u8>, String> {
+    pub(super) async fn give_file(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let (AskFile { name }, broker) = (read(body)?, self.broker()?);
         let found = blocking(move || {
             // Brokers of older releases ask for a file when they have a query.
@@ -75,7 +66,7 @@ impl PeerService {
         written(&FileAnswer(found.await?))
     }
 
-    async fn keep_file(&self, body: &[u8]) -> Result<Vec<u8>, String> {
+    pub(super) async fn keep_file(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let (KeepFile { name, bytes }, broker) = (read(body)?, self.broker()?);
         blocking(move || broker.hooks.peers.keep_file(&name, &bytes)).await?;
         written(&FileKept)

@@ -67,11 +67,12 @@ fn measure(broker: &Broker, committed: CommittedTopics) {
     broker.metrics.topics.retain(|topic| image.listed(topic).is_some());
     let managed = broker.metadata.managed_topics();
     let health = cluster_health(&image, &Observations::default(), &broker.config, managed);
-    let [without_leader, under_replicated, under_min_isr] =
-        [&health.without_leader, &health.under_replicated, &health.under_min_in_sync];
-    broker.metrics.cluster.set(without_leader.count, under_replicated.count, under_min_isr.count);
+    broker.metrics.without_leader.set(health.without_leader.count as i64);
+    broker.metrics.under_replicated.set(health.under_replicated.count as i64);
+    broker.metrics.under_min_isr.set(health.under_min_in_sync.count as i64);
     let (sessions, partitions) = broker.fetch_sessions.totals();
-    broker.metrics.fetch_sessions.set(sessions, partitions);
+    broker.metrics.fetch_sessions.set(sessions as i64);
+    broker.metrics.fetch_session_partitions.set(partitions as i64);
     let mut totals = LagTotals { left_out: committed.left_out, unknown_partitions: 0 };
     let mut lags = Vec::with_capacity(committed.topics.len());
     for of in committed.topics {
@@ -80,7 +81,7 @@ fn measure(broker: &Broker, committed: CommittedTopics) {
         for (partition, offset) in of.offsets {
             match readable.topic.replica(partition.0) {
                 Ok(replica) => {
-                    let log = replica.log();
+                    let log = &replica.log;
                     records += lag_of(offset.0, (log.log_start_offset().0, log.log_end_offset().0));
                 }
                 Err(_) => totals.unknown_partitions += 1,

@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, HostPort, Listener, SecurityProtocol};
 use crate::metadata::{Endpoint, Metadata};
-use crate::security::{Address, BrokerListeners, LISTENERS, ListenerSecurity};
+use crate::security::{BrokerListeners, LISTENERS, ListenerSecurity};
 use crate::server::{self, ConnectionLimits};
 
 /// How often certificates are checked for changes.
@@ -29,7 +29,7 @@ pub(super) struct BoundListener {
     pub(super) listener: TcpListener,
     pub(super) security: Arc<ListenerSecurity>,
     /// The address that clients are told to connect to.
-    advertised: Address,
+    advertised: HostPort,
 }
 
 impl BoundListener {
@@ -52,7 +52,7 @@ impl BoundListener {
 
     /// The address of the first listener, which the broker registers.
     pub(super) fn endpoint(&self, config: &BrokerConfig) -> Endpoint {
-        let Address { host, port } = self.advertised.clone();
+        let HostPort { host, port } = self.advertised.clone();
         Endpoint { host, port, rack: config.broker_rack.clone() }
     }
 }
@@ -62,7 +62,7 @@ pub(super) async fn advertised(
     config: &BrokerConfig,
     listener: &Listener,
     bound: SocketAddr,
-) -> Result<Address, StartError> {
+) -> Result<HostPort, StartError> {
     let HostPort { host, port } = config.advertised_address(listener);
     let host = match &**host {
         "" => host_name().await.ok_or(StartError::HostName)?,
@@ -70,7 +70,7 @@ pub(super) async fn advertised(
         host => host.to_owned(),
     };
     // For port 0, the system has chosen a port, which clients must know.
-    Ok(Address { host, port: if *port == 0 { bound.port() } else { *port } })
+    Ok(HostPort { host, port: if *port == 0 { bound.port() } else { *port } })
 }
 
 /// Returns the name of this machine, or `None` if the machine itself can't resolve it.
@@ -86,7 +86,7 @@ pub(super) async fn host_name() -> Option<String> {
 pub(super) async fn publish(metadata: &Metadata, listeners: &[BoundListener]) -> Result<(), StartError> {
     // Several listeners may have the same name, for example one for IPv4 and one for IPv6. The metadata has the address
     // of the first one.
-    let addresses: BTreeMap<String, Address> = listeners
+    let addresses: BTreeMap<String, HostPort> = listeners
         .iter()
         .rev()
         .map(|listener| (listener.security.name.clone(), listener.advertised.clone()))

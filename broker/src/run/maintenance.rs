@@ -36,11 +36,7 @@ const HANG_UP_INTERVAL: Duration = Duration::from_secs(10);
 impl Broker {
     /// Sleeps. Returns false if the broker stops in the meantime.
     pub(super) async fn sleep(&self, duration: Duration) -> bool {
-        tokio::select! {
-            biased;
-            () = self.stopping.cancelled() => false,
-            () = tokio::time::sleep(duration) => true,
-        }
+        tokio::time::timeout(duration, self.stopping.cancelled()).await.is_err()
     }
 }
 
@@ -53,7 +49,7 @@ pub(super) async fn follow_metadata(broker: Arc<Broker>) {
         let image = tokio::select! {
             biased;
             () = broker.stopping.cancelled() => return,
-            () = broker.fetchers.truncations().finished() => {
+            () = broker.fetchers.truncations.finished() => {
                 broker.lead_coordinators();
                 continue;
             }
@@ -94,7 +90,7 @@ pub(super) async fn report_lost_replicas(broker: Arc<Broker>) {
     while broker.sleep(LOST_REPLICAS_INTERVAL).await {
         let topics = Arc::clone(&broker.topics);
         let look = move || {
-            topics.log_dirs().iter().for_each(LogDir::check_space);
+            topics.log_dirs.iter().for_each(LogDir::check_space);
             topics.check_disk_space();
         };
         blocking(look).await;
@@ -141,7 +137,7 @@ pub(super) async fn enforce_retention(broker: Arc<Broker>) {
             is_running = broker.sleep(wait) => if is_running { false } else { return },
         };
         if !was_deleted {
-            if Instant::now() < due && !broker.topics.log_dirs().iter().any(LogDir::is_full) {
+            if Instant::now() < due && !broker.topics.log_dirs.iter().any(LogDir::is_full) {
                 continue;
             }
             due = Instant::now() + interval;
@@ -157,7 +153,7 @@ async fn reclaim(broker: &Arc<Broker>) {
     for _ in 0..SEAL_CHECKS_MAX {
         let reclaiming = Arc::clone(broker);
         blocking(move || reclaim_all(&reclaiming)).await;
-        let is_sealing = broker.topics.log_dirs().iter().any(LogDir::is_sealing);
+        let is_sealing = broker.topics.log_dirs.iter().any(LogDir::is_sealing);
         if !is_sealing || !broker.sleep(SEAL_INTERVAL).await {
             return;
         }
@@ -171,33 +167,33 @@ fn retain(broker: &Broker) {
     for topic in broker.topics.all() {
         let mut removed = 0;
         let policy = RetentionPolicy {
-            retention_ms: Some(topic.config().retention_ms).filter(|&ms| ms >= 0),
-            retention_bytes: u64::try_from(topic.config().retention_bytes).ok(),
-            timestamp_after_max_ms: topic.config().message_timestamp_after_max_ms,
+            retention_ms: Some(topic.config.retention_ms).filter(|&ms| ms >= 0),
+            retention_bytes: u64::try_from(topic.config.retention_bytes).ok(),
+            timestamp_after_max_ms: topic.config.message_timestamp_after_max_ms,
             counts_from_write: retained_from_write.contains(topic.image().name.as_str()),
         };
         for partition in topic.partitions() {
             partition.expire_producers(i64::from(broker.config.producer_id_expiration_ms));
             let high_watermark = partition.bounds().high_watermark;
             if let Some(retention_ms) = policy.retention_ms.filter(|_| policy.counts_from_write) {
-                partition.log().note_end(high_watermark, broker.clock.wall_ms(), retention_ms);
+                partition.log.note_end(high_watermark, broker.clock.wall_ms(), retention_ms);
             }
             // Followers take the log start of their leader.
-            if !topic.config().cleanup_policy.delete || !partition.is_leader() {
+            if !topic.config.cleanup_policy.delete || !partition.is_leader() {
                 continue;
             }
-            let before = partition.log().log_start_offset();
-            match partition.log().enforce_retention(&policy, now_ms, high_watermark, &stop) {
+            let before = partition.log.log_start_offset();
+            match partition.log.enforce_retention(&policy, now_ms, high_watermark, &stop) {
                 Ok(start) => removed += start.map_or(0, |start| start.0 - before.0),
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
-                    tracing::error!(partition = %partition.id(), error, "can't enforce retention");
+                    tracing::error!(partition = %partition.id, error, "can't enforce retention");
                 }
             }
             partition.log_start_moved();
         }
         if removed > 0 {
-            let (topic, config) = (&topic.image().name, topic.config());
+            let (topic, config) = (&topic.image().name, &topic.config);
             let (retention_ms, retention_bytes) = (config.retention_ms, config.retention_bytes);
             tracing::info!(%topic, records = removed, retention_ms, retention_bytes, "retention deleted records");
         }
@@ -205,7 +201,7 @@ fn retain(broker: &Broker) {
 }
 
 fn reclaim_all(broker: &Broker) {
-    for dir in broker.topics.log_dirs() {
+    for dir in &broker.topics.log_dirs {
         // A call rewrites at most one segment, so that a stop does not have to wait for all of them.
         loop {
             match dir.reclaim() {
@@ -238,9 +234,9 @@ pub(super) async fn compact(broker: Arc<Broker>) {
 fn compact_all(broker: &Broker, keys_bytes_max: usize) {
     let mut partitions = HashMap::new();
     for topic in broker.topics.all() {
-        for partition in topic.partitions().filter(|_| topic.config().cleanup_policy.compact) {
-            let id = partition.log().topic_id_partition();
-            partitions.insert(id, (Arc::clone(topic.config()), Arc::clone(partition)));
+        for partition in topic.partitions().filter(|_| topic.config.cleanup_policy.compact) {
+            let id = partition.log.topic_id_partition();
+            partitions.insert(id, (Arc::clone(&topic.config), Arc::clone(partition)));
         }
     }
     if partitions.is_empty() {
@@ -261,7 +257,7 @@ fn compact_all(broker: &Broker, keys_bytes_max: usize) {
         })
     };
     let stop = || broker.stopping.is_cancelled();
-    for dir in broker.topics.log_dirs() {
+    for dir in &broker.topics.log_dirs {
         // A call does a limited amount of work, so that a stop, or a task that reclaims space, does not wait for long.
         while !stop() {
             match dir.compact(broker.clock.wall_ms(), keys_bytes_max, policy, &stop) {
@@ -286,7 +282,7 @@ pub(super) async fn scrub(broker: Arc<Broker>) {
     let Ok(interval) = u64::try_from(broker.config.log_scrub_interval_ms) else { return };
     let step_bytes = broker.config.log_scrub_bytes_per_second.unsigned_abs();
     loop {
-        for dir in 0..broker.topics.log_dirs().len() {
+        for dir in 0..broker.topics.log_dirs.len() {
             let mut pass = Scrub::default();
             loop {
                 if !broker.sleep(SCRUB_STEP).await {
@@ -294,7 +290,7 @@ pub(super) async fn scrub(broker: Arc<Broker>) {
                 }
                 let scrubbing = Arc::clone(&broker);
                 let (after, scrubbed) = blocking(move || {
-                    let scrubbed = scrubbing.topics.log_dirs()[dir].scrub(&mut pass, step_bytes);
+                    let scrubbed = scrubbing.topics.log_dirs[dir].scrub(&mut pass, step_bytes);
                     (pass, scrubbed)
                 })
                 .await;

@@ -13,6 +13,8 @@ use tokio_util::task::TaskTracker;
 use zeroize::Zeroizing;
 
 use super::RunningBroker;
+use super::disks::{AskUnwritable, UnwritableAnswer};
+use super::files::{AskFile, KeepFile};
 use super::listeners::CERTIFICATES_INTERVAL;
 use super::queries::{BrokersWithoutQueries, Query};
 use super::seeds::{self, AskSeed, Seeds};
@@ -173,13 +175,12 @@ impl Service for PeerService {
         if let Some(answer) = self.metadata.answer(peer, api_key, body).await {
             return answer.map(Answer::Value);
         }
-        if let Some(answer) = self.answer_file(api_key, body).await {
-            return answer.map(Answer::Value);
-        }
-        if let Some(answer) = self.answer_unwritable(api_key) {
-            return answer.map(Answer::Value);
-        }
         match api_key {
+            AskFile::API_KEY => self.give_file(body).await.map(Answer::Value),
+            KeepFile::API_KEY => self.keep_file(body).await.map(Answer::Value),
+            AskUnwritable::API_KEY => {
+                written(&UnwritableAnswer(self.broker()?.unwritable_log_dirs())).map(Answer::Value)
+            }
             Replicate::API_KEY => {
                 let broker = self.broker()?;
                 if !broker.write_order.admit_follower().await {

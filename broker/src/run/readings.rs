@@ -75,14 +75,14 @@ pub(super) fn answer_ranges(broker: &Broker, argument: &[u8]) -> Result<Vec<u8>,
     for topic in String::from_utf8_lossy(argument).split(',').take(LAGS_MAX) {
         let Some(readable) = broker.readable(topic) else { continue };
         let led = readable.topic.partitions().filter(|partition| partition.is_leader());
-        let led = led.map(|partition| (partition.id().partition.0, range_of(partition)));
+        let led = led.map(|partition| (partition.id.partition.0, range_of(partition)));
         ranges.insert(topic.to_owned(), led.collect());
     }
     serde_json::to_vec(&ranges).map_err(|error| error.to_string())
 }
 
 fn range_of(partition: &Partition) -> (i64, i64) {
-    (partition.log().log_start_offset().0, partition.log().log_end_offset().0)
+    (partition.log.log_start_offset().0, partition.log.log_end_offset().0)
 }
 
 fn read(broker: &Broker, committed: CommittedTopics, elsewhere: &Ranges) -> Readings {
@@ -98,7 +98,7 @@ fn read(broker: &Broker, committed: CommittedTopics, elsewhere: &Ranges) -> Read
         let lag: Option<i64> = partitions.sum();
         lags.push((of.group_id.to_string(), of.topic.as_str().to_owned(), lag));
     }
-    let dirs = broker.topics.log_dirs().iter();
+    let dirs = broker.topics.log_dirs.iter();
     let disks = dirs.filter_map(|dir| Some((dir.absolute_path().display().to_string(), dir.space().ok()?)));
     Readings {
         traffic: broker.metrics.topics.counters(),

@@ -93,7 +93,7 @@ impl RunningBroker {
             let led = local.as_ref().and_then(|local| local.partition(index.0).ok());
             image.leader_of(partition).is_some()
                 && (in_sync + adding >= partition.replicas.len() || in_sync >= *min_in_sync)
-                && led.is_none_or(|led| !led.log().is_full() && !led.log().has_failed())
+                && led.is_none_or(|led| !led.log.is_full() && !led.log.has_failed())
         })
     }
 

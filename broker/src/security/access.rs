@@ -82,7 +82,7 @@ impl<'a> Resource<'a> {
 /// The authorizer of a broker.
 pub(crate) struct Access {
     /// Without `authorizer.class.name`, everyone may do everything.
-    is_enabled: bool,
+    pub(crate) is_enabled: bool,
     /// `allow.everyone.if.no.acl.found`
     allows_without_entry: bool,
     super_users: HashSet<String>,
@@ -97,11 +97,6 @@ impl Access {
             super_users: config.super_users().map(str::to_owned).collect(),
             index: PerImage::new(ACL),
         }
-    }
-
-    /// False if everyone may do everything.
-    pub(crate) fn is_enabled(&self) -> bool {
-        self.is_enabled
     }
 
     /// True if the client may do this.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::listener::ListenerSecurity;
 use super::per_image::PerImage;
-use crate::config::SecurityProtocol;
+use crate::config::{HostPort, SecurityProtocol};
 use crate::ids::BrokerId;
 use crate::metadata::{BrokerImage, MetadataImage};
 
@@ -21,13 +21,7 @@ pub(crate) const LISTENERS: &str = "listeners";
 /// The addresses of a broker's listeners, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BrokerListeners {
-    pub(crate) listeners: BTreeMap<String, Address>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Address {
-    pub(crate) host: String,
-    pub(crate) port: u16,
+    pub(crate) listeners: BTreeMap<String, HostPort>,
 }
 
 /// The addresses of all brokers.
@@ -45,8 +39,8 @@ impl Endpoints {
         image: &Arc<MetadataImage>,
         broker: &BrokerImage,
         listener: Option<&ListenerSecurity>,
-    ) -> Option<Address> {
-        let first = || Address { host: broker.host.clone(), port: broker.port };
+    ) -> Option<HostPort> {
+        let first = || HostPort { host: broker.host.clone(), port: broker.port };
         let Some(listener) = listener else { return Some(first()) };
         let all = self.0.get(image, read);
         match all.get(&broker.id) {

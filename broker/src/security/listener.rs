@@ -81,13 +81,7 @@ pub(crate) enum TokenKeysError {
     #[error("{0}")]
     Fetch(String),
     #[error("the JSON Web Key Set is invalid: {0}")]
-    Invalid(String),
-}
-
-impl From<KeysError> for TokenKeysError {
-    fn from(error: KeysError) -> Self {
-        Self::Invalid(error.to_string())
-    }
+    Invalid(#[from] KeysError),
 }
 
 /// Where the keys of tokens are.
@@ -287,7 +281,7 @@ impl ListenerSecurity {
 
     /// Returns `None` if the listener has no TLS.
     pub(crate) fn certificate(&self) -> Option<WatchedCertificate> {
-        self.tls.as_ref().map(ListenerTls::certificate)
+        self.tls.as_ref().map(|tls| tls.watched.clone())
     }
 
     /// Returns the place of the keys that check tokens, or `None` if this listener accepts no tokens.

@@ -16,38 +16,24 @@ use zeroize::Zeroizing;
 use super::cipher_suites;
 use super::identity::Identity;
 use super::keystore::{Passwords, certificates, in_lines, private_key, read_truststore};
-use super::reloaded::{Reloaded, TlsSettings, WatchedCertificate};
+use super::reloaded::{Reloaded, TlsSettings};
 use super::trust::Trust;
 use super::verifier::{ExpectedName, Verifier};
 use crate::config::BrokerConfig;
 
 /// The TLS settings of a listener for clients. They are read again when their files change.
-pub(crate) struct ListenerTls(Reloaded<ServerConfig>);
+pub(super) type ListenerTls = Reloaded<ServerConfig>;
 
 impl ListenerTls {
-    /// `config` is the configuration as the listener sees it.
-    pub(crate) fn open(config: BrokerConfig) -> Result<Self, TlsError> {
-        Reloaded::open(config).map(Self)
-    }
-
     /// Refuses a changed certificate that lacks the host to which clients connect, if the old one has it.
     pub(crate) fn for_host(mut self, host: &str) -> Self {
-        self.0.host = host.to_owned().try_into().ok();
+        self.host = host.to_owned().try_into().ok();
         self
     }
 
     /// Returns the acceptor for a new connection. Open connections keep the settings that they began with.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        TlsAcceptor::from(self.0.current())
-    }
-
-    /// Reads the files again if they have changed. If that fails, the old settings stay in use.
-    pub(crate) fn refresh(&self) {
-        self.0.refresh();
-    }
-
-    pub(crate) fn certificate(&self) -> WatchedCertificate {
-        self.0.watched.clone()
+        TlsAcceptor::from(self.current())
     }
 }
 

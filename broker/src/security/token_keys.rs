@@ -23,7 +23,7 @@ const P521_BYTES: usize = 66;
 
 /// Why keys can't be used.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum KeysError {
+pub(crate) enum KeysError {
     #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error(

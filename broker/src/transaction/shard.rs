@@ -22,7 +22,7 @@ use super::request::{ProducerRequest, Request};
 use super::transaction_metadata::TransactionMetadata;
 use super::writes::Writes;
 use super::{TransactionConfig, TransactionError, TransactionState, record_codec};
-use crate::coordinator::{self, Core, LogRecord, Now, Timers, Token};
+use crate::coordinator::{self, Core, LogRecord, Now, Phase, Timers, Token};
 use crate::ids::{LeaderEpoch, Producer, TransactionalId};
 
 pub(super) type Event = coordinator::Event<Request, TransactionRecord, ()>;
@@ -30,13 +30,6 @@ pub(super) type Command = coordinator::Command<Reply, TransactionRecord>;
 
 /// The result of a request. `None`: it must wait until the markers of the previous transaction are written.
 type Outcome = Result<Option<Answer>, TransactionError>;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    Loading,
-    Active,
-    Unloaded,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum TimerKey {
@@ -132,11 +125,11 @@ impl Shard {
             config,
             phase: Phase::Loading,
             transactions: HashMap::new(),
-            timers: Timers::new(),
+            timers: Timers::default(),
             writes: Writes::default(),
             decided: Vec::new(),
             marker_worker: None,
-            now: Now { monotonic: Duration::ZERO, wall_ms: 0 },
+            now: Now::default(),
             commands: Vec::new(),
         }
     }
@@ -267,6 +260,6 @@ impl Shard {
         let tokens: Vec<Token> = pending.chain(waiting.map(|asked| asked.token)).chain(worker).collect();
         tokens.into_iter().for_each(|token| self.reply(token, Err(TransactionError::NotCoordinator)));
         self.decided.clear();
-        self.timers = Timers::new();
+        self.timers = Timers::default();
     }
 }

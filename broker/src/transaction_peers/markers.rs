@@ -13,10 +13,10 @@ use tokio::time::{sleep, timeout};
 use super::attempts::Attempts;
 use super::calls::Calls;
 use super::message::{EndTransaction, TransactionEnded};
-use crate::group::{self, GroupCoordinator, GroupError, OFFSETS_TOPIC};
-use crate::ids::{BrokerId, Offset, TopicPartition};
+use crate::group::{GroupCoordinator, GroupError, OFFSETS_TOPIC};
+use crate::ids::{BrokerId, Offset, TopicPartition, TransactionEnd};
 use crate::metadata::Metadata;
-use crate::partition::{EndTransactionError, LocalTopics, TransactionEnd, Unacknowledged, Unavailable};
+use crate::partition::{EndTransactionError, LocalTopics, Unacknowledged, Unavailable};
 use crate::transaction::{DecidedTransaction, MarkerWriter, TRANSACTIONS_TOPIC};
 use crate::write_order::{Confirm, WriteOrder};
 
@@ -96,7 +96,7 @@ impl Markers {
     pub(super) fn have_transactions(&self) -> bool {
         let topic = self.topics.by_name(TRANSACTIONS_TOPIC);
         topic.is_some_and(|topic| {
-            topic.partitions().any(|replica| replica.log().log_end_offset() > Offset::ZERO)
+            topic.partitions().any(|replica| replica.log.log_end_offset() > Offset::ZERO)
         })
     }
 
@@ -214,9 +214,7 @@ async fn end_in_groups(
     end: &TransactionEnd,
     confirm: Confirm,
 ) -> Result<(), EndError> {
-    let TransactionEnd { producer, is_commit, coordinator_epoch, raises_epoch, attempt } = *end;
-    let end = group::EndTransaction { producer, is_commit, coordinator_epoch, raises_epoch, attempt };
-    groups.end_transaction(id.partition, end, confirm).await?;
+    groups.end_transaction(id.partition, *end, confirm).await?;
     // Groups that know no offsets of the transaction write nothing, so they do not notice that another broker leads the
     // partition now. Its groups may have such offsets.
     topics.partition(id)?;

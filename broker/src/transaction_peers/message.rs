@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Producer, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
-use crate::partition::TransactionEnd;
+use crate::ids::{Producer, ProducerEpoch, ProducerId, TopicPartition, TransactionEnd, TransactionalId};
 use crate::peer::calls;
 use crate::transaction::{AddPartitions, TransactionError, TransactionVersion};
 

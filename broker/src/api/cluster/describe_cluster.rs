@@ -5,8 +5,9 @@ use millstream_wire::describe_cluster_request::DescribeClusterRequest;
 use millstream_wire::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
 
 use crate::api::{Needs, RequestContext};
+use crate::config::HostPort;
+use crate::security::Resource;
 use crate::security::acl::Operation;
-use crate::security::{Address, Resource};
 
 /// As in Kafka, every client may list the brokers: it must reach them.
 pub(in crate::api) const NEEDS: Needs = &[];
@@ -38,7 +39,7 @@ pub(in crate::api) async fn handle(
     let wanted = image.brokers().filter(|known| request.include_fenced_brokers || image.is_alive(known.id));
     let brokers: Vec<_> = wanted
         .filter_map(|known| {
-            let Address { host, port } = context.address_of(&image, known)?;
+            let HostPort { host, port } = context.address_of(&image, known)?;
             Some(DescribeClusterBroker {
                 broker_id: known.id.0,
                 host: host.into(),

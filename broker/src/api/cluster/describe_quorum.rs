@@ -8,12 +8,12 @@ use millstream_wire::describe_quorum_response::{
 };
 use uuid::Uuid;
 
-use crate::admin::{Quorum, QuorumMember};
+use crate::admin::AdminError;
 use crate::api::error_code::of_admin;
 use crate::api::{Needs, Refused, RequestContext};
-use crate::config::Listener;
+use crate::config::{HostPort, Listener};
 use crate::ids::BrokerId;
-use crate::security::Address;
+use crate::metadata::{Quorum, QuorumMember};
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs = &[(Operation::Describe, ResourceType::Cluster)];
@@ -37,7 +37,8 @@ pub(in crate::api) async fn handle(
             ..Default::default()
         });
     }
-    let quorum = context.broker.quorum().await.map_err(|error| (of_admin(&error), error.to_string()))?;
+    let quorum = context.broker.metadata.quorum().await.map_err(AdminError::from);
+    let quorum = quorum.map_err(|error| (of_admin(&error), error.to_string()))?;
     Ok(describe(context, &quorum))
 }
 
@@ -62,14 +63,27 @@ fn unknown(topic: describe_quorum_request::TopicData<'_>) -> TopicData<'static> 
 
 fn describe(context: &RequestContext, quorum: &Quorum) -> DescribeQuorumResponse<'static> {
     let version = context.version;
-    let states = |members: &[QuorumMember]| members.iter().map(|member| state(member, version)).collect();
+    let image = context.broker.metadata.image();
+    let now_ms = context.broker.clock.wall_ms();
+    let state = |member: &QuorumMember| {
+        let known = image.member(member.id).filter(|_| version >= WITH_NODES);
+        let last_caught_up_timestamp = if member.matched >= quorum.committed { now_ms } else { UNKNOWN };
+        ReplicaState {
+            replica_id: member.id.0,
+            replica_directory_id: known.map_or(Uuid::nil(), |known| known.incarnation),
+            log_end_offset: offset_after(member.matched),
+            // A replica that has caught up has also fetched at that time.
+            last_fetch_timestamp: last_caught_up_timestamp,
+            last_caught_up_timestamp,
+        }
+    };
     let partition = PartitionData {
         partition_index: METADATA_PARTITION,
         leader_id: quorum.leader.0,
-        leader_epoch: quorum.term,
-        high_watermark: quorum.high_watermark,
-        current_voters: states(&quorum.voters),
-        observers: states(&quorum.observers),
+        leader_epoch: i32::try_from(quorum.term).unwrap_or(i32::MAX),
+        high_watermark: offset_after(quorum.committed),
+        current_voters: quorum.voters.iter().map(state).collect(),
+        observers: quorum.learners.iter().map(state).collect(),
         ..Default::default()
     };
     let nodes = match version {
@@ -83,23 +97,15 @@ fn describe(context: &RequestContext, quorum: &Quorum) -> DescribeQuorumResponse
     }
 }
 
-fn state(member: &QuorumMember, version: i16) -> ReplicaState {
-    let last_caught_up_timestamp = member.last_caught_up_ms.unwrap_or(UNKNOWN);
-    ReplicaState {
-        replica_id: member.id.0,
-        replica_directory_id: if version < WITH_NODES { Uuid::nil() } else { member.directory_id },
-        log_end_offset: member.log_end_offset,
-        // A replica that has caught up has also fetched at that time.
-        last_fetch_timestamp: last_caught_up_timestamp,
-        last_caught_up_timestamp,
-    }
+fn offset_after(index: u64) -> i64 {
+    i64::try_from(index).unwrap_or(i64::MAX).saturating_add(1)
 }
 
 /// Returns a voter with its address for this client.
 fn node(context: &RequestContext, id: BrokerId) -> Node<'static> {
     let image = context.broker.metadata.image();
     let name = context.peer.listener.as_ref().map_or(Listener::PLAINTEXT, |listener| listener.name.as_str());
-    let listener = |Address { host, port }| describe_quorum_response::Listener {
+    let listener = |HostPort { host, port }| describe_quorum_response::Listener {
         name: name.to_owned().into(),
         host: host.into(),
         port,

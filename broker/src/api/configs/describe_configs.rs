@@ -132,10 +132,10 @@ fn described(
     match resource.resource_type {
         TOPIC => match (TopicName::new(name), image.listed(name)) {
             (_, Some(topic)) => {
-                let defaults = broker.defaults_of(&image, topic.stored().name.as_str());
-                let configs = describe_topic(&topic.stored().configs, defaults).into_iter();
+                let defaults = broker.defaults_of(&image, topic.stored.name.as_str());
+                let configs = describe_topic(&topic.stored.configs, defaults).into_iter();
                 // A view has the configuration of its source, and it can only be changed there.
-                let is_read_only = topic.view().is_some();
+                let is_read_only = topic.view.is_some();
                 Ok(configs.map(|config| DescribedConfig { is_read_only, ..config }).collect())
             }
             (Err(error), None) => Err((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())),

@@ -68,19 +68,21 @@ fn describe_member(
     context: &RequestContext,
     member: ConsumerDescription,
 ) -> Result<response::Member<'static>, Refused> {
-    let visible = member.topics.iter().filter(|name| context.may(Operation::Describe, Resource::Topic(name)));
+    let profile = member.profile;
+    let visible =
+        profile.topics.iter().filter(|name| context.may(Operation::Describe, Resource::Topic(name)));
     Ok(response::Member {
         member_id: member.member_id.to_string().into(),
-        instance_id: member.instance_id.map(|id| id.to_string().into()),
-        rack_id: member.rack_id.map(|id| id.to_string().into()),
+        instance_id: profile.instance_id.map(|id| id.to_string().into()),
+        rack_id: profile.rack_id.map(|id| id.to_string().into()),
         member_epoch: member.member_epoch.0,
-        client_id: member.client_id.to_string().into(),
-        client_host: member.client_host.to_string().into(),
+        client_id: profile.client_id.to_string().into(),
+        client_host: profile.client_host.to_string().into(),
         subscribed_topic_names: visible.map(|name| name.clone().into()).collect(),
-        subscribed_topic_regex: member.pattern.map(|pattern| pattern.to_string().into()),
+        subscribed_topic_regex: profile.pattern.map(|pattern| pattern.to_string().into()),
         assignment: describe_partitions(context, &member.assignment)?,
         target_assignment: describe_partitions(context, &member.target)?,
-        member_type: if member.is_classic { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
+        member_type: if profile.classic.is_some() { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
     })
 }
 

@@ -145,7 +145,7 @@ async fn match_pattern(
 
 /// Leaves out the topics that the client may not describe.
 fn visible(context: &RequestContext, matched: TopicNames) -> TopicNames {
-    if !context.broker.access.is_enabled() {
+    if !context.broker.access.is_enabled {
         return matched;
     }
     let image = Arc::downgrade(&context.broker.metadata.image());

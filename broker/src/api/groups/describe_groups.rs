@@ -10,7 +10,7 @@ use millstream_wire::describe_groups_response::{
 
 use crate::api::error_code::of_group;
 use crate::api::{Needs, RequestContext};
-use crate::group::{GroupDescription, GroupError, GroupId, GroupState, MemberDescription};
+use crate::group::{GroupDescription, GroupError, GroupId, GroupState, MemberMetadata};
 use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
 
@@ -80,13 +80,13 @@ fn describe(group: GroupDescription) -> DescribedGroup<'static> {
     }
 }
 
-fn describe_member(member: MemberDescription) -> DescribedGroupMember<'static> {
+fn describe_member(member: MemberMetadata) -> DescribedGroupMember<'static> {
     DescribedGroupMember {
         member_id: member.member_id.to_string().into(),
         group_instance_id: member.group_instance_id.map(|id| id.to_string().into()),
         client_id: member.client_id.to_string().into(),
         client_host: member.client_host.to_string().into(),
-        member_metadata: member.metadata.to_vec().into(),
+        member_metadata: member.subscription.to_vec().into(),
         member_assignment: member.assignment.to_vec().into(),
     }
 }

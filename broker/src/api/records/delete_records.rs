@@ -59,7 +59,7 @@ async fn delete(
     if topic.is_internal() || view.is_some() {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    if !topic.config().cleanup_policy.delete {
+    if !topic.config.cleanup_policy.delete {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
     let partition =

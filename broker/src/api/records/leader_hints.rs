@@ -8,9 +8,9 @@ use millstream_wire::ErrorCode;
 use uuid::Uuid;
 
 use crate::api::RequestContext;
+use crate::config::HostPort;
 use crate::ids::{BrokerId, PartitionIndex, TopicId};
 use crate::metadata::{BrokerImage, MetadataImage};
-use crate::security::Address;
 
 const NONE: (i32, i32) = (-1, -1);
 
@@ -50,7 +50,7 @@ impl LeaderHints {
     pub(in crate::api) fn endpoints(
         &self,
         context: &RequestContext,
-    ) -> impl Iterator<Item = (&BrokerImage, Address)> {
+    ) -> impl Iterator<Item = (&BrokerImage, HostPort)> {
         let named = self.named.iter().filter_map(|id| self.image.broker(*id));
         named.filter_map(move |named| Some((named, context.address_of(&self.image, named)?)))
     }

@@ -158,7 +158,7 @@ async fn find(
         timestamp: UNKNOWN,
         // A log that never had a record gets its first one in this epoch.
         leader_epoch: partition
-            .log()
+            .log
             .leader_epochs()
             .epoch_at(offset)
             .unwrap_or_else(|| partition.leader_epoch())
@@ -172,7 +172,7 @@ async fn find(
     let read_committed = request.isolation_level == READ_COMMITTED;
     let upper_bound = if read_committed { bounds.last_stable } else { bounds.high_watermark };
     let record = match wanted.timestamp {
-        LATEST if request.replica_id == DEBUGGING_REPLICA => return Ok(at(partition.log().next_offset())),
+        LATEST if request.replica_id == DEBUGGING_REPLICA => return Ok(at(partition.log.next_offset())),
         LATEST if !knows_end => return Err(ErrorCode::OFFSET_NOT_AVAILABLE),
         LATEST => {
             let leader_epoch = partition.leader_epoch().0;
@@ -180,8 +180,8 @@ async fn find(
         }
         EARLIEST | EARLIEST_LOCAL => return Ok(at(bounds.log_start)),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(nothing),
-        MAX_TIMESTAMP => partition.log().latest_record(&broker.decompression, upper_bound).await,
-        time => partition.log().record_at_time(&broker.decompression, time, upper_bound).await,
+        MAX_TIMESTAMP => partition.log.latest_record(&broker.decompression, upper_bound).await,
+        time => partition.log.record_at_time(&broker.decompression, time, upper_bound).await,
     };
     match record {
         Ok(Some(record)) => Ok(Found { timestamp: record.timestamp, ..at(record.offset) }),
@@ -190,7 +190,7 @@ async fn find(
         Ok(None) => Ok(nothing),
         Err(error) => {
             tracing::error!(
-                partition = %partition.id(), error = &error as &dyn std::error::Error,
+                partition = %partition.id, error = &error as &dyn std::error::Error,
                 "can't read the partition"
             );
             Err(crate::api::error_code::of_read(&error))

@@ -29,6 +29,7 @@ use super::leader_hints::LeaderHints;
 use crate::admin::TopicError;
 use crate::api::{Needs, Outcome, RequestContext, RequestError};
 use crate::broker::Broker;
+use crate::config::HostPort;
 use crate::hooks::{Appending, IngestError, Sender};
 use crate::ids::{Offset, TopicId};
 use crate::log::batch::ProducerBatch;
@@ -37,8 +38,8 @@ use crate::partition::{
     Acks, AppendError, Appended, Inadmissible, InvalidBatch, LocalTopic, Partition, RecordRefusal,
     Unacknowledged,
 };
+use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
-use crate::security::{Address, Resource};
 use crate::write_order::Confirm;
 
 pub(in crate::api) const NEEDS: Needs =
@@ -298,7 +299,7 @@ pub(in crate::api) async fn finish(context: &RequestContext, pending: Pending) -
         let partition_responses = acknowledged.into_iter().map(respond).collect();
         responses.push(TopicProduceResponse { name: name.into(), topic_id, partition_responses });
     }
-    let endpoint = |(named, address): (&BrokerImage, Address)| NodeEndpoint {
+    let endpoint = |(named, address): (&BrokerImage, HostPort)| NodeEndpoint {
         node_id: named.id.0,
         host: address.host.into(),
         port: address.port.into(),
@@ -313,7 +314,7 @@ fn log_start(broker: &Broker, name: &str, topic_id: Uuid, index: i32) -> Option<
         "" => broker.topics.by_id(TopicId(topic_id)),
         name => broker.topics.by_name(name),
     };
-    Some(topic?.partition(index).ok()?.log().log_start_offset())
+    Some(topic?.partition(index).ok()?.log.log_start_offset())
 }
 
 /// Waits until the batch has its offsets.

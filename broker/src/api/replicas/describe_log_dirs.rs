@@ -34,7 +34,7 @@ pub(in crate::api) async fn handle(
     });
     let image = context.broker.metadata.image();
     let results: Vec<_> =
-        context.broker.topics.log_dirs().iter().map(|dir| describe(dir, &image, &named)).collect();
+        context.broker.topics.log_dirs.iter().map(|dir| describe(dir, &image, &named)).collect();
     for failed in results.iter().filter(|result| result.error_code.is_error()) {
         context.count_error(failed.error_code);
     }

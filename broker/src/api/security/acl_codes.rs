@@ -18,7 +18,7 @@ const NO_AUTHORIZER: &str = "this broker has no authorizer: set authorizer.class
 /// Checks that the client may do this on the cluster, and that the broker has an authorizer.
 pub(super) fn check_access(context: &RequestContext, operation: Operation) -> Result<(), Refused> {
     context.check_cluster(operation)?;
-    match context.broker.access.is_enabled() {
+    match context.broker.access.is_enabled {
         true => Ok(()),
         false => Err((ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER.to_owned())),
     }

@@ -135,8 +135,8 @@ fn find(
             return Err(refused((ErrorCode::INVALID_REQUEST, message)));
         }
     };
-    match listed.view() {
+    match listed.view {
         Some(view) => Err(refused(refusal(TopicError::IsView(view.name.clone())))),
-        None => Ok(listed.stored().clone()),
+        None => Ok(listed.stored.clone()),
     }
 }

@@ -76,7 +76,7 @@ pub(in crate::api) async fn handle(
             partitions,
             topic_authorized_operations,
         });
-        if described_to < topic.stored().partitions.len() {
+        if described_to < topic.stored.partitions.len() {
             response.next_cursor =
                 Some(Cursor { topic_name: name.into(), partition_index: described_to as i32 });
             break;

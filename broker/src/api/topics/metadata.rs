@@ -12,10 +12,11 @@ use millstream_wire::metadata_response::{
 use crate::admin::TopicError;
 use crate::api::error_code::of_topic;
 use crate::api::{Needs, RequestContext};
+use crate::config::HostPort;
 use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicName};
 use crate::metadata::{BrokerImage, ListedTopic, MetadataImage, PartitionImage};
+use crate::security::Resource;
 use crate::security::acl::{Operation, ResourceType};
-use crate::security::{Address, Resource};
 
 pub(in crate::api) const NEEDS: Needs = &[
     (Operation::Describe, ResourceType::Topic),
@@ -129,7 +130,7 @@ struct VisibleCluster<'a> {
     context: &'a RequestContext,
     image: &'a Arc<MetadataImage>,
     /// The address of each broker that is alive and serves the client's listener.
-    addresses: BTreeMap<BrokerId, Address>,
+    addresses: BTreeMap<BrokerId, HostPort>,
     /// True if the topics are described with the client's authorized operations.
     has_operations: bool,
 }
@@ -148,7 +149,7 @@ impl<'a> VisibleCluster<'a> {
             |id: &BrokerId| Some((*id, self.context.address_of(self.image, self.image.broker(*id)?)?));
         let stopped: BTreeMap<_, _> =
             stopped.iter().filter(|id| !self.addresses.contains_key(id)).filter_map(address).collect();
-        let describe = |(id, address): (&BrokerId, &Address)| MetadataResponseBroker {
+        let describe = |(id, address): (&BrokerId, &HostPort)| MetadataResponseBroker {
             node_id: id.0,
             host: address.host.clone().into(),
             port: i32::from(address.port),

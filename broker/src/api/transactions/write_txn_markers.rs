@@ -13,8 +13,7 @@ use super::producer;
 use crate::api::error_code::of_end;
 use crate::api::{Needs, RequestContext};
 use crate::broker::Broker;
-use crate::ids::{PartitionIndex, TopicName, TopicPartition};
-use crate::partition::TransactionEnd;
+use crate::ids::{PartitionIndex, TopicName, TopicPartition, TransactionEnd};
 use crate::security::acl::{Operation, ResourceType};
 
 pub(in crate::api) const NEEDS: Needs =

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::Write;
 use std::time::Duration;
 
+use bytes::Bytes;
 use millstream_wire::Opaque;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;

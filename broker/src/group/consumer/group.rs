@@ -7,14 +7,13 @@
 //! - a member's timers end with it
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::Hash;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::member::{Consumer, millis};
 use super::new_topics::NewTopics;
 use super::outbox::{Key, Outbox};
-use crate::coordinator::Token;
+use crate::coordinator::{Token, count_down, count_up};
 use crate::group::config::{GROUP_PROTOCOLS_BYTES_MAX, PROFILE_BYTES_MAX};
 use crate::group::step::{Step, TimerKey};
 use crate::group::{
@@ -26,16 +25,17 @@ use crate::ids::{PartitionIndex, TopicId};
 /// Most different patterns in a group. Each keeps the names of all topics that it matches.
 const PATTERNS_MAX: usize = 100;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) enum Phase {
     Live,
     /// The record that makes it a classic group is being written. These requests wait for the result.
     Downgrading(Vec<(Token, Request)>),
     /// The group is a classic group or deleted. It stays until its tombstones are written.
+    #[default]
     Retired,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::group) struct ConsumerGroup {
     pub(super) id: GroupId,
     pub(super) phase: Phase,
@@ -62,24 +62,7 @@ pub(in crate::group) struct ConsumerGroup {
 impl ConsumerGroup {
     /// Creates a group that is retired, and has no records.
     pub(in crate::group) fn new(id: GroupId) -> Self {
-        Self {
-            id,
-            phase: Phase::Retired,
-            epoch: GroupEpoch::default(),
-            target_epoch: TargetEpoch::default(),
-            assign_after: Duration::ZERO,
-            new_topics: NewTopics::default(),
-            topics: BTreeMap::new(),
-            seen_view: None,
-            outbox: Outbox::default(),
-            members: BTreeMap::new(),
-            static_members: HashMap::new(),
-            holders: HashMap::new(),
-            subscribers: HashMap::new(),
-            classic_protocols: HashMap::new(),
-            classic_count: 0,
-            profiles_bytes: 0,
-        }
+        Self { id, ..Self::default() }
     }
 
     pub(in crate::group) fn is_live(&self) -> bool {
@@ -367,17 +350,5 @@ impl ConsumerGroup {
         self.classic_count -= usize::from(member.is_classic());
         self.profiles_bytes -= member.profile.size_bound();
         member
-    }
-}
-
-fn count_up<K: Clone + Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
-    *counts.entry(key.clone()).or_default() += 1;
-}
-
-fn count_down<K: Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
-    let count = counts.get_mut(key).expect("each member is counted");
-    *count -= 1;
-    if *count == 0 {
-        counts.remove(key);
     }
 }

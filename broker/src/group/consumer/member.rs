@@ -53,19 +53,12 @@ impl Consumer {
     }
 
     pub(super) fn describe(&self, id: &MemberId) -> ConsumerDescription {
-        let profile = &self.profile;
         ConsumerDescription {
             member_id: id.clone(),
             member_epoch: self.current.epoch,
-            instance_id: profile.instance_id.clone(),
-            rack_id: profile.rack_id.clone(),
-            client_id: profile.client_id.clone(),
-            client_host: profile.client_host.clone(),
-            topics: profile.topics.clone(),
-            pattern: profile.pattern.clone(),
+            profile: self.profile.clone(),
             assignment: self.assigned(),
             target: self.target.clone(),
-            is_classic: self.is_classic(),
         }
     }
 }

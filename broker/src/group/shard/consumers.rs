@@ -11,7 +11,7 @@ use super::super::{
     Command, ConsumerHeartbeat, GroupError, GroupId, GroupRecord, GroupState, MemberEpoch, Reply, Request,
 };
 use super::Shard;
-use crate::coordinator::{AppendError, Now, Token};
+use crate::coordinator::{AppendError, Token};
 
 impl Shard {
     /// Returns the group if it is a consumer group.
@@ -22,13 +22,11 @@ impl Shard {
     /// Changes a consumer group, which may be retired, and writes the changes.
     pub(super) fn with_consumer<T>(
         &mut self,
-        now: Now,
-        commands: &mut Vec<Command>,
         group_id: &GroupId,
         change: impl FnOnce(&mut ConsumerGroup, &mut Step<'_>) -> T,
     ) -> T {
         let group = self.consumers.get_mut(group_id).expect("a group stays while it has timers or writes");
-        let step = &mut step!(self, now, commands);
+        let step = &mut step!(self);
         let result = change(group, step);
         group.flush(step);
         if group.is_gone() {
@@ -38,16 +36,10 @@ impl Shard {
     }
 
     /// Handles a request about the members of a consumer group. Returns all other requests.
-    pub(super) fn consumer_request(
-        &mut self,
-        now: Now,
-        token: Token,
-        request: Request,
-        commands: &mut Vec<Command>,
-    ) -> Option<(Token, Request)> {
+    pub(super) fn consumer_request(&mut self, token: Token, request: Request) -> Option<(Token, Request)> {
         let group = request.group_id().and_then(|group_id| self.consumers.get_mut(group_id));
         let Some(group) = group.filter(|group| group.is_live()) else { return Some((token, request)) };
-        let step = &mut step!(self, now, commands);
+        let step = &mut step!(self);
         let changes_members = matches!(
             request,
             Request::ConsumerHeartbeat(_) | Request::Join(_) | Request::Sync(_) | Request::Leave(_)
@@ -94,31 +86,16 @@ impl Shard {
         passed_on
     }
 
-    pub(super) fn consumer_heartbeat(
-        &mut self,
-        now: Now,
-        token: Token,
-        request: &ConsumerHeartbeat,
-        commands: &mut Vec<Command>,
-    ) {
+    pub(super) fn consumer_heartbeat(&mut self, token: Token, request: &ConsumerHeartbeat) {
         let group_id = &request.group_id;
-        match request.validate(&self.config).and_then(|()| self.ensure_consumer(now, request, commands)) {
-            Ok(()) => {
-                self.with_consumer(now, commands, group_id, |group, step| {
-                    group.heartbeat(token, request, step)
-                });
-            }
-            Err(error) => commands.push(Command::Reply(token, Reply::ConsumerHeartbeat(Err(error)))),
+        match request.validate(&self.config).and_then(|()| self.ensure_consumer(request)) {
+            Ok(()) => self.with_consumer(group_id, |group, step| group.heartbeat(token, request, step)),
+            Err(error) => self.reply(token, Reply::ConsumerHeartbeat(Err(error))),
         }
     }
 
     /// Creates or converts the group for a member that joins, unless it is a consumer group already.
-    fn ensure_consumer(
-        &mut self,
-        now: Now,
-        request: &ConsumerHeartbeat,
-        commands: &mut Vec<Command>,
-    ) -> Result<(), GroupError> {
+    fn ensure_consumer(&mut self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         let group_id = &request.group_id;
         let is_stage = self.settings.stage_groups.contains(group_id);
         if self.consumer(group_id).is_some_and(|group| !is_stage || !group.is_empty()) {
@@ -138,11 +115,11 @@ impl Shard {
         if state == Some(GroupState::Dead) || (state.is_none() && self.groups.len() >= GROUPS_MAX) {
             return Err(GroupError::CoordinatorNotAvailable);
         }
-        let new_classic = || ClassicGroup::new(group_id.clone(), now.wall_ms);
+        let new_classic = || ClassicGroup::new(group_id.clone(), self.now.wall_ms);
         let classic = self.groups.entry(group_id.clone()).or_insert_with(new_classic);
         let group =
             self.consumers.entry(group_id.clone()).or_insert_with(|| ConsumerGroup::new(group_id.clone()));
-        let result = group.upgrade(classic, request, view, &mut step!(self, now, commands));
+        let result = group.upgrade(classic, request, view, &mut step!(self));
         if group.is_gone() {
             self.consumers.remove(group_id);
         }
@@ -153,13 +130,11 @@ impl Shard {
     /// Continues after the write of a consumer group's records.
     pub(super) fn consumer_written(
         &mut self,
-        now: Now,
         group_id: &GroupId,
         mut records: Vec<GroupRecord>,
         result: Result<(), AppendError>,
-        commands: &mut Vec<Command>,
     ) {
-        let (deferred, completions) = self.with_consumer(now, commands, group_id, |group, step| {
+        let (deferred, completions) = self.with_consumer(group_id, |group, step| {
             let deferred = group.deferred().map(std::mem::take).unwrap_or_default();
             (deferred, if result.is_ok() { group.written(step) } else { group.write_failed(&records, step) })
         });
@@ -170,57 +145,50 @@ impl Shard {
                 self.groups.get_mut(group_id).expect("a consumer group has a classic group beside it");
             *classic =
                 ClassicGroup::restore(group_id.clone(), metadata, std::mem::take(&mut classic.offsets));
-            classic.resume(&mut step!(self, now, commands));
+            classic.resume(&mut step!(self));
         }
-        self.complete_all(now, group_id, completions, result, commands);
+        self.complete_all(group_id, completions, result);
         for (token, request) in deferred {
-            self.request(now, token, request, commands);
+            self.request(token, request);
         }
         self.drop_if_blank(group_id);
     }
 
     /// Refuses all requests that wait for the writes of consumer groups.
-    pub(super) fn abandon_consumer_requests(
-        &mut self,
-        now: Now,
-        error: AppendError,
-        commands: &mut Vec<Command>,
-    ) {
+    pub(super) fn abandon_consumer_requests(&mut self, error: AppendError) {
         let mut abandoned = Vec::new();
         for (group_id, group) in &mut self.consumers {
             for (token, request) in group.deferred().map(std::mem::take).unwrap_or_default() {
-                commands.push(Command::Reply(token, request.refuse(error.for_group())));
+                self.commands.push(Command::Reply(token, request.refuse(error.for_group())));
             }
             abandoned.push((group_id.clone(), group.abandon_waiting()));
         }
         for (group_id, completions) in abandoned {
-            self.complete_all(now, &group_id, completions, Err(error), commands);
+            self.complete_all(&group_id, completions, Err(error));
         }
     }
 
     fn complete_all(
         &mut self,
-        now: Now,
         group_id: &GroupId,
         completions: Vec<Completion>,
         result: Result<(), AppendError>,
-        commands: &mut Vec<Command>,
     ) {
         for completion in completions {
             let write = Write { group_id: group_id.clone(), records: Vec::new(), completion };
-            self.complete(now, write, result, commands);
+            self.complete(write, result);
         }
     }
 
     /// Builds the consumer groups from the records that have been replayed.
-    pub(super) fn load_consumers(&mut self, now: Now, commands: &mut Vec<Command>) {
+    pub(super) fn load_consumers(&mut self) {
         for (group_id, stored) in std::mem::take(&mut self.stored_consumers) {
             let is_classic = self.groups.get(&group_id).is_some_and(ClassicGroup::has_had_members);
-            let step = &mut step!(self, now, commands);
+            let step = &mut step!(self);
             let mut group = stored.load(group_id.clone(), is_classic, step);
             group.flush(step);
             if group.is_live() {
-                let new_classic = || ClassicGroup::new(group_id.clone(), now.wall_ms);
+                let new_classic = || ClassicGroup::new(group_id.clone(), self.now.wall_ms);
                 self.groups.entry(group_id.clone()).or_insert_with(new_classic);
             }
             if !group.is_gone() {

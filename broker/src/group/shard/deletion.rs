@@ -3,44 +3,32 @@
 use super::super::classic_group::ClassicGroup;
 use super::super::step::{Step, TimerKey};
 use super::super::writes::{Completion, Write, Writes};
-use super::super::{Command, GroupError, GroupId, GroupState, Reply};
+use super::super::{GroupError, GroupId, GroupState, Reply};
 use super::{Phase, Shard};
-use crate::coordinator::{Now, Token};
+use crate::coordinator::Token;
 use crate::ids::{TopicId, TopicName};
 
 impl Shard {
-    pub(super) fn delete_group(
-        &mut self,
-        now: Now,
-        token: Token,
-        group_id: &GroupId,
-        commands: &mut Vec<Command>,
-    ) {
+    pub(super) fn delete_group(&mut self, token: Token, group_id: &GroupId) {
         let has_consumers = self.consumer(group_id).is_some_and(|group| !group.is_empty());
         let refusal = match self.groups.get(group_id).map(ClassicGroup::state) {
             None | Some(GroupState::Dead) => GroupError::GroupIdNotFound,
             Some(GroupState::Empty) if !has_consumers => {
-                return self.begin_deletion(now, group_id, Some(token), commands);
+                return self.begin_deletion(group_id, Some(token));
             }
             Some(_) => GroupError::NonEmptyGroup,
         };
-        commands.push(Command::Reply(token, Reply::DeleteGroup(Err(refusal))));
+        self.reply(token, Reply::DeleteGroup(Err(refusal)));
     }
 
     /// Marks an empty group as dead, so that nothing can be added to it. Its tombstones are written once the results
     /// of all earlier commits are known.
-    fn begin_deletion(
-        &mut self,
-        now: Now,
-        group_id: &GroupId,
-        token: Option<Token>,
-        commands: &mut Vec<Command>,
-    ) {
+    fn begin_deletion(&mut self, group_id: &GroupId, token: Option<Token>) {
         let group = self.groups.get_mut(group_id).expect("the deleted group exists");
-        group.transition_to(GroupState::Dead, now.wall_ms);
+        group.transition_to(GroupState::Dead, self.now.wall_ms);
         let completion = Completion::Delete(token);
         if self.consumers.contains_key(group_id) {
-            self.with_consumer(now, commands, group_id, |group, step| group.delete(completion, step));
+            self.with_consumer(group_id, |group, step| group.delete(completion, step));
         } else {
             self.writes.push(Write { group_id: group_id.clone(), records: Vec::new(), completion });
         }
@@ -59,17 +47,17 @@ impl Shard {
         self.writes.push(Write { group_id: group_id.clone(), records, completion });
     }
 
-    pub(super) fn remove_group(&mut self, now: Now, group_id: &GroupId, commands: &mut Vec<Command>) {
+    pub(super) fn remove_group(&mut self, group_id: &GroupId) {
         if let Some(mut group) = self.groups.remove(group_id) {
             assert_eq!(group.state(), GroupState::Dead, "only a dead group is removed");
-            group.clear_pending(&mut step!(self, now, commands));
+            group.clear_pending(&mut step!(self));
         }
     }
 
     /// Deletes expired offsets, and groups that have no offsets and no members left.
-    pub(super) fn expire_offsets(&mut self, now: Now, commands: &mut Vec<Command>) {
+    pub(super) fn expire_offsets(&mut self) {
         let mut emptied = Vec::new();
-        let step = &mut step!(self, now, commands);
+        let step = &mut step!(self);
         step.set_timer(TimerKey::ExpireOffsets, step.config.offsets_retention_check_interval);
         for group in self.groups.values() {
             // A pending commit may replace an offset that looks expired. The next check handles the group.
@@ -93,21 +81,16 @@ impl Shard {
             }
         }
         for group_id in emptied {
-            self.begin_deletion(now, &group_id, None, commands);
+            self.begin_deletion(&group_id, None);
         }
     }
 
-    pub(super) fn topics_deleted(
-        &mut self,
-        now: Now,
-        topics: Vec<(TopicName, TopicId)>,
-        commands: &mut Vec<Command>,
-    ) {
+    pub(super) fn topics_deleted(&mut self, topics: Vec<(TopicName, TopicId)>) {
         if self.phase == Phase::Loading {
             // Commits for these topics may still be replayed.
             return self.deleted_topics.extend(topics);
         }
-        let step = &mut step!(self, now, commands);
+        let step = &mut step!(self);
         for group in self.groups.values().filter(|group| group.state() != GroupState::Dead) {
             let tombstones: Vec<_> =
                 topics.iter().flat_map(|(topic, topic_id)| group.forget_topic(topic, *topic_id)).collect();

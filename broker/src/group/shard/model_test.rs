@@ -10,13 +10,12 @@ use super::super::testing::{
     Bench, commit, ended, fetch, heartbeat, join, leave, producer, rejoin, static_join, transaction_commit,
 };
 use super::super::{
-    CommitOffsets, EndTransaction, Event, FetchOffsets, GenerationId, GroupConfig, GroupError, GroupId,
-    GroupInstanceId, GroupRecord, GroupState, JoinGroup, Joined, MemberId, Protocol, Reply, Request,
-    SyncGroup,
+    CommitOffsets, Event, FetchOffsets, GenerationId, GroupConfig, GroupError, GroupId, GroupInstanceId,
+    GroupRecord, GroupState, JoinGroup, Joined, MemberId, Protocol, Reply, Request, SyncGroup,
 };
 use crate::coordinator::AppendError;
 use crate::coordinator::model_tests::{Random, check_seeds};
-use crate::ids::Producer;
+use crate::ids::{Producer, TransactionEnd};
 
 const GROUPS: [&str; 2] = ["a", "b"];
 const STEPS: usize = 400;
@@ -40,10 +39,10 @@ struct Transaction {
     offsets: Vec<i64>,
     acknowledged: Option<i64>,
     /// How the transaction ends. It is repeated until it succeeds.
-    end: Option<EndTransaction>,
+    end: Option<TransactionEnd>,
     is_ending: bool,
     /// An attempt to end the transaction before. It was delayed, and comes when this one has an offset.
-    delayed_end: Option<EndTransaction>,
+    delayed_end: Option<TransactionEnd>,
 }
 
 /// A request without an answer yet.
@@ -265,7 +264,7 @@ impl Model {
         }
         let producer = producer(id.0, epoch.0 + i16::from(transaction.raises_epoch));
         let raises_epoch = transaction.raises_epoch;
-        let end = EndTransaction { producer, is_commit, coordinator_epoch: 0, raises_epoch, attempt: None };
+        let end = TransactionEnd { producer, is_commit, coordinator_epoch: 0, raises_epoch, attempt: None };
         let end = transaction.end.get_or_insert(end);
         self.last_attempt += 1;
         end.attempt = Some(self.last_attempt);
@@ -285,7 +284,7 @@ impl Model {
         let end = transaction.end.take().expect("the end was decided");
         // Markers that raise the epoch need no number to be recognised.
         let attempt = end.attempt.filter(|_| !end.raises_epoch).map(|last| last - 1);
-        transaction.delayed_end = Some(EndTransaction { attempt, ..end });
+        transaction.delayed_end = Some(TransactionEnd { attempt, ..end });
         let old = std::mem::replace(&mut transaction.producer, end.producer);
         transaction.offsets.clear();
         let (group, offset) = (transaction.group, transaction.acknowledged.take());

@@ -5,30 +5,29 @@ use super::super::classic_group::ClassicGroup;
 use super::super::offsets::Offsets;
 use super::super::{GroupId, GroupMetadata, GroupRecord};
 use super::{Phase, Shard};
-use crate::coordinator::Now;
 use crate::ids::TopicPartition;
 
 impl Shard {
-    pub(super) fn replay(&mut self, now: Now, records: Vec<GroupRecord>) {
+    pub(super) fn replay(&mut self, records: Vec<GroupRecord>) {
         assert_eq!(self.phase, Phase::Loading, "records are replayed before the shard is loaded");
         for record in records {
             match record {
-                GroupRecord::GroupMetadata { group_id, value } => self.replay_group(now, group_id, value),
+                GroupRecord::GroupMetadata { group_id, value } => self.replay_group(group_id, value),
                 GroupRecord::Consumer { group_id, record } => {
                     self.stored_consumers.entry(group_id).or_default().apply(record);
                 }
-                offset => self.apply_offset(now, offset),
+                offset => self.apply_offset(offset),
             }
         }
     }
 
-    fn replay_group(&mut self, now: Now, group_id: GroupId, value: Option<GroupMetadata>) {
+    fn replay_group(&mut self, group_id: GroupId, value: Option<GroupMetadata>) {
         let offsets = self.groups.remove(&group_id).map_or_else(Offsets::default, |group| group.offsets);
         let group = match value {
             Some(metadata) => ClassicGroup::restore(group_id.clone(), metadata, offsets),
             None if offsets.is_empty() => return,
             None => {
-                let mut group = ClassicGroup::new(group_id.clone(), now.wall_ms);
+                let mut group = ClassicGroup::new(group_id.clone(), self.now.wall_ms);
                 group.offsets = offsets;
                 group
             }
@@ -37,11 +36,11 @@ impl Shard {
     }
 
     /// Applies the record of an offset. Ignores those of groups.
-    pub(super) fn apply_offset(&mut self, now: Now, record: GroupRecord) {
+    pub(super) fn apply_offset(&mut self, record: GroupRecord) {
         match record {
             GroupRecord::GroupMetadata { .. } | GroupRecord::Consumer { .. } => {}
             GroupRecord::OffsetCommit { key, value: Some(offset) } => {
-                self.offsets_of(now, &key.group_id).put(key.topic, key.partition, offset);
+                self.offsets_of(&key.group_id).put(key.topic, key.partition, offset);
             }
             GroupRecord::OffsetCommit { key, value: None } => {
                 if let Some(group) = self.groups.get_mut(&key.group_id) {
@@ -50,7 +49,7 @@ impl Shard {
             }
             GroupRecord::PendingOffset { producer_id, key, value: Some(offset) } => {
                 self.producers.add_pending(producer_id, key.clone());
-                let offsets = self.offsets_of(now, &key.group_id);
+                let offsets = self.offsets_of(&key.group_id);
                 let at = TopicPartition { topic: key.topic, partition: key.partition };
                 offsets.pending.put(at, producer_id, offset);
             }
@@ -65,8 +64,8 @@ impl Shard {
     }
 
     /// Returns the group's offsets. Creates the group if it does not exist.
-    fn offsets_of(&mut self, now: Now, group_id: &GroupId) -> &mut Offsets {
-        let new_group = || ClassicGroup::new(group_id.clone(), now.wall_ms);
+    fn offsets_of(&mut self, group_id: &GroupId) -> &mut Offsets {
+        let new_group = || ClassicGroup::new(group_id.clone(), self.now.wall_ms);
         &mut self.groups.entry(group_id.clone()).or_insert_with(new_group).offsets
     }
 }

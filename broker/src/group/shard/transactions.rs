@@ -10,28 +10,23 @@
 use std::collections::HashSet;
 
 use super::super::writes::{Completion, Write, Writes};
-use super::super::{Command, EndTransaction, GroupError, GroupId, GroupRecord, GroupState, OffsetKey, Reply};
+use super::super::{GroupError, GroupId, GroupRecord, GroupState, OffsetKey, Reply};
 use super::Shard;
-use crate::coordinator::{Now, Token};
+use crate::coordinator::Token;
+use crate::ids::TransactionEnd;
 
 impl Shard {
     /// Ends the transaction after all earlier writes, which may contain its offsets.
-    pub(super) fn end_transaction(
-        &mut self,
-        now: Now,
-        token: Token,
-        end: EndTransaction,
-        commands: &mut Vec<Command>,
-    ) {
-        match self.producers.admit_end(&end, now.monotonic) {
+    pub(super) fn end_transaction(&mut self, token: Token, end: TransactionEnd) {
+        match self.producers.admit_end(&end, self.now.monotonic) {
             Ok(()) => self.writes.push(check_end(token, end)),
-            Err(error) => commands.push(Command::Reply(token, Reply::EndTransaction(Err(error)))),
+            Err(error) => self.reply(token, Reply::EndTransaction(Err(error))),
         }
     }
 
     /// Writes the offsets of the transactions that are ready to end, and answers the requests that have no offsets
     /// left. No append may be in flight.
-    pub(super) fn write_ended_transactions(&mut self, commands: &mut Vec<Command>) {
+    pub(super) fn write_ended_transactions(&mut self) {
         let mut writes = Vec::new();
         let mut ended = HashSet::new();
         for (token, end) in std::mem::take(&mut self.ready_to_end) {
@@ -39,7 +34,7 @@ impl Shard {
                 Ok(offsets) if !offsets.is_empty() => offsets,
                 result => {
                     let reply = Reply::EndTransaction(result.map(|_| ()));
-                    commands.push(Command::Reply(token, reply));
+                    self.reply(token, reply);
                     continue;
                 }
             };
@@ -66,7 +61,7 @@ impl Shard {
     }
 
     /// Returns the records that end the transaction, for each of its offsets.
-    fn ended_offsets(&self, end: EndTransaction) -> Result<Vec<(OffsetKey, Vec<GroupRecord>)>, GroupError> {
+    fn ended_offsets(&self, end: TransactionEnd) -> Result<Vec<(OffsetKey, Vec<GroupRecord>)>, GroupError> {
         let mut ended = Vec::new();
         for key in self.producers.pending(end.producer.id) {
             let group = self.groups.get(&key.group_id).expect("a group with pending offsets exists");
@@ -84,7 +79,7 @@ impl Shard {
 }
 
 /// Returns a write that checks, after all earlier ones, whether the transaction has offsets left.
-fn check_end(token: Token, end: EndTransaction) -> Write {
+fn check_end(token: Token, end: TransactionEnd) -> Write {
     // The transaction may concern any number of groups. No group with members or transactions has the empty id.
     let group_id = GroupId::new("");
     Write { group_id, records: Vec::new(), completion: Completion::EndTransaction(token, end) }

@@ -14,6 +14,7 @@ enum Program {
     Classic(Classic),
 }
 
+#[derive(Default)]
 pub(super) struct Client {
     number: usize,
     /// Counts starts and stops.
@@ -54,20 +55,10 @@ impl Client {
     pub(super) fn new(number: usize, is_cooperative: bool, random: &mut Random) -> Self {
         let mut client = Self {
             number,
-            process: 0,
-            program: None,
             is_cooperative,
             instance_id: random.chance(35).then(|| GroupInstanceId::new(&format!("i{number}"))),
-            topics: BTreeSet::new(),
-            has_pattern: false,
-            has_changed: false,
             member_id: MemberId::unknown(),
-            epoch: 0,
-            owned: BTreeMap::new(),
-            lease_end: 0,
-            sent_at: None,
-            next_request_at: 0,
-            paused_until: 0,
+            ..Self::default()
         };
         client.subscribe(random);
         client

@@ -18,6 +18,7 @@ struct Taking {
     until: Ms,
 }
 
+#[derive(Default)]
 pub(super) struct Consumer {
     is_slow: bool,
     taking: Option<Taking>,
@@ -42,16 +43,10 @@ impl Consumer {
     pub(super) fn new(random: &mut Random) -> Self {
         Self {
             is_slow: random.chance(40),
-            taking: None,
-            has_skipped: false,
             assignor: [None, None, Some("uniform"), Some("range")][random.below(4)].map(Arc::from),
             sends_all: true,
             ignores_losses: random.below(2) == 0,
-            has_sent_change: false,
-            reported: Assignment::new(),
-            revoking: None,
-            confirmed_at: 0,
-            asked_at: None,
+            ..Self::default()
         }
     }
 

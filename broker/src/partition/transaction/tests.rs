@@ -9,7 +9,7 @@ use super::super::testing::{Cluster, Node};
 use super::super::tests::follow;
 use super::super::{FetchWait, Origin, SlotNotifier, Unacknowledged};
 use super::*;
-use crate::ids::{ProducerEpoch, ProducerId};
+use crate::ids::{ProducerEpoch, ProducerId, TransactionEnd};
 use crate::log::producer_states::ProducerCheckError;
 use crate::log::read::ReadRequest;
 
@@ -62,7 +62,7 @@ fn the_first_batch_of_a_transaction_must_be_verified() {
         (node.transactional(0, 0, 2), node.transactional(0, 2, 1), node.transactional(0, 3, 1));
     assert!(matches!(append(&partition, &first), Err(AppendError::Unverified)));
     let verification = partition.begin_verification(&first).unwrap();
-    assert_eq!(verification.producer(), end(0, 0, false).producer);
+    assert_eq!(verification.producer, end(0, 0, false).producer);
     assert_eq!(partition.begin_verification(&second), Some(verification));
     partition.verified(verification);
     assert!(matches!(append(&partition, &second), Err(AppendError::BehindRejected)), "the first comes first");
@@ -136,7 +136,7 @@ fn a_marker_that_followers_would_refuse_is_not_written() {
     for end in [end(-1, 0, false), TransactionEnd { producer, ..end(0, 0, false) }] {
         assert_eq!(outcome(&partition, &end), "not appended");
     }
-    assert_eq!(partition.log().next_offset(), Offset(0));
+    assert_eq!(partition.log.next_offset(), Offset(0));
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn a_marker_is_written_even_if_too_few_replicas_are_in_sync_but_only_once() {
     let partition = node.partition(0);
     for records in [1, 0] {
         let mut appended = partition.end_transaction(&end(0, 7, false)).unwrap().unwrap();
-        assert_eq!((appended.records, partition.log().next_offset()), (records, Offset(1)));
+        assert_eq!((appended.records, partition.log.next_offset()), (records, Offset(1)));
         assert!(matches!(appended.done.try_recv(), Ok(Err(Unacknowledged::NotEnoughReplicas))));
     }
     cluster.change(0, None, Some(&[1, 2]));
@@ -261,9 +261,9 @@ fn a_follower_that_truncates_a_marker_has_the_open_transaction_again() {
     produce(&from, &leader.transactional(0, 0, 2)).unwrap();
     assert_eq!(outcome(&from, &end(1, 7, true)), "written");
     leader.write();
-    let upper_bound = from.log().log_end_offset();
+    let upper_bound = from.log.log_end_offset();
     let request = ReadRequest { from: Offset(0), upper_bound, bytes_max: 10_000, min_one_batch: true };
-    let batches = Bytes::from(from.log().read_blocking(&request).unwrap().data.concat());
+    let batches = Bytes::from(from.log.read_blocking(&request).unwrap().data.concat());
     to.position(epoch).unwrap();
     to.accepted(epoch, SlotNotifier { ready: Arc::default(), slot: 0 });
     to.replicate(epoch, batches, Offset(0), Offset(2)).unwrap();

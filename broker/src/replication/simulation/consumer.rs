@@ -60,7 +60,7 @@ impl World {
             return;
         }
         let request = ReadRequest { from, upper_bound, bytes_max: 2_000, min_one_batch: true };
-        let Ok((outcome, aborted)) = replica.log().read_committed_blocking(&request, false) else { return };
+        let Ok((outcome, aborted)) = replica.log.read_committed_blocking(&request, false) else { return };
         let outcome = outcome.in_memory();
         let batches = outcome.data.concat();
         let records = records(&batches);

@@ -180,7 +180,7 @@ impl World {
         if committed > 0 {
             let start = Offset(bounds.log_start.0 + self.random.below(committed as u64 + 1) as i64);
             note!(self, "{node} deletes the records of partition {partition} before {start}");
-            let _ = replica.log().advance_log_start_offset(start);
+            let _ = replica.log.advance_log_start_offset(start);
             replica.log_start_moved();
             self.wake(node);
         }

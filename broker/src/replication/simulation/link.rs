@@ -77,7 +77,7 @@ fn is_notified(ready: &ReadySlots) -> bool {
 }
 
 fn read(wanted: &Wanted) -> Result<ReadOutcome, ReadError> {
-    wanted.read_in_flight().map_or_else(|| wanted.partition().log().read_blocking(&wanted.request), Ok)
+    wanted.read_in_flight().map_or_else(|| wanted.partition().log.read_blocking(&wanted.request), Ok)
 }
 
 impl World {
@@ -187,7 +187,7 @@ impl World {
             None => self.send_message(id, due),
             Some(followed) => {
                 // All partitions are in one log dir, so one flush is enough.
-                let flushing = followed.partition.log().start_flush().ok();
+                let flushing = followed.partition.log.start_flush().ok();
                 self.links.get_mut(&id).expect("it was there").preparing = Some((due, flushing));
                 self.wake(boot.node);
             }

@@ -127,7 +127,7 @@ impl Process {
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        let dir = self.dir.as_ref().or_else(|| self.topics.as_ref()?.log_dirs().first());
+        let dir = self.dir.as_ref().or_else(|| self.topics.as_ref()?.log_dirs.first());
         dir.is_some_and(|dir| dir.failure().is_some())
     }
 }
@@ -169,7 +169,7 @@ impl Node {
     /// Returns the replica's log start offset and all of its batches. Checks the outcomes of their transactions.
     pub(super) fn contents(&self, index: i32, outcomes: &Outcomes) -> (i64, Vec<u8>) {
         let replica = self.replica(index).expect("a replica is there");
-        let log = replica.log();
+        let log = &replica.log;
         let (start, mut from, mut all) = (log.log_start_offset(), log.log_start_offset(), Vec::new());
         while from < log.log_end_offset() {
             let upper_bound = Offset(i64::MAX);
@@ -297,7 +297,7 @@ impl World {
         topics.as_ref().expect("it serves").reconcile(
             || image,
             |partition, source| {
-                let id = partition.log().topic_id_partition();
+                let id = partition.log.topic_id_partition();
                 if let Some(previous) = leaders.follow(id, source.map(|source| source.leader)) {
                     following.entry(previous.0 as usize).or_default().want(partition, None, now);
                 }

@@ -23,7 +23,7 @@ const IN_FLIGHT_MAX: usize = 5;
 const TIMEOUT_US: u64 = 1_000_000;
 const BACKOFF_US: u64 = 20_000;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Producer {
     number: usize,
     pub(super) partition: i32,
@@ -101,18 +101,9 @@ impl Producer {
             partition,
             is_idempotent,
             transactions: is_transactional.then(|| Transactions::new(random)),
-            is_known: false,
             interval_us: 5_000 + random.below(60_000),
-            next_sequence: 0,
             next_value: number as u64 * 1_000_000,
-            unacknowledged: VecDeque::new(),
-            leader: None,
-            leader_epoch: 0,
-            connection: 0,
-            waits_until: 0,
-            last_arrival: 0,
-            last_answer: 0,
-            lost: None,
+            ..Self::default()
         }
     }
 

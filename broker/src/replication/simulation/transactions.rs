@@ -6,11 +6,9 @@ use tokio::sync::oneshot::error::TryRecvError;
 use super::invariants::Value;
 use super::producer::Request;
 use super::world::{Event, World, note};
-use crate::ids::{Producer, ProducerEpoch, ProducerId};
+use crate::ids::{Producer, ProducerEpoch, ProducerId, TransactionEnd};
 use crate::log::testing::SeededRandom;
-use crate::partition::{
-    AppendError, Appended, EndTransactionError, ProduceDone, TransactionEnd, Verification,
-};
+use crate::partition::{AppendError, Appended, EndTransactionError, ProduceDone, Verification};
 
 /// Interval between checks whether a marker is committed.
 const MARKER_INTERVAL_US: u64 = 20_000;
@@ -156,7 +154,7 @@ impl World {
 
     /// A broker asks the coordinator whether the producer's transaction is open.
     pub(super) fn verify(&mut self, request: Request, verification: Verification) {
-        let Producer { id, epoch } = verification.producer();
+        let Producer { id, epoch } = verification.producer;
         let transactions = self.producers[id.0 as usize].transactions.as_ref().expect("it has transactions");
         let is_open = !transactions.open.is_empty() && transactions.epoch == epoch.0;
         let slow = if self.is_chaos && self.random.chance(5) { 200_000 } else { 2_000 };

@@ -14,10 +14,10 @@ use super::invariants::Invariants;
 use super::link::{Link, LinkId, Side};
 use super::node::{IsrRequest, Node};
 use super::producer::{Answer, Producer, Request};
-use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicName};
+use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicName, TransactionEnd};
 use crate::log::testing::SeededRandom;
 use crate::metadata::Command;
-use crate::partition::{TransactionEnd, Verification};
+use crate::partition::Verification;
 
 /// Duration of the faults.
 const CHAOS_US: u64 = 4_000_000;
@@ -340,7 +340,7 @@ impl World {
     fn ends(&self, id: BrokerId, index: PartitionIndex) -> [i64; 3] {
         let replica = self.nodes[id.0 as usize].replica(index.0).expect("a replica is there");
         let bounds = replica.bounds();
-        [replica.log().log_end_offset().0, bounds.high_watermark.0, bounds.last_stable.0]
+        [replica.log.log_end_offset().0, bounds.high_watermark.0, bounds.last_stable.0]
     }
 
     fn check_healed(&self) {

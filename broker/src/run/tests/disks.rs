@@ -28,7 +28,7 @@ async fn every_broker_reports_a_log_dir_that_refuses_records() {
     let one = Node::start().await;
     let two = one.join("2").await;
     two.until(|image| image.alive_brokers().count() == 2).await;
-    let dir = &one.running.broker.topics.log_dirs()[0];
+    let dir = &one.running.broker.topics.log_dirs[0];
     assert_eq!(one.running.unwritable_log_dirs(), []);
     dir.fence(StorageError::inconsistent(dir.path(), "the test has broken it"));
     assert_eq!(one.running.unwritable_log_dirs().len(), 1);

@@ -68,7 +68,7 @@ async fn deleted_records_do_not_count_as_lag() {
     commit(&node, "billing", "orders", 0).await;
     {
         let orders = broker.readable("orders").unwrap().topic;
-        let log = orders.replica(0).unwrap().log();
+        let log = &orders.replica(0).unwrap().log;
         log.advance_log_start_offset(Offset(2)).unwrap();
         log.flush().unwrap();
     }

@@ -36,7 +36,7 @@ async fn groups_are_loaded_after_a_truncation_has_delayed_the_leader() {
         })
     };
     assert_eq!(fetch().await, Err(GroupError::NotCoordinator));
-    let cuts = broker.fetchers.truncations().clone();
+    let cuts = broker.fetchers.truncations.clone();
     crate::blocking::blocking(move || cuts.finish(cut)).await;
     let served = async {
         while fetch().await == Err(GroupError::NotCoordinator) {

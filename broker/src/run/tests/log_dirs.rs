@@ -44,7 +44,7 @@ async fn log_dirs_are_described_with_their_replicas_and_disks() {
     assert_eq!(node.produce("orders", sent).await.error_code, ErrorCode::NONE);
 
     let dirs = describe(&node, None).await;
-    assert_eq!(dirs.len(), node.running.broker.topics.log_dirs().len());
+    assert_eq!(dirs.len(), node.running.broker.topics.log_dirs.len());
     for dir in &dirs {
         assert_eq!(dir.error_code, ErrorCode::NONE);
         assert!(Path::new(&*dir.log_dir).is_absolute(), "{dir:?}");

@@ -39,7 +39,7 @@ async fn damaged_log_dirs_are_moved_aside_and_copied_again() {
     }
     second.until(|image| partition(image, "orders").isr.len() == 2).await;
     let orders = second.running.broker.topics.by_name("orders").unwrap();
-    assert_eq!(orders.replica(0).unwrap().log().log_end_offset(), Offset(2));
+    assert_eq!(orders.replica(0).unwrap().log.log_end_offset(), Offset(2));
     second.stop().await;
     first.stop().await;
 }
@@ -154,7 +154,7 @@ async fn replaced_replicas_do_not_come_back_with_their_disk() {
     swap(&log_dir, &away);
     let second = Node::start_on(&dir, &[("node.id", "2")]).await.unwrap();
     second.until(|image| partition(image, "a").isr.len() == 2).await;
-    let log = Arc::clone(second.running.broker.topics.by_name("a").unwrap().replica(0).unwrap().log());
+    let log = Arc::clone(&second.running.broker.topics.by_name("a").unwrap().replica(0).unwrap().log);
     assert_eq!(log.log_end_offset(), Offset(2));
     second.stop().await;
     first.stop().await;

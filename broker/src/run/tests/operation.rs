@@ -30,7 +30,7 @@ async fn only_replicas_that_are_not_in_sync_are_throttled() {
     assert_eq!(moving(&first.running.metadata().image()), 1);
     let copy = || {
         let topic = second.running.broker.topics.by_name("moving").unwrap();
-        topic.replica(0).unwrap().log().log_end_offset()
+        topic.replica(0).unwrap().log.log_end_offset()
     };
     assert_eq!(copy(), Offset(0));
     let health = first.running.cluster_health().await;

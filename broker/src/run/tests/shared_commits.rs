@@ -38,7 +38,7 @@ async fn hold_writer(node: &Node) -> mpsc::Sender<()> {
     let (release, released) = mpsc::channel();
     let blocker = Arc::new(Blocker { reached: Notify::new(), released: Mutex::new(released) });
     let id = TopicIdPartition { topic_id: TopicId(Uuid::from_u128(7)), partition: PartitionIndex(0) };
-    let log = node.running.broker.topics.log_dirs()[0].create_log(id).unwrap();
+    let log = node.running.broker.topics.log_dirs[0].create_log(id).unwrap();
     log.set_listener(blocker.clone());
     log.set_replicated(true);
     let batch = client_batch(1, TIMESTAMP, None, b"x");
@@ -48,7 +48,7 @@ async fn hold_writer(node: &Node) -> mpsc::Sender<()> {
 }
 
 fn fail_log_dir(node: &Node) {
-    let dir = &node.running.broker.topics.log_dirs()[0];
+    let dir = &node.running.broker.topics.log_dirs[0];
     dir.fence(StorageError::Closed { path: dir.path().to_owned() });
 }
 
@@ -85,7 +85,7 @@ async fn after_one_transaction(node: &Node) -> Writer<'_> {
 async fn until_queued<T: std::fmt::Debug>(node: &Node, end: i64, request: impl Future<Output = T>) {
     let topic = node.running.broker.topics.by_name("orders").unwrap();
     let queued = async {
-        while topic.partition(0).unwrap().log().next_offset() < Offset(end) {
+        while topic.partition(0).unwrap().log.next_offset() < Offset(end) {
             tokio::task::yield_now().await;
         }
     };
@@ -190,7 +190,7 @@ async fn writes_have_no_total_order_with_a_second_broker_or_log_dir() {
     first.stop().await;
 
     let node = Node::start().await;
-    assert_eq!((node.running.broker.topics.log_dirs().len(), is_total(&node)), (2, false));
+    assert_eq!((node.running.broker.topics.log_dirs.len(), is_total(&node)), (2, false));
     node.stop().await;
 }
 

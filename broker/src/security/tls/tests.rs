@@ -228,7 +228,7 @@ fn clients_are_verified_only_against_named_authorities() {
     let config =
         BrokerConfig::from_flags(&[("ssl.keystore.location", &keystore), ("ssl.client.auth", "required")]);
     assert!(matches!(ListenerTls::open(config.unwrap()), Err(TlsError::NoTrust)));
-    let tickets = |tls: ListenerTls| tls.0.current().send_tls13_tickets;
+    let tickets = |tls: ListenerTls| tls.current().send_tls13_tickets;
     assert_eq!(tickets(stores.open()), 0, "each connection shows its certificate");
     assert!(tickets(ListenerTls::open(stores.config(&[])).unwrap()) > 0);
 }
@@ -243,9 +243,9 @@ async fn a_bad_file_never_replaces_a_good_one() {
     let rotate = |name, content: String| {
         stores.write(name, content);
         tls.refresh();
-        tls.certificate().state()
+        tls.watched.state()
     };
-    let first = tls.certificate().state();
+    let first = tls.watched.state();
     for (content, reason) in [
         (expired.pem(), "has expired on"),
         (early.pem(), "is not valid before"),
@@ -269,8 +269,8 @@ async fn a_bad_file_never_replaces_a_good_one() {
 
     rotate("truststore", root.certificate_pem());
     assert!(rotate("keystore", early.pem()).refused_keystore.is_some());
-    tls.0.refresh_at(now_ms() + 2 * DAY_MS);
-    let state = tls.certificate().state();
+    tls.refresh_at(now_ms() + 2 * DAY_MS);
+    let state = tls.watched.state();
     assert!(state.refused_keystore.is_none() && state.validity.not_before > now_ms() / 1000, "{state:?}");
 }
 

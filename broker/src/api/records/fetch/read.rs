@@ -175,12 +175,12 @@ async fn read_confirmed(
     let read = read_one(context, wanted, allowance, consumer).await;
     let lacks_position = match &read {
         Ok(read) => matches!(read.outcome, Outcome::Diverged(_)),
-        Err(ErrorCode::OFFSET_OUT_OF_RANGE) => wanted.position.offset >= partition.log().log_start_offset(),
+        Err(ErrorCode::OFFSET_OUT_OF_RANGE) => wanted.position.offset >= partition.log.log_start_offset(),
         Err(_) => false,
     };
     let Some(epoch) = led_epoch.filter(|_| lacks_position) else { return read };
     let current = current.get_or_init(|| Box::pin(context.broker.metadata.current_image())).await;
-    let (id, me) = (partition.id(), context.broker.metadata.node_id());
+    let (id, me) = (&partition.id, context.broker.metadata.node_id());
     let leads = match current {
         Ok(image) => image.leadership(id.topic.as_str(), id.partition) == Some((me, epoch)),
         // Otherwise no consumer could reset its position until the upgrade is complete.
@@ -262,7 +262,7 @@ fn diverging_epoch(
     partition.check_reader(from, position.epoch).map_err(|error| error_code::of_position(&error))?;
     let (epoch, end) = partition.epoch_end(last_fetched_epoch).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
     // A follower may lack records that the client has read from the leader.
-    let is_ahead = !partition.is_leader() && position.offset > partition.log().log_end_offset();
+    let is_ahead = !partition.is_leader() && position.offset > partition.log.log_end_offset();
     if position.offset < partition.bounds().log_start || is_ahead {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
@@ -276,14 +276,14 @@ async fn read_log(
     read_committed: bool,
     takes_files: bool,
 ) -> Result<(ReadOutcome<StoredBytes>, Vec<AbortedTransaction>), ErrorCode> {
-    let log = partition.log();
+    let log = &partition.log;
     let read = match read_committed {
         true => log.fetch_committed(request, takes_files).await,
         false => log.fetch(request, takes_files).await.map(|outcome| (outcome, Vec::new())),
     };
     let (outcome, aborted) = read.map_err(|error| {
         tracing::error!(
-            partition = %partition.id(), error = &error as &dyn std::error::Error,
+            partition = %partition.id, error = &error as &dyn std::error::Error,
             "can't read the partition"
         );
         error_code::of_read(&error)
@@ -307,8 +307,8 @@ async fn show(
 ) -> Result<(Vec<StoredBytes>, bool), ErrorCode> {
     let read = ReadView {
         view,
-        source: &partition.id().topic,
-        partition: partition.id().partition,
+        source: &partition.id.topic,
+        partition: partition.id.partition,
         batches: stored.data,
         bytes_max,
         min_one_batch: allowance.nothing_yet,

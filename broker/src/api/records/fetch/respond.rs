@@ -12,9 +12,9 @@ use super::wanted::WantedPartitions;
 use crate::api::RequestContext;
 use crate::api::records::leader_hints::LeaderHints;
 use crate::broker::Broker;
+use crate::config::HostPort;
 use crate::log::stored_bytes::StoredBytes;
 use crate::metadata::BrokerImage;
-use crate::security::Address;
 
 /// From this version on, the response names the new leader of a partition.
 const HINTS_VERSION: i16 = 16;
@@ -51,7 +51,7 @@ pub(super) fn respond(
             }),
         }
     }
-    let endpoint = |(named, address): (&BrokerImage, Address)| NodeEndpoint {
+    let endpoint = |(named, address): (&BrokerImage, HostPort)| NodeEndpoint {
         node_id: named.id.0,
         host: address.host.into(),
         port: address.port.into(),

@@ -43,7 +43,7 @@ impl FetchSession {
     }
 
     fn has_id(&self, id: i32) -> bool {
-        self.place.as_ref().is_some_and(|place| place.id() == id)
+        self.place.as_ref().is_some_and(|place| place.id == id)
     }
 }
 
@@ -90,7 +90,7 @@ impl ConnectionSession {
         let holder = Arc::downgrade(&self.0);
         let place = session.place.take().or_else(|| places.enter(partitions, holder, now));
         let Some(place) = place else { return NO_SESSION };
-        let id = place.id();
+        let id = place.id;
         *self.0.0.lock() = Some(FetchSession { place: Some(place), ..session });
         // Only now, because a session that is not here can't be evicted.
         match places.touch(id, partitions, now) {

@@ -55,17 +55,17 @@ pub(in crate::api) async fn join_transaction(
     }
     let request = context.decode::<ProduceRequest<'_>>(body)?;
     let mut joining = beginnings(context, &request, body);
-    let Some(producer) = joining.first().map(|first| first.verification.producer()) else {
+    let Some(producer) = joining.first().map(|first| first.verification.producer) else {
         return Ok(refusals);
     };
     // As in Kafka, a transactional id has one producer.
-    for other in joining.extract_if(.., |batch| batch.verification.producer() != producer) {
+    for other in joining.extract_if(.., |batch| batch.verification.producer != producer) {
         refusals.insert(other.position, ErrorCode::INVALID_PRODUCER_ID_MAPPING.into());
     }
     let add = AddPartitions {
         transactional_id: TransactionalId::new(request.transactional_id.as_deref().unwrap_or_default()),
         producer,
-        partitions: joining.iter().map(|batch| batch.partition.id().clone()).collect(),
+        partitions: joining.iter().map(|batch| batch.partition.id.clone()).collect(),
         version: context.transaction_version(),
     };
     let joined = context.broker.transaction_peers.join(add).await;

@@ -186,13 +186,13 @@ fn a_group_is_described_in_full_when_it_is_stable() {
     assert_eq!(stable.protocol_type.as_deref(), Some("consumer"));
     assert_eq!(stable.protocol_name.as_deref(), Some("range"));
     assert_eq!(stable.members[0].assignment, assigned(&members[0]));
-    assert_eq!(stable.members[0].metadata, protocol("range", &["t"]).metadata);
+    assert_eq!(stable.members[0].subscription, protocol("range", &["t"]).metadata);
     assert_eq!(&*stable.members[0].client_host, "/127.0.0.1");
     bench.new_member_id(join("g"));
     bench.send(Request::Join(JoinGroup { requires_known_member_id: false, ..join("g") }));
     let Reply::DescribeGroup(Ok(rebalancing)) = bench.call(describe) else { panic!() };
     assert_eq!(rebalancing.protocol_name, None);
-    assert!(rebalancing.members.iter().all(|member| member.metadata.is_empty()));
+    assert!(rebalancing.members.iter().all(|member| member.subscription.is_empty()));
     // As in Kafka, members still have what they were assigned before.
     assert!(rebalancing.members.iter().any(|member| member.assignment == assigned(&members[0])));
 }

@@ -1,8 +1,9 @@
 //! Committing offsets in transactions.
 
 use super::super::super::testing::{end_transaction, ended, producer, transaction_commit, verified};
-use super::super::super::{CommittedOffset, EndTransaction, VerifiedProducer};
+use super::super::super::{CommittedOffset, VerifiedProducer};
 use super::*;
+use crate::ids::TransactionEnd;
 
 /// A step of a test. Transactions are named by their producer's id.
 enum Act {
@@ -141,7 +142,7 @@ fn end(bench: &mut Bench, request: Request) {
 /// Commits a transaction as in version 2 of transactions: the marker has the epoch of the next one.
 fn end_and_raise(epoch: i16) -> Request {
     let ended = ended(producer(1, epoch + 1), true);
-    Request::EndTransaction(EndTransaction { raises_epoch: true, ..ended })
+    Request::EndTransaction(TransactionEnd { raises_epoch: true, ..ended })
 }
 
 #[test]
@@ -196,7 +197,7 @@ fn an_old_attempt_ends_nothing() {
     let mut bench = bench();
     let request = |coordinator_epoch, attempt| {
         let ended = ended(producer(1, 0), true);
-        Request::EndTransaction(EndTransaction { coordinator_epoch, attempt, ..ended })
+        Request::EndTransaction(TransactionEnd { coordinator_epoch, attempt, ..ended })
     };
     end(&mut bench, request(4, Some(7)));
     bench.call(transaction_commit(producer(1, 0), "g", 5));
