@@ -226,7 +226,7 @@ async fn unless_replaced<O>(
         biased;
         answer = answer => Ok(answer?),
         () = replaced => {
-            let reason = "another topic of the same name has replaced it";
+            let reason = "another broker has taken its place";
             Err(CallError::from(TransportError::Unreachable(reason.into())).into())
         }
     }
