@@ -260,7 +260,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
             Action::Plain(row)
                 if config.mode.is_none() && (!table.key.is_empty() || change.has_source_key(message)) =>
             {
-                self.upsert(table, &Vec::new(), row)
+                check_rank(table, row, message).and_then(|()| self.upsert(table, &Vec::new(), row))
             }
             Action::Plain(row) | Action::Create(row)
                 if is_insert_only || (table.key.is_empty() && config.mode.is_none()) =>
@@ -507,7 +507,7 @@ fn require_key(table: &Table) -> Result<()> {
     table.missing_key().map_or(Ok(()), |reason| Err(Error::stop(reason)))
 }
 
-/// Stops at a ranked row if the table's key has other values than the record's. Names don't count: a plugin may change them.
+/// Stops at a ranked row if the table's key lacks a value of the record's. Names don't count: a plugin may change them.
 fn check_rank(table: &Table, row: &Fields<'_>, message: &Message) -> Result<()> {
     let Some(rank) = header(message, RANK_HEADER) else { return Ok(()) };
     let Some(columns) = key_of(table, row).filter(|key| !key.is_empty()) else { return Ok(()) };
@@ -518,10 +518,10 @@ fn check_rank(table: &Table, row: &Fields<'_>, message: &Message) -> Result<()> 
         let text = json_text(json).ok().flatten().unwrap_or(json.into());
         Decimal::parse(&text).map_or_else(|| text.to_string(), |number| number.to_string())
     };
-    // A table with one row for each group needs no column for the rank.
-    if columns.len() + usize::from(rank == b"1") >= values.len()
-        && columns.iter().all(|column| values.iter().any(|value| plain(value) == plain(column)))
-    {
+    let has = |value: &&str| columns.iter().any(|column| plain(value) == plain(column));
+    // The rank comes last. A table with one row for each group needs no column for it.
+    let is_single = rank == b"1" && columns.len() + 1 == values.len();
+    if (is_single || columns.len() >= values.len()) && values.iter().take(columns.len()).all(has) {
         return Ok(());
     }
     Err(Error::stop(format!(

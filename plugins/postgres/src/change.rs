@@ -191,7 +191,11 @@ impl<'m> Key<'m> {
         {
             let named = names.iter().cloned().zip(values.iter().map(|value| value.get()));
             // A plugin before the sink usually renames `after.shop` to `shop`.
-            let last_name = |path: &str| Some(path.rsplit_once(['.', '/'])?.1.to_owned().into());
+            let last_name = |path: &str| {
+                let (_, last) = path.rsplit_once(['.', '/'])?;
+                let same = names.iter().filter(|name| name.rsplit(['.', '/']).next() == Some(last));
+                (same.count() == 1).then(|| last.to_owned().into())
+            };
             let renamed = named.clone().filter_map(|(path, json)| Some((last_name(&path)?, json)));
             return Some(Self::Fields(named.chain(renamed).collect(), None));
         }
