@@ -58,8 +58,9 @@ pub(crate) enum Action {
 }
 
 /// The fields in an envelope's `source`. An ordinary row may have an object of that name, too.
-const SOURCE_FIELDS: &str = "change_lsn collection commit_lsn commit_scn connector db file gtid index keyspace lsn name \
-    pos query row schema scn sequence server_id shard snapshot table thread ts_ms ts_ns ts_us txId user_name version xmin";
+const SOURCE_FIELDS: &str = "change_lsn collection commit_lsn commit_scn connector db event_serial_no file gtid index \
+    keyspace lsid lsn name ord pos query row row_id rs schema scn sequence server_id shard snapshot table thread ts_ms ts_ns \
+    ts_us txId txnNumber user_name version vgtid xmin";
 
 impl Config {
     /// Returns true if it looks at the kind or the origin of a captured change, and not at the row as it is now.
