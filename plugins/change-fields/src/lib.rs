@@ -62,7 +62,8 @@ impl Field {
         });
         let (inner_op, inner_twin) = inner.unzip();
         let twin = twin.or(inner_twin);
-        let is_twin_named = twin.as_ref().is_some_and(|twin| named.contains(twin));
+        let is_twin_named =
+            twin.as_ref().is_some_and(|twin| named.contains(twin) || (inner_op.is_some() && is_named(twin)));
         let column = column.map(|column| [column.to_owned(), format!("{PAYLOAD}.{column}")]);
         let inner = ["after", "before", PAYLOAD, "payload.after", "payload.before"]
             .map(|outer| format!("{outer}.{}", dotted(path)));
