@@ -110,9 +110,11 @@ fn named_input<'a>(inputs: &'a [Input], error: &Error) -> Option<&'a Input> {
     let own = inputs.iter().find(|input| input.stage == error.stage);
     let mut named = inputs.iter().filter(|input| input.topic == error.topic);
     // The output of a timer comes from no topic.
+    let of_pipeline = inputs.iter().filter(|input| error.stage.starts_with(&format!("{}.", input.pipeline)));
+    let of_timer = own.or_else(|| of_pipeline.max_by_key(|input| input.pipeline.len()));
     named
         .find(|input| own.is_none_or(|own| own.pipeline == input.pipeline))
-        .or(own.filter(|_| error.is_in_state))
+        .or(of_timer.filter(|_| error.is_in_state))
 }
 
 /// Fails if the caller's team shares the dead letter topic, and the letter is another team's.
