@@ -55,9 +55,12 @@ pub(super) fn lacking_field(
 fn names(config: &Json, field: &str) -> bool {
     match config {
         Json::String(text) => {
-            let mut steps = text.split('.').skip(1).filter_map(|step| step.strip_prefix(field));
-            text.trim_start_matches('/') == field
-                || steps.any(|rest| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_'))
+            let is_word = |next: char| next.is_alphanumeric() || next == '_';
+            let is_read = |(at, path): (usize, &str)| {
+                let (before, behind) = (&text[..at], &text[at + path.len()..]);
+                !(before.ends_with(is_word) || before.ends_with("del(") || behind.starts_with(is_word))
+            };
+            text.trim_start_matches('/') == field || text.match_indices(&format!(".{field}")).any(is_read)
         }
         Json::Array(all) => all.iter().any(|one| names(one, field)),
         Json::Object(all) => all.values().any(|one| names(one, field)),
