@@ -103,10 +103,8 @@ pub enum NodeError {
 
 pub struct Node {
     pub parts: Parts,
-    runtime: Arc<Runtime>,
+    dependencies: Arc<Dependencies>,
     admin: AdminListener,
-    tasks: TaskTracker,
-    stop: CancellationToken,
     /// Ends the readers of changelogs. Stages that are told to stop still save their state, so this comes after them.
     stop_reading: CancellationToken,
 }
@@ -196,7 +194,7 @@ impl Node {
         let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));
         register_metrics(&engine, &mut registry);
         let metrics = Arc::new(NodeMetrics::new(Some(Arc::clone(&broker)), &runtime, registry, process));
-        let dependencies = Dependencies {
+        let dependencies = Arc::new(Dependencies {
             documents: backend.clone(),
             topics: backend.clone(),
             peers: backend,
@@ -214,10 +212,9 @@ impl Node {
             peer_wait_max: PEER_WAIT_MAX,
             tasks,
             stop,
-        };
+        });
         let parts = Parts::start(broker, &dependencies, metrics, schemas, &hooks, &admin, watch_dir);
-        let Dependencies { runtime, tasks, stop, .. } = dependencies;
-        Ok(Self { parts, runtime, admin, tasks, stop, stop_reading })
+        Ok(Self { parts, dependencies, admin, stop_reading })
     }
 
     /// Returns the address for Kafka clients.
@@ -242,12 +239,12 @@ impl Node {
 
     /// Stops the stages, then the admin listener, then the broker. Cancels the checks of pipelines.
     pub async fn stop(self) {
-        self.stop.cancel();
-        self.runtime.shutdown().await;
+        self.dependencies.stop.cancel();
+        self.dependencies.runtime.shutdown().await;
         self.stop_reading.cancel();
         drop(self.admin);
-        self.tasks.close();
-        self.tasks.wait().await;
+        self.dependencies.tasks.close();
+        self.dependencies.tasks.wait().await;
         self.parts.broker.stop().await;
     }
 }
@@ -256,7 +253,7 @@ impl Parts {
     /// Creates the services of pipelines, connects the hooks and the admin listener to them, and starts the pipelines.
     fn start(
         broker: Arc<RunningBroker>,
-        dependencies: &Dependencies,
+        dependencies: &Arc<Dependencies>,
         metrics: Arc<NodeMetrics>,
         schemas: Arc<millstream_registry::Registry>,
         hooks: &NodeHooks,
@@ -274,7 +271,7 @@ impl Parts {
         admin.serve_node(served.clone());
         let served = Arc::new(served);
         hooks.node.set(Arc::downgrade(&served)).expect("it is set here");
-        services.spawn_tasks(dependencies, watch_dir);
+        services.spawn_tasks(watch_dir);
         sampler::spawn(Some(Arc::clone(&broker)), &services.queries, dependencies);
         Self { broker, served }
     }

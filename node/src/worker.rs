@@ -72,10 +72,8 @@ pub struct Worker {
     /// False if other workers run the file already. Applying it again would undo their deployments.
     pub has_to_apply: bool,
     backend: Arc<KafkaBackend>,
-    runtime: Arc<Runtime>,
+    dependencies: Arc<Dependencies>,
     admin: AdminListener,
-    tasks: TaskTracker,
-    stop: CancellationToken,
     /// Ends the readers of changelogs. Stages that are told to stop still save their state, so this comes after them.
     stop_reading: CancellationToken,
     _home: File,
@@ -136,7 +134,7 @@ impl Worker {
         let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));
         register_metrics(&engine, &mut registry);
         let metrics = Arc::new(NodeMetrics::new(None, &runtime, registry, ProcessMetrics::new()));
-        let dependencies = Dependencies {
+        let dependencies = Arc::new(Dependencies {
             documents: backend.clone(),
             topics: backend.clone(),
             peers: backend.clone(),
@@ -154,10 +152,9 @@ impl Worker {
             peer_wait_max: PEER_WAIT_MAX,
             tasks,
             stop,
-        };
+        });
         serve(&dependencies, &backend, bootstrap, metrics, schemas, has_url, &admin);
-        let Dependencies { runtime, tasks, stop, .. } = dependencies;
-        Ok(Self { has_to_apply, backend, runtime, admin, tasks, stop, stop_reading, _home: home_file })
+        Ok(Self { has_to_apply, backend, dependencies, admin, stop_reading, _home: home_file })
     }
 
     pub fn admin_address(&self) -> SocketAddr {
@@ -173,13 +170,13 @@ impl Worker {
     /// Stops the stages, which leave their groups. Then hands the sources over to another worker.
     pub fn stop(self) -> LocalBoxFuture<'static, ()> {
         Box::pin(async move {
-            let Self { backend, runtime, admin, tasks, stop, stop_reading, _home, .. } = self;
-            stop.cancel();
-            runtime.shutdown().await;
+            let Self { backend, dependencies, admin, stop_reading, _home, .. } = self;
+            dependencies.stop.cancel();
+            dependencies.runtime.shutdown().await;
             stop_reading.cancel();
             drop(admin);
-            tasks.close();
-            tasks.wait().await;
+            dependencies.tasks.close();
+            dependencies.tasks.wait().await;
             backend.leave().await;
         })
     }
@@ -194,7 +191,7 @@ fn require_no_login(config: &BrokerConfig, admin: &AdminListener) -> Result<(), 
 
 /// Creates the services of pipelines, connects the other workers and the admin listener to them, and starts the pipeline.
 fn serve(
-    dependencies: &Dependencies,
+    dependencies: &Arc<Dependencies>,
     backend: &Arc<KafkaBackend>,
     bootstrap: String,
     metrics: Arc<NodeMetrics>,
@@ -213,7 +210,7 @@ fn serve(
     let mut parts = AdminParts::new(host, &services, metrics, schemas);
     parts.named_registry = has_registry_url.then(|| Arc::clone(&dependencies.subjects) as _);
     admin.serve_node(parts);
-    services.spawn_tasks(dependencies, None);
+    services.spawn_tasks(None);
     crate::sampler::spawn(None, &services.queries, dependencies);
     if let Some(owner) = admin.owner.clone() {
         let noting = note_grants(dependencies.documents.watch(), services.pipelines, owner);

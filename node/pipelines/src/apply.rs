@@ -10,17 +10,14 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, RemoveOutcome};
 use millstream_api::plan::ApplyParameters;
-use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::Validated;
 use millstream_runtime::runtime::Applied;
 use tokio::sync::OwnedMutexGuard;
-use tokio_util::task::TaskTracker;
 
 use crate::attempts::{ChangeLock, FilePermit, retry_overtaken, run_to_completion};
-use crate::backend::{DocumentError, Documents, Peers, Topics};
-use crate::bindings::Bindings;
+use crate::backend::DocumentError;
 use crate::check::diagnostics::is_checked_by_apply;
-use crate::check::{Checked, Checker, FileOptions, add_problems};
+use crate::check::{Checked, Checker, FileOptions, add_problems, losses};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
@@ -28,7 +25,7 @@ use crate::pauses::Pauser;
 use crate::plan::Planner;
 use crate::plugins::store::Unused;
 use crate::run::Runner;
-use crate::stage_topics::{StageTopics, is_source};
+use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
 use crate::stored::{applied_specs, caught_up, find_spec};
@@ -40,50 +37,17 @@ const BARRIER: &str = "pipeline-barrier";
 
 /// Writes the documents of pipelines, and runs them on this node.
 pub(crate) struct Applier {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
-    peers: Arc<dyn Peers>,
-    clock: SharedClock,
-    bindings: Bindings,
-    tasks: TaskTracker,
-    uploads: Arc<Uploads>,
-    queries: Arc<ClusterQueries>,
-    stage_topics: Arc<StageTopics>,
-    checker: Arc<Checker>,
-    pauser: Arc<Pauser>,
-    runner: Arc<Runner>,
+    pub(crate) node: Arc<Dependencies>,
+    pub(crate) uploads: Arc<Uploads>,
+    pub(crate) queries: Arc<ClusterQueries>,
+    pub(crate) checker: Arc<Checker>,
+    pub(crate) pauser: Arc<Pauser>,
+    pub(crate) runner: Arc<Runner>,
     pub(crate) planner: Planner,
     pub(crate) applying: ChangeLock,
 }
 
 impl Applier {
-    pub(crate) fn new(
-        dependencies: &Dependencies,
-        uploads: &Arc<Uploads>,
-        queries: &Arc<ClusterQueries>,
-        stage_topics: &Arc<StageTopics>,
-        checker: &Arc<Checker>,
-        pauser: &Arc<Pauser>,
-        runner: &Arc<Runner>,
-    ) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            topics: Arc::clone(&dependencies.topics),
-            peers: Arc::clone(&dependencies.peers),
-            clock: Arc::clone(&dependencies.clock),
-            bindings: dependencies.bindings.clone(),
-            tasks: dependencies.tasks.clone(),
-            uploads: Arc::clone(uploads),
-            queries: Arc::clone(queries),
-            stage_topics: Arc::clone(stage_topics),
-            checker: Arc::clone(checker),
-            pauser: Arc::clone(pauser),
-            runner: Arc::clone(runner),
-            planner: Planner::new(dependencies, queries, stage_topics, checker, &runner.applying),
-            applying: runner.applying.clone(),
-        }
-    }
-
     /// Runs a pipeline as its file says, unless `permit` refuses it. No other change of a pipeline comes between
     /// `permit` and this one.
     pub(crate) async fn apply_if(
@@ -96,7 +60,7 @@ impl Applier {
             let applying = self.applying.lock().await;
             let options = FileOptions { update_topics, preview: None };
             let mut checked = self.checker.checked_file(request.clone(), options).await?;
-            if checked.is_stored && self.peers.members().len() > 1 {
+            if checked.is_stored && self.node.peers.members().len() > 1 {
                 self.require_newest(&checked).await?;
                 // Other brokers restart their failed parts only for a new version.
                 checked.is_stored = !self.planner.restarts_a_part(&checked).await;
@@ -139,11 +103,11 @@ impl Applier {
         let Some(name) = checked.validated.pipeline.as_ref().map(|pipeline| &pipeline.name) else {
             return Ok(());
         };
-        match self.documents.put(BARRIER, name, Vec::new(), Some(u64::MAX)).await {
+        match self.node.documents.put(BARRIER, name, Vec::new(), Some(u64::MAX)).await {
             Ok(_) | Err(DocumentError::Conflict(_) | DocumentError::Missing(_)) => {}
             Err(error) => return Err(PipelineError::Write(error)),
         }
-        let version = self.documents.snapshot().document(PIPELINE, name).map(|document| document.version);
+        let version = self.node.snapshot().document(PIPELINE, name).map(|document| document.version);
         if version == Some(checked.basis.replaces) {
             Ok(())
         } else {
@@ -163,32 +127,33 @@ impl Applier {
             return Err(PipelineError::Problems(problems));
         };
         let state = Arc::clone(self);
-        let made = run_to_completion(&self.tasks, async move {
+        let made = run_to_completion(&self.node.tasks, async move {
             let _applying = applying;
             if let Ok(spec) = document.spec() {
-                state.stage_topics.key_moves.keep_keys_with_state(&spec).await?;
+                key_moves::keep_keys_with_state(&state.node, &spec).await?;
                 state.checker.note_old_states(&spec, &document).await?;
             }
-            state.stage_topics.repartition.check_removed_by(&pipeline).await?;
-            let registered = schemas.register(&*state.checker.subjects).await;
+            repartition::check_removed_by(&state.node, &pipeline).await?;
+            let registered = schemas.register(&*state.node.subjects).await;
             let registered_schemas = registered.map_err(|problem| PipelineError::Problems(vec![problem]))?;
-            let (snapshot, mut updated_topics) = (state.documents.snapshot(), Vec::new());
+            let (snapshot, mut updated_topics) = (state.node.snapshot(), Vec::new());
             for topic in topics.updates() {
-                topic.update(&snapshot, &*state.topics).await?;
+                topic.update(&snapshot, &*state.node.topics).await?;
                 updated_topics.push(topic.name.clone());
             }
-            let created_topics = state.stage_topics.create(&pipeline).await?;
-            state.stage_topics.views.check(&pipeline)?;
+            let created_topics = stage_topics::create(&state.node, &pipeline).await?;
+            views::check(&state.node, &pipeline)?;
             state.uploads.share(uploaded).await;
             if basis.replaces == 0 {
                 state.pauser.forget(&pipeline.name).await?;
-                caught_up::forget(&*state.documents, &pipeline.name, None)
+                caught_up::forget(&*state.node.documents, &pipeline.name, None)
                     .await
                     .map_err(PipelineError::Write)?;
             }
-            let before = find_spec(&state.documents.snapshot(), &pipeline.name);
+            let before = find_spec(&state.node.snapshot(), &pipeline.name);
             if let (Some(before), Ok(after)) = (&before, document.spec()) {
-                remember_parts(&*state.documents, before, Some(&after), state.clock.wall_ms()).await?;
+                remember_parts(&*state.node.documents, before, Some(&after), state.node.clock.wall_ms())
+                    .await?;
                 state.pauser.carry_to_new_names(before, &after).await?;
             }
             let version = if is_stored {
@@ -196,10 +161,10 @@ impl Applier {
             } else {
                 state.put_document(&pipeline.name, &document, basis).await?
             };
-            state.bindings.release(&pipeline.name, &applied_specs(&state.documents.snapshot()));
+            state.node.bindings.release(&pipeline.name, &applied_specs(&state.node.snapshot()));
             state.runner.update_views().await;
             let (stages, not_running) = state.runner.run(&pipeline, version).await;
-            state.stage_topics.retirement.retire_topics_of(before);
+            retire::retire_topics_of(&state.node, &state.applying, before);
             let warnings = to_api::problems(problems.into_iter().chain(not_running));
             let sources = pipeline.stages.iter().filter(|stage| is_source(stage));
             let elsewhere = not_here(sources.map(|source| source.name.as_str()), &stages);
@@ -222,35 +187,35 @@ impl Applier {
 
     /// Stops and deletes a pipeline. Its topics and offsets stay.
     pub(crate) async fn remove(self: &Arc<Self>, name: String) -> Result<RemoveOutcome, PipelineError> {
-        let mut warnings = match find_spec(&self.documents.snapshot(), &name) {
-            Some(spec) => self.checker.losses.check(&spec, None).await,
+        let mut warnings = match find_spec(&self.node.snapshot(), &name) {
+            Some(spec) => losses::check(&self.node, &spec, None).await,
             None => Vec::new(),
         };
         warnings.extend(self.checker.diagnostics.stop_warnings(&name, |_, _| true).await);
         let applying = self.applying.lock().await;
         let state = Arc::clone(self);
-        run_to_completion(&self.tasks, async move {
+        run_to_completion(&self.node.tasks, async move {
             let _applying = applying;
 
-            if state.documents.snapshot().document(PIPELINE, &name).is_none() {
+            if state.node.snapshot().document(PIPELINE, &name).is_none() {
                 return Err(PipelineError::Unknown(name));
             }
-            let before = find_spec(&state.documents.snapshot(), &name);
+            let before = find_spec(&state.node.snapshot(), &name);
             if let Some(before) = &before {
-                remember_parts(&*state.documents, before, None, state.clock.wall_ms()).await?;
+                remember_parts(&*state.node.documents, before, None, state.node.clock.wall_ms()).await?;
             }
-            state.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;
+            state.node.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;
             if let Err(error) = state.pauser.forget(&name).await {
                 // The next pipeline of that name deletes them before it starts.
                 tracing::warn!(pipeline = name, %error, "can't delete the pauses of a deleted pipeline");
             }
-            if let Err(error) = caught_up::forget(&*state.documents, &name, None).await {
+            if let Err(error) = caught_up::forget(&*state.node.documents, &name, None).await {
                 tracing::warn!(pipeline = name, %error, "can't forget that its sources have caught up");
             }
-            state.bindings.release(&name, &applied_specs(&state.documents.snapshot()));
+            state.node.bindings.release(&name, &applied_specs(&state.node.snapshot()));
             state.runner.update_views().await;
             let removed = state.runner.remove(&name).await;
-            state.stage_topics.retirement.retire_topics_of(before);
+            retire::retire_topics_of(&state.node, &state.applying, before);
             Ok(RemoveOutcome { stages: removed, warnings: to_api::problems(warnings) })
         })
         .await
@@ -267,16 +232,15 @@ impl Applier {
         document.versions.values_mut().for_each(|versions| versions.mark_shipped(self.uploads.shipped()));
         let (bytes, Basis { replaces, newest }) = (document.to_bytes(), basis);
         let put = match newest {
-            Some(newest) => self.documents.put_compared(PIPELINE, pipeline, bytes, replaces, newest).await,
-            None => self.documents.put(PIPELINE, pipeline, bytes, Some(replaces)).await,
+            Some(newest) => {
+                self.node.documents.put_compared(PIPELINE, pipeline, bytes, replaces, newest).await
+            }
+            None => self.node.documents.put(PIPELINE, pipeline, bytes, Some(replaces)).await,
         };
         put.map_err(|error| match error {
             DocumentError::Conflict(_) => {
-                let now = self
-                    .documents
-                    .snapshot()
-                    .document(PIPELINE, pipeline)
-                    .map_or(0, |document| document.version);
+                let now =
+                    self.node.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version);
                 // The author of an applied file had not seen the document that it would replace.
                 match newest.is_some() && now != replaces {
                     true => PipelineError::Changed(pipeline.to_owned()),
@@ -296,7 +260,7 @@ impl Applier {
         basis: Basis,
     ) -> Result<(), PipelineError> {
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
-        run_to_completion(&self.tasks, async move {
+        run_to_completion(&self.node.tasks, async move {
             let _applying = applying;
             state.put_document(&pipeline, &document, basis).await?;
             state.uploads.sweep(Unused::Recent);

@@ -22,33 +22,26 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::PlanComponent;
-use millstream_client::{Cluster, Connector};
-use millstream_runtime::clock::SharedClock;
-use millstream_runtime::environment::Environment;
-use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
     PipelineSpec, Place, Problem, Severity, TopicCatalogue as _, Validated, World, parse, refuse_passwords,
     validate,
 };
-use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Documents, Peers, Subjects, Topics};
 use crate::check::copies::Copies;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
 use crate::check::level::{BelowLevel2, check_builtins, keep_builtins};
-use crate::check::losses::Losses;
 use crate::check::new_topics::end_other_versions;
 use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check_queue::{CheckError, Checks};
-use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::client_ids::RESET_CLIENT_ID;
 use crate::declared_schemas::DeclaredSchemas;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::offsets::has_records;
-use crate::stage_topics::StageTopics;
+use crate::stage_topics;
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::renames::{check_stored_names, name_before, stored_names};
 use crate::stored::{applied_specs, find_spec};
@@ -57,43 +50,19 @@ use crate::versions::Versions;
 
 /// Checks pipelines, one at a time. A check changes nothing but the stored plugins.
 pub(crate) struct Checker {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
-    peers: Arc<dyn Peers>,
-    pub(crate) subjects: Arc<dyn Subjects>,
-    connector: Arc<dyn Connector>,
-    runtime: Arc<Runtime>,
-    engine: Arc<PluginEngine>,
-    clock: SharedClock,
-    environment: Environment,
+    pub(crate) node: Arc<Dependencies>,
     uploads: Arc<Uploads>,
-    stage_topics: Arc<StageTopics>,
-    pub(crate) losses: Losses,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) checks: Checks,
 }
 
 impl Checker {
-    pub(crate) fn new(
-        dependencies: &Dependencies,
-        uploads: &Arc<Uploads>,
-        stage_topics: &Arc<StageTopics>,
-    ) -> Self {
+    pub(crate) fn new(node: &Arc<Dependencies>, uploads: &Arc<Uploads>) -> Self {
         Self {
-            documents: Arc::clone(&dependencies.documents),
-            topics: Arc::clone(&dependencies.topics),
-            peers: Arc::clone(&dependencies.peers),
-            subjects: Arc::clone(&dependencies.subjects),
-            connector: Arc::clone(&dependencies.connector),
-            runtime: Arc::clone(&dependencies.runtime),
-            engine: Arc::clone(&dependencies.engine),
-            clock: Arc::clone(&dependencies.clock),
-            environment: dependencies.environment.clone(),
+            node: Arc::clone(node),
             uploads: Arc::clone(uploads),
-            stage_topics: Arc::clone(stage_topics),
-            losses: Losses::new(dependencies),
-            diagnostics: Diagnostics::new(dependencies, uploads),
-            checks: Checks::new(dependencies.stop.clone()),
+            diagnostics: Diagnostics::new(node, uploads),
+            checks: Checks::new(node.stop.clone()),
         }
     }
 
@@ -103,7 +72,7 @@ impl Checker {
         request: ApplyRequest,
         options: FileOptions,
     ) -> Result<Checked, CheckError> {
-        let (updated, file) = (self.topics.update_for(&request).await, request.file.clone());
+        let (updated, file) = (self.node.topics.update_for(&request).await, request.file.clone());
         let preview = options.preview.clone();
         let mut checked = self.checked(Wanted::File(request), options).await?;
         let problems = match (updated, checked.document.as_ref().map(PipelineDocument::spec)) {
@@ -114,12 +83,15 @@ impl Checker {
             }
             (Ok(()), Some(Ok(spec))) => {
                 let earlier = preview.as_ref().map_or(&[][..], |preview| &preview.earlier);
-                let (schemas, mut problems) = DeclaredSchemas::check(&*self.subjects, &spec, earlier).await;
+                let (schemas, mut problems) =
+                    DeclaredSchemas::check(&*self.node.subjects, &spec, earlier).await;
                 checked.schemas = schemas;
                 problems.extend(
-                    undecoded::check_decoding(&self.documents.snapshot(), &*self.subjects, &spec).await,
+                    undecoded::check_decoding(&self.node.snapshot(), &*self.node.subjects, &spec).await,
                 );
-                problems.extend(self.topics.check_pipeline(&spec, checked.validated.pipeline.as_ref()).await);
+                problems.extend(
+                    self.node.topics.check_pipeline(&spec, checked.validated.pipeline.as_ref()).await,
+                );
                 problems
             }
             (Ok(()), _) => Vec::new(),
@@ -130,14 +102,14 @@ impl Checker {
 
     /// Returns the sinks of a checked file that may refuse the tables which reach them.
     pub(crate) fn copies(&self, checked: &Checked) -> Option<Copies> {
-        Copies::of(checked, self.documents.snapshot(), &*self.topics)
+        Copies::of(checked, self.node.snapshot(), &*self.node.topics)
     }
 
     /// Returns the existing topics that differ from their definitions in a file.
     pub(crate) fn differing_topics(&self, spec: &PipelineSpec) -> Vec<TopicDifference> {
         differences(
             &spec.topics,
-            &KnownTopics::new(self.documents.snapshot(), &*self.topics, MissingTopics::Refused),
+            &KnownTopics::new(self.node.snapshot(), &*self.node.topics, MissingTopics::Refused),
         )
     }
 
@@ -166,26 +138,23 @@ impl Checker {
         if let (Some(spec), Validated { pipeline: Some(pipeline), problems, .. }) =
             (spec, &mut checked.validated)
         {
-            for (warning, is_harm) in
-                check_duplicates(&self.documents.snapshot(), &self.connector, &spec).await
-            {
+            for (warning, is_harm) in check_duplicates(&self.node, &spec).await {
                 if is_harm {
                     checked.harms.push(problems.len());
                 }
                 problems.push(warning);
             }
-            if let Some(before) = find_spec(&self.documents.snapshot(), &spec.name) {
+            if let Some(before) = find_spec(&self.node.snapshot(), &spec.name) {
                 let first = problems.len();
-                problems.extend(self.losses.check(&before, Some((&spec, pipeline))).await);
+                problems.extend(losses::check(&self.node, &before, Some((&spec, pipeline))).await);
                 if first < problems.len() && self.has_state(&before).await {
                     checked.harms.extend(first..problems.len());
                 }
                 problems.extend(self.diagnostics.removal_warnings(&spec).await);
             }
-            let snapshot = self.documents.snapshot();
+            let snapshot = self.node.snapshot();
             for update in checked.topics.updates() {
-                let cluster = (&snapshot, &*self.topics, &self.stage_topics.growth);
-                of_topics.extend(update.check(cluster, &spec, pipeline).await);
+                of_topics.extend(update.check(&self.node, &snapshot, &spec, pipeline).await);
             }
         }
         add_problems(&mut checked.validated, of_topics);
@@ -194,10 +163,10 @@ impl Checker {
 
     /// False if no stage of a pipeline has stored anything yet.
     async fn has_state(&self, spec: &PipelineSpec) -> bool {
-        let cluster = Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL);
+        let cluster = self.node.cluster(RESET_CLIENT_ID);
         let changelogs: Vec<String> =
             spec.stages.iter().map(|of| of.stored_name(&spec.name).changelog()).collect();
-        has_records(&self.documents.snapshot(), &cluster, &changelogs).await
+        has_records(&self.node.snapshot(), &cluster, &changelogs).await
     }
 
     fn check(
@@ -208,8 +177,8 @@ impl Checker {
     ) -> Result<Checked, Vec<Problem>> {
         let missing =
             if matches!(wanted, Wanted::File(_)) { MissingTopics::Refused } else { MissingTopics::Awaited };
-        let snapshot = self.documents.snapshot();
-        let below = BelowLevel2::of(&*self.peers);
+        let snapshot = self.node.snapshot();
+        let below = BelowLevel2::of(&*self.node.peers);
         let mut spec = wanted.spec(below.as_ref())?;
         let (mut kept, _compiled) = match &wanted {
             Wanted::File(request) => self
@@ -227,11 +196,11 @@ impl Checker {
                 let (before, replaces) = PipelineDocument::find(&snapshot, &spec.name);
                 // A document that can't be read is replaced, like a missing one.
                 let before = before.ok().flatten();
-                kept.extend(keep_builtins(&*self.peers, &spec, before.as_ref(), &mut request.plugins));
+                kept.extend(keep_builtins(&*self.node.peers, &spec, before.as_ref(), &mut request.plugins));
                 let uploaded = request.plugins.values().cloned().collect();
                 let mut document =
-                    PipelineDocument::applied(request, &spec, before.as_ref(), self.clock.wall_ms());
-                kept.extend(end_other_versions(&*self.peers, before.as_ref(), &spec, &mut document));
+                    PipelineDocument::applied(request, &spec, before.as_ref(), self.node.clock.wall_ms());
+                kept.extend(end_other_versions(&*self.node.peers, before.as_ref(), &spec, &mut document));
                 is_stored =
                     before.is_some_and(|before| document.is_stored_as(&before, self.uploads.shipped()));
                 (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
@@ -241,21 +210,21 @@ impl Checker {
             }
         };
         below.map_or(Ok(()), |below| below.check_components(&spec, &document))?;
-        let known = KnownTopics::new(snapshot, &*self.topics, missing);
+        let known = KnownTopics::new(snapshot, &*self.node.topics, missing);
         let (mut validated, topics) =
             self.check_parts(&spec, &document, known, options, stop).map_err(|problem| vec![problem])?;
         document.plan = validated.plan.take().or(document.plan);
-        new_grants::check_level(&*self.peers, &spec, &document, &mut validated);
+        new_grants::check_level(&*self.node.peers, &spec, &document, &mut validated);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
-            let problems = self.stage_topics.check(&spec, pipeline);
+            let problems = stage_topics::check(&self.node, &spec, pipeline);
             add_problems(&mut validated, problems);
         }
         if matches!(missing, MissingTopics::Refused) {
             add_problems(&mut validated, millstream_runtime::pipeline::unknown_tables(&spec));
         }
-        kept.extend(schemas::check_level(&*self.peers, &spec, &document, validated.pipeline.as_ref()));
-        add_problems(&mut validated, [check_builtins(&*self.peers, &spec, &document), kept].concat());
+        kept.extend(schemas::check_level(&*self.node.peers, &spec, &document, validated.pipeline.as_ref()));
+        add_problems(&mut validated, [check_builtins(&*self.node.peers, &spec, &document), kept].concat());
         if let Some(pipeline) = &validated.pipeline {
             let problems = self.compare_states((&spec, &document), pipeline, stop);
             add_problems(&mut validated, problems);
@@ -285,7 +254,7 @@ impl Checker {
         let lent = preview.as_ref().map(|preview| &preview.components);
         let plugins = Uploaded { uploads: &self.uploads, document, lent };
         // This comes first, because the checks below start all plugins of the pipeline.
-        self.runtime.check_capacity(spec, &plugins)?;
+        self.node.runtime.check_capacity(spec, &plugins)?;
         let mut others = applied_specs(&topics.snapshot);
         for earlier in preview.iter().flat_map(|preview| &preview.earlier) {
             others.retain(|other| other.name != earlier.name);
@@ -303,14 +272,18 @@ impl Checker {
         if *update_topics || preview.is_some() {
             topics.assume_updated(&spec.topics);
         }
-        let applied = find_spec(&self.documents.snapshot(), &spec.name);
+        let applied = find_spec(&self.node.snapshot(), &spec.name);
         let formats = |pipeline: &str, stage: &str| {
             let before = applied.as_ref().and_then(|applied| name_before(applied, spec, stage));
-            self.runtime.state_formats(pipeline, before.unwrap_or(stage))
+            self.node.runtime.state_formats(pipeline, before.unwrap_or(stage))
         };
-        let world =
-            World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
-        let validated = validate(spec, &self.engine, &plugins, &world, &self.clock, stop);
+        let world = World {
+            topics: &topics,
+            others: &others,
+            environment: &self.node.environment,
+            formats: &formats,
+        };
+        let validated = validate(spec, &self.node.engine, &plugins, &world, &self.node.clock, stop);
         let defined =
             validated.pipeline.iter().flat_map(|pipeline| &pipeline.topics).map(|topic| &topic.name);
         findings.existing = defined.filter(|topic| topics.partitions_of(topic).is_some()).cloned().collect();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_base::own_problems::OwnProblems;
-use millstream_client::Connector;
+use millstream_client::{Cluster, Connector};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
@@ -12,13 +12,14 @@ use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::backend::{Documents, Peers, Subjects, Topics};
+use crate::backend::{Documents, Peers, Snapshot, Subjects, Topics};
 use crate::bindings::Bindings;
+use crate::client_ids::PRINCIPAL;
 use crate::flows::NodeFlows;
 use crate::plugins::Plugins;
 use crate::state_stores::StateStores;
 
-/// Everything that pipelines get from the node. Each job keeps only the parts that it uses.
+/// Everything that pipelines get from the node. All jobs share it, and it holds none of them.
 pub struct Dependencies {
     pub documents: Arc<dyn Documents>,
     pub topics: Arc<dyn Topics>,
@@ -44,4 +45,15 @@ pub struct Dependencies {
     pub tasks: TaskTracker,
     /// Fires when the node stops.
     pub stop: CancellationToken,
+}
+
+impl Dependencies {
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        self.documents.snapshot()
+    }
+
+    /// Returns a new Kafka client that acts as the node itself.
+    pub(crate) fn cluster(&self, client_id: &str) -> Arc<Cluster> {
+        Arc::new(Cluster::new(Arc::clone(&self.connector), client_id, PRINCIPAL))
+    }
 }

@@ -6,22 +6,17 @@ use std::time::Duration;
 
 use millstream_api::pipelines::FlushOutcome;
 use millstream_api::stage::StageState;
-use millstream_runtime::clock::SharedClock;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
-use millstream_runtime::runtime::Runtime;
 use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings, TimeNote};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::attempts::run_to_completion;
-use crate::backend::{Documents, Peers};
 use crate::check::level::BelowLevel2;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::{FlushError, PipelineError};
-use crate::flows::{FLUSH, FlushDocument, NodeFlows};
+use crate::flows::{FLUSH, FlushDocument};
 use crate::stored::document::problem_of;
 use crate::stored::{applied_spec, has_changelog};
 use crate::to_api;
@@ -43,30 +38,11 @@ const AHEAD_MS: i64 = 60_000;
 
 /// Flushes pipelines.
 pub(crate) struct Flushes {
-    documents: Arc<dyn Documents>,
-    peers: Arc<dyn Peers>,
-    flows: Arc<NodeFlows>,
-    runtime: Arc<Runtime>,
-    clock: SharedClock,
-    tasks: TaskTracker,
-    stop: CancellationToken,
-    queries: Arc<ClusterQueries>,
+    pub(crate) node: Arc<Dependencies>,
+    pub(crate) queries: Arc<ClusterQueries>,
 }
 
 impl Flushes {
-    pub(crate) fn new(dependencies: &Dependencies, queries: &Arc<ClusterQueries>) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            peers: Arc::clone(&dependencies.peers),
-            flows: Arc::clone(&dependencies.flows),
-            runtime: Arc::clone(&dependencies.runtime),
-            clock: Arc::clone(&dependencies.clock),
-            tasks: dependencies.tasks.clone(),
-            stop: dependencies.stop.clone(),
-            queries: Arc::clone(queries),
-        }
-    }
-
     /// Returns when the results of all records that were written before are in their topics. With `only`, it flushes
     /// that stage alone, and does not wait for producers: the caller knows that the stage's input has ended.
     pub(crate) async fn flush(
@@ -74,23 +50,22 @@ impl Flushes {
         pipeline: &str,
         only: Option<&str>,
     ) -> Result<FlushOutcome, PipelineError> {
-        if let Some(below) = BelowLevel2::of(&*self.peers) {
+        if let Some(below) = BelowLevel2::of(&*self.node.peers) {
             return Err(FlushError::Level(below.reason("a flush")).into());
         }
-        let (spec, until) =
-            (applied_spec(&self.documents.snapshot(), pipeline)?, Instant::now() + FLUSH_TIME_MAX);
+        let (spec, until) = (applied_spec(&self.node.snapshot(), pipeline)?, Instant::now() + FLUSH_TIME_MAX);
         let stages = match only {
             Some(_) => crate::pauses::stages(&spec, only)?,
             None => spec.stages.iter().collect(),
         };
         let mut flows: Vec<Flow> =
-            stages.into_iter().filter_map(|stage| self.flows.flow(pipeline, &stage.name)).collect();
+            stages.into_iter().filter_map(|stage| self.node.flows.flow(pipeline, &stage.name)).collect();
         // The flow of a stage contains those of the stages upstream.
         flows.sort_by_key(|flow| flow.stages.len());
         // The changelog stays when a stage loses its plugin with state.
         let has_state = |stage: &&FlowStage| {
-            has_changelog(&self.documents.snapshot(), pipeline, &stage.name)
-                && !self.runtime.is_stateless(pipeline, &stage.name)
+            has_changelog(&self.node.snapshot(), pipeline, &stage.name)
+                && !self.node.runtime.is_stateless(pipeline, &stage.name)
         };
         if let Some(stage) =
             flows.iter().filter_map(|flow| flow.stages.last()).filter(has_state).find(|stage| stage.is_paused)
@@ -107,7 +82,8 @@ impl Flushes {
             let Some(stage) = flow.stages.last().filter(has_state) else { continue };
             warnings.extend(self.check_windows(flow, until).await?);
             let (state, flow) = (Arc::clone(self), flow.clone());
-            run_to_completion(&self.tasks, async move { state.close_windows(&flow, until).await }).await?;
+            run_to_completion(&self.node.tasks, async move { state.close_windows(&flow, until).await })
+                .await?;
             flushed.push(stage.name.clone());
         }
         Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings: to_api::problems(warnings) })
@@ -212,7 +188,7 @@ impl Flushes {
         if let Some(latest) = notes(last)
             .filter_map(|note| note.latest)
             .max()
-            .filter(|latest| *latest > self.clock.wall_ms() + AHEAD_MS)
+            .filter(|latest| *latest > self.node.clock.wall_ms() + AHEAD_MS)
         {
             let time = millstream_api::timestamp::format(latest);
             let message = format!(
@@ -229,8 +205,8 @@ impl Flushes {
         let last = flow.stages.len() - 1;
         let name = name_of(&flow.stages[last]);
         let left_ms = i64::try_from(until.saturating_duration_since(Instant::now()).as_millis()).unwrap_or(0);
-        let document = serde_json::to_vec(&FlushDocument { until_ms: self.clock.wall_ms() + left_ms });
-        let number = self.documents.put(FLUSH, &name, document.expect("a number is JSON"), None).await;
+        let document = serde_json::to_vec(&FlushDocument { until_ms: self.node.clock.wall_ms() + left_ms });
+        let number = self.node.documents.put(FLUSH, &name, document.expect("a number is JSON"), None).await;
         let number = number.map_err(PipelineError::Write)?;
         let is_open = |of: &Reading| {
             of.committed.is_some()
@@ -239,7 +215,7 @@ impl Flushes {
         let closed =
             self.wait_for(flow, until, |now| now[last].iter().flatten().any(is_open).then_some(last)).await;
         // This fails if another flush has replaced the document. That one deletes it then.
-        if let Err(error) = self.documents.delete(FLUSH, &name, Some(number)).await {
+        if let Err(error) = self.node.documents.delete(FLUSH, &name, Some(number)).await {
             tracing::debug!(stage = name, %error, "the request to flush stays");
         }
         Ok(closed.map(drop)?)
@@ -255,7 +231,7 @@ impl Flushes {
         let mut checked = Instant::now();
         let mut interval = CHECK_INTERVAL_MIN;
         loop {
-            let reason = match self.flows.read(flow).await {
+            let reason = match self.node.flows.read(flow).await {
                 Ok(readings) => {
                     let Some(stage) = awaited(&readings).map(|at| &flow.stages[at]) else {
                         return Ok(readings);
@@ -271,7 +247,7 @@ impl Flushes {
             if Instant::now() >= until {
                 return Err(FlushError::NotDone(reason));
             }
-            let wait = self.stop.run_until_cancelled(tokio::time::sleep(interval));
+            let wait = self.node.stop.run_until_cancelled(tokio::time::sleep(interval));
             interval = CHECK_INTERVAL_MAX.min(interval * 2);
             wait.await.ok_or(FlushError::Stopping)?;
         }

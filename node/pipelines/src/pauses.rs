@@ -14,13 +14,12 @@ use millstream_api::pipelines::PauseOutcome;
 use millstream_api::stage::StageState;
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition};
-use millstream_runtime::runtime::{Pauses, Runtime};
+use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::StoredName;
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio_util::task::TaskTracker;
 
 use crate::attempts::{retry_overtaken, run_to_completion};
-use crate::backend::{DocumentError, Documents};
+use crate::backend::DocumentError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::{PauseError, PipelineError};
@@ -31,9 +30,7 @@ use crate::to_api;
 
 /// Writes the pauses of pipelines, and applies them on this node.
 pub(crate) struct Pauser {
-    documents: Arc<dyn Documents>,
-    runtime: Arc<Runtime>,
-    tasks: TaskTracker,
+    node: Arc<Dependencies>,
     queries: Arc<ClusterQueries>,
     run_state: Arc<RunState>,
     /// One change of pauses at a time.
@@ -44,14 +41,12 @@ pub(crate) struct Pauser {
 
 impl Pauser {
     pub(crate) fn new(
-        dependencies: &Dependencies,
+        node: &Arc<Dependencies>,
         queries: &Arc<ClusterQueries>,
         run_state: &Arc<RunState>,
     ) -> Self {
         Self {
-            documents: Arc::clone(&dependencies.documents),
-            runtime: Arc::clone(&dependencies.runtime),
-            tasks: dependencies.tasks.clone(),
+            node: Arc::clone(node),
             queries: Arc::clone(queries),
             run_state: Arc::clone(run_state),
             pausing: Arc::default(),
@@ -69,9 +64,9 @@ impl Pauser {
     ) -> Result<PauseOutcome, PipelineError> {
         let (paused, not_paused) = retry_overtaken(async || {
             let pausing = self.lock().await;
-            let spec = applied_spec(&self.documents.snapshot(), pipeline)?;
+            let spec = applied_spec(&self.node.snapshot(), pipeline)?;
             stages(&spec, stage)?;
-            let (before, replaces) = pauses_of(&self.documents.snapshot(), pipeline);
+            let (before, replaces) = pauses_of(&self.node.snapshot(), pipeline);
             // A change of the whole pipeline needs nothing of the document that it replaces.
             let before = if stage.is_some() { Some(before?) } else { before.ok() };
             let mut pauses = before.clone().unwrap_or_default();
@@ -81,7 +76,7 @@ impl Pauser {
             let (paused, not_paused): (Vec<_>, Vec<_>) = spec.stages.iter().partition(paused);
             let named = (names(paused), names(not_paused));
             let (state, name) = (Arc::clone(self), pipeline.to_owned());
-            let changed = run_to_completion(&self.tasks, async move {
+            let changed = run_to_completion(&self.node.tasks, async move {
                 let _pausing = pausing;
                 if before.as_ref() != Some(&pauses) {
                     state.put_pauses(&name, &pauses, replaces).await?;
@@ -112,17 +107,17 @@ impl Pauser {
         stage: Option<&str>,
         is_paused: bool,
     ) -> Result<PauseOutcome, PipelineError> {
-        let exists = self.documents.snapshot().document(PIPELINE, pipeline).is_some();
+        let exists = self.node.snapshot().document(PIPELINE, pipeline).is_some();
         let has_stage =
-            applied_spec(&self.documents.snapshot(), pipeline).is_ok_and(|spec| stages(&spec, stage).is_ok());
+            applied_spec(&self.node.snapshot(), pipeline).is_ok_and(|spec| stages(&spec, stage).is_ok());
         if has_stage || (stage.is_none() && (exists || !is_paused)) {
             return self.pause(pipeline, stage, is_paused).await;
         }
         retry_overtaken(async || {
             let _pausing = self.lock().await;
             let mut ahead = self.paused_ahead.lock().await;
-            let is_new = self.documents.snapshot().document(PIPELINE, pipeline).is_none();
-            let (before, replaces) = pauses_of(&self.documents.snapshot(), pipeline);
+            let is_new = self.node.snapshot().document(PIPELINE, pipeline).is_none();
+            let (before, replaces) = pauses_of(&self.node.snapshot(), pipeline);
             // A new pipeline does not inherit the pauses of a deleted one.
             let mut pauses = if is_new && !ahead.contains(pipeline) { Pauses::default() } else { before? };
             pauses.set(stage, is_paused);
@@ -141,7 +136,7 @@ impl Pauser {
 
     async fn put_pauses(&self, pipeline: &str, pauses: &Pauses, replaces: u64) -> Result<(), PipelineError> {
         let bytes = serde_json::to_vec(pauses).expect("names and booleans are JSON");
-        let put = self.documents.put(PAUSES, pipeline, bytes, Some(replaces)).await;
+        let put = self.node.documents.put(PAUSES, pipeline, bytes, Some(replaces)).await;
         put.map(drop).map_err(|error| match error {
             DocumentError::Conflict(_) => PipelineError::Overtaken(pipeline.to_owned()),
             error => PipelineError::Write(error),
@@ -153,13 +148,13 @@ impl Pauser {
         if self.paused_ahead.lock().await.remove(pipeline) {
             return Ok(());
         }
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let version = pauses_version(&snapshot, pipeline);
         // If the pipeline exists, somebody else has just created it again, and the pauses are its own.
         if version == 0 || snapshot.document(PIPELINE, pipeline).is_some() {
             return Ok(());
         }
-        match self.documents.delete(PAUSES, pipeline, Some(version)).await {
+        match self.node.documents.delete(PAUSES, pipeline, Some(version)).await {
             Err(DocumentError::Missing(_)) => Ok(()),
             deleted => deleted.map_err(PipelineError::Write),
         }
@@ -187,7 +182,7 @@ impl Pauser {
             return Ok(());
         }
         let _pausing = self.lock().await;
-        let (old_pauses, replaces) = pauses_of(&self.documents.snapshot(), &after.name);
+        let (old_pauses, replaces) = pauses_of(&self.node.snapshot(), &after.name);
         let old_pauses = old_pauses?;
         let mut pauses = old_pauses.clone();
         let ahead = self.paused_ahead.lock().await.clone();
@@ -214,14 +209,14 @@ impl Pauser {
 
     /// Does the same for a caller that has locked the pauses.
     pub(crate) async fn apply_locked(&self, pipeline: &str) -> Result<u64, Problem> {
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let (pauses, version) = pauses_of(&snapshot, pipeline);
         let newest = snapshot.document(PIPELINE, pipeline).map(|document| document.version);
         let is_read = pauses.is_ok();
         let pauses = pauses.unwrap_or_else(|_| self.current_pauses(pipeline));
         match self.run_state.running_version(pipeline) == newest {
-            true => self.runtime.pause(pipeline, pauses).await,
-            false => self.runtime.pause_until_applied(pipeline, pauses).await,
+            true => self.node.runtime.pause(pipeline, pauses).await,
+            false => self.node.runtime.pause_until_applied(pipeline, pauses).await,
         }
         if !is_read {
             let message = "can't read which of its stages are paused: each stays as it is".to_owned();
@@ -236,7 +231,7 @@ impl Pauser {
     fn current_pauses(&self, pipeline: &str) -> Pauses {
         let mut pauses = Pauses::default();
         pauses.set(None, true);
-        for status in self.runtime.status() {
+        for status in self.node.runtime.status() {
             if status.pipeline == pipeline && status.state != StageState::Paused {
                 pauses.set(Some(&status.stage), false);
             }

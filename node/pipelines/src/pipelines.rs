@@ -25,30 +25,24 @@ use millstream_api::pipelines::{
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanRequest};
 use millstream_api::plugins::InspectedPlugin;
 use millstream_api::trial::{TrialOutcome, TrialRequest};
-use millstream_runtime::clock::SharedClock;
-use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 
 use crate::apply::Applier;
 use crate::attempts::{ChangeLock, FilePermit, Permit};
-use crate::backend::Documents;
 use crate::check::topic_updates::TopicDifference;
 use crate::check::{Checker, FileOptions};
 use crate::check_queue::CheckError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::flows::NodeFlows;
 use crate::flush::Flushes;
 use crate::pauses::Pauser;
 use crate::plugins::store::PluginStoreError;
 use crate::reset::Resets;
-use crate::run::stalled::StalledLag;
-use crate::run::{OnRun, Runner};
+use crate::run::{OnRun, Runner, stalled};
 use crate::run_state::RunState;
-use crate::stage_topics::StageTopics;
-use crate::stage_topics::input_limits::InputLimits;
+use crate::stage_topics::{growth, input_limits};
 use crate::stored::applied_file::applied_file;
 use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
@@ -60,63 +54,72 @@ use crate::uploads::Uploads;
 
 /// Applies, pauses, resets, flushes and removes pipelines.
 pub struct Pipelines {
-    documents: Arc<dyn Documents>,
-    flows: Arc<NodeFlows>,
-    environment: Environment,
-    clock: SharedClock,
+    pub(crate) node: Arc<Dependencies>,
     uploads: Arc<Uploads>,
-    pub(crate) stage_topics: Arc<StageTopics>,
     pub(crate) checker: Arc<Checker>,
     pub(crate) pauser: Arc<Pauser>,
     pub(crate) runner: Arc<Runner>,
     pub(crate) applier: Arc<Applier>,
-    pub(crate) stalled: Arc<StalledLag>,
     resets: Arc<Resets>,
     flushes: Arc<Flushes>,
 }
 
 impl Pipelines {
     pub(crate) fn new(
-        dependencies: &Dependencies,
+        node: &Arc<Dependencies>,
         uploads: &Arc<Uploads>,
         queries: &Arc<ClusterQueries>,
         run_state: &Arc<RunState>,
         on_run: OnRun,
     ) -> Self {
         let applying = ChangeLock::default();
-        let stage_topics = Arc::new(StageTopics::new(dependencies, &applying));
-        let checker = Arc::new(Checker::new(dependencies, uploads, &stage_topics));
-        let pauser = Arc::new(Pauser::new(dependencies, queries, run_state));
-        let runner =
-            Arc::new(Runner::new(dependencies, uploads, run_state, &checker, &pauser, &applying, on_run));
-        let applier = Applier::new(dependencies, uploads, queries, &stage_topics, &checker, &pauser, &runner);
+        let checker = Arc::new(Checker::new(node, uploads));
+        let pauser = Arc::new(Pauser::new(node, queries, run_state));
+        let runner = Arc::new(Runner::new(node, uploads, run_state, &checker, &pauser, &applying, on_run));
+        let planner = Planner {
+            node: Arc::clone(node),
+            queries: Arc::clone(queries),
+            checker: Arc::clone(&checker),
+            applying: applying.clone(),
+        };
+        let applier = Applier {
+            node: Arc::clone(node),
+            uploads: Arc::clone(uploads),
+            queries: Arc::clone(queries),
+            checker: Arc::clone(&checker),
+            pauser: Arc::clone(&pauser),
+            runner: Arc::clone(&runner),
+            planner,
+            applying: applying.clone(),
+        };
+        let resets = Resets {
+            node: Arc::clone(node),
+            queries: Arc::clone(queries),
+            pauser: Arc::clone(&pauser),
+            applying,
+        };
         Self {
-            documents: Arc::clone(&dependencies.documents),
-            flows: Arc::clone(&dependencies.flows),
-            environment: dependencies.environment.clone(),
-            clock: Arc::clone(&dependencies.clock),
+            node: Arc::clone(node),
             uploads: Arc::clone(uploads),
             applier: Arc::new(applier),
-            stalled: Arc::new(StalledLag::new(dependencies)),
-            resets: Arc::new(Resets::new(dependencies, queries, &stage_topics, &pauser, &applying)),
-            flushes: Arc::new(Flushes::new(dependencies, queries)),
-            stage_topics,
+            resets: Arc::new(resets),
+            flushes: Arc::new(Flushes { node: Arc::clone(node), queries: Arc::clone(queries) }),
             checker,
             pauser,
             runner,
         }
     }
 
-    pub(crate) fn spawn_tasks(&self, dependencies: &Dependencies) {
-        let Dependencies { tasks, stop, .. } = dependencies;
+    pub(crate) fn spawn_tasks(&self) {
+        let Dependencies { tasks, stop, .. } = &*self.node;
         tasks.spawn(Arc::clone(&self.runner).resume_all());
         tasks.spawn(Arc::clone(&self.runner).follow_documents());
         tasks.spawn(Arc::clone(&self.runner).follow_stops());
-        tasks.spawn(Arc::clone(&self.flows).follow_flushes(stop.clone()));
-        tasks.spawn(Arc::clone(&self.flows).follow_faults(stop.clone()));
-        tasks.spawn(Arc::clone(&self.stalled).watch(stop.clone()));
-        tasks.spawn(self.stage_topics.growth.clone().grow_changelogs(stop.clone()));
-        tasks.spawn(InputLimits::new(dependencies).follow(stop.clone()));
+        tasks.spawn(Arc::clone(&self.node.flows).follow_flushes(stop.clone()));
+        tasks.spawn(Arc::clone(&self.node.flows).follow_faults(stop.clone()));
+        tasks.spawn(stalled::watch(Arc::clone(&self.node)));
+        tasks.spawn(growth::grow_changelogs(Arc::clone(&self.node)));
+        tasks.spawn(input_limits::follow(Arc::clone(&self.node)));
     }
 
     /// Checks a pipeline without any change to it. Returns its errors and warnings.
@@ -157,7 +160,7 @@ impl Pipelines {
 
     /// Passes records through a stage of a file. Changes and stores nothing.
     pub fn try_stage(&self, request: TrialRequest) -> BoxFuture<'_, Result<TrialOutcome, PipelineError>> {
-        Box::pin(try_stage(&self.checker, &self.environment, &self.clock, request))
+        Box::pin(try_stage(&self.checker, request))
     }
 
     /// Describes an uploaded component. It is compiled in turn with the checks of pipelines.
@@ -171,7 +174,7 @@ impl Pipelines {
 
     /// Returns the file of a pipeline as it was applied last.
     pub fn applied_file(&self, pipeline: &str) -> Result<AppliedFile, PipelineError> {
-        let (document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
+        let (document, basis) = read_document(&self.node.snapshot(), pipeline)?;
         Ok(applied_file(&document, basis.replaces))
     }
 
@@ -262,59 +265,59 @@ impl Pipelines {
 
     /// Returns the names of the applied pipelines.
     pub fn names(&self) -> Vec<String> {
-        self.documents.snapshot().documents(PIPELINE).map(|(name, _)| name.to_owned()).collect()
+        self.node.snapshot().documents(PIPELINE).map(|(name, _)| name.to_owned()).collect()
     }
 
     /// Returns the definition of a pipeline; None if there is no such pipeline, or if its document can't be read.
     pub fn spec(&self, pipeline: &str) -> Option<PipelineSpec> {
-        find_spec(&self.documents.snapshot(), pipeline)
+        find_spec(&self.node.snapshot(), pipeline)
     }
 
     /// Returns the definitions of all applied pipelines. They are parsed only after a change.
     pub fn specs(&self) -> Arc<[PipelineSpec]> {
-        self.flows.pipelines(&self.documents.snapshot())
+        self.node.flows.pipelines(&self.node.snapshot())
     }
 
     /// Returns the pipeline that a file would become now; none if the file can't be parsed.
     pub fn spec_of(&self, request: &ApplyRequest) -> Option<PipelineSpec> {
-        spec_of_file(&self.documents.snapshot(), request)
+        spec_of_file(&self.node.snapshot(), request)
     }
 
     /// Returns the version of a pipeline's document; 0 if there is none.
     pub fn version(&self, pipeline: &str) -> u64 {
-        self.documents.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version)
+        self.node.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version)
     }
 
     /// Returns the grants of a plugin. It has none if its pipeline can't be read.
     pub fn grants(&self, pipeline: &str, plugin: &str) -> Grants {
-        grants_of(&self.documents.snapshot(), pipeline, plugin)
+        grants_of(&self.node.snapshot(), pipeline, plugin)
     }
 
     /// Returns the name that a granted file has in access control entries.
     pub fn file_name(&self, path: &str) -> String {
-        self.environment.file_name(path)
+        self.node.environment.file_name(path)
     }
 
     /// Returns the name that a granted directory has in access control entries.
     pub fn directory_name(&self, access: Access, path: &str) -> String {
-        self.environment.directory_name(access, path)
+        self.node.environment.directory_name(access, path)
     }
 
     /// Returns the applied and the former parts of all pipelines.
     pub fn lineage(&self) -> Lineage {
-        let snapshot = self.documents.snapshot();
-        Lineage::new(self.flows.pipelines(&snapshot), snapshot)
+        let snapshot = self.node.snapshot();
+        Lineage::new(self.node.flows.pipelines(&snapshot), snapshot)
     }
 
     /// Returns a warning for each stage that more partitions of this topic would affect.
     pub fn growth_warnings(&self, topic: &str) -> Vec<String> {
-        self.stage_topics.growth.warnings(topic)
+        growth::warnings(&self.node, topic)
     }
 
     /// Returns the reason why the topic should not get more partitions now.
     pub fn growth_refusal<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
-            let part = self.stalled.first_lagging(&self.stage_topics.growth.ordered_parts(topic)).await?;
+            let part = stalled::first_lagging(&self.node, &growth::ordered_parts(&self.node, topic)).await?;
             Some(format!(
                 "{part} has not caught up, so older records of {topic} could overwrite newer rows: pause all that writes \
                  the topic, and wait for a lag of 0; or use `millstream topic alter --force`"

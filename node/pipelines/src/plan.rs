@@ -15,51 +15,27 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, NamedPlan, PartPlan, PipelinePlan, PlanAction, PlanRequest};
-use millstream_client::Connector;
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, parse};
-use millstream_runtime::runtime::Runtime;
 
 use self::comparison::Comparison;
 use crate::attempts::ChangeLock;
-use crate::backend::Documents;
 use crate::check::{Checked, Checker, FileOptions, Preview};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::stage_topics::StageTopics;
+use crate::stage_topics::{key_moves, repartition, views};
 use crate::stored::document::{PipelineDocument, problem_of};
 use crate::to_api;
 
 pub(crate) struct Planner {
-    documents: Arc<dyn Documents>,
-    connector: Arc<dyn Connector>,
-    runtime: Arc<Runtime>,
-    queries: Arc<ClusterQueries>,
-    stage_topics: Arc<StageTopics>,
-    checker: Arc<Checker>,
-    applying: ChangeLock,
+    pub(crate) node: Arc<Dependencies>,
+    pub(crate) queries: Arc<ClusterQueries>,
+    pub(crate) checker: Arc<Checker>,
+    pub(crate) applying: ChangeLock,
 }
 
 impl Planner {
-    pub(crate) fn new(
-        dependencies: &Dependencies,
-        queries: &Arc<ClusterQueries>,
-        stage_topics: &Arc<StageTopics>,
-        checker: &Arc<Checker>,
-        applying: &ChangeLock,
-    ) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            connector: Arc::clone(&dependencies.connector),
-            runtime: Arc::clone(&dependencies.runtime),
-            queries: Arc::clone(queries),
-            stage_topics: Arc::clone(stage_topics),
-            checker: Arc::clone(checker),
-            applying: applying.clone(),
-        }
-    }
-
     pub(crate) async fn plan(
         &self,
         PlanRequest { file, text, plugins, components, after }: PlanRequest,
@@ -86,13 +62,13 @@ impl Planner {
     /// True if applying a checked file restarts a part on any broker.
     pub(crate) async fn restarts_a_part(&self, checked: &Checked) -> bool {
         let Some(comparison) = self.compare(checked) else { return false };
-        let parts = comparison.parts(&self.runtime, &self.queries.stages_everywhere().await);
+        let parts = comparison.parts(&self.node.runtime, &self.queries.stages_everywhere().await);
         parts.iter().any(|part| part.action == PlanAction::Restart)
     }
 
     fn compare<'a>(&self, checked: &'a Checked) -> Option<Comparison<'a>> {
         let (pipeline, document) = checked.validated.pipeline.as_ref().zip(checked.document.as_ref())?;
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let before = PipelineDocument::find(&snapshot, &pipeline.name).0.ok().flatten();
         let before = before.and_then(|before| before.spec().ok().map(|spec| (before, spec)));
         Some(Comparison { snapshot, before, document, spec: document.spec().ok()?, pipeline })
@@ -103,13 +79,13 @@ impl Planner {
         &self,
         Comparison { snapshot, spec, pipeline, .. }: &Comparison<'_>,
     ) -> Result<(), PipelineError> {
-        self.stage_topics.key_moves.new_partitioners(spec).await?;
-        self.stage_topics.repartition.check_removed_by(pipeline).await?;
+        key_moves::new_partitioners(&self.node, spec).await?;
+        repartition::check_removed_by(&self.node, pipeline).await?;
         let mut existing = Pipeline::clone(pipeline);
         existing
             .inlines
             .retain(|of| of.stage.position == Position::View && snapshot.topic(&of.stage.from[0]).is_some());
-        self.stage_topics.views.check(&existing)
+        views::check(&self.node, &existing)
     }
 
     async fn describe(
@@ -132,9 +108,9 @@ impl Planner {
         }));
         plan.schemas = checked.schemas.plan();
         plan.plugins = comparison.plugins();
-        plan.parts = comparison.parts(&self.runtime, &self.queries.stages_everywhere().await);
+        plan.parts = comparison.parts(&self.node.runtime, &self.queries.stages_everywhere().await);
         plan.drift = comparison.drift(topics, plan);
-        if let Err(error) = comparison.add_inputs(&self.connector, &mut plan.parts).await {
+        if let Err(error) = comparison.add_inputs(&self.node, &mut plan.parts).await {
             let message =
                 format!("the plan lacks offsets, because they can't be read: {}", error.to_port_error());
             problems.push(problem_of(name, Severity::Warning, message, Some("try again".to_owned())));

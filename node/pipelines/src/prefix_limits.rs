@@ -9,7 +9,7 @@ use millstream_runtime::limits::PrefixLimits;
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{DocumentError, Documents, Peers, Snapshot, Watch};
+use crate::backend::{DocumentError, Snapshot, Watch};
 use crate::dependencies::Dependencies;
 
 /// The kind of the documents. The name of each is its prefix.
@@ -39,18 +39,13 @@ pub enum PrefixLimitsError {
 
 /// Reads and writes the limits of prefixes.
 pub struct Limits {
-    documents: Arc<dyn Documents>,
-    peers: Arc<dyn Peers>,
+    pub(crate) node: Arc<Dependencies>,
 }
 
 impl Limits {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self { documents: Arc::clone(&dependencies.documents), peers: Arc::clone(&dependencies.peers) }
-    }
-
     /// Returns the limits of all prefixes.
     pub fn all(&self) -> BTreeMap<String, PrefixLimits> {
-        all(&self.documents.snapshot())
+        all(&self.node.snapshot())
     }
 
     /// Replaces the limits of a prefix.
@@ -71,22 +66,22 @@ impl Limits {
             if [cpu_percent_max.map(u64::from), memory_bytes_max, state_bytes_max].contains(&Some(0)) {
                 return Err(PrefixLimitsError::Zero);
             }
-            let level = self.peers.cluster_level();
+            let level = self.node.peers.cluster_level();
             if level.current < LEVEL {
                 return Err(PrefixLimitsError::Level { level: level.current, remedy: level.remedy });
             }
             let bytes = serde_json::to_vec(&limits).expect("numbers are JSON");
-            self.documents.put(PREFIX_LIMITS, prefix, bytes, None).await?;
+            self.node.documents.put(PREFIX_LIMITS, prefix, bytes, None).await?;
             Ok(())
         })
     }
 
     pub fn delete<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<(), PrefixLimitsError>> {
         Box::pin(async move {
-            if self.documents.snapshot().document(PREFIX_LIMITS, prefix).is_none() {
+            if self.node.snapshot().document(PREFIX_LIMITS, prefix).is_none() {
                 return Err(PrefixLimitsError::Unknown(prefix.to_owned()));
             }
-            Ok(self.documents.delete(PREFIX_LIMITS, prefix, None).await?)
+            Ok(self.node.documents.delete(PREFIX_LIMITS, prefix, None).await?)
         })
     }
 }

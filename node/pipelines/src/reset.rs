@@ -13,17 +13,14 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
 use millstream_api::position::Position;
-use millstream_client::{ClientError, ClientPort, Cluster, Connector, GroupClient, PortConfig, retry};
-use millstream_runtime::clock::SharedClock;
+use millstream_client::{ClientError, ClientPort, GroupClient, PortConfig, retry};
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::StageDefinition;
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartition};
-use tokio_util::task::TaskTracker;
 
 use crate::attempts::{ChangeLock, run_to_completion};
-use crate::backend::Documents;
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID, TRANSACTIONAL_ID_PREFIX};
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
@@ -32,7 +29,7 @@ use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of, reset_targets};
 use crate::pauses::{Pauser, stages};
 use crate::reset::replay::{note_duplicates, plan_replay};
 use crate::reset::results::{OldResults, count_tombstones, find_old_results};
-use crate::stage_topics::StageTopics;
+use crate::stage_topics::{changelogs, growth, repartition};
 use crate::stored::document::pauses_version;
 use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
 use crate::to_api;
@@ -53,36 +50,13 @@ pub(crate) struct Planned {
 
 /// Resets paused stages.
 pub(crate) struct Resets {
-    documents: Arc<dyn Documents>,
-    connector: Arc<dyn Connector>,
-    clock: SharedClock,
-    tasks: TaskTracker,
-    queries: Arc<ClusterQueries>,
-    stage_topics: Arc<StageTopics>,
-    pauser: Arc<Pauser>,
-    applying: ChangeLock,
+    pub(crate) node: Arc<Dependencies>,
+    pub(crate) queries: Arc<ClusterQueries>,
+    pub(crate) pauser: Arc<Pauser>,
+    pub(crate) applying: ChangeLock,
 }
 
 impl Resets {
-    pub(crate) fn new(
-        dependencies: &Dependencies,
-        queries: &Arc<ClusterQueries>,
-        stage_topics: &Arc<StageTopics>,
-        pauser: &Arc<Pauser>,
-        applying: &ChangeLock,
-    ) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            connector: Arc::clone(&dependencies.connector),
-            clock: Arc::clone(&dependencies.clock),
-            tasks: dependencies.tasks.clone(),
-            queries: Arc::clone(queries),
-            stage_topics: Arc::clone(stage_topics),
-            pauser: Arc::clone(pauser),
-            applying: applying.clone(),
-        }
-    }
-
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
     /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
     pub(crate) async fn reset(
@@ -95,27 +69,27 @@ impl Resets {
         // Keeps clients from resuming them through this broker in the meantime. If another broker resumes them, they
         // join their groups, and then only members can commit offsets.
         let locked = (self.applying.lock().await, self.pauser.lock().await);
-        let spec = applied_spec(&self.documents.snapshot(), pipeline)?;
+        let spec = applied_spec(&self.node.snapshot(), pipeline)?;
         permit().map_err(PipelineError::Forbidden)?;
         let mut stages = stages(&spec, stage)?;
         if stage.is_some() {
             let writer = stages[0];
             stages.extend(spec.stages.iter().filter(|reader| writer.repartitions_for(reader)));
         }
-        let (pauses, version) = pauses_of(&self.documents.snapshot(), pipeline);
+        let (pauses, version) = pauses_of(&self.node.snapshot(), pipeline);
         check_reset(pipeline, stage, &stages, &pauses?, request)?;
         self.wait_until_paused(pipeline, version).await?;
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL));
+        let cluster = self.node.cluster(RESET_CLIENT_ID);
         let is_replayed = stage.is_none() && request.to != Position::End;
         let mut replay =
-            plan_replay(&*self.documents, &cluster, pipeline, is_replayed, request.force).await?;
+            plan_replay(&*self.node.documents, &cluster, pipeline, is_replayed, request.force).await?;
         stages.retain(|stage| !replay.keeps(stage));
         let mut planned: Vec<Planned> = Vec::new();
         for &stage in &stages {
             if stages.iter().any(|writer| writer.repartitions_for(stage)) {
                 continue;
             }
-            if let Some(grown) = self.stage_topics.growth.grown_input(pipeline, stage) {
+            if let Some(grown) = growth::grown_input(&self.node, pipeline, stage) {
                 return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())).into());
             }
             let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
@@ -139,13 +113,14 @@ impl Resets {
         if let Some(writer) = writer.filter(|_| request.to != Position::End) {
             replay.warn_of_reader(stages[0], writer);
         }
-        let results = find_old_results(&*self.documents, &spec, request.to, &mut replay, &planned).await?;
-        note_duplicates(&*self.documents, &mut replay, &planned).await?;
+        let results =
+            find_old_results(&*self.node.documents, &spec, request.to, &mut replay, &planned).await?;
+        note_duplicates(&*self.node.documents, &mut replay, &planned).await?;
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
-        let made = run_to_completion(&self.tasks, async move {
+        let made = run_to_completion(&self.node.tasks, async move {
             let _locked = locked;
             // Another broker may have resumed a source, which is a member of no group.
-            if pauses_version(&state.documents.snapshot(), &pipeline) != version {
+            if pauses_version(&state.node.snapshot(), &pipeline) != version {
                 return Err(ResetError::PausesChanged(pipeline));
             }
             let mut stages = state.reset_planned(&pipeline, planned).await?;
@@ -183,7 +158,7 @@ impl Resets {
             let with_state = [Some(&stage), reader.as_ref()].into_iter().flatten();
             let is_lost = |of: &&StageDefinition| {
                 self.loses_state(pipeline, of, &partitions)
-                    || (begins_anew && has_changelog(&self.documents.snapshot(), pipeline, &of.name))
+                    || (begins_anew && has_changelog(&self.node.snapshot(), pipeline, &of.name))
             };
             let losing: Vec<_> = with_state.filter(is_lost).collect();
             let moved = self.move_stage(pipeline, &stage, &group, &partitions, &losing).await;
@@ -228,9 +203,7 @@ impl Resets {
         commit(group, &unmoved.collect::<Vec<_>>()).await.map_err(refused)?;
         let failed = |error: String| ResetError::OffsetsRemain { stage: stage.name.clone(), error };
         for stage in losing {
-            self.stage_topics
-                .changelogs
-                .delete_state(pipeline, stage)
+            changelogs::delete_state(&self.node, pipeline, stage)
                 .await
                 .map_err(|error| failed(error.to_string()))?;
         }
@@ -250,14 +223,14 @@ impl Resets {
         let failed = |error: String| ResetError::RecordsRemain { stage: writer.name.clone(), error };
         let keeps_state = !state_deleted
             && offsets.iter().any(|offset| offset.from.is_some())
-            && has_changelog(&self.documents.snapshot(), pipeline, &reader.name);
+            && has_changelog(&self.node.snapshot(), pipeline, &reader.name);
         // The writer of a table has noted the rows that wait, and would not send their tombstones again.
         let is_emptied = !(keeps_state && writer.reading.is_regrouped);
         if is_emptied {
-            self.stage_topics.repartition.empty(writer).await.map_err(|error| failed(error.to_string()))?;
+            repartition::empty(&self.node, writer).await.map_err(|error| failed(error.to_string()))?;
         }
         if let Some(topic) = writer.repartition_topic().filter(|_| keeps_state && is_emptied) {
-            let begun = self.stage_topics.repartition.begin_with_state(&reader.group, topic).await;
+            let begun = repartition::begin_with_state(&self.node, &reader.group, topic).await;
             begun.map_err(|error| failed(error.to_port_error().to_string()))?;
         }
         let StageDefinition { name, group, .. } = reader.clone();
@@ -267,10 +240,9 @@ impl Resets {
     /// True if the stage has state, and would process records again or needs state with more partitions.
     fn loses_state(&self, pipeline: &str, stage: &StageDefinition, offsets: &[ResetOffset]) -> bool {
         let goes_back = |offset: &ResetOffset| offset.from.is_some_and(|from| offset.to < from);
-        let is_outgrown = self.stage_topics.growth.grown_input(pipeline, stage).is_some();
+        let is_outgrown = growth::grown_input(&self.node, pipeline, stage).is_some();
         is_outgrown
-            || (offsets.iter().any(goes_back)
-                && has_changelog(&self.documents.snapshot(), pipeline, &stage.name))
+            || (offsets.iter().any(goes_back) && has_changelog(&self.node.snapshot(), pipeline, &stage.name))
     }
 
     /// Returns the committed and the new offsets of a stage. Empty for a source, and for a stage whose topics do not
@@ -285,7 +257,7 @@ impl Resets {
             return Ok(Vec::new());
         }
         let topics = stage.from.iter().map(|(topic, _)| topic.as_str());
-        let mut partitions = partitions_of(&self.documents.snapshot(), topics);
+        let mut partitions = partitions_of(&self.node.snapshot(), topics);
         partitions.retain(|TopicPartition { topic, partition }| {
             (request.topics.is_empty() || request.topics.iter().any(|wanted| **wanted == **topic))
                 && (request.partitions.is_empty() || request.partitions.contains(partition))
@@ -320,9 +292,9 @@ impl Resets {
             stage: stage.name.clone(),
             error: error.to_string(),
         };
-        let connector = Arc::clone(&self.connector);
+        let connector = Arc::clone(&self.node.connector);
         let id = format!("{TRANSACTIONAL_ID_PREFIX}{}/reset", stage.stored_name(pipeline));
-        let port = ClientPort::open_transactional(connector, writer_config(), &id, &self.tasks)
+        let port = ClientPort::open_transactional(connector, writer_config(), &id, &self.node.tasks)
             .await
             .map_err(failed)?;
         let mut written = Ok(());
@@ -337,17 +309,17 @@ impl Resets {
 
     /// Deletes the position of a source, which then starts from the beginning when it is resumed.
     async fn delete_position(&self, pipeline: &str, source: &StageDefinition) -> Result<(), PortError> {
-        let forgotten = caught_up::forget(&*self.documents, pipeline, Some(&source.name)).await;
+        let forgotten = caught_up::forget(&*self.node.documents, pipeline, Some(&source.name)).await;
         forgotten.map_err(|error| PortError::Unavailable(error.to_string()))?;
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         // Without this topic, no source has ever stored a position.
         let Some(topic) = snapshot.topic(POSITIONS_TOPIC) else { return Ok(()) };
-        let now_ms = self.clock.wall_ms();
+        let now_ms = self.node.clock.wall_ms();
         let stored = source.stored_name(pipeline);
         let is_told = source.descriptions().any(|plugin| plugin.marks_changes && plugin.catches_up);
         let tombstone =
             position_tombstone(&stored.pipeline, &stored.stage, is_told, topic.partitions, now_ms);
-        let port = ClientPort::open(Arc::clone(&self.connector), writer_config(), &self.tasks);
+        let port = ClientPort::open(Arc::clone(&self.node.connector), writer_config(), &self.node.tasks);
         let written = port.commit(Commit { position: Some(tombstone), ..Commit::default() }).await;
         port.close().await;
         written

@@ -29,21 +29,17 @@ use std::sync::{Arc, OnceLock};
 use millstream_runtime::inline::InlineSpec;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, Validated};
 use millstream_runtime::runner::POSITIONS_TOPIC;
-use millstream_runtime::runtime::{Applied, Runtime};
-use tokio_util::sync::CancellationToken;
+use millstream_runtime::runtime::Applied;
 
 use crate::attempts::{ChangeLock, RETRY_WAIT_MAX, RETRY_WAIT_MIN};
-use crate::backend::{Documents, Peers, Snapshot, Topics};
-use crate::bindings::Bindings;
+use crate::backend::Snapshot;
 use crate::check::Checker;
 use crate::dependencies::Dependencies;
 use crate::pauses::Pauser;
 use crate::plugins::store::Unused;
 use crate::run_state::{RunState, RunningHere};
-use crate::stage_topics::is_source;
 use crate::stage_topics::key_moves::with_partitioners;
-use crate::stage_topics::views::Views;
-use crate::state_stores::StateStores;
+use crate::stage_topics::{is_source, views};
 use crate::stored::applied_specs;
 use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version, problem_of};
 use crate::uploads::Uploads;
@@ -53,19 +49,12 @@ pub(crate) type OnRun = Box<dyn Fn(&str) + Send + Sync>;
 
 /// Starts and stops the pipelines on this node.
 pub(crate) struct Runner {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
-    peers: Arc<dyn Peers>,
-    runtime: Arc<Runtime>,
-    bindings: Bindings,
-    state_stores: Arc<StateStores>,
-    stop: CancellationToken,
+    node: Arc<Dependencies>,
     uploads: Arc<Uploads>,
     pub(crate) run_state: Arc<RunState>,
     checker: Arc<Checker>,
     pauser: Arc<Pauser>,
-    pub(crate) applying: ChangeLock,
-    views: Views,
+    applying: ChangeLock,
     on_run: OnRun,
     /// The versions of the stored pipelines that start only when they are applied again.
     held: OnceLock<BTreeMap<String, u64>>,
@@ -73,7 +62,7 @@ pub(crate) struct Runner {
 
 impl Runner {
     pub(crate) fn new(
-        dependencies: &Dependencies,
+        node: &Arc<Dependencies>,
         uploads: &Arc<Uploads>,
         run_state: &Arc<RunState>,
         checker: &Arc<Checker>,
@@ -82,26 +71,19 @@ impl Runner {
         on_run: OnRun,
     ) -> Self {
         Self {
-            documents: Arc::clone(&dependencies.documents),
-            topics: Arc::clone(&dependencies.topics),
-            peers: Arc::clone(&dependencies.peers),
-            runtime: Arc::clone(&dependencies.runtime),
-            bindings: dependencies.bindings.clone(),
-            state_stores: Arc::clone(&dependencies.state_stores),
-            stop: dependencies.stop.clone(),
+            node: Arc::clone(node),
             uploads: Arc::clone(uploads),
             run_state: Arc::clone(run_state),
             checker: Arc::clone(checker),
             pauser: Arc::clone(pauser),
             applying: applying.clone(),
-            views: Views::new(dependencies),
             on_run,
             held: OnceLock::new(),
         }
     }
 
     pub(crate) fn hold_until_applied(&self, pipelines: &[String]) {
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let stored = |name: &String| Some((name.clone(), snapshot.document(PIPELINE, name)?.version));
         self.held.get_or_init(|| pipelines.iter().filter_map(stored).collect());
     }
@@ -115,11 +97,11 @@ impl Runner {
     /// Follows the pipelines that are applied, changed and deleted through any node of the cluster, until this node
     /// stops.
     pub(crate) async fn follow_documents(self: Arc<Self>) {
-        let mut watch = self.documents.watch();
+        let mut watch = self.node.documents.watch();
         let mut snapshot = Some(watch.snapshot());
         while snapshot.is_some() {
             self.compare();
-            snapshot = self.stop.run_until_cancelled(watch.changed()).await.flatten();
+            snapshot = self.node.stop.run_until_cancelled(watch.changed()).await.flatten();
         }
     }
 
@@ -133,7 +115,7 @@ impl Runner {
     /// Compares what runs with the newest snapshot, and requests the changes.
     fn compare(&self) {
         let mut compared = self.run_state.compared();
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let (running, mut changes) = (self.run_state.running().clone(), Vec::new());
         for (name, document) in snapshot.documents(PIPELINE) {
             let wanted = self.wanted(&snapshot, name, document.version);
@@ -143,10 +125,11 @@ impl Runner {
         }
         if !changes.is_empty() {
             // No record passes an ingest or a view whose plugin does not run here yet.
-            self.bindings.expect(&applied_specs(&snapshot));
+            self.node.bindings.expect(&applied_specs(&snapshot));
             changes.into_iter().for_each(|(name, wanted)| self.run_state.request(name, Some(wanted)));
         }
-        let known_here = running.into_keys().chain(self.run_state.pending()).chain(self.bindings.expected());
+        let known_here =
+            running.into_keys().chain(self.run_state.pending()).chain(self.node.bindings.expected());
         for name in known_here.filter(|name| snapshot.document(PIPELINE, name).is_none()) {
             self.run_state.request(name, None);
         }
@@ -162,7 +145,7 @@ impl Runner {
 
     /// True if this node runs the sources.
     pub(crate) fn runs_sources(&self, snapshot: &Snapshot) -> bool {
-        snapshot.owner(POSITIONS_TOPIC, 0) == Some(self.peers.own_id())
+        snapshot.owner(POSITIONS_TOPIC, 0) == Some(self.node.peers.own_id())
     }
 
     /// Starts and stops pipelines until they match the metadata, as long as the node runs.
@@ -170,11 +153,12 @@ impl Runner {
         let mut wait = RETRY_WAIT_MIN;
         loop {
             for name in self.run_state.pending() {
-                if self.stop.run_until_cancelled(self.resume(&name)).await.is_none() {
+                if self.node.stop.run_until_cancelled(self.resume(&name)).await.is_none() {
                     return;
                 }
             }
-            let Some(are_views_synced) = self.stop.run_until_cancelled(self.views.sync()).await else {
+            let Some(are_views_synced) = self.node.stop.run_until_cancelled(views::sync(&self.node)).await
+            else {
                 return;
             };
             let is_done = are_views_synced && self.run_state.pending().is_empty();
@@ -184,7 +168,7 @@ impl Runner {
                     () = tokio::time::sleep(wait), if !is_done => false,
                 }
             };
-            let Some(has_work) = self.stop.run_until_cancelled(work).await else { return };
+            let Some(has_work) = self.node.stop.run_until_cancelled(work).await else { return };
             wait = if has_work { RETRY_WAIT_MIN } else { (wait * 2).min(RETRY_WAIT_MAX) };
         }
     }
@@ -195,9 +179,9 @@ impl Runner {
         if !self.run_state.is_pending(name) {
             return;
         }
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let Some(document) = snapshot.document(PIPELINE, name) else {
-            self.bindings.release(name, &applied_specs(&snapshot));
+            self.node.bindings.release(name, &applied_specs(&snapshot));
             self.remove(name).await;
             return;
         };
@@ -222,7 +206,7 @@ impl Runner {
         match self.check_document(name, &snapshot).await {
             Ok(Validated { pipeline: Some(pipeline), .. }) => {
                 // The newest document may define another ingest, which must then be pending.
-                self.bindings.release(name, &applied_specs(&self.documents.snapshot()));
+                self.node.bindings.release(name, &applied_specs(&self.node.snapshot()));
                 self.run(&pipeline, wanted.version).await;
             }
             Ok(Validated { mut problems, pipeline: None, .. }) => {
@@ -244,29 +228,29 @@ impl Runner {
     /// Runs a version of a pipeline whose topics exist, and records that. Returns the problems that remain. The status
     /// shows them, and the pipeline is tried again.
     pub(crate) async fn run(&self, pipeline: &Pipeline, version: u64) -> (Applied, Vec<Problem>) {
-        let pipeline = &with_partitioners(&self.documents.snapshot(), pipeline);
+        let pipeline = &with_partitioners(&self.node.snapshot(), pipeline);
         let name = pipeline.name.as_str();
         // Locked until the new version is recorded. Otherwise, a stage that is resumed meanwhile could stay paused: it
         // waits for the start of the new version, which has already begun with the old pauses.
         let pausing = self.pauser.lock().await;
         let pauses = self.pauser.apply_locked(name).await;
         // Read only now, because the check of the pipeline may have taken minutes.
-        let wanted = self.wanted(&self.documents.snapshot(), name, version);
+        let wanted = self.wanted(&self.node.snapshot(), name, version);
         let applied = match wanted.with_sources {
-            true => self.runtime.apply(pipeline).await,
+            true => self.node.runtime.apply(pipeline).await,
             false => {
                 let mut here = pipeline.clone();
                 here.stages.retain(|stage| !is_source(stage));
-                self.runtime.apply(&here).await
+                self.node.runtime.apply(&here).await
             }
         };
-        let mut inlines = self.runtime.inlines(name);
+        let mut inlines = self.node.runtime.inlines(name);
         // One that could not be replaced still runs. If it was for another topic, it gets no records any more.
         inlines.retain(|inline| defines(pipeline, inline.spec()));
-        self.bindings.bind(name, inlines);
+        self.node.bindings.bind(name, inlines);
         // A node that stops starts nothing.
         let mut problems =
-            if self.stop.is_cancelled() { Vec::new() } else { not_started(pipeline, &applied) };
+            if self.node.stop.is_cancelled() { Vec::new() } else { not_started(pipeline, &applied) };
         let is_complete = problems.is_empty();
         let pauses_applied = pauses.as_ref().copied().unwrap_or_default();
         let here = RunningHere { pauses: pauses_applied, is_complete, ..wanted };
@@ -290,7 +274,7 @@ impl Runner {
 
     /// Stops a deleted pipeline, and deletes the plugins and the local state that only it has needed.
     pub(crate) async fn remove(&self, name: &str) -> Applied {
-        let removed = self.runtime.remove(name).await;
+        let removed = self.node.runtime.remove(name).await;
         self.record_running(name, None);
         self.uploads.sweep(Unused::Recent);
         self.sweep_state();
@@ -300,14 +284,14 @@ impl Runner {
     /// Updates the views after a document was written or deleted. If some views fail, the task that resumes pipelines
     /// tries again.
     pub(crate) async fn update_views(&self) {
-        if !self.views.sync().await {
+        if !views::sync(&self.node).await {
             self.run_state.wake();
         }
     }
 
     /// Deletes the local stores of stages that no applied pipeline has. They must have been stopped.
     pub(crate) fn sweep_state(&self) {
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let stages: BTreeMap<&str, Option<BTreeSet<String>>> = snapshot
             .documents(PIPELINE)
             .map(|(name, document)| {
@@ -315,7 +299,7 @@ impl Runner {
                 (name, spec.map(|spec| spec.stages.into_iter().map(|stage| stage.name).collect()))
             })
             .collect();
-        self.state_stores.retain(|pipeline, stage| match stages.get(pipeline) {
+        self.node.state_stores.retain(|pipeline, stage| match stages.get(pipeline) {
             Some(Some(names)) => names.contains(stage),
             // Its document can't be read, so it may have any stage.
             Some(None) => true,
@@ -328,7 +312,7 @@ impl Runner {
     fn keep_offsets(&self, snapshot: &Snapshot) {
         let specs = applied_specs(snapshot);
         let groups = specs.iter().flat_map(|spec| &spec.stages).map(|stage| stage.group.as_str());
-        self.topics.keep_offsets(groups.filter(|group| !group.is_empty()).map(str::to_owned).collect());
+        self.node.topics.keep_offsets(groups.filter(|group| !group.is_empty()).map(str::to_owned).collect());
     }
 
     /// Stops what the newest snapshot no longer lets this node run, as long as the node runs. Pauses may have to wait
@@ -341,18 +325,18 @@ impl Runner {
 
     /// Calls `act` now and after each new snapshot, until the node stops.
     async fn at_each_snapshot<F: Future<Output = ()>>(&self, act: impl Fn() -> F) {
-        let mut watch = self.documents.watch();
+        let mut watch = self.node.documents.watch();
         let mut snapshot = Some(watch.snapshot());
         while snapshot.is_some() {
-            if self.stop.run_until_cancelled(act()).await.is_none() {
+            if self.node.stop.run_until_cancelled(act()).await.is_none() {
                 return;
             }
-            snapshot = self.stop.run_until_cancelled(watch.changed()).await.flatten();
+            snapshot = self.node.stop.run_until_cancelled(watch.changed()).await.flatten();
         }
     }
 
     async fn stop_moved_sources(&self) {
-        let (snapshot, running) = (self.documents.snapshot(), self.run_state.running().clone());
+        let (snapshot, running) = (self.node.snapshot(), self.run_state.running().clone());
         if self.runs_sources(&snapshot) {
             return;
         }
@@ -364,7 +348,7 @@ impl Runner {
     }
 
     async fn apply_new_pauses(&self) {
-        let (snapshot, running) = (self.documents.snapshot(), self.run_state.running().clone());
+        let (snapshot, running) = (self.node.snapshot(), self.run_state.running().clone());
         for (name, running) in running {
             if running.pauses != pauses_version(&snapshot, &name) {
                 // `resume` reports pauses that can't be read.
@@ -374,7 +358,7 @@ impl Runner {
     }
 
     async fn stop_sources(&self, name: &str) {
-        self.runtime.remove_stages(name, is_source).await;
+        self.node.runtime.remove_stages(name, is_source).await;
         self.run_state.sources_stopped(name);
     }
 

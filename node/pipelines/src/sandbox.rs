@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use millstream_builtin as builtin;
 use millstream_runtime::batch::Position;
-use millstream_runtime::clock::SharedClock;
 use millstream_runtime::limits::PluginLimits;
-use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::own_plugins::JQ;
 use millstream_runtime::plugin::{
     Capabilities, InstanceConfig, LogLevel, Plugin, PluginLog, StageNames, StartError,
@@ -16,7 +14,6 @@ use millstream_runtime::plugin::{
 use millstream_runtime::trial::{Trial, TrialBatch, TrialError, TrialRecord};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 
 use crate::dependencies::Dependencies;
 
@@ -52,9 +49,7 @@ pub enum SandboxError {
 }
 
 pub struct Sandbox {
-    engine: Arc<PluginEngine>,
-    clock: SharedClock,
-    stop: CancellationToken,
+    node: Arc<Dependencies>,
     /// One instance starts at a time, also if its caller has left.
     starting: Arc<Semaphore>,
     /// Kept after its first use, and locked while it is compiled.
@@ -62,14 +57,8 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self {
-            engine: Arc::clone(&dependencies.engine),
-            clock: Arc::clone(&dependencies.clock),
-            stop: dependencies.stop.clone(),
-            starting: Arc::new(Semaphore::new(1)),
-            plugin: Mutex::default(),
-        }
+    pub(crate) fn new(node: &Arc<Dependencies>) -> Self {
+        Self { node: Arc::clone(node), starting: Arc::new(Semaphore::new(1)), plugin: Mutex::default() }
     }
 
     /// Starts an instance of a program. It gets null for a tombstone.
@@ -79,8 +68,8 @@ impl Sandbox {
         let sandbox = Arc::clone(self);
         let started = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            let (plugin, clock, stop) = (sandbox.load()?, Arc::clone(&sandbox.clock), sandbox.stop.clone());
-            let mut session = SandboxSession { plugin, config, clock, stop, trial: None };
+            let plugin = sandbox.load()?;
+            let mut session = SandboxSession { plugin, config, node: Arc::clone(&sandbox.node), trial: None };
             session.trial = Some(Handle::current().block_on(session.start_instance())?);
             Ok(session)
         });
@@ -93,7 +82,7 @@ impl Sandbox {
             return Ok(Arc::clone(plugin));
         }
         let component = builtin::find(JQ).expect("it is built in").component();
-        let plugin = self.engine.load_until(&self.stop, &component);
+        let plugin = self.node.engine.load_until(&self.node.stop, &component);
         let plugin = plugin.map_err(|error| SandboxError::Unavailable(format!("can't load jq: {error}")))?;
         Ok(Arc::clone(loaded.insert(Arc::new(plugin))))
     }
@@ -103,8 +92,7 @@ impl Sandbox {
 pub struct SandboxSession {
     plugin: Arc<Plugin>,
     config: String,
-    clock: SharedClock,
-    stop: CancellationToken,
+    node: Arc<Dependencies>,
     /// None after a failed call.
     trial: Option<Trial>,
 }
@@ -112,7 +100,7 @@ pub struct SandboxSession {
 impl SandboxSession {
     /// Returns an outcome for each record, in their order. Call it on one of tokio's blocking threads.
     pub fn run(&mut self, records: Vec<SandboxRecord>) -> Result<Vec<SandboxOutcome>, SandboxError> {
-        let stop = self.stop.clone();
+        let stop = self.node.stop.clone();
         let run = async { tokio::time::timeout(RUN_TIME_MAX, self.run_batches(batches(records))).await };
         match Handle::current().block_on(stop.run_until_cancelled(run)) {
             Some(ran) => ran.map_err(|_| SandboxError::TooSlow)?,
@@ -168,7 +156,7 @@ impl SandboxSession {
                 ..PluginLimits::default()
             },
             log: Arc::new(NoLog),
-            clock: Arc::clone(&self.clock),
+            clock: Arc::clone(&self.node.clock),
             names: StageNames { plugin: JQ.to_owned(), from: Vec::new(), to: vec!["matches".into()] },
             capabilities: Capabilities::default(),
         };

@@ -28,25 +28,18 @@ pub struct Services {
 
 impl Services {
     /// Creates the services. No pipeline runs before [`Self::spawn_tasks`].
-    pub fn new(dependencies: &Dependencies) -> Self {
-        dependencies.bindings.expect(&applied_specs(&dependencies.documents.snapshot()));
-        let uploads = Arc::new(Uploads::new(dependencies));
+    pub fn new(node: &Arc<Dependencies>) -> Self {
+        node.bindings.expect(&applied_specs(&node.snapshot()));
+        let uploads = Arc::new(Uploads { node: Arc::clone(node) });
         let run_state = Arc::new(RunState::default());
-        let queries = Arc::new(ClusterQueries::new(dependencies, Arc::clone(&run_state)));
+        let queries = Arc::new(ClusterQueries::new(node, Arc::clone(&run_state)));
         let watched = Arc::new(WatchedFiles::default());
         let retried = Arc::clone(&watched);
         let on_run = Box::new(move |pipeline: &str| retried.retry(pipeline));
-        let pipelines = Arc::new(Pipelines::new(dependencies, &uploads, &queries, &run_state, on_run));
-        let deployments = Arc::new(Deployments::new(dependencies, &pipelines, &uploads, &queries, watched));
-        let limits = Arc::new(Limits::new(dependencies));
-        Self {
-            uploads,
-            pipelines,
-            deployments,
-            queries,
-            limits,
-            sandbox: Arc::new(Sandbox::new(dependencies)),
-        }
+        let pipelines = Arc::new(Pipelines::new(node, &uploads, &queries, &run_state, on_run));
+        let deployments = Arc::new(Deployments::new(node, &pipelines, &uploads, &queries, watched));
+        let limits = Arc::new(Limits { node: Arc::clone(node) });
+        Self { uploads, pipelines, deployments, queries, limits, sandbox: Arc::new(Sandbox::new(node)) }
     }
 
     /// Deletes the plugins and the local state that no pipeline needs. Call it before clients can upload plugins.
@@ -63,11 +56,12 @@ impl Services {
 
     /// Starts the applied pipelines, and the tasks that run as long as the node. Plugins that are put into `watch_dir`
     /// are deployed.
-    pub fn spawn_tasks(&self, dependencies: &Dependencies, watch_dir: Option<PathBuf>) {
-        let Dependencies { documents, runtime, state_stores, problems, tasks, stop, .. } = dependencies;
+    pub fn spawn_tasks(&self, watch_dir: Option<PathBuf>) {
+        let Dependencies { documents, runtime, state_stores, problems, tasks, stop, .. } =
+            &*self.pipelines.node;
         tasks.spawn(prefix_limits::follow(documents.watch(), Arc::clone(runtime), stop.clone()));
         tasks.spawn(Arc::clone(state_stores).keep(problems.clone(), stop.clone()));
-        self.pipelines.spawn_tasks(dependencies);
+        self.pipelines.spawn_tasks();
         let events = runtime.events().expect("the events are taken only here");
         tasks.spawn(Arc::clone(&self.deployments).follow_stages(events));
         tasks.spawn(Arc::clone(&self.queries).close_unread_taps());

@@ -10,7 +10,6 @@ pub(crate) mod retire;
 pub(crate) mod views;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition};
@@ -18,78 +17,46 @@ use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec};
 use millstream_runtime::state::CHANGELOG_PREFIX;
 
-use crate::attempts::ChangeLock;
-use crate::backend::{Snapshot, Topics};
+use crate::backend::Snapshot;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::stage_topics::changelogs::ChangelogTopics;
-use crate::stage_topics::growth::Growth;
-use crate::stage_topics::key_moves::KeyMoves;
-use crate::stage_topics::repartition::RepartitionTopics;
-use crate::stage_topics::retire::Retirement;
-use crate::stage_topics::views::Views;
 use crate::stored::applied_specs;
 
-/// Checks and creates the topics of a pipeline, with one job for each kind of topic.
-pub(crate) struct StageTopics {
-    topics: Arc<dyn Topics>,
-    pub(crate) changelogs: ChangelogTopics,
-    pub(crate) repartition: RepartitionTopics,
-    pub(crate) key_moves: KeyMoves,
-    pub(crate) retirement: Arc<Retirement>,
-    pub(crate) growth: Growth,
-    pub(crate) views: Views,
+/// Returns the problems that the changelogs and repartition topics of a new file would have. Its topics need not
+/// exist yet.
+pub(crate) fn check(node: &Dependencies, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
+    let repartition = repartition::definitions(node, pipeline);
+    [
+        changelogs::check(node, spec, pipeline, &repartition),
+        growth::check(node, spec, pipeline, &repartition),
+        repartition::check_changed_by(node, spec),
+    ]
+    .concat()
 }
 
-impl StageTopics {
-    pub(crate) fn new(dependencies: &Dependencies, applying: &ChangeLock) -> Self {
-        Self {
-            topics: Arc::clone(&dependencies.topics),
-            changelogs: ChangelogTopics::new(dependencies),
-            repartition: RepartitionTopics::new(dependencies),
-            key_moves: KeyMoves::new(dependencies),
-            retirement: Arc::new(Retirement::new(dependencies, applying)),
-            growth: Growth::new(dependencies),
-            views: Views::new(dependencies),
+/// Creates the missing topics of a pipeline. Returns the created topics that its file defines.
+pub(crate) async fn create(node: &Dependencies, pipeline: &Pipeline) -> Result<Vec<String>, PipelineError> {
+    let mut created = Vec::new();
+    if pipeline.stages.iter().any(is_source) {
+        ensure_positions(node).await?;
+    }
+    for topic in &pipeline.topics {
+        let made = node.topics.ensure(&topic.name, topic.partitions, topic.config.clone()).await;
+        let failed = |source| PipelineError::Topic { name: topic.name.clone(), source };
+        if made.map_err(failed)? {
+            created.push(topic.name.clone());
         }
     }
+    repartition::ensure(node, pipeline).await?;
+    changelogs::ensure(node, pipeline).await?;
+    Ok(created)
+}
 
-    /// Returns the problems that the changelogs and repartition topics of a new file would have. Its topics need not
-    /// exist yet.
-    pub(crate) fn check(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> Vec<Problem> {
-        let repartition = self.repartition.definitions(pipeline);
-        [
-            self.changelogs.check(spec, pipeline, &repartition),
-            self.growth.check(spec, pipeline, &repartition),
-            self.repartition.check_changed_by(spec),
-        ]
-        .concat()
-    }
-
-    /// Creates the missing topics of a pipeline. Returns the created topics that its file defines.
-    pub(crate) async fn create(&self, pipeline: &Pipeline) -> Result<Vec<String>, PipelineError> {
-        let mut created = Vec::new();
-        if pipeline.stages.iter().any(is_source) {
-            self.ensure_positions().await?;
-        }
-        for topic in &pipeline.topics {
-            let made = self.topics.ensure(&topic.name, topic.partitions, topic.config.clone()).await;
-            let failed = |source| PipelineError::Topic { name: topic.name.clone(), source };
-            if made.map_err(failed)? {
-                created.push(topic.name.clone());
-            }
-        }
-        self.repartition.ensure(pipeline).await?;
-        self.changelogs.ensure(pipeline).await?;
-        Ok(created)
-    }
-
-    /// Creates the topic in which sources store their positions.
-    async fn ensure_positions(&self) -> Result<(), PipelineError> {
-        let made = self.topics.ensure(POSITIONS_TOPIC, Some(1), positions_config()).await;
-        let failed = |source| PipelineError::Topic { name: POSITIONS_TOPIC.to_owned(), source };
-        made.map(|_| ()).map_err(failed)
-    }
+/// Creates the topic in which sources store their positions.
+async fn ensure_positions(node: &Dependencies) -> Result<(), PipelineError> {
+    let made = node.topics.ensure(POSITIONS_TOPIC, Some(1), positions_config()).await;
+    let failed = |source| PipelineError::Topic { name: POSITIONS_TOPIC.to_owned(), source };
+    made.map(|_| ()).map_err(failed)
 }
 
 /// Returns the configuration of the topic in which sources store their positions.

@@ -13,6 +13,8 @@ use crate::backend::Snapshot;
 use crate::check_queue::CheckError;
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
+use crate::run::stalled;
+use crate::stage_topics::{changelogs, views};
 
 pub use crate::plugins::store::PluginStore;
 pub use crate::run_state::Progress;
@@ -65,7 +67,7 @@ impl Internals {
     }
 
     pub async fn sync_views(&self) -> bool {
-        self.0.stage_topics.views.sync().await
+        views::sync(&self.0.node).await
     }
 
     fn applied(&self) -> Vec<PipelineSpec> {
@@ -73,18 +75,18 @@ impl Internals {
     }
 
     pub async fn ensure_changelog(&self, stage: &StageSpec) -> Result<(), PipelineError> {
-        self.0.stage_topics.changelogs.ensure_changelog(stage, &self.applied()).await
+        changelogs::ensure_changelog(&self.0.node, stage, &self.applied()).await
     }
 
     pub fn check_changelog(&self, stage: &StageSpec) -> Result<Option<i32>, Problem> {
-        self.0.stage_topics.changelogs.check_changelog(stage, &[], &self.applied())
+        changelogs::check_changelog(&self.0.node, stage, &[], &self.applied())
     }
 
     pub fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {
-        self.0.stage_topics.changelogs.check_standby(stage)
+        changelogs::check_standby(&self.0.node, stage)
     }
 
     pub async fn lag_of(&self, cluster: &Arc<Cluster>, status: &StageStatus) -> Result<i64, ClientError> {
-        self.0.stalled.lag_of(cluster, status).await
+        stalled::lag_of(&self.0.node, cluster, status).await
     }
 }

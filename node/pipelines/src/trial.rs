@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::check::{Checker, FileOptions, Preview};
 use crate::check_queue::CheckError;
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 
 const RECORDS_MAX: usize = 100;
@@ -38,10 +39,9 @@ struct Passage {
 
 pub(crate) async fn try_stage(
     checker: &Arc<Checker>,
-    environment: &Environment,
-    clock: &SharedClock,
     request: TrialRequest,
 ) -> Result<TrialOutcome, PipelineError> {
+    let Dependencies { subjects, environment, clock, .. } = &*checker.node;
     let TrialRequest { file, text, plugins, stage, skip_plugins, records } = request;
     if records.len() > RECORDS_MAX {
         return Err(PipelineError::Trial(format!("send at most {RECORDS_MAX} records")));
@@ -57,7 +57,7 @@ pub(crate) async fn try_stage(
         batch.map_err(|why| PipelineError::Trial(format!("record {at}: {why}")))
     };
     let batches = (1_usize..).zip(records).map(batch).collect::<Result<Vec<_>, _>>()?;
-    let schemas = checked.schemas.over(Arc::clone(&checker.subjects) as _);
+    let schemas = checked.schemas.over(Arc::clone(subjects) as _);
     let (environment, clock) = (environment.clone().with_schemas(schemas), Arc::clone(clock));
     let run = move |stop: &CancellationToken| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();

@@ -8,24 +8,18 @@ use std::sync::Arc;
 use millstream_api::plan::PlanComponent;
 use millstream_api::plugins::{InspectedPlugin, StoredPlugin, plugin_hash};
 use millstream_builtin as builtin;
-use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem, Severity};
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Documents, Peers};
 use crate::dependencies::Dependencies;
 use crate::inspect::describe_plugin;
-use crate::plugins::Plugins;
 use crate::plugins::store::{PluginStoreError, Unused};
 use crate::stored::document::PipelineDocument;
 use crate::versions::Versions;
 
 /// Stores and removes plugins, and exchanges them with other nodes.
 pub struct Uploads {
-    plugins: Arc<Plugins>,
-    documents: Arc<dyn Documents>,
-    peers: Arc<dyn Peers>,
-    engine: Arc<PluginEngine>,
+    pub(crate) node: Arc<Dependencies>,
 }
 
 /// The plugins without which a pipeline can't run, by their hashes.
@@ -38,23 +32,14 @@ pub(crate) struct Needed {
 }
 
 impl Uploads {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self {
-            plugins: Arc::clone(&dependencies.plugins),
-            documents: Arc::clone(&dependencies.documents),
-            peers: Arc::clone(&dependencies.peers),
-            engine: Arc::clone(&dependencies.engine),
-        }
-    }
-
     /// Returns the hashes of the components that ship with this binary.
     pub(crate) fn shipped(&self) -> &BTreeSet<String> {
-        &self.plugins.shipped
+        &self.node.plugins.shipped
     }
 
     /// Stores a plugin for a pipeline that is applied next. `signature` is the text of the signature file.
     pub fn put(&self, sha256: &str, bytes: &[u8], signature: Option<&[u8]>) -> Result<(), PluginStoreError> {
-        self.plugins.put(sha256, bytes, signature)?;
+        self.node.plugins.put(sha256, bytes, signature)?;
         self.sweep(Unused::Recent);
         Ok(())
     }
@@ -71,7 +56,8 @@ impl Uploads {
         for plugin in &spec.plugins {
             let Some(builtin) = plugin.file.strip_prefix(BUILTIN).and_then(builtin::find) else { continue };
             let sha256 = builtin.sha256.to_owned();
-            let stored = if stores { self.plugins.put(&sha256, &builtin.component(), None) } else { Ok(()) };
+            let stored =
+                if stores { self.node.plugins.put(&sha256, &builtin.component(), None) } else { Ok(()) };
             stored.map_err(|error| Problem {
                 severity: Severity::Error,
                 file: spec.file.clone(),
@@ -90,26 +76,26 @@ impl Uploads {
         sha256: &str,
         stop: &CancellationToken,
     ) -> Result<InspectedPlugin, PluginStoreError> {
-        let bytes = self.plugins.store.get(sha256)?;
-        let plugin = self.engine.load_shared(stop, &bytes)?;
+        let bytes = self.node.plugins.store.get(sha256)?;
+        let plugin = self.node.engine.load_shared(stop, &bytes)?;
         Ok(describe_plugin(&plugin, &bytes))
     }
 
     pub fn list(&self) -> Result<Vec<StoredPlugin>, PluginStoreError> {
-        self.plugins.store.list()
+        self.node.plugins.store.list()
     }
 
     /// Removes plugins that no pipeline names, and their compiled code. A plugin that can't be removed only costs
     /// disk space.
     pub(crate) fn sweep(&self, unused: Unused) {
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let documents: Result<Vec<_>, _> =
             PipelineDocument::all(&snapshot).map(|(_, document)| document).collect();
         // A document that can't be read may name any plugin, so nothing is removed.
         let Ok(documents) = documents else { return };
         let used: BTreeSet<String> = documents.into_iter().flat_map(PipelineDocument::hashes).collect();
-        match self.plugins.store.sweep(&used, unused) {
-            Ok(kept) => self.engine.forget_others(&kept),
+        match self.node.plugins.store.sweep(&used, unused) {
+            Ok(kept) => self.node.engine.forget_others(&kept),
             Err(error) => tracing::warn!(%error, "can't remove unused plugins"),
         }
     }
@@ -118,16 +104,16 @@ impl Uploads {
     /// its signature. If no node has a plugin, the check of the pipeline reports it.
     pub(crate) async fn fetch(&self, needed: Needed) {
         let Needed { hashes, running, shipped } = needed;
-        let (is_shipped, plugins) = (shipped.clone(), Arc::clone(&self.plugins));
+        let (is_shipped, plugins) = (shipped.clone(), Arc::clone(&self.node.plugins));
         let is_here = move |sha256: &String| match running.contains(sha256) {
             true => plugins.get(sha256, is_shipped.contains(sha256)).is_ok(),
             false => plugins.store.has(sha256),
         };
         let missing = move || hashes.into_iter().filter(|sha256| !is_here(sha256)).collect::<Vec<_>>();
         for sha256 in millstream_base::blocking::blocking(missing).await {
-            let kept = match self.peers.fetch_file(&sha256).await {
-                Ok(packed) if shipped.contains(&sha256) => self.plugins.unpack_shipped(&sha256, &packed),
-                Ok(packed) => self.plugins.unpack(&sha256, &packed),
+            let kept = match self.node.peers.fetch_file(&sha256).await {
+                Ok(packed) if shipped.contains(&sha256) => self.node.plugins.unpack_shipped(&sha256, &packed),
+                Ok(packed) => self.node.plugins.unpack(&sha256, &packed),
                 Err(reason) => Err(reason),
             };
             match kept {
@@ -141,8 +127,8 @@ impl Uploads {
     pub(crate) async fn share(&self, hashes: BTreeSet<String>) {
         for sha256 in hashes {
             // If the plugin is not here, the check of the pipeline has reported it.
-            let Ok(packed) = self.plugins.pack(&sha256) else { continue };
-            for (broker, reason) in self.peers.share_file(&sha256, &packed).await {
+            let Ok(packed) = self.node.plugins.pack(&sha256) else { continue };
+            for (broker, reason) in self.node.peers.share_file(&sha256, &packed).await {
                 tracing::warn!(%broker, sha256, reason, "another broker has no copy of a plugin yet");
             }
         }
@@ -167,7 +153,7 @@ impl Uploaded<'_> {
         if plugin_hash(bytes) != sha256 {
             return Some(Err(io::Error::other("the component has another hash")));
         }
-        let accepted = self.uploads.plugins.accept(sha256, signature.as_deref().map(str::as_bytes));
+        let accepted = self.uploads.node.plugins.accept(sha256, signature.as_deref().map(str::as_bytes));
         Some(accepted.map(|_| bytes.clone()).map_err(io::Error::other))
     }
 }
@@ -191,6 +177,6 @@ impl PluginSource for Uploaded<'_> {
             return lent;
         }
         let is_shipped = self.document.versions.values().any(|versions| versions.shipped.contains(sha256));
-        self.uploads.plugins.get(sha256, is_shipped).map_err(io::Error::other)
+        self.uploads.node.plugins.get(sha256, is_shipped).map_err(io::Error::other)
     }
 }

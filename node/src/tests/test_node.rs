@@ -68,7 +68,7 @@ impl TestNode {
         let node = Node::start(config).await.unwrap();
         let broker = Arc::clone(&node.parts.broker);
         let AdminParts { queries, pipelines, .. } = AdminParts::clone(&node.parts.served);
-        let tasks = node.tasks.clone();
+        let tasks = node.dependencies.tasks.clone();
         let connector =
             Arc::new(NodeConnector::new(Arc::clone(&broker), broker.metadata().node_id(), tasks.clone()));
         Self { node, dir, broker, queries, connector, tasks, internals: Internals(pipelines) }

@@ -25,7 +25,7 @@ impl Checker {
         stop: &CancellationToken,
     ) -> Vec<Problem> {
         let name = &pipeline.name;
-        let (Ok(Some(applied)), _) = PipelineDocument::find(&self.documents.snapshot(), name) else {
+        let (Ok(Some(applied)), _) = PipelineDocument::find(&self.node.snapshot(), name) else {
             return Vec::new();
         };
         let Ok(old) = applied.spec() else { return Vec::new() };
@@ -55,7 +55,7 @@ impl Checker {
         let definition = spec.stages.iter().find(|of| of.name == stage.name)?;
         let used = definition.plugins.get(at)?;
         let name = name_before(old_spec, spec, &stage.name)
-            .filter(|name| has_changelog(&self.documents.snapshot(), &spec.name, name))?;
+            .filter(|name| has_changelog(&self.node.snapshot(), &spec.name, name))?;
         let has_made_state = |old: &&PluginUse| {
             let state = &old.step.description.state;
             old.name == used.name || (state.is_some() && *state == used.step.description.state)
@@ -67,7 +67,7 @@ impl Checker {
             config: old.config.as_ref().unwrap_or(&before.config),
             is_other_component: before.sha256 != after.sha256,
             has_rows: definition.reading.is_regrouped,
-            format: self.runtime.state_formats(&spec.name, name).iter().map(|(_, format)| *format).max(),
+            format: self.node.runtime.state_formats(&spec.name, name).iter().map(|(_, format)| *format).max(),
         };
         if !earlier.is_other_component && earlier.config == used.config.as_ref().unwrap_or(&after.config) {
             return None;
@@ -79,10 +79,10 @@ impl Checker {
         {
             // A built-in plugin of release 0.3 can't answer, so today's does.
             let component = builtin::find(builtin_of(used, &spec.plugins).0)?.component();
-            link.plugin = Arc::new(self.engine.load_until(stop, &component).ok()?);
+            link.plugin = Arc::new(self.node.engine.load_until(stop, &component).ok()?);
         }
         let answer =
-            link.plugin.has_comparison().then(|| compare(stage, &link, &earlier, &self.clock, stop))?;
+            link.plugin.has_comparison().then(|| compare(stage, &link, &earlier, &self.node.clock, stop))?;
         let mut effects = answer.unwrap_or_else(|reason| {
             vec![Effect::warning(format!(
                 "plugin {:?} can't say what the change does to its state: {reason}",

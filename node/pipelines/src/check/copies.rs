@@ -71,8 +71,12 @@ impl Copies {
     }
 
     /// Returns an error for each sink that refuses, and a warning for each that can't tell. Runs plugins, and blocks.
-    pub(super) fn ask(&self, node: &Diagnostics, stop: &CancellationToken) -> io::Result<Vec<Problem>> {
-        let captured = self.captured(node, stop)?;
+    pub(super) fn ask(
+        &self,
+        diagnostics: &Diagnostics,
+        stop: &CancellationToken,
+    ) -> io::Result<Vec<Problem>> {
+        let captured = self.captured(diagnostics, stop)?;
         let mut asked = Vec::new();
         for sink in self.pipeline.stages.iter().filter(|stage| can_refuse(stage)) {
             let feeds = self.feeds(sink, &captured).ok_or_else(|| io::Error::other("too many tables"))?;
@@ -80,7 +84,7 @@ impl Copies {
                 asked.push((sink, feeds));
             }
         }
-        let answers = refusals(&asked, &node.environment, &node.clock, stop)?;
+        let answers = refusals(&asked, &diagnostics.node.environment, &diagnostics.node.clock, stop)?;
         let mut problems = Vec::new();
         for ((StageSpec { name, .. }, _), answer) in asked.iter().zip(answers) {
             let (severity, message) = match answer {
@@ -97,7 +101,7 @@ impl Copies {
         Ok(problems)
     }
 
-    fn captured(&self, node: &Diagnostics, stop: &CancellationToken) -> io::Result<Captured> {
+    fn captured(&self, diagnostics: &Diagnostics, stop: &CancellationToken) -> io::Result<Captured> {
         let mut captured = Captured::new();
         for Route { source: key @ (pipeline, name), .. } in &self.routes {
             if captured.contains_key(key) {
@@ -105,10 +109,13 @@ impl Copies {
             }
             let source = match *pipeline == self.spec.name {
                 true => self.pipeline.stages.iter().find(|stage| stage.name == *name).cloned(),
-                false => self.applied_source(pipeline, name, node, stop),
+                false => self.applied_source(pipeline, name, diagnostics, stop),
             };
             let source = source.ok_or_else(|| io::Error::other("a source can't be loaded"))?;
-            captured.insert(key.clone(), captured_tables(&source, &node.environment, &node.clock, stop)?);
+            captured.insert(
+                key.clone(),
+                captured_tables(&source, &diagnostics.node.environment, &diagnostics.node.clock, stop)?,
+            );
         }
         Ok(captured)
     }
@@ -117,14 +124,14 @@ impl Copies {
         &self,
         pipeline: &str,
         name: &str,
-        node: &Diagnostics,
+        diagnostics: &Diagnostics,
         stop: &CancellationToken,
     ) -> Option<StageSpec> {
         let document = PipelineDocument::find(&self.snapshot, pipeline).0.ok()??;
         let mut spec = document.spec().ok()?;
         spec.stages.retain(|stage| stage.name == name);
-        let plugins = Uploaded { uploads: &node.uploads, document: &document, lent: None };
-        load_runners(spec, &node.engine, &plugins, stop).pop()
+        let plugins = Uploaded { uploads: &diagnostics.uploads, document: &document, lent: None };
+        load_runners(spec, &diagnostics.node.engine, &plugins, stop).pop()
     }
 
     /// Returns the feeds of a sink, and of the others with its component. Returns `None` if they are too many.

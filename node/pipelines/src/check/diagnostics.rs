@@ -8,10 +8,7 @@ use std::time::Duration;
 
 use millstream_api::connections::{ConnectionCheck, ConnectionFinding};
 use millstream_api::name_of;
-use millstream_runtime::clock::SharedClock;
-use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Problem, Severity, StageDefinition, check_connections, load_runners,
     stop_warnings,
@@ -20,7 +17,6 @@ use millstream_runtime::runner::{Finding, FindingLevel};
 use millstream_runtime::stage::StageSpec;
 use tokio_util::sync::CancellationToken;
 
-use crate::backend::Documents;
 use crate::check::copies::Copies;
 use crate::check_queue::{CheckError, Checks};
 use crate::dependencies::Dependencies;
@@ -31,25 +27,19 @@ use crate::uploads::{Uploaded, Uploads};
 const WARNING_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) struct Diagnostics {
-    documents: Arc<dyn Documents>,
-    pub(super) engine: Arc<PluginEngine>,
-    pub(super) clock: SharedClock,
-    pub(super) environment: Environment,
+    pub(super) node: Arc<Dependencies>,
     pub(super) uploads: Arc<Uploads>,
     connections: Checks,
     warnings: Checks,
 }
 
 impl Diagnostics {
-    pub(crate) fn new(dependencies: &Dependencies, uploads: &Arc<Uploads>) -> Arc<Self> {
+    pub(crate) fn new(node: &Arc<Dependencies>, uploads: &Arc<Uploads>) -> Arc<Self> {
         Arc::new(Self {
-            documents: Arc::clone(&dependencies.documents),
-            engine: Arc::clone(&dependencies.engine),
-            clock: Arc::clone(&dependencies.clock),
-            environment: dependencies.environment.clone(),
+            node: Arc::clone(node),
             uploads: Arc::clone(uploads),
-            connections: Checks::new(dependencies.stop.clone()),
-            warnings: Checks::new(dependencies.stop.clone()),
+            connections: Checks::new(node.stop.clone()),
+            warnings: Checks::new(node.stop.clone()),
         })
     }
 
@@ -61,7 +51,7 @@ impl Diagnostics {
         let (state, mut runners) = (Arc::clone(self), pipeline.stages);
         runners.retain(|stage| stage.runner.is_some());
         let check = move |stop: &CancellationToken| -> std::io::Result<Vec<ConnectionCheck>> {
-            let found = check_connections(&runners, &state.environment, &state.clock, stop)?;
+            let found = check_connections(&runners, &state.node.environment, &state.node.clock, stop)?;
             Ok(runners.into_iter().zip(found).map(connection_check).collect())
         };
         self.connections.run(check).await?.map_err(CheckError::Thread)
@@ -96,7 +86,7 @@ impl Diagnostics {
         let state = Arc::clone(self);
         let asked = self
             .connections
-            .run(move |stop| check_connections(&sinks, &state.environment, &state.clock, stop));
+            .run(move |stop| check_connections(&sinks, &state.node.environment, &state.node.clock, stop));
         let warning = |message| problem_of(pipeline, Severity::Warning, message, None);
         let Ok(Ok(Ok(found))) = tokio::time::timeout(WARNING_TIME_MAX, asked).await else {
             return vec![warning(
@@ -117,7 +107,7 @@ impl Diagnostics {
         pipeline: &str,
         is_stopped: impl Fn(&PipelineSpec, &StageDefinition) -> bool,
     ) -> Vec<Problem> {
-        let document = PipelineDocument::find(&self.documents.snapshot(), pipeline).0.ok().flatten();
+        let document = PipelineDocument::find(&self.node.snapshot(), pipeline).0.ok().flatten();
         let Some((document, Ok(whole))) = document.map(|document| (document.clone(), document.spec())) else {
             return Vec::new();
         };
@@ -134,8 +124,8 @@ impl Diagnostics {
         let state = Arc::clone(self);
         let asked = self.warnings.run(move |stop| {
             let plugins = Uploaded { uploads: &state.uploads, document: &document, lent: None };
-            let runners = load_runners(spec, &state.engine, &plugins, stop);
-            stop_warnings(&runners, &state.environment, &state.clock, stop)
+            let runners = load_runners(spec, &state.node.engine, &plugins, stop);
+            stop_warnings(&runners, &state.node.environment, &state.node.clock, stop)
         });
         let warning = |message| problem_of(pipeline, Severity::Warning, message, None);
         match tokio::time::timeout(WARNING_TIME_MAX, asked).await {

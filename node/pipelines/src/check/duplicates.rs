@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use millstream_client::{Cluster, Connector, GroupClient, Offsets, PortConfig};
+use millstream_client::{Cluster, GroupClient, Offsets, PortConfig};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
 
 use crate::backend::Snapshot;
-use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::client_ids::RESET_CLIENT_ID;
+use crate::dependencies::Dependencies;
 use crate::offsets::{has_records, partitions_of};
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT, SOURCE_INPUT};
@@ -35,13 +36,10 @@ enum Standing {
 }
 
 /// Returns a warning for each part of a file that may write outputs a second time, with true if it will.
-pub(crate) async fn check_duplicates(
-    snapshot: &Snapshot,
-    connector: &Arc<dyn Connector>,
-    spec: &PipelineSpec,
-) -> Vec<(Problem, bool)> {
+pub(crate) async fn check_duplicates(node: &Dependencies, spec: &PipelineSpec) -> Vec<(Problem, bool)> {
+    let snapshot = &node.snapshot();
     let (parts, applied, history) = (Part::all_of(spec), Part::applied(snapshot), History::of_all(snapshot));
-    let cluster = Arc::new(Cluster::new(Arc::clone(connector), RESET_CLIENT_ID, PRINCIPAL));
+    let cluster = node.cluster(RESET_CLIENT_ID);
     let (pauses, _) = pauses_of(snapshot, &spec.name);
     let mut warnings = Vec::new();
     for part in &parts {

@@ -2,17 +2,14 @@
 //! and waiting records are never written.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_client::{Cluster, Connector, each_keyed_record};
+use millstream_client::each_keyed_record;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
-use millstream_runtime::runtime::Runtime;
 use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
 
-use crate::backend::Documents;
-use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::offsets::partitions_of;
 use crate::stored::document::problem_of;
@@ -21,138 +18,123 @@ use crate::stored::parts::Part;
 
 /// How long the changelogs of a pipeline are searched for timers.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
-/// Finds the state that a change would leave behind.
-pub(crate) struct Losses {
-    documents: Arc<dyn Documents>,
-    connector: Arc<dyn Connector>,
-    runtime: Arc<Runtime>,
-}
 
-impl Losses {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            connector: Arc::clone(&dependencies.connector),
-            runtime: Arc::clone(&dependencies.runtime),
-        }
-    }
-
-    /// Returns warnings about the state that the stages of `before` leave behind. `after` is the new file, or none if
-    /// the pipeline is deleted.
-    pub(crate) async fn check(
-        &self,
-        before: &PipelineSpec,
-        after: Option<(&PipelineSpec, &Pipeline)>,
-    ) -> Vec<Problem> {
-        let (pipeline, deadline) = (&before.name, Instant::now() + SEARCH_TIME_MAX);
-        let new_parts = after.map(|(spec, _)| Part::all_of(spec)).unwrap_or_default();
-        let mut warnings = Vec::new();
-        let mut warn =
-            |message, remedy| warnings.push(problem_of(pipeline, Severity::Warning, message, Some(remedy)));
-        let mut with_state = Part::all_of(before);
-        with_state.retain(|old| {
-            has_changelog(&self.documents.snapshot(), pipeline, &old.name)
-                && !self.runtime.is_stateless(pipeline, &old.name)
-        });
-        for old in &with_state {
-            let name = &old.name;
-            let same = new_parts.iter().find(|part| part.stored_as == old.stored_as);
-            let change = match same.zip(after) {
-                Some((part, (spec, checked))) => {
-                    let has_state =
-                        checked.stages.iter().any(|stage| stage.name == part.name && stage.has_state());
-                    let (Some(was), Some(now)) = (stage_of(before, name), stage_of(spec, &part.name)) else {
-                        continue;
-                    };
-                    if has_state && state_of(was).is_none_or(|of| state_of(now) == Some(of)) {
-                        // With `by`, it keeps the offsets of its repartition topic.
-                        if now.repartition.is_none()
-                            && !part.from.iter().any(|topic| old.from.contains(topic))
-                        {
-                            warn(
-                                format!("stage {name:?} reads other topics now, so it begins with an empty state"),
-                                "to keep its totals and open windows, leave one of its old topics in \"from\"".to_owned(),
-                            );
-                            continue;
-                        }
-                        let keeps_inputs = old.from.iter().all(|topic| part.from.contains(topic));
-                        if keeps_inputs || !was.descriptions().any(|plugin| plugin.joins) {
-                            continue;
-                        }
-                        "no longer reads a topic of its join"
-                    } else {
-                        "loses its plugin with state"
-                    }
-                }
-                None => {
-                    if let Some(heir) = new_parts.iter().find(|part| part.group == old.group) {
+/// Returns warnings about the state that the stages of `before` leave behind. `after` is the new file, or none if
+/// the pipeline is deleted.
+pub(crate) async fn check(
+    node: &Dependencies,
+    before: &PipelineSpec,
+    after: Option<(&PipelineSpec, &Pipeline)>,
+) -> Vec<Problem> {
+    let (pipeline, deadline) = (&before.name, Instant::now() + SEARCH_TIME_MAX);
+    let new_parts = after.map(|(spec, _)| Part::all_of(spec)).unwrap_or_default();
+    let mut warnings = Vec::new();
+    let mut warn =
+        |message, remedy| warnings.push(problem_of(pipeline, Severity::Warning, message, Some(remedy)));
+    let mut with_state = Part::all_of(before);
+    with_state.retain(|old| {
+        has_changelog(&node.snapshot(), pipeline, &old.name)
+            && !node.runtime.is_stateless(pipeline, &old.name)
+    });
+    for old in &with_state {
+        let name = &old.name;
+        let same = new_parts.iter().find(|part| part.stored_as == old.stored_as);
+        let change = match same.zip(after) {
+            Some((part, (spec, checked))) => {
+                let has_state =
+                    checked.stages.iter().any(|stage| stage.name == part.name && stage.has_state());
+                let (Some(was), Some(now)) = (stage_of(before, name), stage_of(spec, &part.name)) else {
+                    continue;
+                };
+                if has_state && state_of(was).is_none_or(|of| state_of(now) == Some(of)) {
+                    // With `by`, it keeps the offsets of its repartition topic.
+                    if now.repartition.is_none() && !part.from.iter().any(|topic| old.from.contains(topic)) {
                         warn(
                             format!(
-                                "stage {:?} continues at the offsets of stage {name:?}, but without its state",
-                                heir.name
+                                "stage {name:?} reads other topics now, so it begins with an empty state"
                             ),
-                            format!("to keep the state, add \"was: {name}\""),
+                            "to keep its totals and open windows, leave one of its old topics in \"from\""
+                                .to_owned(),
                         );
                         continue;
                     }
-                    // A new name without `was`: that stage computes the windows again, and has its own warning.
-                    let work = (&old.from, &old.to, &old.work);
-                    if new_parts.iter().any(|part| (&part.from, &part.to, &part.work) == work) {
+                    let keeps_inputs = old.from.iter().all(|topic| part.from.contains(topic));
+                    if keeps_inputs || !was.descriptions().any(|plugin| plugin.joins) {
                         continue;
                     }
-                    "is removed"
+                    "no longer reads a topic of its join"
+                } else {
+                    "loses its plugin with state"
                 }
-            };
-            if let Some((message, remedy)) = self.lost_windows(pipeline, old, change, deadline).await {
-                warn(message, remedy);
             }
-        }
-        warnings
-    }
-
-    /// Returns a message and a remedy if a stage may have open windows. `change` says what happens to it.
-    async fn lost_windows(
-        &self,
-        pipeline: &str,
-        old: &Part,
-        change: &str,
-        deadline: Instant,
-    ) -> Option<(String, String)> {
-        let has = match timeout_at(deadline, self.has_event_timers(&old.stored_as.changelog())).await {
-            Ok(Some(false)) => return None,
-            Ok(Some(true)) => "has",
-            Ok(None) | Err(_) => "may have",
+            None => {
+                if let Some(heir) = new_parts.iter().find(|part| part.group == old.group) {
+                    warn(
+                        format!(
+                            "stage {:?} continues at the offsets of stage {name:?}, but without its state",
+                            heir.name
+                        ),
+                        format!("to keep the state, add \"was: {name}\""),
+                    );
+                    continue;
+                }
+                // A new name without `was`: that stage computes the windows again, and has its own warning.
+                let work = (&old.from, &old.to, &old.work);
+                if new_parts.iter().any(|part| (&part.from, &part.to, &part.work) == work) {
+                    continue;
+                }
+                "is removed"
+            }
         };
-        let message = format!(
-            "stage {:?} {change} while it {has} open windows or waiting records: their results will be lost",
-            old.name
-        );
-        let remedy = format!(
-            "to write them, run `millstream pipeline flush {pipeline}` first; the state stays, so you can apply the old \
-             file again for that"
-        );
-        Some((message, remedy))
-    }
-
-    /// True if a changelog has timers that wait for event time; none if it can't be read. The changelog tells that
-    /// also while the stage is paused, or runs on other brokers.
-    async fn has_event_timers(&self, changelog: &str) -> Option<bool> {
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL));
-        let partitions = partitions_of(&self.documents.snapshot(), std::iter::once(changelog));
-        for partition in partitions {
-            let mut timers = HashSet::new();
-            let mut note = |key: &[u8], value: Option<&[u8]>| match value {
-                _ if !is_event_timer(key) => {}
-                Some(_) => _ = timers.insert(key.to_vec()),
-                None => _ = timers.remove(key),
-            };
-            each_keyed_record(&cluster, &partition, &mut note).await.ok()?;
-            if !timers.is_empty() {
-                return Some(true);
-            }
+        if let Some((message, remedy)) = lost_windows(node, pipeline, old, change, deadline).await {
+            warn(message, remedy);
         }
-        Some(false)
     }
+    warnings
+}
+
+/// Returns a message and a remedy if a stage may have open windows. `change` says what happens to it.
+async fn lost_windows(
+    node: &Dependencies,
+    pipeline: &str,
+    old: &Part,
+    change: &str,
+    deadline: Instant,
+) -> Option<(String, String)> {
+    let has = match timeout_at(deadline, has_event_timers(node, &old.stored_as.changelog())).await {
+        Ok(Some(false)) => return None,
+        Ok(Some(true)) => "has",
+        Ok(None) | Err(_) => "may have",
+    };
+    let message = format!(
+        "stage {:?} {change} while it {has} open windows or waiting records: their results will be lost",
+        old.name
+    );
+    let remedy = format!(
+        "to write them, run `millstream pipeline flush {pipeline}` first; the state stays, so you can apply the old \
+         file again for that"
+    );
+    Some((message, remedy))
+}
+
+/// True if a changelog has timers that wait for event time; none if it can't be read. The changelog tells that
+/// also while the stage is paused, or runs on other brokers.
+async fn has_event_timers(node: &Dependencies, changelog: &str) -> Option<bool> {
+    let cluster = node.cluster(RESET_CLIENT_ID);
+    let partitions = partitions_of(&node.snapshot(), std::iter::once(changelog));
+    for partition in partitions {
+        let mut timers = HashSet::new();
+        let mut note = |key: &[u8], value: Option<&[u8]>| match value {
+            _ if !is_event_timer(key) => {}
+            Some(_) => _ = timers.insert(key.to_vec()),
+            None => _ = timers.remove(key),
+        };
+        each_keyed_record(&cluster, &partition, &mut note).await.ok()?;
+        if !timers.is_empty() {
+            return Some(true);
+        }
+    }
+    Some(false)
 }
 
 fn stage_of<'a>(spec: &'a PipelineSpec, name: &str) -> Option<&'a StageDefinition> {

@@ -1,13 +1,10 @@
 //! Notes the states that a change makes unfit, so that later applies don't forget them.
 
-use std::sync::Arc;
-
-use millstream_client::Cluster;
 use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, StageDefinition};
 use serde_json::{Value, json};
 
 use super::Checker;
-use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::client_ids::RESET_CLIENT_ID;
 use crate::error::PipelineError;
 use crate::offsets::has_records;
 use crate::stored::document::PipelineDocument;
@@ -22,8 +19,8 @@ impl Checker {
         spec: &PipelineSpec,
         document: &PipelineDocument,
     ) -> Result<(), PipelineError> {
-        let snapshot = self.documents.snapshot();
-        let cluster = Cluster::new(Arc::clone(&self.connector), RESET_CLIENT_ID, PRINCIPAL);
+        let snapshot = self.node.snapshot();
+        let cluster = self.node.cluster(RESET_CLIENT_ID);
         let before = read_document(&snapshot, &spec.name).ok();
         for stage in &spec.stages {
             let Some(id) = state_id(&snapshot, &spec.name, stage) else { continue };
@@ -40,7 +37,7 @@ impl Checker {
                 && before.as_ref().and_then(|(before, _)| grouping(before, stage))
                     != grouping(document, stage);
             if (is_of_events || has_other_groups) && has_records(&snapshot, &cluster, &topics).await {
-                let noted = change_history(&*self.documents, &spec.name, |history| {
+                let noted = change_history(&*self.node.documents, &spec.name, |history| {
                     history.of_events.extend(is_of_events.then(|| id.clone()));
                     history.of_other_groups.extend(has_other_groups.then_some(id));
                 });

@@ -38,8 +38,8 @@ impl Checker {
         let document = PipelineDocument::applied(request, &written, None, 0);
         let lent = preview.as_ref().map(|preview| &preview.components);
         let plugins = Uploaded { uploads: &self.uploads, document: &document, lent };
-        self.runtime.check_capacity(spec, &plugins).map_err(|problem| vec![problem])?;
-        let mut topics = KnownTopics::new(snapshot.clone(), &*self.topics, MissingTopics::Refused);
+        self.node.runtime.check_capacity(spec, &plugins).map_err(|problem| vec![problem])?;
+        let mut topics = KnownTopics::new(snapshot.clone(), &*self.node.topics, MissingTopics::Refused);
         let mut others = applied_specs(snapshot);
         for earlier in preview.iter().flat_map(|preview| &preview.earlier) {
             topics.assume_applied(earlier, *update_topics);
@@ -49,11 +49,16 @@ impl Checker {
             }
         }
         let formats = |_: &str, _: &str| Default::default();
-        let world =
-            World { topics: &topics, others: &others, environment: &self.environment, formats: &formats };
+        let world = World {
+            topics: &topics,
+            others: &others,
+            environment: &self.node.environment,
+            formats: &formats,
+        };
         let shuffles = earlier_shuffles(spec, snapshot);
-        let mut planned = make_plan(&written, &self.engine, &plugins, &world, &shuffles, &self.clock, stop);
-        let ClusterLevel { current, remedy } = self.peers.cluster_level();
+        let mut planned =
+            make_plan(&written, &self.node.engine, &plugins, &world, &shuffles, &self.node.clock, stop);
+        let ClusterLevel { current, remedy } = self.node.peers.cluster_level();
         let split = spec.with_plan(&planned.plan);
         if current >= LEVEL {
             *spec = split?;

@@ -8,8 +8,9 @@ use millstream_runtime::pipeline::{
 };
 
 use crate::backend::{Snapshot, Topics};
+use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::stage_topics::growth::Growth;
+use crate::stage_topics::growth;
 
 /// The values in which a topic differs from its definition.
 #[derive(Debug, Clone)]
@@ -41,7 +42,8 @@ impl TopicDifference {
     /// Returns the reasons why the topic can't be updated, and warnings about the records that the update deletes.
     pub(crate) async fn check(
         &self,
-        (snapshot, topics, growth): (&Snapshot, &dyn Topics, &Growth),
+        node: &Dependencies,
+        snapshot: &Snapshot,
         spec: &PipelineSpec,
         pipeline: &Pipeline,
     ) -> Vec<Problem> {
@@ -59,14 +61,14 @@ impl TopicDifference {
             )),
             Some((_, wanted)) => {
                 let refusal = |why| format!("topic {name:?} can't get {wanted} partitions: {why}");
-                let reasons = growth.warnings_with(name, spec, pipeline).into_iter();
+                let reasons = growth::warnings_with(node, name, spec, pipeline).into_iter();
                 problems.extend(reasons.map(|why| problem(Severity::Error, refusal(why), None)));
             }
             None => {}
         }
         if exists
             && !self.config.is_empty()
-            && let Err(error) = topics.set_config(name, self.settings(), true).await
+            && let Err(error) = node.topics.set_config(name, self.settings(), true).await
         {
             let message = format!("topic {name:?} can't get its configuration: {error}");
             problems.push(problem(Severity::Error, message, None));

@@ -95,7 +95,7 @@ impl ClusterQueries {
     /// Returns the answers of the other brokers that answer soon.
     pub(super) async fn query_others<T: DeserializeOwned>(&self, query: &BrokerQuery) -> Vec<(BrokerId, T)> {
         let (name, argument) = query.to_message();
-        let answers = self.peers.query_others(name, argument).await.into_iter();
+        let answers = self.node.peers.query_others(name, argument).await.into_iter();
         answers.filter_map(|(id, answer)| Some((id, serde_json::from_slice(&answer).ok()?))).collect()
     }
 
@@ -124,11 +124,11 @@ impl ClusterQueries {
         broker: BrokerId,
         query: &BrokerQuery,
     ) -> Option<T> {
-        if broker == self.peers.own_id() {
+        if broker == self.node.peers.own_id() {
             return self.answer_blocking(query).await;
         }
         let (name, argument) = query.to_message();
-        let answer = self.peers.query(broker, name, argument).await?;
+        let answer = self.node.peers.query(broker, name, argument).await?;
         serde_json::from_slice(&answer).ok()
     }
 
@@ -145,9 +145,9 @@ impl ClusterQueries {
         own: Option<T>,
         others: Vec<(BrokerId, T)>,
     ) -> (Vec<(BrokerId, T)>, Vec<BrokerId>) {
-        let mut answers: Vec<_> = own.map(|own| (self.peers.own_id(), own)).into_iter().collect();
+        let mut answers: Vec<_> = own.map(|own| (self.node.peers.own_id(), own)).into_iter().collect();
         answers.extend(others);
-        let unheard = self.peers.members().into_iter();
+        let unheard = self.node.peers.members().into_iter();
         let unheard = unheard.filter(|id| answers.iter().all(|(heard, _)| heard != id)).collect();
         (answers, unheard)
     }

@@ -35,8 +35,8 @@ pub(super) struct BrokerLogs {
 impl ClusterQueries {
     pub(super) fn own_logs(&self, query: &LogsQuery) -> BrokerLogs {
         let LogsQuery { pipeline, stage, plugin, newest, after } = query.clone();
-        let (filter, logs) = (LineFilter { pipeline, stage, plugin }, self.runtime.logs());
-        let (own, begun_ms) = (self.peers.own_id(), logs.begun_ms());
+        let (filter, logs) = (LineFilter { pipeline, stage, plugin }, self.node.runtime.logs());
+        let (own, begun_ms) = (self.node.peers.own_id(), logs.begun_ms());
         let kept = match after.iter().find(|read| read.broker == own.0) {
             Some(read) if read.begun_ms == begun_ms => logs.after(read.seq, &filter),
             Some(_) => logs.after(0, &filter),

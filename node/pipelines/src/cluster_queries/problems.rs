@@ -9,7 +9,7 @@ use super::{BrokerQuery, ClusterQueries};
 impl ClusterQueries {
     /// Returns the problems of this node. Must not block.
     pub(super) fn own_problems(&self) -> Vec<Problem> {
-        self.problems.list()
+        self.node.problems.list()
     }
 
     /// Returns the problems of all brokers that answer soon, each with its broker's id in front. Brokers of older

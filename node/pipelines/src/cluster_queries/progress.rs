@@ -58,13 +58,14 @@ impl ClusterQueries {
         pipeline: &str,
         compare: impl Fn(&Snapshot, Vec<BrokerId>, &BTreeMap<BrokerId, Progress>) -> Behind,
     ) -> Behind {
-        let waited = tokio::time::sleep(self.peer_wait_max);
+        let waited = tokio::time::sleep(self.node.peer_wait_max);
         let mut waited = std::pin::pin!(waited);
         loop {
             let answers = self.query_others(&BrokerQuery::Progress(pipeline.to_owned())).await;
-            let snapshot = self.documents.snapshot();
+            let snapshot = self.node.snapshot();
             // Read again each time: a broker that has died is not waited for.
-            let others = self.peers.live_members().into_iter().filter(|id| *id != self.peers.own_id());
+            let others =
+                self.node.peers.live_members().into_iter().filter(|id| *id != self.node.peers.own_id());
             let behind = compare(&snapshot, others.collect(), &answers.into_iter().collect());
             if behind.is_settled() {
                 return behind;

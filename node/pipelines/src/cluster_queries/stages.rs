@@ -28,17 +28,17 @@ impl ClusterQueries {
     pub(super) fn stages_with_state(&self) -> Vec<Stage> {
         let mut stages = self.stages();
         for stage in &mut stages {
-            stage.records_waiting = self.runtime.records_waiting(&stage.pipeline, &stage.stage);
-            stage.state_partitions = self.runtime.state_partitions(&stage.pipeline, &stage.stage);
-            stage.tables = self.runtime.table_copies(&stage.pipeline, &stage.stage);
+            stage.records_waiting = self.node.runtime.records_waiting(&stage.pipeline, &stage.stage);
+            stage.state_partitions = self.node.runtime.state_partitions(&stage.pipeline, &stage.stage);
+            stage.tables = self.node.runtime.table_copies(&stage.pipeline, &stage.stage);
         }
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         for stage in
             stages.iter_mut().filter(|of| of.state != StageState::Failed && !of.stage.ends_with(".by"))
         {
-            stage
-                .warnings
-                .extend(self.flows.outdated(&snapshot, &stage.pipeline, &stage.stage).map(|of| of.message));
+            stage.warnings.extend(
+                self.node.flows.outdated(&snapshot, &stage.pipeline, &stage.stage).map(|of| of.message),
+            );
         }
         stages
     }

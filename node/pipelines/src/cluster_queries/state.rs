@@ -82,7 +82,7 @@ pub struct StateEntries {
 impl ClusterQueries {
     /// Returns the number of partitions of a stage's state; 0 if the stage has never kept any.
     pub fn state_partition_count(&self, of: &StageId) -> i32 {
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         snapshot.topic(&changelog_of(&snapshot, &of.pipeline, &of.stage)).map_or(0, |topic| topic.partitions)
     }
 

@@ -74,7 +74,7 @@ impl OpenTaps {
 impl ClusterQueries {
     /// Closes unread taps every few seconds, until the node stops.
     pub(crate) async fn close_unread_taps(self: Arc<Self>) {
-        while self.stop.run_until_cancelled(tokio::time::sleep(UNREAD_MAX)).await.is_some() {
+        while self.node.stop.run_until_cancelled(tokio::time::sleep(UNREAD_MAX)).await.is_some() {
             self.taps.close_unread();
         }
     }
@@ -86,7 +86,7 @@ impl ClusterQueries {
         let open = match taps.entry(*id) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(place) => {
-                let tap = self.runtime.tap(pipeline, stage, filter.clone())?;
+                let tap = self.node.runtime.tap(pipeline, stage, filter.clone())?;
                 place.insert(OpenTap { tap, is_read: true })
             }
         };
@@ -97,7 +97,7 @@ impl ClusterQueries {
             taps.remove(id);
         }
 
-        let broker = (self.peers.members().len() > 1).then(|| self.peers.own_id());
+        let broker = (self.node.peers.members().len() > 1).then(|| self.node.peers.own_id());
         let record =
             |record: &TapRecord| PassedRecord { timestamp: record.timestamp, line: line(record, broker) };
         Ok(PassedRecords { records: update.records.iter().map(record).collect(), missed: update.missed })

@@ -120,7 +120,7 @@ impl Deployments {
         request: &Deployment,
         permit: &(impl Fn() -> Result<(), String> + Sync),
     ) -> Result<DeployOutcome, PipelineError> {
-        let now_ms = self.clock.wall_ms();
+        let now_ms = self.node.clock.wall_ms();
         let applying = self.applier.applying.lock().await;
         if request.wanted.config.is_some() {
             self.check_config_has_effect(pipeline, plugin)?;
@@ -165,7 +165,7 @@ impl Deployments {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
         Box::pin(async move {
-            let now_ms = self.clock.wall_ms();
+            let now_ms = self.node.clock.wall_ms();
             let change = |versions: &mut Versions| versions.approve(version, &grants, now_ms);
             self.change_versions(pipeline, plugin, permit, change).await
         })
@@ -181,7 +181,7 @@ impl Deployments {
         Box::pin(async move {
             retry_overtaken(async || {
                 let applying = self.applier.applying.lock().await;
-                let (mut document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
+                let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
                 let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
                 self.applier.write_document(applying, pipeline, document, basis).await?;
                 Ok(unchanged(pipeline, plugin, version))
@@ -198,11 +198,11 @@ impl Deployments {
         plugin: &str,
         sha256: &str,
     ) -> Result<(), PipelineError> {
-        let broker = self.peers.own_id();
+        let broker = self.node.peers.own_id();
         // Other brokers may find the same file at the same time.
         retry_overtaken(async || {
             let applying = self.applier.applying.lock().await;
-            let (mut document, basis) = read_document(&self.documents.snapshot(), pipeline)?;
+            let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
             match versions_of(&mut document, pipeline, plugin)?.record_watched(broker, sha256) {
                 true => self.applier.write_document(applying, pipeline, document, basis).await,
                 false => Ok(()),
@@ -218,7 +218,7 @@ impl Deployments {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
         Box::pin(async move {
-            let now_ms = self.clock.wall_ms();
+            let now_ms = self.node.clock.wall_ms();
             let seen = self.seen_versions(pipeline, plugin);
             let change = |versions: &mut Versions| match seen {
                 Some((_, canary)) if canary != versions.seen().1 => Err(VersionError::OtherCanary),
@@ -236,7 +236,7 @@ impl Deployments {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
         Box::pin(async move {
-            let now_ms = self.clock.wall_ms();
+            let now_ms = self.node.clock.wall_ms();
             // After a concurrent rollback, this one would return to a version that nobody has requested.
             let seen = self.seen_versions(pipeline, plugin).filter(|_| request.to.is_none());
             let change = |versions: &mut Versions| {
@@ -253,13 +253,13 @@ impl Deployments {
 
     /// Returns the active version and the canary at the time of a request, which may have to wait for other changes.
     fn seen_versions(&self, pipeline: &str, plugin: &str) -> Option<(u32, Option<u32>)> {
-        let (document, _) = read_document(&self.documents.snapshot(), pipeline).ok()?;
+        let (document, _) = read_document(&self.node.snapshot(), pipeline).ok()?;
         document.versions.get(plugin).map(Versions::seen)
     }
 
     /// Returns the plugins' versions of all pipelines whose documents can be read.
     pub fn versions(&self) -> Vec<(String, PluginVersions)> {
-        let snapshot = self.documents.snapshot();
+        let snapshot = self.node.snapshot();
         let documents = PipelineDocument::all(&snapshot);
         documents.filter_map(|(name, document)| Some((name.to_owned(), document.ok()?.versions))).collect()
     }
@@ -299,8 +299,7 @@ impl Deployments {
         permit: &(impl Fn() -> Result<(), String> + Sync),
         change: impl FnOnce(&mut Versions) -> Result<u32, VersionError>,
     ) -> Result<Change, PipelineError> {
-        let (mut document, Basis { replaces: read, .. }) =
-            read_document(&self.documents.snapshot(), pipeline)?;
+        let (mut document, Basis { replaces: read, .. }) = read_document(&self.node.snapshot(), pipeline)?;
         permit().map_err(PipelineError::Forbidden)?;
         self.version_all(pipeline, &mut document)?;
         let before = document.clone();
@@ -315,7 +314,7 @@ impl Deployments {
     /// Returns an error if all parts that use the plugin have their own configuration, because that of a version
     /// would have no effect.
     fn check_config_has_effect(&self, pipeline: &str, plugin: &str) -> Result<(), PipelineError> {
-        let (document, _) = read_document(&self.documents.snapshot(), pipeline)?;
+        let (document, _) = read_document(&self.node.snapshot(), pipeline)?;
         let Ok(spec) = document.spec() else { return Ok(()) };
         let uses = spec.stages.iter().flat_map(|stage| stage.plugins.iter().map(move |used| (stage, used)));
         let uses: Vec<_> = uses.filter(|(_, used)| used.name == plugin).collect();
@@ -340,7 +339,7 @@ impl Deployments {
     /// Creates the first versions of plugins in a document from before there were versions.
     fn version_all(&self, pipeline: &str, document: &mut PipelineDocument) -> Result<(), PipelineError> {
         let spec: PipelineSpec = document.spec().map_err(|_| PipelineError::Document(pipeline.to_owned()))?;
-        let now_ms = self.clock.wall_ms();
+        let now_ms = self.node.clock.wall_ms();
         for plugin in &spec.plugins {
             if let Some(sha256) = document.plugins.get(&plugin.file) {
                 let first = || Versions::first(Content::of(plugin, sha256), now_ms);
@@ -352,9 +351,9 @@ impl Deployments {
 
     /// Records the automatic rollbacks of stages, until the node stops.
     pub(crate) async fn follow_stages(self: Arc<Self>, mut events: tokio::sync::mpsc::Receiver<StageEvent>) {
-        while let Some(Some(event)) = self.stop.run_until_cancelled(events.recv()).await {
+        while let Some(Some(event)) = self.node.stop.run_until_cancelled(events.recv()).await {
             let recorded = retry_until_possible(|| self.record_rollback(&event));
-            let recorded = self.stop.run_until_cancelled(recorded);
+            let recorded = self.node.stop.run_until_cancelled(recorded);
             let StageEvent { pipeline, rolled_back: RolledBack { plugin, .. }, .. } = &event;
             if let Some(Err(error)) = recorded.await {
                 tracing::error!(pipeline, plugin, %error, "can't record an automatic rollback");
@@ -366,9 +365,8 @@ impl Deployments {
     async fn record_rollback(&self, event: &StageEvent) -> Result<(), PipelineError> {
         let StageEvent { pipeline, rolled_back, .. } = event;
         let applying = self.applier.applying.lock().await;
-        let (mut document, Basis { replaces: read, .. }) =
-            read_document(&self.documents.snapshot(), pipeline)?;
-        let now_ms = self.clock.wall_ms();
+        let (mut document, Basis { replaces: read, .. }) = read_document(&self.node.snapshot(), pipeline)?;
+        let now_ms = self.node.clock.wall_ms();
         let Some(versions) = document.versions.get_mut(&rolled_back.plugin) else { return Ok(()) };
         if !versions.record_rollback(rolled_back.from, rolled_back.to, &rolled_back.reason, now_ms) {
             return Ok(());

@@ -162,15 +162,16 @@ impl Deployments {
         let mut writes = WriteWatcher::watch(&dir, &changed);
         let mut is_quiet = true;
         loop {
-            let Some(listing) = self.stop.run_until_cancelled(list_complete(&dir, is_quiet)).await else {
+            let Some(listing) = self.node.stop.run_until_cancelled(list_complete(&dir, is_quiet)).await
+            else {
                 return;
             };
             writes.follow(&listing.folders);
             // A deployment that has begun is completed.
-            if self.stop.run_until_cancelled(self.deploy_changed(listing)).await.is_none() {
+            if self.node.stop.run_until_cancelled(self.deploy_changed(listing)).await.is_none() {
                 return;
             }
-            match self.stop.run_until_cancelled(until_written(&changed)).await {
+            match self.node.stop.run_until_cancelled(until_written(&changed)).await {
                 Some(waited) => is_quiet = waited,
                 None => return,
             }
@@ -212,7 +213,7 @@ impl Deployments {
         };
         let stored = tokio::task::spawn_blocking(stored).await.map_err(|error| error.to_string())?;
         let sha256 = stored.map_err(|error| error.to_string())?;
-        let broker = self.peers.own_id();
+        let broker = self.node.peers.own_id();
         if self.watched.is_overtaken(found, active) {
             self.record_watched(pipeline, plugin, &sha256).await?;
         }

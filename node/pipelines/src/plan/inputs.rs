@@ -1,15 +1,12 @@
 //! Finds the offsets from which new and changed stages and sinks would read.
 
-use std::sync::Arc;
-
 use millstream_api::plan::{InputPlan, PartPlan, PartitionPlan, PlanAction};
-use millstream_client::{
-    ClientError, Cluster, Connector, Offsets, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
-};
+use millstream_client::{ClientError, Offsets, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry};
 use millstream_runtime::stage::TopicPartition;
 
 use super::comparison::Comparison;
-use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID};
+use crate::client_ids::RESET_CLIENT_ID;
+use crate::dependencies::Dependencies;
 use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::stage_topics::repartition::group_client;
 use crate::stored::document::PIPELINE;
@@ -19,10 +16,10 @@ const OFFSETS_TOPIC: &str = "__consumer_offsets";
 impl Comparison<'_> {
     pub(super) async fn add_inputs(
         &self,
-        connector: &Arc<dyn Connector>,
+        node: &Dependencies,
         parts: &mut [PartPlan],
     ) -> Result<(), ClientError> {
-        let cluster = Arc::new(Cluster::new(Arc::clone(connector), RESET_CLIENT_ID, PRINCIPAL));
+        let cluster = node.cluster(RESET_CLIENT_ID);
         // The first question about a group would make a new cluster create the topic for offsets.
         let has_groups =
             self.snapshot.topic(OFFSETS_TOPIC).is_some() || self.snapshot.newest_document(PIPELINE) > 0;

@@ -5,12 +5,11 @@
 //! is applied again.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
 use millstream_runtime::stage::StageSpec;
 
-use crate::backend::{Documents, TopicError, Topics};
+use crate::backend::TopicError;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::state_stores::TOMBSTONES_KEPT_MS;
@@ -32,163 +31,145 @@ pub(crate) fn config() -> BTreeMap<String, String> {
     ])
 }
 
-/// Checks, creates and empties changelogs.
-pub(crate) struct ChangelogTopics {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
+/// Returns the problems that the changelogs of a pipeline would have. Its topics need not exist yet.
+pub(crate) fn check(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    pipeline: &Pipeline,
+    repartition: &[TopicSpec],
+) -> Vec<Problem> {
+    let defined = [&pipeline.topics[..], repartition].concat();
+    let with_state = pipeline.stages.iter().filter(|stage| stage.has_state());
+    let applied = applied_specs(&node.snapshot());
+    let problem = |stage: &StageSpec| {
+        let problem =
+            check_changelog(node, stage, &defined, &applied).err().or_else(|| check_standby(node, stage))?;
+        let place = spec.stages.iter().find(|of| of.name == stage.name).map_or(problem.place, |of| of.place);
+        Some(Problem { file: spec.file.clone(), place, ..problem })
+    };
+    with_state.filter_map(problem).collect()
 }
 
-impl ChangelogTopics {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self { documents: Arc::clone(&dependencies.documents), topics: Arc::clone(&dependencies.topics) }
+/// Returns a warning if a stage has fewer standbys than it asks for. They are on the brokers with the replicas of its
+/// changelog.
+pub(crate) fn check_standby(node: &Dependencies, stage: &StageSpec) -> Option<Problem> {
+    let (snapshot, changelog) = (node.snapshot(), stage.stored_name().changelog());
+    let brokers = snapshot.brokers().len();
+    let replicas = snapshot.topic(&changelog).map_or(brokers.min(REPLICAS), |topic| topic.replicas);
+    let (StageSpec { name, standby, .. }, wanted) = (stage, stage.standby as usize + 1);
+    if wanted <= replicas || !node.topics.has_standbys_on_replicas() {
+        return None;
     }
-
-    /// Returns the problems that the changelogs of a pipeline would have. Its topics need not exist yet.
-    pub(crate) fn check(
-        &self,
-        spec: &PipelineSpec,
-        pipeline: &Pipeline,
-        repartition: &[TopicSpec],
-    ) -> Vec<Problem> {
-        let defined = [&pipeline.topics[..], repartition].concat();
-        let with_state = pipeline.stages.iter().filter(|stage| stage.has_state());
-        let applied = applied_specs(&self.documents.snapshot());
-        let problem = |stage: &StageSpec| {
-            let problem = self
-                .check_changelog(stage, &defined, &applied)
-                .err()
-                .or_else(|| self.check_standby(stage))?;
-            let place =
-                spec.stages.iter().find(|of| of.name == stage.name).map_or(problem.place, |of| of.place);
-            Some(Problem { file: spec.file.clone(), place, ..problem })
-        };
-        with_state.filter_map(problem).collect()
-    }
-
-    /// Returns a warning if a stage has fewer standbys than it asks for. They are on the brokers with the replicas of its
-    /// changelog.
-    pub(crate) fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {
-        let (snapshot, changelog) = (self.documents.snapshot(), stage.stored_name().changelog());
-        let brokers = snapshot.brokers().len();
-        let replicas = snapshot.topic(&changelog).map_or(brokers.min(REPLICAS), |topic| topic.replicas);
-        let (StageSpec { name, standby, .. }, wanted) = (stage, stage.standby as usize + 1);
-        if wanted <= replicas || !self.topics.has_standbys_on_replicas() {
-            return None;
+    let message = format!(
+        "stage {name:?} gets {} of {standby} standby(s), because topic {changelog} has {replicas} replica(s)",
+        replicas.saturating_sub(1)
+    );
+    let remedy = match brokers < wanted {
+        true => format!("run {wanted} brokers"),
+        false => {
+            format!("give it more: `millstream cluster move {changelog} --replicas {wanted}`")
         }
+    };
+    Some(problem_of(&stage.pipeline, Severity::Warning, message, Some(remedy)))
+}
+
+/// Creates the missing changelogs of a pipeline whose topics exist.
+pub(crate) async fn ensure(node: &Dependencies, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    let applied = applied_specs(&node.snapshot());
+    for stage in pipeline.stages.iter().filter(|stage| stage.has_state()) {
+        ensure_changelog(node, stage, &applied).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn ensure_changelog(
+    node: &Dependencies,
+    stage: &StageSpec,
+    applied: &[PipelineSpec],
+) -> Result<(), PipelineError> {
+    let partitions = check_changelog(node, stage, &[], applied)
+        .map_err(|problem| PipelineError::Problems(vec![problem]))?;
+    // Without an input, the stage waits for it.
+    let Some(partitions) = partitions else { return Ok(()) };
+    let name = stage.stored_name().changelog();
+    let created = create_changelog(node, &name, partitions).await;
+    created.map_err(|source| PipelineError::Topic { name, source })
+}
+
+/// Returns the number of partitions that the changelog of a stage has or needs. None if the topics that the stage
+/// reads neither exist nor are defined with a number.
+pub(crate) fn check_changelog(
+    node: &Dependencies,
+    stage: &StageSpec,
+    defined: &[TopicSpec],
+    applied: &[PipelineSpec],
+) -> Result<Option<i32>, Problem> {
+    let (snapshot, changelog) = (node.snapshot(), stage.stored_name().changelog());
+    let name = &stage.name;
+    let failed = |message, remedy| Err(problem_of(&stage.pipeline, Severity::Error, message, Some(remedy)));
+    if let Some((pipeline, other)) = other_owner(applied, &stage.pipeline, &changelog) {
         let message = format!(
-            "stage {name:?} gets {} of {standby} standby(s), because topic {changelog} has {replicas} replica(s)",
-            replicas.saturating_sub(1)
+            "stage {name:?} and {pipeline}/{other} would both store their state in topic {changelog}"
         );
-        let remedy = match brokers < wanted {
-            true => format!("run {wanted} brokers"),
-            false => {
-                format!("give it more: `millstream cluster move {changelog} --replicas {wanted}`")
-            }
-        };
-        Some(problem_of(&stage.pipeline, Severity::Warning, message, Some(remedy)))
+        return failed(message, "give the stage another name".to_owned());
     }
-
-    /// Creates the missing changelogs of a pipeline whose topics exist.
-    pub(crate) async fn ensure(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
-        let applied = applied_specs(&self.documents.snapshot());
-        for stage in pipeline.stages.iter().filter(|stage| stage.has_state()) {
-            self.ensure_changelog(stage, &applied).await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn ensure_changelog(
-        &self,
-        stage: &StageSpec,
-        applied: &[PipelineSpec],
-    ) -> Result<(), PipelineError> {
-        let partitions = self
-            .check_changelog(stage, &[], applied)
-            .map_err(|problem| PipelineError::Problems(vec![problem]))?;
-        // Without an input, the stage waits for it.
-        let Some(partitions) = partitions else { return Ok(()) };
-        let name = stage.stored_name().changelog();
-        let created = self.create_changelog(&name, partitions).await;
-        created.map_err(|source| PipelineError::Topic { name, source })
-    }
-
-    /// Returns the number of partitions that the changelog of a stage has or needs. None if the topics that the stage
-    /// reads neither exist nor are defined with a number.
-    pub(crate) fn check_changelog(
-        &self,
-        stage: &StageSpec,
-        defined: &[TopicSpec],
-        applied: &[PipelineSpec],
-    ) -> Result<Option<i32>, Problem> {
-        let (snapshot, changelog) = (self.documents.snapshot(), stage.stored_name().changelog());
-        let name = &stage.name;
-        let failed =
-            |message, remedy| Err(problem_of(&stage.pipeline, Severity::Error, message, Some(remedy)));
-        if let Some((pipeline, other)) = other_owner(applied, &stage.pipeline, &changelog) {
-            let message = format!(
-                "stage {name:?} and {pipeline}/{other} would both store their state in topic {changelog}"
-            );
-            return failed(message, "give the stage another name".to_owned());
-        }
-        let count = |topic: &str| {
-            let definition = || defined.iter().find(|definition| definition.name == topic)?.partitions;
-            snapshot.partition_count(topic).or_else(definition)
-        };
-        let mut counts = stage.from.iter().filter_map(|topic| Some((topic, count(topic)?)));
-        let Some((first, partitions)) = counts.next() else { return Ok(None) };
-        if let Some((topic, other)) = counts.find(|(_, other)| *other != partitions) {
-            let message = format!(
-                "stage {name:?} has state, but the topics that it reads have different numbers of partitions: \
-                 {first} has {partitions}, {topic} has {other}"
-            );
-            let remedy =
-                "let it read topics with the same number, or name the fields of its keys: \"by: FIELD\"";
-            return failed(message, remedy.to_owned());
-        }
-        let Some(existing) = snapshot.topic(&changelog) else { return Ok(Some(partitions)) };
-        let remedy = format!(
-            "to compute the state again, pause the stage and reset it to the beginning; to continue without it, delete the \
-             pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
+    let count = |topic: &str| {
+        let definition = || defined.iter().find(|definition| definition.name == topic)?.partitions;
+        snapshot.partition_count(topic).or_else(definition)
+    };
+    let mut counts = stage.from.iter().filter_map(|topic| Some((topic, count(topic)?)));
+    let Some((first, partitions)) = counts.next() else { return Ok(None) };
+    if let Some((topic, other)) = counts.find(|(_, other)| *other != partitions) {
+        let message = format!(
+            "stage {name:?} has state, but the topics that it reads have different numbers of partitions: \
+             {first} has {partitions}, {topic} has {other}"
         );
-        let has = existing.partitions;
-        // An input with more partitions has another remedy: see `Growth::check`.
-        if has > partitions {
+        let remedy = "let it read topics with the same number, or name the fields of its keys: \"by: FIELD\"";
+        return failed(message, remedy.to_owned());
+    }
+    let Some(existing) = snapshot.topic(&changelog) else { return Ok(Some(partitions)) };
+    let remedy = format!(
+        "to compute the state again, pause the stage and reset it to the beginning; to continue without it, delete the \
+         pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
+    );
+    let has = existing.partitions;
+    // An input with more partitions has another remedy: see `Growth::check`.
+    if has > partitions {
+        let message = format!(
+            "the state of stage {name:?} is in topic {changelog} with {has} partition(s), but its input has \
+             {partitions}, so its keys are in other partitions now"
+        );
+        return failed(message, remedy);
+    }
+    match node.topics.config(&changelog, CLEANUP_POLICY) {
+        Some(policy) if policy != COMPACT => {
             let message = format!(
-                "the state of stage {name:?} is in topic {changelog} with {has} partition(s), but its input has \
-                 {partitions}, so its keys are in other partitions now"
+                "topic {changelog} would lose the state of stage {name:?}, because its {CLEANUP_POLICY} is \
+                 {policy}, not {COMPACT}"
             );
-            return failed(message, remedy);
+            failed(message, remedy)
         }
-        match self.topics.config(&changelog, CLEANUP_POLICY) {
-            Some(policy) if policy != COMPACT => {
-                let message = format!(
-                    "topic {changelog} would lose the state of stage {name:?}, because its {CLEANUP_POLICY} is \
-                     {policy}, not {COMPACT}"
-                );
-                failed(message, remedy)
-            }
-            _ => Ok(Some(partitions)),
-        }
+        _ => Ok(Some(partitions)),
     }
+}
 
-    async fn create_changelog(&self, name: &str, partitions: i32) -> Result<(), TopicError> {
-        self.topics.ensure(name, Some(partitions), config()).await.map(drop)
-    }
+async fn create_changelog(node: &Dependencies, name: &str, partitions: i32) -> Result<(), TopicError> {
+    node.topics.ensure(name, Some(partitions), config()).await.map(drop)
+}
 
-    /// Deletes the state of a paused stage on all nodes: the changelog is created again, and local stores of a topic
-    /// with another id are void.
-    pub(crate) async fn delete_state(
-        &self,
-        pipeline: &str,
-        stage: &StageDefinition,
-    ) -> Result<(), TopicError> {
-        let (snapshot, name) = (self.documents.snapshot(), stage.stored_name(pipeline).changelog());
-        let Some(before) = snapshot.topic(&name) else { return Ok(()) };
-        let input = stage.from.first().and_then(|(topic, _)| snapshot.partition_count(topic));
-        let partitions = input.unwrap_or(before.partitions);
-        self.topics.delete(&name).await?;
-        self.create_changelog(&name, partitions).await
-    }
+/// Deletes the state of a paused stage on all nodes: the changelog is created again, and local stores of a topic
+/// with another id are void.
+pub(crate) async fn delete_state(
+    node: &Dependencies,
+    pipeline: &str,
+    stage: &StageDefinition,
+) -> Result<(), TopicError> {
+    let (snapshot, name) = (node.snapshot(), stage.stored_name(pipeline).changelog());
+    let Some(before) = snapshot.topic(&name) else { return Ok(()) };
+    let input = stage.from.first().and_then(|(topic, _)| snapshot.partition_count(topic));
+    let partitions = input.unwrap_or(before.partitions);
+    node.topics.delete(&name).await?;
+    create_changelog(node, &name, partitions).await
 }
 
 /// Returns a stage of another pipeline whose changelog would have this name: stage `c` of `a.b`, and `b.c` of `a`.

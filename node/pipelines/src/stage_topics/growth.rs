@@ -15,11 +15,9 @@ use std::time::Duration;
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Problem, Severity, StageDefinition, Takes, TopicSpec,
 };
-use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
-use tokio_util::sync::CancellationToken;
 
-use crate::backend::{Documents, Snapshot, TopicError, Topics};
+use crate::backend::{Snapshot, TopicError};
 use crate::dependencies::Dependencies;
 use crate::stored::document::{PIPELINE, PipelineDocument, problem_of};
 use crate::stored::parts::{Flow, Part};
@@ -28,158 +26,141 @@ use crate::stored::{applied_specs, find_spec, has_changelog};
 /// The time after a change of the metadata at which changelogs are compared with the inputs of their stages.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Finds the stages that more partitions affect, and lets changelogs grow where that is safe.
-#[derive(Clone)]
-pub(crate) struct Growth {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
-    runtime: Arc<Runtime>,
+/// Returns an error for each stage whose input has outgrown its state, unless it has `by`. Such a stage is applied, and
+/// stops until it is reset.
+pub(crate) fn check(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    pipeline: &Pipeline,
+    repartition: &[TopicSpec],
+) -> Vec<Problem> {
+    let snapshot = node.snapshot();
+    // The topic of a new `by` does not exist yet.
+    let mut spec = spec.clone();
+    spec.topics = [&pipeline.topics[..], repartition].concat();
+    let has_state = |stage: &&StageDefinition| {
+        pipeline.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
+    };
+    let grown = spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&snapshot, &spec, stage));
+    let problem = |grown: GrownInput| {
+        let severity = if grown.is_repartitioned() { Severity::Warning } else { Severity::Error };
+        problem_of(&spec.name, severity, grown.to_string(), Some(grown.remedy()))
+    };
+    grown.map(problem).collect()
 }
 
-impl Growth {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            topics: Arc::clone(&dependencies.topics),
-            runtime: Arc::clone(&dependencies.runtime),
+/// Returns the input of an applied stage that has more partitions than the stage's state.
+pub(crate) fn grown_input(
+    node: &Dependencies,
+    pipeline: &str,
+    stage: &StageDefinition,
+) -> Option<GrownInput> {
+    let snapshot = node.snapshot();
+    let grown = outgrown(&snapshot, &find_spec(&snapshot, pipeline)?, stage);
+    grown.filter(|_| !node.runtime.is_stateless(pipeline, &stage.name))
+}
+
+/// Returns a warning for each stage that more partitions of this topic would affect.
+pub(crate) fn warnings(node: &Dependencies, topic: &str) -> Vec<String> {
+    warnings_for(node, topic, None)
+}
+
+/// Returns the same, and those for the stages of a file that is applied together with the change.
+pub(crate) fn warnings_with(
+    node: &Dependencies,
+    topic: &str,
+    spec: &PipelineSpec,
+    pipeline: &Pipeline,
+) -> BTreeSet<String> {
+    warnings(node, topic).into_iter().chain(warnings_for(node, topic, Some((spec, pipeline)))).collect()
+}
+
+fn warnings_for(node: &Dependencies, topic: &str, file: Option<(&PipelineSpec, &Pipeline)>) -> Vec<String> {
+    let snapshot = node.snapshot();
+    let mut applied = applied_specs(&snapshot);
+    if let Some((spec, _)) = file {
+        applied.retain(|other| other.name != spec.name);
+        applied.push(spec.clone());
+    }
+    let stages = || applied.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
+    let has_own_state = |spec: &PipelineSpec, stage: &StageDefinition| {
+        let has_state = match file.filter(|(new, _)| new.name == spec.name) {
+            Some((_, new)) => new.stages.iter().any(|ready| ready.name == stage.name && ready.has_state()),
+            None => has_changelog(&snapshot, &spec.name, &stage.name),
+        };
+        has_state && !node.runtime.is_stateless(&spec.name, &stage.name) && !only_reads_tables(stage)
+    };
+    // Views have the partitions of their topic.
+    let id = snapshot.topic(topic).map(|topic| topic.id);
+    let views = snapshot.views().into_iter().filter(|view| Some(view.source_id) == id);
+    let grown: BTreeSet<&str> = views.map(|view| view.name).chain([topic]).collect();
+    let passing = stages().filter(|(spec, stage)| !has_own_state(spec, stage)).map(|(_, stage)| stage);
+    let behind = topics_behind(&grown, &passing.collect::<Vec<_>>());
+    let mut warnings = Vec::new();
+    for (spec, stage) in stages() {
+        let (pipeline, name) = (&spec.name, &stage.name);
+        let mut tables = stage.tables.iter();
+        if let Some(table) = tables.find(|table| table.is_partitioned && grown.contains(&*table.topic)) {
+            warnings.push(format!(
+                "stage {pipeline}/{name} stops if its table {:?} gets more partitions; to prevent that, delete \
+                 \"partitioned\" and apply the file first",
+                table.name
+            ));
+        }
+        if !has_own_state(spec, stage) || topic.starts_with(REPARTITION_PREFIX) {
+            continue;
+        }
+        if reads(stage, &grown) {
+            warnings.push(format!(
+                "stage {pipeline}/{name} has state, and stops if {topic} gets more partitions, because keys move to \
+                 other partitions; {}",
+                GrownInput::remedy_for(pipeline, name, false)
+            ));
+        } else if reads(stage, &behind) {
+            warnings.push(format!(
+                "stage {pipeline}/{name} has state, and can stop if {topic} gets more partitions, because the stages \
+                 in between can move keys to other partitions; to prevent that, add \"by: $key\" to it first"
+            ));
         }
     }
+    warnings.extend(overtaken_rows(&applied, topic, &grown).warnings);
+    warnings
+}
 
-    /// Returns an error for each stage whose input has outgrown its state, unless it has `by`. Such a stage is applied, and
-    /// stops until it is reset.
-    pub(crate) fn check(
-        &self,
-        spec: &PipelineSpec,
-        pipeline: &Pipeline,
-        repartition: &[TopicSpec],
-    ) -> Vec<Problem> {
-        let snapshot = self.documents.snapshot();
-        // The topic of a new `by` does not exist yet.
-        let mut spec = spec.clone();
-        spec.topics = [&pipeline.topics[..], repartition].concat();
-        let has_state = |stage: &&StageDefinition| {
-            pipeline.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
-        };
-        let grown =
-            spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&snapshot, &spec, stage));
-        let problem = |grown: GrownInput| {
-            let severity = if grown.is_repartitioned() { Severity::Warning } else { Severity::Error };
-            problem_of(&spec.name, severity, grown.to_string(), Some(grown.remedy()))
-        };
-        grown.map(problem).collect()
-    }
+/// Returns the parts that must have no lag when the topic gets more partitions.
+pub(crate) fn ordered_parts(node: &Dependencies, topic: &str) -> Vec<String> {
+    overtaken_rows(&applied_specs(&node.snapshot()), topic, &BTreeSet::from([topic])).parts
+}
 
-    /// Returns the input of an applied stage that has more partitions than the stage's state.
-    pub(crate) fn grown_input(&self, pipeline: &str, stage: &StageDefinition) -> Option<GrownInput> {
-        let snapshot = self.documents.snapshot();
-        let grown = outgrown(&snapshot, &find_spec(&snapshot, pipeline)?, stage);
-        grown.filter(|_| !self.runtime.is_stateless(pipeline, &stage.name))
-    }
-
-    /// Returns a warning for each stage that more partitions of this topic would affect.
-    pub(crate) fn warnings(&self, topic: &str) -> Vec<String> {
-        self.warnings_for(topic, None)
-    }
-
-    /// Returns the same, and those for the stages of a file that is applied together with the change.
-    pub(crate) fn warnings_with(
-        &self,
-        topic: &str,
-        spec: &PipelineSpec,
-        pipeline: &Pipeline,
-    ) -> BTreeSet<String> {
-        self.warnings(topic).into_iter().chain(self.warnings_for(topic, Some((spec, pipeline)))).collect()
-    }
-
-    fn warnings_for(&self, topic: &str, file: Option<(&PipelineSpec, &Pipeline)>) -> Vec<String> {
-        let snapshot = self.documents.snapshot();
-        let mut applied = applied_specs(&snapshot);
-        if let Some((spec, _)) = file {
-            applied.retain(|other| other.name != spec.name);
-            applied.push(spec.clone());
-        }
-        let stages = || applied.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
-        let has_own_state = |spec: &PipelineSpec, stage: &StageDefinition| {
-            let has_state = match file.filter(|(new, _)| new.name == spec.name) {
-                Some((_, new)) => {
-                    new.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
-                }
-                None => has_changelog(&snapshot, &spec.name, &stage.name),
-            };
-            has_state && !self.runtime.is_stateless(&spec.name, &stage.name) && !only_reads_tables(stage)
-        };
-        // Views have the partitions of their topic.
-        let id = snapshot.topic(topic).map(|topic| topic.id);
-        let views = snapshot.views().into_iter().filter(|view| Some(view.source_id) == id);
-        let grown: BTreeSet<&str> = views.map(|view| view.name).chain([topic]).collect();
-        let passing = stages().filter(|(spec, stage)| !has_own_state(spec, stage)).map(|(_, stage)| stage);
-        let behind = topics_behind(&grown, &passing.collect::<Vec<_>>());
-        let mut warnings = Vec::new();
-        for (spec, stage) in stages() {
-            let (pipeline, name) = (&spec.name, &stage.name);
-            let mut tables = stage.tables.iter();
-            if let Some(table) = tables.find(|table| table.is_partitioned && grown.contains(&*table.topic)) {
-                warnings.push(format!(
-                    "stage {pipeline}/{name} stops if its table {:?} gets more partitions; to prevent that, delete \
-                     \"partitioned\" and apply the file first",
-                    table.name
-                ));
-            }
-            if !has_own_state(spec, stage) || topic.starts_with(REPARTITION_PREFIX) {
-                continue;
-            }
-            if reads(stage, &grown) {
-                warnings.push(format!(
-                    "stage {pipeline}/{name} has state, and stops if {topic} gets more partitions, because keys move to \
-                     other partitions; {}",
-                    GrownInput::remedy_for(pipeline, name, false)
-                ));
-            } else if reads(stage, &behind) {
-                warnings.push(format!(
-                    "stage {pipeline}/{name} has state, and can stop if {topic} gets more partitions, because the stages \
-                     in between can move keys to other partitions; to prevent that, add \"by: $key\" to it first"
-                ));
+/// Adds partitions to the changelogs of stages that only read tables, when their inputs have more, until the node stops.
+pub(crate) async fn grow_changelogs(node: Arc<Dependencies>) {
+    let mut watch = node.documents.watch();
+    let follow = async {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let snapshot = watch.snapshot();
+            if let Err(error) = grow_changelogs_of(&node, &snapshot).await {
+                // All brokers try it, and another one may have been faster.
+                tracing::debug!(%error, "can't add partitions to a changelog now");
+            } else if watch.changed().await.is_none() {
+                return;
             }
         }
-        warnings.extend(overtaken_rows(&applied, topic, &grown).warnings);
-        warnings
-    }
+    };
+    node.stop.run_until_cancelled(follow).await;
+}
 
-    /// Returns the parts that must have no lag when the topic gets more partitions.
-    pub(crate) fn ordered_parts(&self, topic: &str) -> Vec<String> {
-        overtaken_rows(&applied_specs(&self.documents.snapshot()), topic, &BTreeSet::from([topic])).parts
-    }
-
-    /// Adds partitions to the changelogs of stages that only read tables, when their inputs have more, until the node stops.
-    pub(crate) async fn grow_changelogs(self, stop: CancellationToken) {
-        let mut watch = self.documents.watch();
-        let follow = async {
-            loop {
-                tokio::time::sleep(INTERVAL).await;
-                let snapshot = watch.snapshot();
-                if let Err(error) = self.grow_changelogs_of(&snapshot).await {
-                    // All brokers try it, and another one may have been faster.
-                    tracing::debug!(%error, "can't add partitions to a changelog now");
-                } else if watch.changed().await.is_none() {
-                    return;
-                }
-            }
-        };
-        stop.run_until_cancelled(follow).await;
-    }
-
-    async fn grow_changelogs_of(&self, snapshot: &Snapshot) -> Result<(), TopicError> {
-        for spec in applied_specs(snapshot) {
-            for stage in spec.stages.iter().filter(|stage| only_reads_tables(stage)) {
-                if let Some(GrownInput { partitions, .. }) = larger_input(snapshot, &spec, stage)
-                    && let Some(changelog) = snapshot.topic(&stage.stored_name(&spec.name).changelog())
-                {
-                    self.topics.add_partitions(changelog.id, partitions).await?;
-                }
+async fn grow_changelogs_of(node: &Dependencies, snapshot: &Snapshot) -> Result<(), TopicError> {
+    for spec in applied_specs(snapshot) {
+        for stage in spec.stages.iter().filter(|stage| only_reads_tables(stage)) {
+            if let Some(GrownInput { partitions, .. }) = larger_input(snapshot, &spec, stage)
+                && let Some(changelog) = snapshot.topic(&stage.stored_name(&spec.name).changelog())
+            {
+                node.topics.add_partitions(changelog.id, partitions).await?;
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// True if the changelog of an applied stage gets the partitions that are added to the stage's input.

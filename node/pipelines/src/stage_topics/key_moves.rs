@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_client::{ClientError, Cluster, ClusterChangelogs, Connector, high_watermarks, retry};
+use millstream_client::{ClientError, ClusterChangelogs, high_watermarks, retry};
 use millstream_record::{RecordBatch, RecordIter};
 use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::partitioner::Partitioner;
@@ -16,10 +16,8 @@ use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, TopicPartition};
 use millstream_runtime::state::{Changelog, Changelogs, StateError};
 use millstream_value::FieldPath;
 use serde_json::Value;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::backend::{Documents, Snapshot};
+use crate::backend::Snapshot;
 use crate::client_ids::PRINCIPAL;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
@@ -49,169 +47,157 @@ struct Evidence<'a> {
     records: usize,
 }
 
-/// Chooses the partitioners of repartition topics.
-pub(crate) struct KeyMoves {
-    documents: Arc<dyn Documents>,
-    connector: Arc<dyn Connector>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
+/// Returns an error if a stage of the new file would not find its state. Chooses the partitioners of new writers.
+pub(crate) async fn keep_keys_with_state(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+) -> Result<(), PipelineError> {
+    for (topic, partitioner) in new_partitioners(node, spec).await? {
+        let bytes = serde_json::to_vec(&partitioner).expect("a name is JSON");
+        node.documents.put(PARTITIONER, topic, bytes, None).await.map_err(PipelineError::Write)?;
+    }
+    Ok(())
 }
 
-impl KeyMoves {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            connector: Arc::clone(&dependencies.connector),
-            tasks: dependencies.tasks.clone(),
-            stop: dependencies.stop.clone(),
-        }
-    }
-
-    /// Returns an error if a stage of the new file would not find its state. Chooses the partitioners of new writers.
-    pub(crate) async fn keep_keys_with_state(&self, spec: &PipelineSpec) -> Result<(), PipelineError> {
-        for (topic, partitioner) in self.new_partitioners(spec).await? {
-            let bytes = serde_json::to_vec(&partitioner).expect("a name is JSON");
-            self.documents.put(PARTITIONER, topic, bytes, None).await.map_err(PipelineError::Write)?;
-        }
-        Ok(())
-    }
-
-    /// Returns the same error, or the repartition topics that need another partitioner. Changes nothing.
-    pub(crate) async fn new_partitioners<'a>(
-        &self,
-        spec: &'a PipelineSpec,
-    ) -> Result<Vec<(&'a str, Partitioner)>, PipelineError> {
-        let mut chosen = Vec::new();
-        let applied = find_spec(&self.documents.snapshot(), &spec.name);
-        for reader in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-            let stored = reader.stored_name(&spec.name);
-            let running = applied.as_ref().and_then(|applied| {
-                Some((applied, applied.stages.iter().find(|old| old.stored_name(&spec.name) == stored)?))
-            });
-            let removed = self.removed_without_by(spec, reader);
-            let before = running.or(removed.as_ref().map(|old| (spec, old)));
-            let (Some((applied, old)), Some(topic)) = (before, reader.repartition_topic()) else { continue };
-            let unknown = |error: String| PipelineError::State {
-                stage: reader.name.clone(),
-                error: PortError::Unavailable(error),
-            };
-            let found = self.partitioner_for((applied, old), (spec, reader), topic).await.map_err(unknown)?;
-            // Brokers of level 1 know only one.
-            let Some(partitioner) = found.filter(|found| spec.level > 1 || *found == Partitioner::default())
-            else {
-                return Err(refusal(&spec.name, old, running.is_some()));
-            };
-            if partitioner != partitioner_of(&self.documents.snapshot(), topic) {
-                chosen.push((topic, partitioner));
-            }
-        }
-        Ok(chosen)
-    }
-
-    /// Returns the stage that this one continues, if that was removed when it had no `by`. Its plugins are not known any more,
-    /// so it gets the present ones.
-    fn removed_without_by(&self, spec: &PipelineSpec, reader: &StageDefinition) -> Option<StageDefinition> {
-        let parts = History::of_all(&self.documents.snapshot()).parts;
+/// Returns the same error, or the repartition topics that need another partitioner. Changes nothing.
+pub(crate) async fn new_partitioners<'a>(
+    node: &Dependencies,
+    spec: &'a PipelineSpec,
+) -> Result<Vec<(&'a str, Partitioner)>, PipelineError> {
+    let mut chosen = Vec::new();
+    let applied = find_spec(&node.snapshot(), &spec.name);
+    for reader in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
         let stored = reader.stored_name(&spec.name);
-        parts.iter().find(|part| part.stored_as == stored).filter(|part| !part.is_repartitioned)?;
-        let writer = spec.stages.iter().find(|writer| writer.repartitions_for(reader))?;
-        Some(StageDefinition {
-            from: writer.from.clone(),
-            group: writer.group.clone(),
-            repartition: None,
-            ..reader.clone()
-        })
-    }
-
-    /// Returns the partitioner with which the reader finds the state of the old stage; none if there is none.
-    async fn partitioner_for(
-        &self,
-        (applied, old): (&PipelineSpec, &StageDefinition),
-        (spec, reader): (&PipelineSpec, &StageDefinition),
-        topic: &str,
-    ) -> Result<Option<Partitioner>, String> {
-        let groups = groups_of(reader);
-        // Rows don't continue the state of events, and events not that of rows.
-        if old.reading.is_regrouped != reader.reading.is_regrouped {
-            return Ok(Some(partitioner_of(&self.documents.snapshot(), topic)));
-        }
-        let unchanged = if old.repartition.is_some() {
-            partitioner_of(&self.documents.snapshot(), topic)
-        } else {
-            Partitioner::default()
+        let running = applied.as_ref().and_then(|applied| {
+            Some((applied, applied.stages.iter().find(|old| old.stored_name(&spec.name) == stored)?))
+        });
+        let removed = removed_without_by(node, spec, reader);
+        let before = running.or(removed.as_ref().map(|old| (spec, old)));
+        let (Some((applied, old)), Some(topic)) = (before, reader.repartition_topic()) else { continue };
+        let unknown = |error: String| PipelineError::State {
+            stage: reader.name.clone(),
+            error: PortError::Unavailable(error),
         };
-        // State by key belongs to the same partition with any `by`. Other groups don't use the old state.
-        let stays = old.repartition.is_some()
-            && (groups.is_none() || key_fields(applied, old) == key_fields(spec, reader));
-        if stays || groups != groups_of(old) || old.descriptions().any(|plugin| plugin.looks_up.is_some()) {
-            return Ok(Some(unchanged));
-        }
-        let snapshot = self.documents.snapshot();
-        let changelog = old.stored_name(&applied.name).changelog();
-        let states = partitions_of(&snapshot, std::iter::once(changelog.as_str()));
-        let Some(writer) = spec.stages.iter().find(|writer| writer.repartitions_for(reader)) else {
-            return Ok(None);
-        };
-        let first_input = writer.from.first().map_or("", |(input, _)| input);
-        let partitions = snapshot.partition_count(topic).or_else(|| snapshot.partition_count(first_input));
-        // With another number of partitions, the stage does not run until it is reset.
-        let Some(partitions @ 2..) = partitions.filter(|count| usize::try_from(*count) == Ok(states.len()))
+        let found = partitioner_for(node, (applied, old), (spec, reader), topic).await.map_err(unknown)?;
+        // Brokers of level 1 know only one.
+        let Some(partitioner) = found.filter(|found| spec.level > 1 || *found == Partitioner::default())
         else {
-            return Ok(Some(unchanged));
+            return Err(refusal(&spec.name, old, running.is_some()));
         };
-        let failed = |error: ClientError| error.to_port_error().to_string();
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        let ends = retry(RETRY_TIME_MAX, || high_watermarks(&cluster, &states)).await.map_err(failed)?;
-        if ends.values().all(|end| *end == 0) {
-            return Ok(Some(unchanged));
+        if partitioner != partitioner_of(&node.snapshot(), topic) {
+            chosen.push((topic, partitioner));
         }
-        let ([only], None) = (&writer.plugins[..], old.repartition) else { return Ok(None) };
-        let inputs = partitions_of(&snapshot, old.from.iter().map(|(input, _)| input.as_str()));
-        let group = group_client(&cluster, &old.group);
-        let committed = retry(RETRY_TIME_MAX, || group.committed(&inputs)).await.map_err(failed)?;
-        let evidence = Evidence {
-            rekey: only.config.as_ref().unwrap_or(&Value::Null),
-            has_groups: groups.is_some(),
-            partitions,
-            partitioners: Partitioner::ALL.to_vec(),
-            records: 0,
-        };
-        self.examine(&applied.name, &old.name, committed.into_iter().collect(), evidence).await
     }
+    Ok(chosen)
+}
 
-    /// Returns the first partitioner that explains the records before these offsets.
-    async fn examine(
-        &self,
-        pipeline: &str,
-        stage: &str,
-        committed: BTreeMap<TopicPartition, i64>,
-        mut evidence: Evidence<'_>,
-    ) -> Result<Option<Partitioner>, String> {
-        let stop = self.stop.child_token();
-        let _stopping = stop.clone().drop_guard();
-        let logs = ClusterChangelogs::new(Arc::clone(&self.connector), self.tasks.clone(), stop);
-        let (bytes_max, mut has_deleted) = (BYTES_MAX.div_ceil(committed.len().max(1)), false);
-        for (TopicPartition { topic, partition }, end) in committed {
-            let (pipeline, stage, reads_as) = (pipeline.to_owned(), stage.to_owned(), PRINCIPAL.to_owned());
-            let of = Changelog { pipeline, stage, topic, partition, reads_as, is_strict: false };
-            let reading = async {
-                let (mut at, mut bytes) = (logs.bounds(&of).await?.start_offset, 0);
-                has_deleted |= at > 0;
-                while at < end && bytes < bytes_max && !evidence.partitioners.is_empty() {
-                    let part = logs.read(&of, at).await?;
-                    RecordBatch::batches(&part.batches)
-                        .map_while(Result::ok)
-                        .for_each(|batch| evidence.add(&of, &batch, end));
-                    (at, bytes) = (at.max(part.next_offset), bytes + part.batches.len());
-                }
-                Ok::<_, StateError>(())
-            };
-            let read = tokio::time::timeout(READ_TIME_MAX, reading).await;
-            read.map_err(|_| format!("topic {} can't be read in time", of.topic))?
-                .map_err(|error| error.to_string())?;
-        }
-        Ok(evidence.partitioners.first().copied().filter(|_| !has_deleted || evidence.records >= RECORDS_MIN))
+/// Returns the stage that this one continues, if that was removed when it had no `by`. Its plugins are not known any more,
+/// so it gets the present ones.
+fn removed_without_by(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    reader: &StageDefinition,
+) -> Option<StageDefinition> {
+    let parts = History::of_all(&node.snapshot()).parts;
+    let stored = reader.stored_name(&spec.name);
+    parts.iter().find(|part| part.stored_as == stored).filter(|part| !part.is_repartitioned)?;
+    let writer = spec.stages.iter().find(|writer| writer.repartitions_for(reader))?;
+    Some(StageDefinition {
+        from: writer.from.clone(),
+        group: writer.group.clone(),
+        repartition: None,
+        ..reader.clone()
+    })
+}
+
+/// Returns the partitioner with which the reader finds the state of the old stage; none if there is none.
+async fn partitioner_for(
+    node: &Dependencies,
+    (applied, old): (&PipelineSpec, &StageDefinition),
+    (spec, reader): (&PipelineSpec, &StageDefinition),
+    topic: &str,
+) -> Result<Option<Partitioner>, String> {
+    let groups = groups_of(reader);
+    // Rows don't continue the state of events, and events not that of rows.
+    if old.reading.is_regrouped != reader.reading.is_regrouped {
+        return Ok(Some(partitioner_of(&node.snapshot(), topic)));
     }
+    let unchanged = if old.repartition.is_some() {
+        partitioner_of(&node.snapshot(), topic)
+    } else {
+        Partitioner::default()
+    };
+    // State by key belongs to the same partition with any `by`. Other groups don't use the old state.
+    let stays = old.repartition.is_some()
+        && (groups.is_none() || key_fields(applied, old) == key_fields(spec, reader));
+    if stays || groups != groups_of(old) || old.descriptions().any(|plugin| plugin.looks_up.is_some()) {
+        return Ok(Some(unchanged));
+    }
+    let snapshot = node.snapshot();
+    let changelog = old.stored_name(&applied.name).changelog();
+    let states = partitions_of(&snapshot, std::iter::once(changelog.as_str()));
+    let Some(writer) = spec.stages.iter().find(|writer| writer.repartitions_for(reader)) else {
+        return Ok(None);
+    };
+    let first_input = writer.from.first().map_or("", |(input, _)| input);
+    let partitions = snapshot.partition_count(topic).or_else(|| snapshot.partition_count(first_input));
+    // With another number of partitions, the stage does not run until it is reset.
+    let Some(partitions @ 2..) = partitions.filter(|count| usize::try_from(*count) == Ok(states.len()))
+    else {
+        return Ok(Some(unchanged));
+    };
+    let failed = |error: ClientError| error.to_port_error().to_string();
+    let cluster = node.cluster(CLIENT_ID);
+    let ends = retry(RETRY_TIME_MAX, || high_watermarks(&cluster, &states)).await.map_err(failed)?;
+    if ends.values().all(|end| *end == 0) {
+        return Ok(Some(unchanged));
+    }
+    let ([only], None) = (&writer.plugins[..], old.repartition) else { return Ok(None) };
+    let inputs = partitions_of(&snapshot, old.from.iter().map(|(input, _)| input.as_str()));
+    let group = group_client(&cluster, &old.group);
+    let committed = retry(RETRY_TIME_MAX, || group.committed(&inputs)).await.map_err(failed)?;
+    let evidence = Evidence {
+        rekey: only.config.as_ref().unwrap_or(&Value::Null),
+        has_groups: groups.is_some(),
+        partitions,
+        partitioners: Partitioner::ALL.to_vec(),
+        records: 0,
+    };
+    examine(node, &applied.name, &old.name, committed.into_iter().collect(), evidence).await
+}
+
+/// Returns the first partitioner that explains the records before these offsets.
+async fn examine(
+    node: &Dependencies,
+    pipeline: &str,
+    stage: &str,
+    committed: BTreeMap<TopicPartition, i64>,
+    mut evidence: Evidence<'_>,
+) -> Result<Option<Partitioner>, String> {
+    let stop = node.stop.child_token();
+    let _stopping = stop.clone().drop_guard();
+    let logs = ClusterChangelogs::new(Arc::clone(&node.connector), node.tasks.clone(), stop);
+    let (bytes_max, mut has_deleted) = (BYTES_MAX.div_ceil(committed.len().max(1)), false);
+    for (TopicPartition { topic, partition }, end) in committed {
+        let (pipeline, stage, reads_as) = (pipeline.to_owned(), stage.to_owned(), PRINCIPAL.to_owned());
+        let of = Changelog { pipeline, stage, topic, partition, reads_as, is_strict: false };
+        let reading = async {
+            let (mut at, mut bytes) = (logs.bounds(&of).await?.start_offset, 0);
+            has_deleted |= at > 0;
+            while at < end && bytes < bytes_max && !evidence.partitioners.is_empty() {
+                let part = logs.read(&of, at).await?;
+                RecordBatch::batches(&part.batches)
+                    .map_while(Result::ok)
+                    .for_each(|batch| evidence.add(&of, &batch, end));
+                (at, bytes) = (at.max(part.next_offset), bytes + part.batches.len());
+            }
+            Ok::<_, StateError>(())
+        };
+        let read = tokio::time::timeout(READ_TIME_MAX, reading).await;
+        read.map_err(|_| format!("topic {} can't be read in time", of.topic))?
+            .map_err(|error| error.to_string())?;
+    }
+    Ok(evidence.partitioners.first().copied().filter(|_| !has_deleted || evidence.records >= RECORDS_MIN))
 }
 
 /// Gives the writers of repartition topics their partitioners.

@@ -6,16 +6,14 @@ use std::sync::Arc;
 
 use millstream_api::pipelines::ResetOffset;
 use millstream_client::{
-    ClientError, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks,
-    offsets_at, retry,
+    ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
 };
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Repartition, Severity, StageDefinition, TopicSpec,
 };
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, consumer_lag};
 
-use crate::backend::{Documents, Snapshot, TopicError, Topics};
-use crate::client_ids::PRINCIPAL;
+use crate::backend::{Snapshot, TopicError, Topics};
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of};
@@ -78,211 +76,188 @@ pub(crate) fn definition(
     TopicSpec { name: topic.to_owned(), place: Place::default(), partitions, config }
 }
 
-/// Checks, creates and empties the topics of stages with `by`.
-pub(crate) struct RepartitionTopics {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
-    connector: Arc<dyn Connector>,
+/// Returns the definitions of a pipeline's repartition topics. The topics of the pipeline need not exist yet.
+pub(crate) fn definitions(node: &Dependencies, pipeline: &Pipeline) -> Vec<TopicSpec> {
+    let topic =
+        |stage: &StageSpec| stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)).cloned();
+    let writers = pipeline.stages.iter().filter_map(|stage| Some((topic(stage)?, stage)));
+    let define = |(topic, writer): (Arc<str>, &StageSpec)| {
+        let inputs: Vec<&str> = writer.from.iter().map(|input| &**input).collect();
+        definition(&node.snapshot(), &*node.topics, &topic, &inputs, &pipeline.topics)
+    };
+    writers.map(define).collect()
 }
 
-impl RepartitionTopics {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            topics: Arc::clone(&dependencies.topics),
-            connector: Arc::clone(&dependencies.connector),
-        }
-    }
-
-    /// Returns the definitions of a pipeline's repartition topics. The topics of the pipeline need not exist yet.
-    pub(crate) fn definitions(&self, pipeline: &Pipeline) -> Vec<TopicSpec> {
-        let topic = |stage: &StageSpec| {
-            stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)).cloned()
-        };
-        let writers = pipeline.stages.iter().filter_map(|stage| Some((topic(stage)?, stage)));
-        let define = |(topic, writer): (Arc<str>, &StageSpec)| {
-            let inputs: Vec<&str> = writer.from.iter().map(|input| &**input).collect();
-            self.definition(&topic, &inputs, &pipeline.topics)
-        };
-        writers.map(define).collect()
-    }
-
-    pub(super) fn definition(&self, topic: &str, inputs: &[&str], defined: &[TopicSpec]) -> TopicSpec {
-        definition(&self.documents.snapshot(), &*self.topics, topic, inputs, defined)
-    }
-
-    /// Creates the missing repartition topics of a pipeline whose topics exist.
-    pub(crate) async fn ensure(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
-        for TopicSpec { name, partitions, config, .. } in self.definitions(pipeline) {
-            // Without an input, the stage waits for it.
-            if partitions.is_none() {
-                continue;
-            }
-            let created = self.topics.ensure(&name, partitions, config).await;
-            created.map_err(|source| PipelineError::Topic { name, source })?;
-        }
-        self.keep_states(pipeline).await
-    }
-
-    /// Lets stages that get `by`, or are applied again with it, continue with their state. Their writers continue, too,
-    /// and don't send the old records again.
-    async fn keep_states(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
-        for (writer, reader) in self.new_with_state(pipeline) {
-            let kept = self.keep_state(writer, reader).await;
-            kept.map_err(|error| {
-                let error = error.to_port_error();
-                PipelineError::State { stage: reader.name.clone(), error }
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Returns the writers and readers of the stages that have state, and are not applied with `by` now.
-    fn new_with_state<'a>(&self, pipeline: &'a Pipeline) -> Vec<(&'a StageSpec, &'a StageSpec)> {
-        let applied = find_spec(&self.documents.snapshot(), &pipeline.name);
-        let is_applied = |topic: &str| {
-            let mut stages = applied.iter().flat_map(|spec| &spec.stages);
-            stages.any(|stage| stage.repartition_topic() == Some(topic))
-        };
-        let mut found = Vec::new();
-        for reader in &pipeline.stages {
-            let Some(topic) = reader.from.first() else { continue };
-            let writer = pipeline.stages.iter().find(|writer| writer.to.contains(topic));
-            if let Some(writer) = writer
-                && topic.starts_with(REPARTITION_PREFIX)
-                && !is_applied(topic)
-                && self.documents.snapshot().topic(&reader.stored_name().changelog()).is_some()
-            {
-                found.push((writer, reader));
-            }
-        }
-        found
-    }
-
-    async fn keep_state(&self, writer: &StageSpec, reader: &StageSpec) -> Result<(), ClientError> {
-        let snapshot = self.documents.snapshot();
-        let inputs = partitions_of(&snapshot, writer.from.iter().map(|topic| &**topic));
-        if inputs.is_empty() {
-            return Ok(());
-        }
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        let writers = group_client(&cluster, &writer.group);
-        let has_written = !retry(RETRY_TIME_MAX, || writers.committed(&inputs)).await?.is_empty();
-        let partitions = partitions_of(&snapshot, reader.from.iter().map(|topic| &**topic));
-        let readers = group_client(&cluster, &reader.group);
-        let has_read = !retry(RETRY_TIME_MAX, || readers.committed(&partitions)).await?.is_empty();
-        if !has_written || has_read {
-            return Ok(());
-        }
-        self.begin_with_state(&reader.group, &reader.from[0]).await
-    }
-
-    /// Commits the first offsets of a new repartition topic. Without committed offsets, its reader would delete its
-    /// state, as if they had expired.
-    pub(crate) async fn begin_with_state(&self, group: &str, topic: &str) -> Result<(), ClientError> {
-        let partitions = partitions_of(&self.documents.snapshot(), std::iter::once(topic));
-        let start = |of: &TopicPartition| ResetOffset {
-            topic: of.topic.to_string(),
-            partition: of.partition,
-            from: None,
-            to: 0,
-        };
-        let starts: Vec<ResetOffset> = partitions.iter().map(start).collect();
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        commit(&group_client(&cluster, group), &starts).await
-    }
-
-    /// Deletes the records between a paused writer and its paused reader.
-    pub(crate) async fn empty(&self, writer: &StageDefinition) -> Result<(), TopicError> {
-        let Some(topic) = writer.repartition_topic() else { return Ok(()) };
-        let inputs: Vec<&str> = writer.from.iter().map(|(input, _)| input.as_str()).collect();
-        let existing = self.documents.snapshot().topic(topic).map(|topic| topic.partitions);
-        let TopicSpec { partitions, config, .. } = self.definition(topic, &inputs, &[]);
-        // The number of partitions stays, because the reader's state has the same. The topic is missing if the last
-        // attempt has failed after the deletion.
-        let partitions = existing.or(partitions);
+/// Creates the missing repartition topics of a pipeline whose topics exist.
+pub(crate) async fn ensure(node: &Dependencies, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    for TopicSpec { name, partitions, config, .. } in definitions(node, pipeline) {
+        // Without an input, the stage waits for it.
         if partitions.is_none() {
-            return Ok(());
+            continue;
         }
-        self.topics.delete(topic).await?;
-        self.topics.ensure(topic, partitions, config).await.map(drop)
+        let created = node.topics.ensure(&name, partitions, config).await;
+        created.map_err(|source| PipelineError::Topic { name, source })?;
     }
+    keep_states(node, pipeline).await
+}
 
-    /// Returns a warning for each stage with state whose `by` is not that of the applied pipeline.
-    pub(crate) fn check_changed_by(&self, spec: &PipelineSpec) -> Vec<Problem> {
-        let Some(applied) = find_spec(&self.documents.snapshot(), &spec.name) else { return Vec::new() };
-        // None if the pipeline has no such stage.
-        let by = |spec: &PipelineSpec, name: &str| {
-            let stage = spec.stages.iter().find(|stage| stage.name == name)?;
-            Some(key_fields(spec, stage).cloned())
+/// Lets stages that get `by`, or are applied again with it, continue with their state. Their writers continue, too,
+/// and don't send the old records again.
+async fn keep_states(node: &Dependencies, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    for (writer, reader) in new_with_state(node, pipeline) {
+        let kept = keep_state(node, writer, reader).await;
+        kept.map_err(|error| {
+            let error = error.to_port_error();
+            PipelineError::State { stage: reader.name.clone(), error }
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns the writers and readers of the stages that have state, and are not applied with `by` now.
+fn new_with_state<'a>(node: &Dependencies, pipeline: &'a Pipeline) -> Vec<(&'a StageSpec, &'a StageSpec)> {
+    let applied = find_spec(&node.snapshot(), &pipeline.name);
+    let is_applied = |topic: &str| {
+        let mut stages = applied.iter().flat_map(|spec| &spec.stages);
+        stages.any(|stage| stage.repartition_topic() == Some(topic))
+    };
+    let mut found = Vec::new();
+    for reader in &pipeline.stages {
+        let Some(topic) = reader.from.first() else { continue };
+        let writer = pipeline.stages.iter().find(|writer| writer.to.contains(topic));
+        if let Some(writer) = writer
+            && topic.starts_with(REPARTITION_PREFIX)
+            && !is_applied(topic)
+            && node.snapshot().topic(&reader.stored_name().changelog()).is_some()
+        {
+            found.push((writer, reader));
+        }
+    }
+    found
+}
+
+async fn keep_state(node: &Dependencies, writer: &StageSpec, reader: &StageSpec) -> Result<(), ClientError> {
+    let snapshot = node.snapshot();
+    let inputs = partitions_of(&snapshot, writer.from.iter().map(|topic| &**topic));
+    if inputs.is_empty() {
+        return Ok(());
+    }
+    let cluster = node.cluster(CLIENT_ID);
+    let writers = group_client(&cluster, &writer.group);
+    let has_written = !retry(RETRY_TIME_MAX, || writers.committed(&inputs)).await?.is_empty();
+    let partitions = partitions_of(&snapshot, reader.from.iter().map(|topic| &**topic));
+    let readers = group_client(&cluster, &reader.group);
+    let has_read = !retry(RETRY_TIME_MAX, || readers.committed(&partitions)).await?.is_empty();
+    if !has_written || has_read {
+        return Ok(());
+    }
+    begin_with_state(node, &reader.group, &reader.from[0]).await
+}
+
+/// Commits the first offsets of a new repartition topic. Without committed offsets, its reader would delete its
+/// state, as if they had expired.
+pub(crate) async fn begin_with_state(
+    node: &Dependencies,
+    group: &str,
+    topic: &str,
+) -> Result<(), ClientError> {
+    let partitions = partitions_of(&node.snapshot(), std::iter::once(topic));
+    let start = |of: &TopicPartition| ResetOffset {
+        topic: of.topic.to_string(),
+        partition: of.partition,
+        from: None,
+        to: 0,
+    };
+    let starts: Vec<ResetOffset> = partitions.iter().map(start).collect();
+    let cluster = node.cluster(CLIENT_ID);
+    commit(&group_client(&cluster, group), &starts).await
+}
+
+/// Deletes the records between a paused writer and its paused reader.
+pub(crate) async fn empty(node: &Dependencies, writer: &StageDefinition) -> Result<(), TopicError> {
+    let Some(topic) = writer.repartition_topic() else { return Ok(()) };
+    let inputs: Vec<&str> = writer.from.iter().map(|(input, _)| input.as_str()).collect();
+    let existing = node.snapshot().topic(topic).map(|topic| topic.partitions);
+    let TopicSpec { partitions, config, .. } =
+        definition(&node.snapshot(), &*node.topics, topic, &inputs, &[]);
+    // The number of partitions stays, because the reader's state has the same. The topic is missing if the last
+    // attempt has failed after the deletion.
+    let partitions = existing.or(partitions);
+    if partitions.is_none() {
+        return Ok(());
+    }
+    node.topics.delete(topic).await?;
+    node.topics.ensure(topic, partitions, config).await.map(drop)
+}
+
+/// Returns a warning for each stage with state whose `by` is not that of the applied pipeline.
+pub(crate) fn check_changed_by(node: &Dependencies, spec: &PipelineSpec) -> Vec<Problem> {
+    let Some(applied) = find_spec(&node.snapshot(), &spec.name) else { return Vec::new() };
+    // None if the pipeline has no such stage.
+    let by = |spec: &PipelineSpec, name: &str| {
+        let stage = spec.stages.iter().find(|stage| stage.name == name)?;
+        Some(key_fields(spec, stage).cloned())
+    };
+    let warning = |stage: &StageDefinition| {
+        let (pipeline, name, now) = (&spec.name, &stage.name, by(spec, &stage.name)?);
+        let old_name = name_before(&applied, spec, name)?;
+        // A stage that gets its first `by` keeps its state, or is refused.
+        if !has_changelog(&node.snapshot(), pipeline, old_name)
+            || by(&applied, old_name)?.is_none_or(|before| Some(before) == now)
+        {
+            return None;
+        }
+        let message = format!(
+            "\"by\" of stage {name:?} has changed, but its state stays in the partitions of the old keys"
+        );
+        let remedy = format!(
+            "to compute all results again, pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"
+        );
+        Some(problem_of(pipeline, Severity::Warning, message, Some(remedy)))
+    };
+    spec.stages.iter().filter_map(warning).collect()
+}
+
+/// Returns an error if a stage loses its `by` while records wait in its topic, or more can come. It would continue behind them, at the
+/// offsets of its writer.
+pub(crate) async fn check_removed_by(node: &Dependencies, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    let Some(PipelineSpec { name: applied, stages, .. }) = find_spec(&node.snapshot(), &pipeline.name) else {
+        return Ok(());
+    };
+    for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
+        let (Some(topic), name) = (reader.repartition_topic(), &reader.name) else { continue };
+        let reads_input = |stage: &StageSpec| {
+            stage.stored_name() == reader.stored_name(&applied)
+                && stage.from.iter().all(|from| **from != *topic)
         };
-        let warning = |stage: &StageDefinition| {
-            let (pipeline, name, now) = (&spec.name, &stage.name, by(spec, &stage.name)?);
-            let old_name = name_before(&applied, spec, name)?;
-            // A stage that gets its first `by` keeps its state, or is refused.
-            if !has_changelog(&self.documents.snapshot(), pipeline, old_name)
-                || by(&applied, old_name)?.is_none_or(|before| Some(before) == now)
-            {
-                return None;
-            }
-            let message = format!(
-                "\"by\" of stage {name:?} has changed, but its state stays in the partitions of the old keys"
-            );
+        if !pipeline.stages.iter().any(reads_input) {
+            continue;
+        }
+        let cluster = node.cluster(CLIENT_ID);
+        let readers = group_client(&cluster, &reader.group);
+        let waiting =
+            retry(RETRY_TIME_MAX, async || unprocessed(&node.snapshot(), &readers, topic).await).await;
+        let unknown =
+            |error: ClientError| PipelineError::State { stage: name.clone(), error: error.to_port_error() };
+        let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
+        let (pauses, _) = pauses_of(&node.snapshot(), &applied);
+        let is_writing =
+            writer.is_some_and(|writer| !pauses.is_ok_and(|pauses| pauses.is_paused(&writer.name)));
+        if waiting.map_err(unknown)? > 0 || is_writing {
+            let message =
+                format!("without \"by\", stage {name:?} could skip records that wait in topic {topic}");
             let remedy = format!(
-                "to compute all results again, pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"
+                "run `millstream pipeline pause {applied}/{name}.by`, let {name:?} process them, and apply the file again"
             );
-            Some(problem_of(pipeline, Severity::Warning, message, Some(remedy)))
-        };
-        spec.stages.iter().filter_map(warning).collect()
-    }
-
-    /// Returns an error if a stage loses its `by` while records wait in its topic, or more can come. It would continue behind them, at the
-    /// offsets of its writer.
-    pub(crate) async fn check_removed_by(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
-        let Some(PipelineSpec { name: applied, stages, .. }) =
-            find_spec(&self.documents.snapshot(), &pipeline.name)
-        else {
-            return Ok(());
-        };
-        for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-            let (Some(topic), name) = (reader.repartition_topic(), &reader.name) else { continue };
-            let reads_input = |stage: &StageSpec| {
-                stage.stored_name() == reader.stored_name(&applied)
-                    && stage.from.iter().all(|from| **from != *topic)
-            };
-            if !pipeline.stages.iter().any(reads_input) {
-                continue;
-            }
-            let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-            let readers = group_client(&cluster, &reader.group);
-            let waiting = retry(RETRY_TIME_MAX, async || {
-                unprocessed(&self.documents.snapshot(), &readers, topic).await
-            })
-            .await;
-            let unknown = |error: ClientError| PipelineError::State {
-                stage: name.clone(),
-                error: error.to_port_error(),
-            };
-            let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
-            let (pauses, _) = pauses_of(&self.documents.snapshot(), &applied);
-            let is_writing =
-                writer.is_some_and(|writer| !pauses.is_ok_and(|pauses| pauses.is_paused(&writer.name)));
-            if waiting.map_err(unknown)? > 0 || is_writing {
-                let message =
-                    format!("without \"by\", stage {name:?} could skip records that wait in topic {topic}");
-                let remedy = format!(
-                    "run `millstream pipeline pause {applied}/{name}.by`, let {name:?} process them, and apply the file again"
-                );
-                return Err(PipelineError::Problems(vec![problem_of(
-                    &applied,
-                    Severity::Error,
-                    message,
-                    Some(remedy),
-                )]));
-            }
+            return Err(PipelineError::Problems(vec![problem_of(
+                &applied,
+                Severity::Error,
+                message,
+                Some(remedy),
+            )]));
         }
-        Ok(())
     }
+    Ok(())
 }
 
 pub(crate) fn group_client(cluster: &Arc<Cluster>, group: &str) -> GroupClient {

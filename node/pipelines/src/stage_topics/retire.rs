@@ -7,15 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_client::{ClientError, Cluster, Connector};
+use millstream_client::{ClientError, Cluster};
 use millstream_runtime::pipeline::{PipelineSpec, Repartition, StageDefinition};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::attempts::ChangeLock;
-use crate::backend::{Documents, TopicError, Topics};
-use crate::client_ids::{PRINCIPAL, client_id_of};
+use crate::backend::TopicError;
+use crate::client_ids::client_id_of;
 use crate::dependencies::Dependencies;
 use crate::stage_topics::repartition::{CLIENT_ID, group_client, unprocessed};
 use crate::stored::applied_specs;
@@ -49,102 +47,86 @@ enum InUse {
     NotDeleted(#[from] TopicError),
 }
 
-/// Waits in the background until a topic is unused, and deletes it.
-pub(crate) struct Retirement {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
-    connector: Arc<dyn Connector>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
-    applying: ChangeLock,
+/// Deletes the repartition topics that an earlier version of a pipeline needed, and that no pipeline needs now.
+/// Returns at once: the old stages may still run on other brokers.
+pub(crate) fn retire_topics_of(
+    node: &Arc<Dependencies>,
+    applying: &ChangeLock,
+    before: Option<PipelineSpec>,
+) {
+    let Some(PipelineSpec { name, stages, .. }) = before else { return };
+    for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
+        let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
+        let (Some(writer), Some(topic)) = (writer, reader.repartition_topic()) else { continue };
+        if is_wanted(node, topic) {
+            continue;
+        }
+        let retired = RetiredStage {
+            pipeline: name.clone(),
+            writer: writer.clone(),
+            reader: reader.clone(),
+            topic: topic.to_owned(),
+        };
+        let retiring = retire(Arc::clone(node), applying.clone(), retired);
+        node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(retiring));
+    }
 }
 
-impl Retirement {
-    pub(crate) fn new(dependencies: &Dependencies, applying: &ChangeLock) -> Self {
-        Self {
-            documents: Arc::clone(&dependencies.documents),
-            topics: Arc::clone(&dependencies.topics),
-            connector: Arc::clone(&dependencies.connector),
-            tasks: dependencies.tasks.clone(),
-            stop: dependencies.stop.clone(),
-            applying: applying.clone(),
-        }
-    }
+/// True if an applied pipeline needs the topic, or may need it because its document can't be read.
+fn is_wanted(node: &Dependencies, topic: &str) -> bool {
+    let snapshot = node.snapshot();
+    let applied = applied_specs(&snapshot);
+    let mut stages = applied.iter().flat_map(|spec| &spec.stages);
+    applied.len() < snapshot.documents(PIPELINE).count()
+        || stages.any(|stage| stage.repartition_topic() == Some(topic))
+}
 
-    /// Deletes the repartition topics that an earlier version of a pipeline needed, and that no pipeline needs now.
-    /// Returns at once: the old stages may still run on other brokers.
-    pub(crate) fn retire_topics_of(self: &Arc<Self>, before: Option<PipelineSpec>) {
-        let Some(PipelineSpec { name, stages, .. }) = before else { return };
-        for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-            let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
-            let (Some(writer), Some(topic)) = (writer, reader.repartition_topic()) else { continue };
-            if self.is_wanted(topic) {
-                continue;
+async fn retire(node: Arc<Dependencies>, applying: ChangeLock, retired: RetiredStage) {
+    let RetiredStage { pipeline, topic, .. } = &retired;
+    let cluster = node.cluster(CLIENT_ID);
+    let began = Instant::now();
+    loop {
+        match delete_unused(&node, &applying, &cluster, &retired).await {
+            Ok(()) => {
+                return tracing::info!(pipeline, topic, "deleted the topic of a stage that is gone");
             }
-            let retired = RetiredStage {
-                pipeline: name.clone(),
-                writer: writer.clone(),
-                reader: reader.clone(),
-                topic: topic.to_owned(),
-            };
-            let state = Arc::clone(self);
-            self.tasks.spawn(async move { state.stop.run_until_cancelled(state.retire(&retired)).await });
-        }
-    }
-
-    /// True if an applied pipeline needs the topic, or may need it because its document can't be read.
-    fn is_wanted(&self, topic: &str) -> bool {
-        let snapshot = self.documents.snapshot();
-        let applied = applied_specs(&snapshot);
-        let mut stages = applied.iter().flat_map(|spec| &spec.stages);
-        applied.len() < snapshot.documents(PIPELINE).count()
-            || stages.any(|stage| stage.repartition_topic() == Some(topic))
-    }
-
-    async fn retire(&self, retired: &RetiredStage) {
-        let RetiredStage { pipeline, topic, .. } = retired;
-        let cluster = Arc::new(Cluster::new(Arc::clone(&self.connector), CLIENT_ID, PRINCIPAL));
-        let began = Instant::now();
-        loop {
-            match self.delete_unused(&cluster, retired).await {
-                Ok(()) => {
-                    return tracing::info!(pipeline, topic, "deleted the topic of a stage that is gone");
-                }
-                Err(InUse::Wanted) => return,
-                Err(reason)
-                    if matches!(reason, InUse::Unprocessed(_)) || began.elapsed() >= STOP_TIME_MAX =>
-                {
-                    return tracing::warn!(
-                        pipeline, topic, %reason,
-                        "keeping the topic of a stage that is gone: the stage continues there if it is applied again"
-                    );
-                }
-                Err(_) => tokio::time::sleep(CHECK_INTERVAL).await,
+            Err(InUse::Wanted) => return,
+            Err(reason) if matches!(reason, InUse::Unprocessed(_)) || began.elapsed() >= STOP_TIME_MAX => {
+                return tracing::warn!(
+                    pipeline, topic, %reason,
+                    "keeping the topic of a stage that is gone: the stage continues there if it is applied again"
+                );
             }
+            Err(_) => tokio::time::sleep(CHECK_INTERVAL).await,
         }
     }
+}
 
-    /// Deletes the topic if nobody writes to it and its reader has processed all of it.
-    async fn delete_unused(&self, cluster: &Arc<Cluster>, retired: &RetiredStage) -> Result<(), InUse> {
-        // Keeps clients from applying the pipeline again through this broker in the meantime.
-        let _applying = self.applying.lock().await;
-        let RetiredStage { pipeline, writer, reader, topic } = retired;
-        // The writer comes first: later, there are no new records.
-        let writers = group_client(cluster, &writer.group);
-        if writers.has_member(&client_id_of(pipeline, &writer.name)).await? {
-            return Err(InUse::Running(writer.name.clone()));
-        }
-        let readers = group_client(cluster, &reader.group);
-        let is_running = readers.has_member(&client_id_of(pipeline, &reader.name)).await?;
-        if self.documents.snapshot().topic(topic).is_none() {
-            return Ok(());
-        }
-        let lag = unprocessed(&self.documents.snapshot(), &readers, topic).await?;
-        match (is_running, lag) {
-            (true, _) => Err(InUse::Running(reader.name.clone())),
-            (false, 1..) => Err(InUse::Unprocessed(lag)),
-            (false, _) if self.is_wanted(topic) => Err(InUse::Wanted),
-            (false, _) => Ok(self.topics.delete(topic).await?),
-        }
+/// Deletes the topic if nobody writes to it and its reader has processed all of it.
+async fn delete_unused(
+    node: &Dependencies,
+    applying: &ChangeLock,
+    cluster: &Arc<Cluster>,
+    retired: &RetiredStage,
+) -> Result<(), InUse> {
+    // Keeps clients from applying the pipeline again through this broker in the meantime.
+    let _applying = applying.lock().await;
+    let RetiredStage { pipeline, writer, reader, topic } = retired;
+    // The writer comes first: later, there are no new records.
+    let writers = group_client(cluster, &writer.group);
+    if writers.has_member(&client_id_of(pipeline, &writer.name)).await? {
+        return Err(InUse::Running(writer.name.clone()));
+    }
+    let readers = group_client(cluster, &reader.group);
+    let is_running = readers.has_member(&client_id_of(pipeline, &reader.name)).await?;
+    if node.snapshot().topic(topic).is_none() {
+        return Ok(());
+    }
+    let lag = unprocessed(&node.snapshot(), &readers, topic).await?;
+    match (is_running, lag) {
+        (true, _) => Err(InUse::Running(reader.name.clone())),
+        (false, 1..) => Err(InUse::Unprocessed(lag)),
+        (false, _) if is_wanted(node, topic) => Err(InUse::Wanted),
+        (false, _) => Ok(node.topics.delete(topic).await?),
     }
 }

@@ -5,62 +5,49 @@
 //! pipeline defines would keep its topic from being deleted.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::Pipeline;
 
-use crate::backend::{Documents, Snapshot, Topics, ViewInfo};
+use crate::backend::{Snapshot, ViewInfo};
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::stored::document::PipelineDocument;
 
-/// Creates and deletes the views of pipelines.
-pub(crate) struct Views {
-    documents: Arc<dyn Documents>,
-    topics: Arc<dyn Topics>,
+/// Returns an error if the pipeline's views can't be created. Changes nothing.
+pub(crate) fn check(node: &Dependencies, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    let views = pipeline.inlines.iter().filter(|inline| inline.stage.position == Position::View);
+    for view in views {
+        let checked = node.topics.check_view(&view.name, &view.stage.from[0]);
+        checked.map_err(|source| PipelineError::Topic { name: view.name.clone(), source })?;
+    }
+    Ok(())
 }
 
-impl Views {
-    pub(crate) fn new(dependencies: &Dependencies) -> Self {
-        Self { documents: Arc::clone(&dependencies.documents), topics: Arc::clone(&dependencies.topics) }
-    }
-
-    /// Returns an error if the pipeline's views can't be created. Changes nothing.
-    pub(crate) fn check(&self, pipeline: &Pipeline) -> Result<(), PipelineError> {
-        let views = pipeline.inlines.iter().filter(|inline| inline.stage.position == Position::View);
-        for view in views {
-            let checked = self.topics.check_view(&view.name, &view.stage.from[0]);
-            checked.map_err(|source| PipelineError::Topic { name: view.name.clone(), source })?;
+/// Creates and deletes views until they match the documents. Returns false if some don't. Other brokers may do
+/// the same with older or newer documents, so this checks again after each change.
+pub(crate) async fn sync(node: &Dependencies) -> bool {
+    loop {
+        let snapshot = node.snapshot();
+        let (defined, are_all_known) = defined(&snapshot);
+        let is_orphan = |view: &ViewInfo<'_>| are_all_known && !defined.contains_key(view.name);
+        let mut made = Vec::new();
+        let orphans: Vec<String> =
+            snapshot.views().into_iter().filter(is_orphan).map(|view| view.name.to_owned()).collect();
+        for name in orphans {
+            let deleted = node.topics.delete_view(&name).await;
+            made.push((name, deleted.map(|()| true)));
         }
-        Ok(())
-    }
-
-    /// Creates and deletes views until they match the documents. Returns false if some don't. Other brokers may do
-    /// the same with older or newer documents, so this checks again after each change.
-    pub(crate) async fn sync(&self) -> bool {
-        loop {
-            let snapshot = self.documents.snapshot();
-            let (defined, are_all_known) = defined(&snapshot);
-            let is_orphan = |view: &ViewInfo<'_>| are_all_known && !defined.contains_key(view.name);
-            let mut made = Vec::new();
-            let orphans: Vec<String> =
-                snapshot.views().into_iter().filter(is_orphan).map(|view| view.name.to_owned()).collect();
-            for name in orphans {
-                let deleted = self.topics.delete_view(&name).await;
-                made.push((name, deleted.map(|()| true)));
-            }
-            for (name, source) in defined {
-                let put = self.topics.put_view(&name, &source).await;
-                made.push((name, put));
-            }
-            for (view, error) in made.iter().filter_map(|(view, made)| Some((view, made.as_ref().err()?))) {
-                tracing::warn!(view, %error, "can't update the view to match its pipeline");
-            }
-            let has_changed = made.iter().any(|(_, made)| matches!(made, Ok(true)));
-            if !has_changed {
-                return made.iter().all(|(_, made)| made.is_ok());
-            }
+        for (name, source) in defined {
+            let put = node.topics.put_view(&name, &source).await;
+            made.push((name, put));
+        }
+        for (view, error) in made.iter().filter_map(|(view, made)| Some((view, made.as_ref().err()?))) {
+            tracing::warn!(view, %error, "can't update the view to match its pipeline");
+        }
+        let has_changed = made.iter().any(|(_, made)| matches!(made, Ok(true)));
+        if !has_changed {
+            return made.iter().all(|(_, made)| made.is_ok());
         }
     }
 }

@@ -35,14 +35,20 @@ impl ClusterQueries {
     pub(in crate::cluster_queries) fn own_state(&self, stages: &[StageId]) -> Vec<OwnState> {
         let own = |of: &StageId| OwnState {
             partitions: self.own_partitions(of),
-            standbys: self.runtime.state_standbys(&of.pipeline, &of.stage),
-            stores: self.runtime.state_formats(&of.pipeline, &of.stage).into_iter().map(|of| of.0).collect(),
+            standbys: self.node.runtime.state_standbys(&of.pipeline, &of.stage),
+            stores: self
+                .node
+                .runtime
+                .state_formats(&of.pipeline, &of.stage)
+                .into_iter()
+                .map(|of| of.0)
+                .collect(),
         };
         stages.iter().map(own).collect()
     }
 
     fn own_partitions(&self, of: &StageId) -> Vec<PartitionState> {
-        self.runtime.state_partitions(&of.pipeline, &of.stage)
+        self.node.runtime.state_partitions(&of.pipeline, &of.stage)
     }
 
     pub(in crate::cluster_queries) fn own_values(&self, query: &KeyQuery) -> Vec<PartitionValue> {
@@ -88,7 +94,7 @@ impl ClusterQueries {
         at_most: usize,
     ) -> Result<Vec<StateEntry>, String> {
         let StoreId { of: StageId { pipeline, stage }, store } = store;
-        let found = self.runtime.state_scan(pipeline, stage, store, partition, start, at_most);
+        let found = self.node.runtime.state_scan(pipeline, stage, store, partition, start, at_most);
         found.map_err(|error| error.to_string())
     }
 }
