@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use millstream_broker::admin;
 use millstream_broker::config::validate_topic_config;
 use millstream_broker::group::GroupId;
@@ -89,16 +89,18 @@ impl ClusterState for Image {
 
 struct Images(ImageWatch);
 
+#[async_trait]
 impl Watch for Images {
     fn snapshot(&mut self) -> Snapshot {
         snapshot_of(self.0.image())
     }
 
-    fn changed(&mut self) -> BoxFuture<'_, Option<Snapshot>> {
-        Box::pin(async move { self.0.changed().await.map(snapshot_of) })
+    async fn changed(&mut self) -> Option<Snapshot> {
+        self.0.changed().await.map(snapshot_of)
     }
 }
 
+#[async_trait]
 impl Documents for BrokerBackend {
     fn snapshot(&self) -> Snapshot {
         snapshot_of(self.0.metadata().image())
@@ -108,37 +110,33 @@ impl Documents for BrokerBackend {
         Box::new(Images(self.0.metadata().watch()))
     }
 
-    fn put<'a>(
-        &'a self,
-        kind: &'a str,
-        name: &'a str,
+    async fn put(
+        &self,
+        kind: &str,
+        name: &str,
         bytes: Vec<u8>,
         replaces: Option<u64>,
-    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
-        let put = self.0.metadata().put_document(kind, name, bytes, replaces);
-        Box::pin(async move { put.await.map_err(document_error) })
+    ) -> Result<u64, DocumentError> {
+        self.0.metadata().put_document(kind, name, bytes, replaces).await.map_err(document_error)
     }
 
-    fn put_compared<'a>(
-        &'a self,
-        kind: &'a str,
-        name: &'a str,
+    async fn put_compared(
+        &self,
+        kind: &str,
+        name: &str,
         bytes: Vec<u8>,
         replaces: u64,
         newest: u64,
-    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
-        let put = self.0.metadata().put_compared_document(kind, name, bytes, replaces, newest);
-        Box::pin(async move { put.await.map_err(document_error) })
+    ) -> Result<u64, DocumentError> {
+        self.0
+            .metadata()
+            .put_compared_document(kind, name, bytes, replaces, newest)
+            .await
+            .map_err(document_error)
     }
 
-    fn delete<'a>(
-        &'a self,
-        kind: &'a str,
-        name: &'a str,
-        version: Option<u64>,
-    ) -> BoxFuture<'a, Result<(), DocumentError>> {
-        let deleted = self.0.metadata().delete_document(kind, name, version);
-        Box::pin(async move { deleted.await.map_err(document_error) })
+    async fn delete(&self, kind: &str, name: &str, version: Option<u64>) -> Result<(), DocumentError> {
+        self.0.metadata().delete_document(kind, name, version).await.map_err(document_error)
     }
 }
 
@@ -152,6 +150,7 @@ pub(crate) fn document_error(error: ProposeError) -> DocumentError {
     }
 }
 
+#[async_trait]
 impl Topics for BrokerBackend {
     fn config(&self, topic: &str, key: &str) -> Option<String> {
         self.0.topic_config(topic, key)
@@ -191,68 +190,61 @@ impl Topics for BrokerBackend {
         self.0.check_topic(name, partitions, config).map_err(topic_error)
     }
 
-    fn ensure<'a>(
-        &'a self,
-        name: &'a str,
+    async fn ensure(
+        &self,
+        name: &str,
         partitions: Option<i32>,
         config: BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<bool, TopicError>> {
-        Box::pin(async move { self.0.ensure_topic(name, partitions, config).await.map_err(topic_error) })
+    ) -> Result<bool, TopicError> {
+        self.0.ensure_topic(name, partitions, config).await.map_err(topic_error)
     }
 
-    fn add_partitions(&self, id: Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>> {
-        Box::pin(async move {
-            let metadata = self.0.metadata();
-            let failed = |error: ProposeError| topic_error(error.into());
-            let command = metadata.create_partitions_command(TopicId(id), total).map_err(failed)?;
-            metadata.propose(command).await.map(drop).map_err(failed)
-        })
+    async fn add_partitions(&self, id: Uuid, total: i32) -> Result<(), TopicError> {
+        let metadata = self.0.metadata();
+        let failed = |error: ProposeError| topic_error(error.into());
+        let command = metadata.create_partitions_command(TopicId(id), total).map_err(failed)?;
+        metadata.propose(command).await.map(drop).map_err(failed)
     }
 
-    fn set_config<'a>(
-        &'a self,
-        name: &'a str,
+    async fn set_config(
+        &self,
+        name: &str,
         config: BTreeMap<String, String>,
         validate_only: bool,
-    ) -> BoxFuture<'a, Result<(), TopicError>> {
-        Box::pin(async move {
-            let id = self.0.metadata().image().topic(name).map(|topic| topic.id);
-            let id = id.ok_or_else(|| topic_error(admin::TopicError::Unknown(name.to_owned())))?;
-            for (key, value) in &config {
-                validate_topic_config(key, value).map_err(|error| topic_error(error.into()))?;
-            }
-            if validate_only {
-                return Ok(());
-            }
-            let changes = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
-            let command = Command::ConfigChange { resource: ConfigResource::Topic(id), changes };
-            self.0.metadata().propose(command).await.map(drop).map_err(|error| topic_error(error.into()))
-        })
+    ) -> Result<(), TopicError> {
+        let id = self.0.metadata().image().topic(name).map(|topic| topic.id);
+        let id = id.ok_or_else(|| topic_error(admin::TopicError::Unknown(name.to_owned())))?;
+        for (key, value) in &config {
+            validate_topic_config(key, value).map_err(|error| topic_error(error.into()))?;
+        }
+        if validate_only {
+            return Ok(());
+        }
+        let changes = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        let command = Command::ConfigChange { resource: ConfigResource::Topic(id), changes };
+        self.0.metadata().propose(command).await.map(drop).map_err(|error| topic_error(error.into()))
     }
 
-    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
-        Box::pin(async move { self.0.delete_own_topic(name).await.map_err(topic_error) })
+    async fn delete(&self, name: &str) -> Result<(), TopicError> {
+        self.0.delete_own_topic(name).await.map_err(topic_error)
     }
 
     fn check_view(&self, name: &str, source: &str) -> Result<(), TopicError> {
         self.0.check_view(name, source).map_err(topic_error)
     }
 
-    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {
-        Box::pin(async move { self.0.put_view(name, source).await.map_err(topic_error) })
+    async fn put_view(&self, name: &str, source: &str) -> Result<bool, TopicError> {
+        self.0.put_view(name, source).await.map_err(topic_error)
     }
 
-    fn delete_view<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
-        Box::pin(async move {
-            match self.0.delete_view(name).await {
-                // Another broker has deleted it already.
-                Err(
-                    admin::TopicError::UnknownView(_)
-                    | admin::TopicError::Rejected(Rejection::UnknownView(_)),
-                ) => Ok(()),
-                deleted => deleted.map_err(topic_error),
-            }
-        })
+    async fn delete_view(&self, name: &str) -> Result<(), TopicError> {
+        match self.0.delete_view(name).await {
+            // Another broker has deleted it already.
+            Err(
+                admin::TopicError::UnknownView(_) | admin::TopicError::Rejected(Rejection::UnknownView(_)),
+            ) => Ok(()),
+            deleted => deleted.map_err(topic_error),
+        }
     }
 
     fn keep_offsets(&self, groups: BTreeSet<String>) {
@@ -268,6 +260,7 @@ pub(crate) fn topic_error(error: admin::TopicError) -> TopicError {
     }
 }
 
+#[async_trait]
 impl Peers for BrokerBackend {
     fn own_id(&self) -> BrokerId {
         self.0.metadata().node_id()
@@ -291,23 +284,19 @@ impl Peers for BrokerBackend {
         ClusterLevel { current: level.current, remedy }
     }
 
-    fn query_others<'a>(
-        &'a self,
-        name: &'a str,
-        argument: Vec<u8>,
-    ) -> BoxFuture<'a, Vec<(BrokerId, Vec<u8>)>> {
-        self.0.query_others(name, argument)
+    async fn query_others(&self, name: &str, argument: Vec<u8>) -> Vec<(BrokerId, Vec<u8>)> {
+        self.0.query_others(name, argument).await
     }
 
-    fn query<'a>(&'a self, id: BrokerId, name: &'a str, argument: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
-        self.0.query_broker(id, name, argument)
+    async fn query(&self, id: BrokerId, name: &str, argument: Vec<u8>) -> Option<Vec<u8>> {
+        self.0.query_broker(id, name, argument).await
     }
 
-    fn fetch_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
-        self.0.fetch_file(name)
+    async fn fetch_file(&self, name: &str) -> Result<Vec<u8>, String> {
+        self.0.fetch_file(name).await
     }
 
-    fn share_file<'a>(&'a self, name: &'a str, bytes: &'a [u8]) -> BoxFuture<'a, Vec<(BrokerId, String)>> {
-        self.0.share_file(name, bytes)
+    async fn share_file(&self, name: &str, bytes: &[u8]) -> Vec<(BrokerId, String)> {
+        self.0.share_file(name, bytes).await
     }
 }

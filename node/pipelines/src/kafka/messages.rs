@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
@@ -160,6 +161,7 @@ impl KafkaBackend {
     }
 }
 
+#[async_trait]
 impl Peers for KafkaBackend {
     fn own_id(&self) -> BrokerId {
         *self.id.get().expect("the worker has registered")
@@ -189,27 +191,21 @@ impl Peers for KafkaBackend {
         false
     }
 
-    fn query_others<'a>(
-        &'a self,
-        name: &'a str,
-        argument: Vec<u8>,
-    ) -> BoxFuture<'a, Vec<(BrokerId, Vec<u8>)>> {
+    async fn query_others(&self, name: &str, argument: Vec<u8>) -> Vec<(BrokerId, Vec<u8>)> {
         let others = self.live_members().into_iter().filter(|id| *id != self.own_id()).collect();
-        Box::pin(async move { self.ask(others, name, &argument).await })
+        self.ask(others, name, &argument).await
     }
 
-    fn query<'a>(&'a self, id: BrokerId, name: &'a str, argument: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
-        Box::pin(async move { self.ask(vec![id], name, &argument).await.pop().map(|(_, answer)| answer) })
+    async fn query(&self, id: BrokerId, name: &str, argument: Vec<u8>) -> Option<Vec<u8>> {
+        self.ask(vec![id], name, &argument).await.pop().map(|(_, answer)| answer)
     }
 
-    fn fetch_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
-        Box::pin(self.read_file(name))
+    async fn fetch_file(&self, name: &str) -> Result<Vec<u8>, String> {
+        self.read_file(name).await
     }
 
-    fn share_file<'a>(&'a self, name: &'a str, bytes: &'a [u8]) -> BoxFuture<'a, Vec<(BrokerId, String)>> {
-        Box::pin(async move {
-            let failure = self.write_file(name, bytes).await.err();
-            failure.map(|why| (self.own_id(), why)).into_iter().collect()
-        })
+    async fn share_file(&self, name: &str, bytes: &[u8]) -> Vec<(BrokerId, String)> {
+        let failure = self.write_file(name, bytes).await.err();
+        failure.map(|why| (self.own_id(), why)).into_iter().collect()
     }
 }

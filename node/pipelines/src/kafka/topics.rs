@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_base::ids::BrokerId;
@@ -209,13 +210,14 @@ impl KafkaBackend {
     }
 }
 
+#[async_trait]
 impl Topics for KafkaBackend {
     fn upstream(&self) -> Arc<[PipelineSpec]> {
         Arc::clone(&lock(&self.upstream.pipelines))
     }
 
-    fn find_upstream(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.update_upstream())
+    async fn find_upstream(&self) {
+        self.update_upstream().await
     }
 
     fn config(&self, topic: &str, key: &str) -> Option<String> {
@@ -239,47 +241,39 @@ impl Topics for KafkaBackend {
             || matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
     }
 
-    fn update_for<'a>(&'a self, file: &'a ApplyRequest) -> BoxFuture<'a, Result<(), TopicError>> {
-        Box::pin(async move {
-            let spec = spec_of_file(&self.snapshot(), file);
-            let Some(spec) = spec.filter(|spec| spec.name == self.pipeline) else { return Ok(()) };
-            lock(&self.followed).extend(needs::topics_of(&spec));
-            let outputs = spec.stages.iter().flat_map(needs::outputs);
-            lock(&self.written).extend(outputs.map(|(topic, _)| topic.clone()));
-            self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
-            self.describe(true).await.map_err(topic_error)
-        })
+    async fn update_for(&self, file: &ApplyRequest) -> Result<(), TopicError> {
+        let spec = spec_of_file(&self.snapshot(), file);
+        let Some(spec) = spec.filter(|spec| spec.name == self.pipeline) else { return Ok(()) };
+        lock(&self.followed).extend(needs::topics_of(&spec));
+        let outputs = spec.stages.iter().flat_map(needs::outputs);
+        lock(&self.written).extend(outputs.map(|(topic, _)| topic.clone()));
+        self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
+        self.describe(true).await.map_err(topic_error)
     }
 
-    fn check_pipeline<'a>(
-        &'a self,
-        spec: &'a PipelineSpec,
-        checked: Option<&'a Pipeline>,
-    ) -> BoxFuture<'a, Vec<Problem>> {
-        Box::pin(async move {
-            let refusals = needs::refusals(spec, &self.pipeline);
-            if !refusals.is_empty() {
-                return refusals;
-            }
-            if checked.is_none() {
-                return self.refused_topics(spec, None).await;
-            }
-            if let Err(missing) = self.check_rights(spec, checked).await {
-                return vec![needs::problem(spec, Place::default(), missing, None)];
-            }
-            let has_source = spec.stages.iter().any(|part| part.runner == Some(RunnerKind::Source));
-            let policy = self.config(POSITIONS_TOPIC, CLEANUP_POLICY).filter(|policy| *policy != "compact");
-            if let Some(policy) = policy.filter(|_| has_source) {
-                let message = format!(
-                    "topic {POSITIONS_TOPIC} has {CLEANUP_POLICY}={policy}, so sources would lose their positions"
-                );
-                let remedy = format!("set its {CLEANUP_POLICY} to compact");
-                return vec![needs::problem(spec, Place::default(), message, Some(remedy))];
-            }
-            let refused = self.refused_topics(spec, checked).await;
-            let used = self.used_topics(spec).await;
-            [refused, used, self.retention_warnings(spec)].concat()
-        })
+    async fn check_pipeline(&self, spec: &PipelineSpec, checked: Option<&Pipeline>) -> Vec<Problem> {
+        let refusals = needs::refusals(spec, &self.pipeline);
+        if !refusals.is_empty() {
+            return refusals;
+        }
+        if checked.is_none() {
+            return self.refused_topics(spec, None).await;
+        }
+        if let Err(missing) = self.check_rights(spec, checked).await {
+            return vec![needs::problem(spec, Place::default(), missing, None)];
+        }
+        let has_source = spec.stages.iter().any(|part| part.runner == Some(RunnerKind::Source));
+        let policy = self.config(POSITIONS_TOPIC, CLEANUP_POLICY).filter(|policy| *policy != "compact");
+        if let Some(policy) = policy.filter(|_| has_source) {
+            let message = format!(
+                "topic {POSITIONS_TOPIC} has {CLEANUP_POLICY}={policy}, so sources would lose their positions"
+            );
+            let remedy = format!("set its {CLEANUP_POLICY} to compact");
+            return vec![needs::problem(spec, Place::default(), message, Some(remedy))];
+        }
+        let refused = self.refused_topics(spec, checked).await;
+        let used = self.used_topics(spec).await;
+        [refused, used, self.retention_warnings(spec)].concat()
     }
 
     fn has_standbys_on_replicas(&self) -> bool {
@@ -300,82 +294,73 @@ impl Topics for KafkaBackend {
         Ok(())
     }
 
-    fn ensure<'a>(
-        &'a self,
-        name: &'a str,
+    async fn ensure(
+        &self,
+        name: &str,
         partitions: Option<i32>,
         config: TopicConfig,
-    ) -> BoxFuture<'a, Result<bool, TopicError>> {
-        Box::pin(async move {
-            lock(&self.followed).insert(name.to_owned());
-            let topic = NewTopic { name, partitions, replicas: None, config: &config };
-            let give_up_at = Instant::now() + RETRY_TIME_MAX;
-            loop {
-                match self.create_missing(topic).await {
-                    Err(TopicAdminError::Unavailable(_)) if Instant::now() < give_up_at => {
-                        sleep(RETRY_WAIT).await
-                    }
-                    created => return created.map_err(|error| creation_error(error, topic)),
+    ) -> Result<bool, TopicError> {
+        lock(&self.followed).insert(name.to_owned());
+        let topic = NewTopic { name, partitions, replicas: None, config: &config };
+        let give_up_at = Instant::now() + RETRY_TIME_MAX;
+        loop {
+            match self.create_missing(topic).await {
+                Err(TopicAdminError::Unavailable(_)) if Instant::now() < give_up_at => {
+                    sleep(RETRY_WAIT).await
                 }
+                created => return created.map_err(|error| creation_error(error, topic)),
             }
-        })
+        }
     }
 
-    fn add_partitions(&self, id: Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>> {
-        Box::pin(async move {
-            let state = self.state();
-            let found = state.topics.iter().find(|(_, topic)| topic.id == id);
-            let (name, _) = found.ok_or_else(|| topic_error(TopicAdminError::Unknown))?;
-            self.admin.add_partitions(name, total).await.map_err(topic_error)?;
-            let has_grown = |state: &State| state.topics.get(name).is_none_or(|of| of.partitions >= total);
-            self.describe_until(has_grown).await.map_err(topic_error)
-        })
+    async fn add_partitions(&self, id: Uuid, total: i32) -> Result<(), TopicError> {
+        let state = self.state();
+        let found = state.topics.iter().find(|(_, topic)| topic.id == id);
+        let (name, _) = found.ok_or_else(|| topic_error(TopicAdminError::Unknown))?;
+        self.admin.add_partitions(name, total).await.map_err(topic_error)?;
+        let has_grown = |state: &State| state.topics.get(name).is_none_or(|of| of.partitions >= total);
+        self.describe_until(has_grown).await.map_err(topic_error)
     }
 
-    fn set_config<'a>(
-        &'a self,
-        name: &'a str,
+    async fn set_config(
+        &self,
+        name: &str,
         config: TopicConfig,
         validate_only: bool,
-    ) -> BoxFuture<'a, Result<(), TopicError>> {
-        Box::pin(async move {
-            self.admin.set_config(name, &config, validate_only).await.map_err(topic_error)?;
-            // Kafka shows a value in a form of its own, so any change of the configuration counts.
-            let before = self.state().configs.get(name).cloned();
-            let is_shown = |state: &State| {
-                let has_all =
-                    |now: &TopicConfig| config.iter().all(|(key, value)| now.get(key) == Some(value));
-                let now = state.configs.get(name);
-                validate_only || now != before.as_ref() || now.is_none_or(has_all)
-            };
-            self.describe_until(is_shown).await.map_err(topic_error)
-        })
+    ) -> Result<(), TopicError> {
+        self.admin.set_config(name, &config, validate_only).await.map_err(topic_error)?;
+        // Kafka shows a value in a form of its own, so any change of the configuration counts.
+        let before = self.state().configs.get(name).cloned();
+        let is_shown = |state: &State| {
+            let has_all = |now: &TopicConfig| config.iter().all(|(key, value)| now.get(key) == Some(value));
+            let now = state.configs.get(name);
+            validate_only || now != before.as_ref() || now.is_none_or(has_all)
+        };
+        self.describe_until(is_shown).await.map_err(topic_error)
     }
 
-    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
-        Box::pin(async move {
-            lock(&self.followed).insert(name.to_owned());
-            self.describe_followed().await.map_err(topic_error)?;
-            let Some(id) = self.state().topics.get(name).map(|topic| topic.id) else { return Ok(()) };
-            match self.admin.delete(name).await {
-                Ok(()) | Err(TopicAdminError::Unknown) => {}
-                Err(error) => return Err(topic_error(error)),
-            }
-            let is_gone = |state: &State| state.topics.get(name).is_none_or(|topic| topic.id != id);
-            self.describe_until(is_gone).await.map_err(topic_error)
-        })
+    async fn delete(&self, name: &str) -> Result<(), TopicError> {
+        lock(&self.followed).insert(name.to_owned());
+        self.describe_followed().await.map_err(topic_error)?;
+        let Some(id) = self.state().topics.get(name).map(|topic| topic.id) else { return Ok(()) };
+        match self.admin.delete(name).await {
+            Ok(()) | Err(TopicAdminError::Unknown) => {}
+            Err(error) => return Err(topic_error(error)),
+        }
+        let is_gone = |state: &State| state.topics.get(name).is_none_or(|topic| topic.id != id);
+        self.describe_until(is_gone).await.map_err(topic_error)
     }
 
     fn check_view(&self, _name: &str, _source: &str) -> Result<(), TopicError> {
         Err(TopicError::Refused(NO_VIEWS.to_owned()))
     }
 
-    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {
-        Box::pin(async move { self.check_view(name, source).map(|()| false) })
+    async fn put_view(&self, name: &str, source: &str) -> Result<bool, TopicError> {
+        self.check_view(name, source).map(|()| false)
     }
 
-    fn delete_view<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
-        Box::pin(async { Ok(()) })
+    async fn delete_view(&self, _name: &str) -> Result<(), TopicError> {
+        Ok(())
     }
 
     /// Kafka has no way to keep them. A stage whose offsets have expired stops: see `expiry`.
