@@ -2,13 +2,14 @@
 
 mod state;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{fmt, fs};
 
 use millstream_broker::clock::SystemClock;
 use millstream_broker::run::RunningBroker;
 use millstream_pipelines::memory;
 use millstream_runtime::runtime::Runtime;
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
@@ -59,7 +60,7 @@ impl NodeMetrics {
         let sizes = tokio::task::spawn_blocking(move || state::sizes(&runtime)).await;
         let mut text = String::new();
         {
-            let registry = self.registry.lock().expect("encoding metrics doesn't panic");
+            let registry = self.registry.lock();
             // Under the lock, so that no other request sees a part of the sizes.
             self.state.set(sizes.unwrap_or_default());
             encode_registry(&mut text, &registry)?;
@@ -72,7 +73,7 @@ impl NodeMetrics {
     /// Returns the debug text of the registry, which includes metrics that have no series yet.
     #[cfg(test)]
     pub(crate) fn registered(&self) -> String {
-        format!("{:?}", self.registry.lock().expect("encoding metrics doesn't panic"))
+        format!("{:?}", self.registry.lock())
     }
 }
 

@@ -2,12 +2,13 @@
 //! so `millstream produce` asks for it.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_broker::hooks::{Ingest, IngestBinding, IngestOutcome, IngestRequest};
 use millstream_broker::ids::{Principal, TopicName};
 use millstream_record::RecordBatch;
+use parking_lot::Mutex;
 
 use crate::codecs::query::Refusal;
 
@@ -45,11 +46,7 @@ impl Refusals {
                 && batch.partition == partition
                 && batch.first_timestamp == Some(timestamp)
         };
-        self.lock().iter().find(|(batch, _)| is_meant(batch)).map(|(_, refusal)| refusal.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Batch, Refusal)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().iter().find(|(batch, _)| is_meant(batch)).map(|(_, refusal)| refusal.clone())
     }
 }
 
@@ -72,7 +69,7 @@ impl Ingest for WatchedIngest {
             let outcome = outcome.await;
             if let IngestOutcome::Refused { message, records } = &outcome {
                 let index = records.first().and_then(|record| usize::try_from(record.index).ok());
-                let mut kept = refusals.lock();
+                let mut kept = refusals.0.lock();
                 if kept.len() == KEPT_MAX {
                     kept.pop_front();
                 }

@@ -8,11 +8,12 @@
 //! | active | its plugins run | its pipeline is deleted, or no longer defines it |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::inline::Inline;
 use millstream_runtime::pipeline::PipelineSpec;
+use parking_lot::RwLock;
 
 /// The ingests and views of all pipelines. Clones share their state.
 #[derive(Clone, Default)]
@@ -57,7 +58,7 @@ fn key(position: Position, name: &str) -> Option<(&'static str, String)> {
 impl Bindings {
     /// Marks the ingests and views of the applied pipelines as pending, unless they run already.
     pub(crate) fn expect(&self, applied: &[PipelineSpec]) {
-        self.write().expect(applied);
+        self.0.write().expect(applied);
     }
 
     /// Removes the ingests and views that the pipeline no longer defines, before they are stopped. If another applied
@@ -65,21 +66,21 @@ impl Bindings {
     pub(crate) fn release(&self, pipeline: &str, applied: &[PipelineSpec]) {
         let spec = applied.iter().find(|spec| spec.name == pipeline);
         let kept: Vec<_> = spec.map(|spec| keys(spec).collect()).unwrap_or_default();
-        let mut state = self.write();
+        let mut state = self.0.write();
         state.bound.retain(|key, bound| bound.pipeline != pipeline || kept.contains(key));
         state.expect(applied);
     }
 
     /// Returns the pipelines whose ingests or views are pending.
     pub(crate) fn expected(&self) -> BTreeSet<String> {
-        let state = self.read();
+        let state = self.0.read();
         let expected = state.bound.values().filter(|bound| bound.inline.is_none());
         expected.map(|bound| bound.pipeline.clone()).collect()
     }
 
     /// Activates the ingests and views that run for a pipeline.
     pub(crate) fn bind(&self, pipeline: &str, running: Vec<Inline>) {
-        let mut state = self.write();
+        let mut state = self.0.write();
         for inline in running {
             let spec = inline.spec();
             let Some(key) = key(spec.stage.position, &spec.name) else { continue };
@@ -89,7 +90,7 @@ impl Bindings {
 
     /// Returns the ingest that the topic's batches pass.
     pub fn ingest(&self, topic: &str) -> IngestState {
-        let state = self.read();
+        let state = self.0.read();
         if !state.is_known {
             return IngestState::Pending;
         }
@@ -102,20 +103,12 @@ impl Bindings {
 
     /// Returns the plugin chain that produces the view's batches. None if it does not run.
     pub fn view(&self, view: &str) -> Option<Inline> {
-        self.read().bound.get(&(VIEW, view.to_owned()))?.inline.clone()
+        self.0.read().bound.get(&(VIEW, view.to_owned()))?.inline.clone()
     }
 
     /// True if the view has no `on_error`, so that each reader chooses.
     pub fn skips_by_default(&self, view: &str) -> bool {
-        self.read().skipping.contains(view)
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.0.read().expect("no code panics while it holds this lock")
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.0.write().expect("no code panics while it holds this lock")
+        self.0.read().skipping.contains(view)
     }
 }
 

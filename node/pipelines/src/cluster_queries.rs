@@ -10,10 +10,11 @@ mod stages;
 pub(crate) mod state;
 pub(crate) mod taps;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use millstream_api::status::NotRunning;
 use millstream_runtime::stage::StageStatus;
+use parking_lot::Mutex;
 
 use self::taps::OpenTaps;
 use crate::dependencies::Dependencies;

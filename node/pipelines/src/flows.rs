@@ -6,7 +6,7 @@ mod loading;
 mod outdated;
 mod watch;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
@@ -18,6 +18,7 @@ use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -106,7 +107,7 @@ impl NodeFlows {
     /// Returns the applied pipelines. They are parsed again only if one has changed.
     pub(crate) fn pipelines(&self, snapshot: &Snapshot) -> Arc<[PipelineSpec]> {
         let version = (snapshot.documents(PIPELINE).count(), snapshot.newest_document(PIPELINE));
-        let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parsed = self.parsed.lock();
         if parsed.0 != version {
             *parsed = (version, applied_specs(snapshot).into());
         }

@@ -29,7 +29,7 @@ mod upstream;
 mod used_topics;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -41,6 +41,7 @@ use millstream_client::{
 };
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::parse;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -270,10 +271,6 @@ impl KafkaBackend {
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Describes an error of the client, with its causes.

@@ -1,11 +1,11 @@
 //! The state of the pipelines on this node: those that run, and those that are still to be started or stopped.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
 use millstream_api::status::NotRunning;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::{Problem, Severity};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -68,21 +68,17 @@ pub(crate) struct ComparedDocuments {
 }
 
 impl RunState {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, PendingChange>> {
-        self.pending.lock().expect("no code panics while it holds this lock")
-    }
-
     pub(crate) fn running(&self) -> MutexGuard<'_, BTreeMap<String, RunningHere>> {
-        self.running.lock().expect("no code panics while it holds this lock")
+        self.running.lock()
     }
 
     pub(crate) fn compared(&self) -> MutexGuard<'_, ComparedDocuments> {
-        self.compared.lock().expect("no code panics while it holds this lock")
+        self.compared.lock()
     }
 
     /// Removes the pending change of a pipeline, and records what runs here; None if it was stopped.
     pub(crate) fn record_running(&self, pipeline: &str, running: Option<RunningHere>) {
-        self.lock().remove(pipeline);
+        self.pending.lock().remove(pipeline);
         match running {
             Some(running) => self.running().insert(pipeline.to_owned(), running),
             None => self.running().remove(pipeline),
@@ -115,7 +111,7 @@ impl RunState {
 
     /// Returns the names of the pipelines that are still to be started or stopped.
     pub(crate) fn pending(&self) -> Vec<String> {
-        self.lock().keys().cloned().collect()
+        self.pending.lock().keys().cloned().collect()
     }
 
     /// Wakes the task that starts and stops pipelines, for a reason other than a pending pipeline.
@@ -128,14 +124,15 @@ impl RunState {
         let known = self.compared().newest;
         let running = self.running().get(pipeline).copied();
         let (runs, pauses) = running.map_or((0, 0), |running| (running.version, running.pauses));
-        let problems = self.lock().get(pipeline).map(|pending| pending.problems.clone()).unwrap_or_default();
+        let problems =
+            self.pending.lock().get(pipeline).map(|pending| pending.problems.clone()).unwrap_or_default();
         let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
         Progress { known, runs, pauses, problems: errors.map(ToString::to_string).collect() }
     }
 
     /// Returns the pipelines that were applied and could not be started on `broker`, which is this one.
     pub(crate) fn not_running(&self, broker: BrokerId) -> Vec<NotRunning> {
-        let states = self.lock();
+        let states = self.pending.lock();
         let tried = states.iter().filter(|(_, pending)| !pending.problems.is_empty());
         let not_running = |(name, pending): (&String, &PendingChange)| NotRunning {
             broker: broker.0,
@@ -146,7 +143,7 @@ impl RunState {
     }
 
     pub(crate) fn is_pending(&self, pipeline: &str) -> bool {
-        self.lock().contains_key(pipeline)
+        self.pending.lock().contains_key(pipeline)
     }
 
     /// Waits until there is something to start, to stop or to check.
@@ -157,7 +154,7 @@ impl RunState {
     /// Requests that a pipeline is started, or stopped if `wanted` is None. Wakes the task that does so, unless the
     /// same request is pending already.
     pub(crate) fn request(&self, pipeline: String, wanted: Option<RunningHere>) {
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         if pending.get(&pipeline).is_none_or(|known| known.wanted != wanted) {
             pending.insert(pipeline, PendingChange { wanted, problems: Vec::new() });
             self.changed.notify_one();
@@ -167,7 +164,7 @@ impl RunState {
     /// Records the problems of a failed attempt, unless another change was requested in the meantime. Returns true if
     /// they differ from those of the attempt before.
     pub(crate) fn fail(&self, pipeline: &str, tried: RunningHere, problems: Vec<Problem>) -> bool {
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         let known = pending.get_mut(pipeline).filter(|known| known.wanted == Some(tried));
         let Some(known) = known.filter(|known| known.problems != problems) else { return false };
         known.problems = problems;

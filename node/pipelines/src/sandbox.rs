@@ -1,7 +1,7 @@
 //! Runs `builtin:jq` on the records of a search, outside any pipeline. It has the limits of a plugin in a stage, and no
 //! grants.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_builtin as builtin;
@@ -12,6 +12,7 @@ use millstream_runtime::plugin::{
     Capabilities, InstanceConfig, LogLevel, Plugin, PluginLog, StageNames, StartError,
 };
 use millstream_runtime::trial::{Trial, TrialBatch, TrialError, TrialRecord};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -77,7 +78,7 @@ impl Sandbox {
     }
 
     fn load(&self) -> Result<Arc<Plugin>, SandboxError> {
-        let mut loaded = self.plugin.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.plugin.lock();
         if let Some(plugin) = &*loaded {
             return Ok(Arc::clone(plugin));
         }

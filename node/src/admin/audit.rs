@@ -3,11 +3,11 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
 use millstream_runtime::printable::printable;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ impl Audit {
     /// Counts a refusal. If a line is due, returns its address, and the number of refusals since the last line.
     fn due_line(&self, address: IpAddr, kind: Kind) -> Option<(Option<IpAddr>, u64)> {
         let now = Instant::now();
-        let mut strangers = self.strangers.lock().expect("no code panics while it holds this lock");
+        let mut strangers = self.strangers.lock();
         let mut address = Some(address);
         if strangers.len() >= ADDRESSES_MAX && !strangers.contains_key(&(address, kind)) {
             strangers.retain(|_, known| now - known.logged < LINE_INTERVAL);

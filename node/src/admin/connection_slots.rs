@@ -5,8 +5,9 @@
 //! arrives or waits to be answered, and one whose peer does not read the buffered end of an answer.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -53,7 +54,7 @@ impl ConnectionSlots {
     }
 
     fn try_acquire(self: &Arc<Self>) -> Option<ConnectionSlot> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.connections.len() >= self.max {
             let idle = state.connections.iter();
             let idle = idle.filter_map(|(id, connection)| Some((connection.idle_since?, *id)));
@@ -64,10 +65,6 @@ impl ConnectionSlots {
         let (id, evicted) = (state.next_event(), CancellationToken::new());
         state.connections.insert(id, Connection { idle_since: Some(id), evicted: evicted.clone() });
         Some(ConnectionSlot { slots: Arc::clone(self), id, evicted })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no code panics while it holds this lock")
     }
 }
 
@@ -86,7 +83,7 @@ impl ConnectionSlot {
 
     /// Marks the connection as busy until the returned value is dropped.
     pub(super) fn begin_request(&self) -> ActiveRequest {
-        if let Some(connection) = self.slots.state().connections.get_mut(&self.id) {
+        if let Some(connection) = self.slots.state.lock().connections.get_mut(&self.id) {
             connection.idle_since = None;
         }
         ActiveRequest { slots: Arc::clone(&self.slots), id: self.id }
@@ -95,7 +92,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.slots.state().connections.remove(&self.id);
+        self.slots.state.lock().connections.remove(&self.id);
         self.slots.changed.notify_one();
     }
 }
@@ -108,7 +105,7 @@ pub(super) struct ActiveRequest {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        let mut state = self.slots.state();
+        let mut state = self.slots.state.lock();
         let now = state.next_event();
         if let Some(connection) = state.connections.get_mut(&self.id) {
             connection.idle_since = Some(now);
@@ -141,7 +138,7 @@ mod tests {
         assert!(is_closed(&second) && !is_closed(&fourth) && !is_closed(&fifth));
         drop(busy);
         drop((first, second, third));
-        assert_eq!(slots.state().connections.len(), 2, "an evicted connection frees its slot only once");
+        assert_eq!(slots.state.lock().connections.len(), 2, "an evicted connection frees its slot only once");
     }
 
     #[tokio::test]

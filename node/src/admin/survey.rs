@@ -6,7 +6,7 @@
 mod groups;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -15,6 +15,7 @@ use millstream_client::{CallError, Cluster, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST
 use millstream_wire::describe_log_dirs_request::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use parking_lot::Mutex;
 
 use super::Refused;
 use super::gate::Caller;
@@ -55,23 +56,19 @@ impl Survey {
     }
 
     pub(super) fn silent_brokers(&self) -> Vec<i32> {
-        self.silent().iter().copied().collect()
-    }
-
-    fn silent(&self) -> MutexGuard<'_, BTreeSet<i32>> {
-        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.silent.lock().iter().copied().collect()
     }
 
     /// Returns the answer of a broker, or none if it is silent.
     async fn ask<O>(&self, broker: i32, call: impl Future<Output = Result<O, CallError>>) -> Option<O> {
-        if self.silent().contains(&broker) {
+        if self.silent.lock().contains(&broker) {
             return None;
         }
         let is_peer = self.own_id.is_some_and(|own| own != broker);
         let wait = if is_peer { PEER_WAIT_MAX } else { WAIT_MAX };
         let answer = tokio::time::timeout(wait, call).await.ok().and_then(Result::ok);
         if answer.is_none() {
-            self.silent().insert(broker);
+            self.silent.lock().insert(broker);
         }
         answer
     }

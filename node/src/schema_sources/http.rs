@@ -3,13 +3,14 @@
 mod client;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_api::request::path_segment;
 use millstream_pipelines::backend::{NewSchema, Subjects};
 use millstream_registry::{Guid, Reference, Schema as Body, VersionBody, rules};
 use millstream_runtime::schemas::{Asked, Schema, SchemaKey, SchemaSource, SubjectVersion, Unavailable};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use ureq::http::Method;
@@ -66,17 +67,13 @@ impl HttpSchemas {
 }
 
 impl Remote {
-    fn ids(&self) -> MutexGuard<'_, Ids> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_beyond(&self, id: u32) -> bool {
-        i32::try_from(id).is_err() || self.ids().highest.is_some_and(|highest| u64::from(id) > highest)
+        i32::try_from(id).is_err() || self.ids.lock().highest.is_some_and(|highest| u64::from(id) > highest)
     }
 
     /// Counts an unknown id. A registry that does not name its highest id is asked for each one.
     fn missed(&self) {
-        let mut ids = self.ids();
+        let mut ids = self.ids.lock();
         ids.misses = ids.misses.saturating_add(1);
         let (Some(known), round) = (ids.known.filter(|_| ids.misses == MISSES_MAX), ids.round) else {
             return;
@@ -84,7 +81,7 @@ impl Remote {
         drop(ids);
         let answer: Option<Value> =
             self.client.get(&format!("/schemas/ids/{known}?fetchMaxId=true")).ok().flatten();
-        let mut ids = self.ids();
+        let mut ids = self.ids.lock();
         if ids.round == round {
             ids.highest =
                 answer.and_then(|answer| answer["maxId"].as_u64()).filter(|max| *max >= u64::from(known));
@@ -96,7 +93,7 @@ impl Remote {
             self.missed();
             return Ok(None);
         };
-        self.ids().known = Some(id);
+        self.ids.lock().known = Some(id);
         let referenced = self.referenced(body.references.clone())?;
         let write_rule = std::iter::once(&body)
             .chain(referenced.values())
@@ -156,7 +153,7 @@ impl Remote {
 
 impl SchemaSource for HttpSchemas {
     fn catch_up(&self) -> Asked<'_, ()> {
-        let mut ids = self.remote.ids();
+        let mut ids = self.remote.ids.lock();
         *ids = Ids { known: ids.known, round: ids.round + 1, misses: 0, highest: None };
         Box::pin(async { Ok(()) })
     }

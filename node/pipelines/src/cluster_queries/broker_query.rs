@@ -88,7 +88,7 @@ impl ClusterQueries {
             BrokerQuery::StatePartitions(argument) => serde_json::to_vec(&self.own_state(argument)),
             BrokerQuery::StateKey(argument) => serde_json::to_vec(&self.own_values(argument)),
             BrokerQuery::StateScan(argument) => serde_json::to_vec(&self.own_entries(argument)),
-            BrokerQuery::History(argument) => serde_json::to_vec(&self.own_history().answer(argument)),
+            BrokerQuery::History(argument) => serde_json::to_vec(&self.history.lock().answer(argument)),
         }
     }
 

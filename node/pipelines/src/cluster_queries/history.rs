@@ -1,20 +1,16 @@
 //! The history of the whole cluster. Each broker reports its own part.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
 use super::{BrokerQuery, ClusterQueries};
-use crate::history::{ClusterHistory, HistoryQuery, Sample, Store};
+use crate::history::{ClusterHistory, HistoryQuery, Sample};
 
 impl ClusterQueries {
-    pub(super) fn own_history(&self) -> MutexGuard<'_, Store> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a sample to the history of this node.
     pub fn record_history(&self, slot: u32, sample: Sample) {
-        self.own_history().record(slot, sample);
+        self.history.lock().record(slot, sample);
     }
 
     /// Returns the parts of all brokers that answer soon. Brokers of older releases have no history, and count as silent.

@@ -4,13 +4,14 @@ mod line;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::stage::{Tap, TapError, TapFilter, TapRecord};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -52,30 +53,19 @@ struct PassedRecord {
     line: String,
 }
 
-#[derive(Default)]
-pub(super) struct OpenTaps(Mutex<BTreeMap<Uuid, OpenTap>>);
+pub(super) type OpenTaps = Mutex<BTreeMap<Uuid, OpenTap>>;
 
-struct OpenTap {
+pub(super) struct OpenTap {
     tap: Tap,
     /// True if the tap was read since the last call of [`OpenTaps::close_unread`].
     is_read: bool,
-}
-
-impl OpenTaps {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, OpenTap>> {
-        self.0.lock().expect("no code panics while it holds this lock")
-    }
-
-    fn close_unread(&self) {
-        self.lock().retain(|_, open| std::mem::take(&mut open.is_read));
-    }
 }
 
 impl ClusterQueries {
     /// Closes unread taps every few seconds, until the node stops.
     pub(crate) async fn close_unread_taps(self: Arc<Self>) {
         while self.node.stop.run_until_cancelled(tokio::time::sleep(UNREAD_MAX)).await.is_some() {
-            self.taps.close_unread();
+            self.taps.lock().retain(|_, open| std::mem::take(&mut open.is_read));
         }
     }
 

@@ -18,14 +18,15 @@ mod writes;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use millstream_api::plugins::DeployRequest;
 use millstream_api::plugins::plugin_hash;
 use millstream_api::status::NotDeployed;
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::listing::{Found, Listing, Stamp, list};
@@ -91,14 +92,10 @@ impl From<PipelineError> for Failure {
 }
 
 impl WatchedFiles {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PathBuf, FileState>> {
-        self.seen.lock().expect("no code panics while it holds this lock")
-    }
-
     /// Lets the failed files of a pipeline be tried again, because the pipeline has changed.
     pub(crate) fn retry(&self, pipeline: &str) {
         let is_of = |path: &Path| path.parent().and_then(Path::file_name).is_some_and(|dir| dir == pipeline);
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         self.retries.fetch_add(1, Ordering::Relaxed);
         for (_, seen) in seen.iter_mut().filter(|(path, seen)| seen.error.is_some() && is_of(path)) {
             seen.is_done = false;
@@ -108,23 +105,19 @@ impl WatchedFiles {
     }
 
     pub(super) fn not_deployed(&self) -> Vec<NotDeployed> {
-        let seen = self.lock();
+        let seen = self.seen.lock();
         let failed = seen.iter().filter_map(|(file, seen)| Some((file, seen.error.clone()?)));
         let failed = failed.map(|(file, error)| NotDeployed { file: file.clone(), error });
-        self.problems().iter().cloned().chain(failed).collect()
-    }
-
-    fn problems(&self) -> MutexGuard<'_, Vec<NotDeployed>> {
-        self.problems.lock().expect("no code panics while it holds this lock")
+        self.problems.lock().iter().cloned().chain(failed).collect()
     }
 
     /// Returns the files that are new or have changed, and removes the states of files that are gone.
     fn changed_files(&self, Listing { found, problems, .. }: Listing) -> Vec<Found> {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         // A file that can't be read now is not gone.
         let is_hidden = |path: &Path| problems.iter().any(|problem| path.starts_with(&problem.file));
         seen.retain(|path, _| is_hidden(path) || found.iter().any(|found| found.path == *path));
-        let mut known = self.problems();
+        let mut known = self.problems.lock();
         for NotDeployed { file, error } in problems.iter().filter(|problem| !known.contains(problem)) {
             tracing::warn!(file = %file.display(), error, "can't deploy a plugin from plugin.watch.dir");
         }
@@ -139,7 +132,7 @@ impl WatchedFiles {
 
     /// True if the same file has failed while another version was active than now.
     fn is_overtaken(&self, found: &Found, active: Option<&str>) -> bool {
-        let seen = self.lock();
+        let seen = self.seen.lock();
         let failed = seen.get(&found.path).filter(|seen| seen.error.is_some() && seen.stamp == found.stamp);
         failed.is_some_and(|seen| seen.active.is_some() && seen.active.as_deref() != active)
     }
@@ -147,7 +140,7 @@ impl WatchedFiles {
     /// Records the result of a file. `active` is the version that was active during the attempt, and `retries` the
     /// value of the counter before it.
     fn record_result(&self, found: &Found, active: Option<String>, retries: u64, failure: Option<Failure>) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         let is_outdated = self.retries.load(Ordering::Relaxed) != retries;
         let is_done = failure.as_ref().is_none_or(|failure| !failure.may_pass && !is_outdated);
         let (stamp, error) = (found.stamp, failure.map(|failure| failure.error));

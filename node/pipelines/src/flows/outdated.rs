@@ -1,6 +1,5 @@
 //! Knows the stages whose plans don't fit their inputs or their states.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use millstream_runtime::pipeline::{Outdated, OutdatedStages, outdated_stages};
@@ -27,7 +26,7 @@ impl NodeFlows {
         let spec = all.iter().find(|spec| spec.name == pipeline)?;
         let part = |name: &str| spec.stages.iter().find(|part| part.name == name);
         let stage = part(part(stage)?.name_in_file())?;
-        let mut known = self.outdated.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.outdated.lock();
         let version = snapshot.newest_document(PIPELINE);
         let now = self.clock.monotonic();
         if known.version != version || now > known.since + AGE_MAX {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -16,7 +16,6 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::NodeFlows;
-use super::faults::Faults;
 
 /// The interval of observations while the metadata does not change, and of attempts to connect to a fenced broker.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +28,7 @@ impl NodeFlows {
             let mut watch = self.documents.watch();
             loop {
                 self.observe();
-                if !self.faults().silent_brokers().is_empty() {
+                if !self.faults.lock().silent_brokers().is_empty() {
                     is_silent.notify_one();
                 }
                 if matches!(timeout(on_beat(INTERVAL), watch.changed()).await, Ok(None)) {
@@ -60,7 +59,7 @@ impl NodeFlows {
             sources.flat_map(|source| &source.to).any(|(topic, _)| is_input(topic))
         };
         let is_used = |topic: &str| is_input(topic) || (topic == POSITIONS_TOPIC && has_source());
-        self.faults().holding(is_used, self.clock.monotonic())
+        self.faults.lock().holding(is_used, self.clock.monotonic())
     }
 
     fn observe(&self) {
@@ -69,22 +68,18 @@ impl NodeFlows {
         let topics: BTreeSet<&str> =
             inputs.map(|(topic, _)| topic.as_str()).chain([POSITIONS_TOPIC]).collect();
         let health = self.topics.health(&topics);
-        self.faults().observe(health, self.clock.monotonic());
+        self.faults.lock().observe(health, self.clock.monotonic());
     }
 
     /// Tells fenced brokers whose processes have ended from those that hang or are cut off.
     async fn find_stopped_brokers(&self) {
-        let silent = self.faults().silent_brokers();
+        let silent = self.faults.lock().silent_brokers();
         let attempts = silent.into_iter().map(|(broker, address)| async move {
             let connected = timeout(INTERVAL, TcpStream::connect(address)).await;
             if matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused) {
-                self.faults().note_refusal(broker);
+                self.faults.lock().note_refusal(broker);
             }
         });
         join_all(attempts).await;
-    }
-
-    fn faults(&self) -> MutexGuard<'_, Faults> {
-        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::document_log::DocumentLog;
 use super::state::{State, States};
-use super::{KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, lock, needs, text_of};
+use super::{KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, needs, text_of};
 use crate::backend::{ClusterState as _, DocumentError, Documents, Snapshot, Watch};
 use crate::stored::document::{PIPELINE, PipelineDocument};
 
@@ -44,7 +44,7 @@ impl KafkaBackend {
             // A snapshot with a document has the topics that were created before it.
             let specs = log.documents(PIPELINE).filter_map(|(_, of)| PipelineDocument::spec_in(of.bytes));
             let named: Vec<String> = specs.flat_map(|spec| needs::topics_of(&spec)).collect();
-            lock(&self.followed).extend(named);
+            self.followed.lock().extend(named);
             while self.describe_followed().await.is_err() {
                 sleep(RETRY_WAIT).await;
             }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::state::{Registration, State, WORKER, Worker};
-use super::{JoinError, Joining, KafkaBackend, RETRY_WAIT, lock, to_json};
+use super::{JoinError, Joining, KafkaBackend, RETRY_WAIT, to_json};
 use crate::backend::{ClusterState as _, DocumentError, Documents as _};
 use crate::stored::document::{PIPELINE, PipelineDocument};
 
@@ -124,7 +124,7 @@ impl KafkaBackend {
     }
 
     fn refuse_if_heard(&self, others: &[Worker]) -> Result<(), JoinError> {
-        let heartbeats = lock(&self.heartbeats);
+        let heartbeats = self.heartbeats.lock();
         if others.iter().all(|other| !heartbeats.heard.contains(&other.registration.instance)) {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl KafkaBackend {
     }
 
     pub(super) async fn deregister(&self) {
-        lock(&self.heartbeats).has_left = true;
+        self.heartbeats.lock().has_left = true;
         let mut workers = self.state().workers().into_iter();
         let Some(own) = workers.find(|worker| worker.registration.instance == self.instance) else { return };
         let name = own.id.to_string();
@@ -174,7 +174,7 @@ impl KafkaBackend {
     }
 
     fn note_cut_off(&self) {
-        let is_cut_off = lock(&self.heartbeats).own_read_at.is_some_and(|at| at.elapsed() >= CUT_OFF_AFTER);
+        let is_cut_off = self.heartbeats.lock().own_read_at.is_some_and(|at| at.elapsed() >= CUT_OFF_AFTER);
         if self.state().is_cut_off == is_cut_off {
             return;
         }
@@ -190,7 +190,7 @@ impl KafkaBackend {
 
     /// Registers again if the others have marked this worker as dead. `own` is its last known registration.
     async fn stay_registered(&self, own: &mut Option<Registration>) {
-        let Some(&id) = self.id.get().filter(|_| !lock(&self.heartbeats).has_left) else { return };
+        let Some(&id) = self.id.get().filter(|_| !self.heartbeats.lock().has_left) else { return };
         let found = self.state().workers().into_iter().find(|worker| worker.id == id);
         let replaces = match found {
             Some(worker) if worker.registration.instance != self.instance => {
@@ -218,7 +218,7 @@ impl KafkaBackend {
     async fn mark_dead_workers(&self) {
         let (state, now_ms) = (self.state(), self.clock.wall_ms());
         let others = state.live_workers().filter(|other| other.registration.instance != self.instance);
-        let silent = lock(&self.heartbeats).silent(others.collect());
+        let silent = self.heartbeats.lock().silent(others.collect());
         // If a write fails, another worker has been faster, or the next round tries again.
         for Worker { id, version, registration } in silent {
             let dead = to_json(&Registration { dead_since_ms: Some(now_ms), ..registration });

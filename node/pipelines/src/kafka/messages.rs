@@ -2,7 +2,7 @@
 //! and whose value is the argument or a part of the answer. All workers read all messages.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,13 +10,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
 use millstream_client::{ClientError, ReadRecord, retry};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::files::CHUNK_BYTES;
-use super::{JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, lock, text_of};
+use super::{JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, text_of};
 use crate::backend::{ClusterLevel, Peers};
 use crate::cluster_queries::BrokerQuery;
 
@@ -79,8 +80,8 @@ impl KafkaBackend {
         let Ok(message) = serde_json::from_str(&record.key) else { return };
         let bytes = record.value.unwrap_or_default();
         match message {
-            Message::Heartbeat { instance } if instance == self.instance => lock(&self.heartbeats).read_own(),
-            Message::Heartbeat { instance } => lock(&self.heartbeats).read_other(instance),
+            Message::Heartbeat { instance } if instance == self.instance => self.heartbeats.lock().read_own(),
+            Message::Heartbeat { instance } => self.heartbeats.lock().read_other(instance),
             Message::Query { id, to, name } => {
                 if self.id.get().is_some_and(|own| to.contains(own))
                     && let Ok(room) = Arc::clone(&self.open_queries.answering).try_acquire_owned()
@@ -93,7 +94,7 @@ impl KafkaBackend {
                 }
             }
             Message::Answer { id, from, chunk, is_last } => {
-                if let Some(waiting) = lock(&self.open_queries.waiting).get(&id) {
+                if let Some(waiting) = self.open_queries.waiting.lock().get(&id) {
                     // An answer with a missing chunk is not used.
                     let _ = waiting.try_send(Chunk { from, index: chunk, is_last, bytes });
                 }
@@ -133,7 +134,7 @@ impl KafkaBackend {
         }
         let (id, (sender, mut chunks)) = (Uuid::new_v4(), mpsc::channel(to.len() * ANSWER_CHUNKS_MAX));
         {
-            let mut waiting = lock(&self.open_queries.waiting);
+            let mut waiting = self.open_queries.waiting.lock();
             waiting.retain(|_, sender| !sender.is_closed());
             waiting.insert(id, sender);
         }

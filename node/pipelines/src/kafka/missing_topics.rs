@@ -78,7 +78,7 @@ impl KafkaBackend {
     /// the missing topics that the file only uses.
     pub(super) async fn missing_topics(&self, spec: &PipelineSpec) -> Vec<Problem> {
         let used = needs::topics_of(spec);
-        super::lock(&self.followed).extend(used.iter().cloned());
+        self.followed.lock().extend(used.iter().cloned());
         if self.describe_followed().await.is_err() {
             return Vec::new();
         }

@@ -11,7 +11,7 @@ use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{KafkaBackend, lock, needs, text_of, to_json};
+use super::{KafkaBackend, needs, text_of, to_json};
 use crate::backend::{Documents as _, Snapshot};
 use crate::offsets::partitions_of;
 use crate::stage_topics::is_node_topic;
@@ -62,7 +62,7 @@ impl KafkaBackend {
     ) -> Option<(TopicConfig, i64)> {
         let mut config = topic.config.clone();
         let is_set = config.contains_key(RETENTION_MS) && !is_node_topic(topic.name);
-        if is_set || !lock(&self.written).contains(topic.name) && !topic.name.starts_with(REPARTITION_PREFIX)
+        if is_set || !self.written.lock().contains(topic.name) && !topic.name.starts_with(REPARTITION_PREFIX)
         {
             return None;
         }
@@ -127,7 +127,7 @@ impl KafkaBackend {
         let Some(spec) = find_spec(&snapshot, &self.pipeline) else { return Ok(()) };
         let mut outcome = Ok(());
         for (topic, version, trimmed) in self.state().parsed::<Trimmed>(TRIMMED) {
-            lock(&self.followed).insert(topic.clone());
+            self.followed.lock().insert(topic.clone());
             if self.trimmed_after_ms(&topic).is_some() && retention_in(&spec, &topic).is_none() {
                 let done = self.trim(&snapshot, &spec, &topic, version, trimmed).await;
                 outcome =

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::missing_topics::{creation_error, topic_error};
 use super::retention::RETENTION_MS;
 use super::state::State;
-use super::{CLEANUP_POLICY, JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, lock, needs};
+use super::{CLEANUP_POLICY, JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, needs};
 use crate::backend::{Documents as _, Health, TopicError, Topics};
 use crate::stored::renames::spec_of_file;
 
@@ -129,7 +129,7 @@ impl KafkaBackend {
     /// Updates the followed topics with their configuration. With `lists_all`, also the partitions of all others.
     pub(super) async fn describe(&self, lists_all: bool) -> Result<(), TopicAdminError> {
         let _describing = self.describing.lock().await;
-        let names: Vec<String> = lock(&self.followed).iter().cloned().collect();
+        let names: Vec<String> = self.followed.lock().iter().cloned().collect();
         let described = self.admin.describe((!lists_all).then_some(&names)).await?;
         let existing: Vec<String> =
             names.iter().filter(|name| described.topics.contains_key(*name)).cloned().collect();
@@ -213,7 +213,7 @@ impl KafkaBackend {
 #[async_trait]
 impl Topics for KafkaBackend {
     fn upstream(&self) -> Arc<[PipelineSpec]> {
-        Arc::clone(&lock(&self.upstream.pipelines))
+        Arc::clone(&self.upstream.pipelines.lock())
     }
 
     async fn find_upstream(&self) {
@@ -244,9 +244,9 @@ impl Topics for KafkaBackend {
     async fn update_for(&self, file: &ApplyRequest) -> Result<(), TopicError> {
         let spec = spec_of_file(&self.snapshot(), file);
         let Some(spec) = spec.filter(|spec| spec.name == self.pipeline) else { return Ok(()) };
-        lock(&self.followed).extend(needs::topics_of(&spec));
+        self.followed.lock().extend(needs::topics_of(&spec));
         let outputs = spec.stages.iter().flat_map(needs::outputs);
-        lock(&self.written).extend(outputs.map(|(topic, _)| topic.clone()));
+        self.written.lock().extend(outputs.map(|(topic, _)| topic.clone()));
         self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
         self.describe(true).await.map_err(topic_error)
     }
@@ -300,7 +300,7 @@ impl Topics for KafkaBackend {
         partitions: Option<i32>,
         config: TopicConfig,
     ) -> Result<bool, TopicError> {
-        lock(&self.followed).insert(name.to_owned());
+        self.followed.lock().insert(name.to_owned());
         let topic = NewTopic { name, partitions, replicas: None, config: &config };
         let give_up_at = Instant::now() + RETRY_TIME_MAX;
         loop {
@@ -340,7 +340,7 @@ impl Topics for KafkaBackend {
     }
 
     async fn delete(&self, name: &str) -> Result<(), TopicError> {
-        lock(&self.followed).insert(name.to_owned());
+        self.followed.lock().insert(name.to_owned());
         self.describe_followed().await.map_err(topic_error)?;
         let Some(id) = self.state().topics.get(name).map(|topic| topic.id) else { return Ok(()) };
         match self.admin.delete(name).await {

@@ -1,15 +1,16 @@
 //! Finds the pipelines of other workers that write this one's inputs, so that event time passes through them.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_client::{Connector, high_watermarks};
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::time::FlowStage;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::applied::stored_pipelines;
-use super::{KafkaBackend, TOPIC_PREFIX, lock};
+use super::{KafkaBackend, TOPIC_PREFIX};
 use crate::backend::Documents as _;
 use crate::offsets::partitions_of;
 use crate::stored::find_spec;
@@ -29,7 +30,7 @@ impl KafkaBackend {
         let mut searched = self.upstream.searched.lock().await;
         if searched.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL) {
             if let Ok(Some(found)) = timeout(SEARCH_TIME_MAX, self.search_upstream()).await {
-                *lock(&self.upstream.pipelines) = found;
+                *self.upstream.pipelines.lock() = found;
             }
             *searched = Some(Instant::now());
         }
@@ -41,7 +42,7 @@ impl KafkaBackend {
         let mut others = stored_pipelines(&connector).await.ok()?;
         others.retain(|(spec, _)| spec.name != own.name);
         // A known pipeline stays while its topic exists, also if that can't be read now.
-        let before = Arc::clone(&lock(&self.upstream.pipelines));
+        let before = Arc::clone(&self.upstream.pipelines.lock());
         for spec in before.iter() {
             if others.iter().all(|(other, _)| other.name != spec.name) {
                 let topic = format!("{TOPIC_PREFIX}{}.documents", spec.name);

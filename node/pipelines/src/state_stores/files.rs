@@ -4,9 +4,10 @@
 //! many files are open. The next call of its store opens it again.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Once, Weak};
 
 use millstream_runtime::state::{MemoryLease, MemoryPool};
+use parking_lot::Mutex;
 
 use super::file::StoreFile;
 
@@ -33,7 +34,7 @@ pub(super) struct Files {
 
 /// The file of one store, open or closed.
 pub(super) struct Slot {
-    state: Mutex<State>,
+    pub(super) state: Mutex<State>,
     /// The most bytes of keys and values that it has had.
     stored_bytes: AtomicU64,
     cache_bytes_wanted: AtomicU64,
@@ -81,12 +82,12 @@ impl Files {
             cache_bytes_wanted: AtomicU64::new(self.cache_bytes_max.load(Ordering::Relaxed)),
             last_call: AtomicU64::new(0),
         });
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&slot));
+        self.slots.lock().push(Arc::downgrade(&slot));
         slot
     }
 
     fn slots(&self) -> Vec<Arc<Slot>> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         slots.retain(|slot| slot.strong_count() > 0);
         slots.iter().filter_map(Weak::upgrade).collect()
     }
@@ -158,10 +159,6 @@ fn cache_sizes(stored_bytes: &[u64], bytes_max: u64) -> Vec<u64> {
 }
 
 impl Slot {
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn set_stored_bytes(&self, bytes: u64) {
         self.stored_bytes.fetch_max(bytes, Ordering::Relaxed);
     }
@@ -169,7 +166,7 @@ impl Slot {
     /// Closes the file, unless it is in a call. `is_due` gets the size of its cache.
     fn close_if(&self, is_due: impl FnOnce(u64) -> bool) {
         // Two stores that make room at the same time must not wait for each other.
-        let Ok(mut state) = self.state.try_lock() else { return };
+        let Some(mut state) = self.state.try_lock() else { return };
         let is_closed = match &*state {
             State::Open(file) => Arc::strong_count(file) == 1 && is_due(file.cache_bytes()),
             State::Closed | State::Damaged(_) => false,

@@ -8,7 +8,7 @@ use std::any::Any;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use millstream_base::caught_panic;
 use millstream_runtime::state::{
@@ -55,17 +55,13 @@ impl Store {
             file => file?,
         };
         files.count_call(&slot);
-        *slot.state() = State::Open(Arc::new(file));
+        *slot.state.lock() = State::Open(Arc::new(file));
         Ok(Self { path, copy_of, files: Arc::clone(files), slot })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.slot.state()
     }
 
     fn file(&self) -> Result<Arc<StoreFile>, StateError> {
         self.files.count_call(&self.slot);
-        let mut state = self.state();
+        let mut state = self.slot.state.lock();
         match &*state {
             State::Open(file) => return Ok(Arc::clone(file)),
             State::Damaged(reason) => return Err(StateError::Damaged(reason.clone())),
@@ -93,7 +89,7 @@ impl Store {
         run: impl FnOnce(&StoreFile) -> Result<T, redb::Error>,
     ) -> Result<T, StateError> {
         caught(&self.path, || run(file)).inspect_err(|error| {
-            let mut state = self.state();
+            let mut state = self.slot.state.lock();
             // Another thread may have opened the file again in the meantime.
             if matches!(&*state, State::Open(current) if Arc::ptr_eq(current, file)) {
                 self.give_up(&mut state, error);
@@ -120,7 +116,7 @@ impl Store {
 impl Drop for Store {
     /// Closes the file now, even if another thread looks at the slot: the next store may open it at once.
     fn drop(&mut self) {
-        *self.state() = State::Closed;
+        *self.slot.state.lock() = State::Closed;
     }
 }
 

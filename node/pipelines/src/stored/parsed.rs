@@ -4,21 +4,15 @@
 //! The result depends only on the file's name, text and plan, so all nodes of a process can share it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millstream_runtime::pipeline::{PipelineSpec, Plan, Problem};
+use parking_lot::Mutex;
 
 /// Texts that may be remembered beyond two for each applied pipeline.
 const SPARE_TEXTS: usize = 8;
 
 /// Pipelines by the text and the name of their files.
-type Parsed = BTreeMap<(String, String), PipelineSpec>;
-
-static PARSED: Mutex<Parsed> = Mutex::new(BTreeMap::new());
-
-fn parsed() -> MutexGuard<'static, Parsed> {
-    PARSED.lock().unwrap_or_else(PoisonError::into_inner)
-}
+static PARSED: Mutex<BTreeMap<(String, String), PipelineSpec>> = Mutex::new(BTreeMap::new());
 
 /// Returns the result of `parse`, which is called only for a new file.
 pub(super) fn remembered(
@@ -28,17 +22,17 @@ pub(super) fn remembered(
     parse: impl FnOnce() -> Result<PipelineSpec, Vec<Problem>>,
 ) -> Result<PipelineSpec, Vec<Problem>> {
     let key = (text.to_owned(), file.to_owned());
-    if let Some(spec) = parsed().get(&key).filter(|spec| spec.plan.as_deref() == plan) {
+    if let Some(spec) = PARSED.lock().get(&key).filter(|spec| spec.plan.as_deref() == plan) {
         return Ok(spec.clone());
     }
     let spec = parse()?;
-    parsed().insert(key, spec.clone());
+    PARSED.lock().insert(key, spec.clone());
     Ok(spec)
 }
 
 /// Forgets all texts if most of them can't belong to one of the `applied` pipelines.
 pub(super) fn forget_outdated(applied: usize) {
-    let mut parsed = parsed();
+    let mut parsed = PARSED.lock();
     if parsed.len() > 2 * applied + SPARE_TEXTS {
         parsed.clear();
     }

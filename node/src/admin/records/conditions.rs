@@ -1,7 +1,7 @@
 //! The conditions of a search or an export: a key, a text, and a jq condition. A record must meet all of them.
 //! They see the JSON of keys and values that have a schema.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::http::StatusCode;
 use memchr::memmem::Finder;
@@ -9,6 +9,7 @@ use millstream_api::records::{ReadParameters, TopicRecord};
 use millstream_pipelines::{Sandbox, SandboxError, SandboxRecord, SandboxSession};
 use millstream_record::{Header, Record};
 use millstream_runtime::trial::TrialRecord;
+use parking_lot::Mutex;
 
 use super::schemas::RecordSchemas;
 use super::select::{Found, Selector, Verdict};
@@ -118,8 +119,7 @@ impl Selector for Conditions {
                 kept.push(at);
             }
             if input_bytes >= JQ_INPUT_BYTES || at + 1 == records.len() {
-                let outcomes =
-                    jq.lock().unwrap_or_else(PoisonError::into_inner).run(std::mem::take(&mut inputs))?;
+                let outcomes = jq.lock().run(std::mem::take(&mut inputs))?;
                 kept.drain(..).zip(outcomes).for_each(|(at, outcome)| verdicts[at] = outcome);
                 input_bytes = 0;
             }

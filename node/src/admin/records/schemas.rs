@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::http::StatusCode;
 use millstream_api::record_json::Decoded;
 use millstream_record::Record;
 use millstream_runtime::stage::dead_letter_headers;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::send::{Encoding, RecordBytes};
 use crate::admin::caller_schemas::lookup;
@@ -29,7 +30,7 @@ impl RecordSchemas {
     }
 
     pub(in crate::admin) fn codecs(&self) -> MutexGuard<'_, Codecs> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The error is the reason why the registry gives no answer.

@@ -33,7 +33,7 @@ impl Survey {
     async fn groups_of(&self, coordinator: i32) -> Vec<GroupListing> {
         let listed = self.ask(coordinator, self.cluster.list_groups(coordinator)).await;
         listed.and_then(Result::ok).unwrap_or_else(|| {
-            self.silent().insert(coordinator);
+            self.silent.lock().insert(coordinator);
             Vec::new()
         })
     }
