@@ -187,7 +187,7 @@ fn show(
         if seconds.is_none() && new.is_done(&sent, report.complete()) {
             seconds = Some(watch.seconds());
             // The log has ended, so no later line closes its last hour.
-            let flushed = runtime.block_on(parts.pipelines.flush(PIPELINE_NAME));
+            let flushed = runtime.block_on(parts.pipelines.flush(PIPELINE_NAME, None));
             flushed.map_err(|error| Failure::Node(chain(&error)))?;
             unchanged = Stopwatch::start();
         }

@@ -2,99 +2,95 @@
 //! nodes.
 //!
 //! ```text
-//! millstream apply ── POST /v1/pipelines ──> the admin listener ──> Pipelines ──> Applier::apply_if
-//! Applier::apply_if ──> Checker ──> run_checked: StageTopics::create, put_document, Runner::run ──> run_everywhere
+//! millstream apply ── POST /v1/pipelines ──> the admin listener ──> Pipelines::apply_if
+//! Pipelines::apply_if ──> Checker ──> run_checked: stage_topics::create, put_document, Runner::run ──> run_everywhere
 //! ```
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, RemoveOutcome};
 use millstream_api::plan::ApplyParameters;
 use millstream_runtime::pipeline::Validated;
 use millstream_runtime::runtime::Applied;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::attempts::{ChangeLock, FilePermit, retry_overtaken, run_to_completion};
+use crate::attempts::{FilePermit, retry_overtaken, run_to_completion};
 use crate::backend::DocumentError;
 use crate::check::diagnostics::is_checked_by_apply;
-use crate::check::{Checked, Checker, FileOptions, add_problems, losses};
-use crate::cluster_queries::ClusterQueries;
-use crate::dependencies::Dependencies;
+use crate::check::{Checked, FileOptions, add_problems, losses};
 use crate::error::PipelineError;
-use crate::pauses::Pauser;
-use crate::plan::Planner;
+use crate::pipelines::Pipelines;
 use crate::plugins::store::Unused;
-use crate::run::Runner;
 use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
 use crate::stored::{applied_specs, caught_up, find_spec};
 use crate::to_api;
-use crate::uploads::Uploads;
 
 /// A kind of documents of which none is ever written.
 const BARRIER: &str = "pipeline-barrier";
 
-/// Writes the documents of pipelines, and runs them on this node.
-pub(crate) struct Applier {
-    pub(crate) node: Arc<Dependencies>,
-    pub(crate) uploads: Arc<Uploads>,
-    pub(crate) queries: Arc<ClusterQueries>,
-    pub(crate) checker: Arc<Checker>,
-    pub(crate) pauser: Arc<Pauser>,
-    pub(crate) runner: Arc<Runner>,
-    pub(crate) planner: Planner,
-    pub(crate) applying: ChangeLock,
-}
-
-impl Applier {
-    /// Runs a pipeline as its file says, unless `permit` refuses it. No other change of a pipeline comes between
-    /// `permit` and this one.
-    pub(crate) async fn apply_if(
+impl Pipelines {
+    /// Runs the pipeline as its file says. If that is impossible, or if this future is dropped during the check,
+    /// nothing changes. Once a change has begun, it is completed.
+    pub fn apply(
         self: &Arc<Self>,
-        request: &ApplyRequest,
+        request: ApplyRequest,
+    ) -> BoxFuture<'_, Result<ApplyOutcome, PipelineError>> {
+        Box::pin(
+            async move { self.apply_if(&request, ApplyParameters::default(), Box::new(|_| Ok(()))).await },
+        )
+    }
+
+    /// Does the same, unless `permit` refuses it. No other change of a pipeline comes between `permit` and this one.
+    pub fn apply_if<'a>(
+        self: &'a Arc<Self>,
+        request: &'a ApplyRequest,
         ApplyParameters { update_topics, force, if_version }: ApplyParameters,
-        permit: FilePermit<'_>,
-    ) -> Result<ApplyOutcome, PipelineError> {
-        let check = async || {
-            let applying = self.applying.lock().await;
-            let options = FileOptions { update_topics, preview: None };
-            let mut checked = self.checker.checked_file(request.clone(), options).await?;
-            if checked.is_stored && self.node.peers.members().len() > 1 {
-                self.require_newest(&checked).await?;
-                // Other brokers restart their failed parts only for a new version.
-                checked.is_stored = !self.planner.restarts_a_part(&checked).await;
-            }
-            // If another broker has changed a pipeline since the check began, this attempt is overtaken.
-            if let Some(Ok(spec)) = checked.document.as_ref().map(PipelineDocument::spec) {
-                permit(&spec).map_err(PipelineError::Forbidden)?;
-            }
-            checked.require_version(if_version)?;
-            if !force {
-                checked.refuse_harms();
-            }
-            Ok::<_, PipelineError>((applying, checked))
-        };
-        retry_overtaken(async || {
-            let (mut applying, mut checked) = check().await?;
-            if let Some(copies) = self.checker.copies(&checked).filter(|_| !checked.is_stored) {
-                // A server that hangs must delay no other change. The file is checked again afterwards.
-                drop(applying);
-                let problems = self.checker.diagnostics.copy_problems(copies).await;
-                (applying, checked) = check().await?;
-                add_problems(&mut checked.validated, problems);
-            }
-            let mut sinks = Vec::new();
-            if let Some(pipeline) = checked.validated.pipeline.as_ref().filter(|_| !checked.is_stored) {
-                sinks.extend(pipeline.stages.iter().filter(|stage| is_checked_by_apply(stage)).cloned());
-            }
-            let mut outcome = self.run_checked(applying, checked).await?;
-            // The lock is released by now, so a server that hangs delays no other change.
-            let warnings = self.checker.diagnostics.sink_warnings(&outcome.pipeline, sinks).await;
-            outcome.warnings.extend(to_api::problems(warnings));
-            Ok(outcome)
+        permit: FilePermit<'a>,
+    ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
+        Box::pin(async move {
+            let check = async || {
+                let applying = self.applying.lock().await;
+                let options = FileOptions { update_topics, preview: None };
+                let mut checked = self.checker.checked_file(request.clone(), options).await?;
+                if checked.is_stored && self.node.peers.members().len() > 1 {
+                    self.require_newest(&checked).await?;
+                    // Other brokers restart their failed parts only for a new version.
+                    checked.is_stored = !self.restarts_a_part(&checked).await;
+                }
+                // If another broker has changed a pipeline since the check began, this attempt is overtaken.
+                if let Some(Ok(spec)) = checked.document.as_ref().map(PipelineDocument::spec) {
+                    permit(&spec).map_err(PipelineError::Forbidden)?;
+                }
+                checked.require_version(if_version)?;
+                if !force {
+                    checked.refuse_harms();
+                }
+                Ok::<_, PipelineError>((applying, checked))
+            };
+            retry_overtaken(async || {
+                let (mut applying, mut checked) = check().await?;
+                if let Some(copies) = self.checker.copies(&checked).filter(|_| !checked.is_stored) {
+                    // A server that hangs must delay no other change. The file is checked again afterwards.
+                    drop(applying);
+                    let problems = self.checker.diagnostics.copy_problems(copies).await;
+                    (applying, checked) = check().await?;
+                    add_problems(&mut checked.validated, problems);
+                }
+                let mut sinks = Vec::new();
+                if let Some(pipeline) = checked.validated.pipeline.as_ref().filter(|_| !checked.is_stored) {
+                    sinks.extend(pipeline.stages.iter().filter(|stage| is_checked_by_apply(stage)).cloned());
+                }
+                let mut outcome = self.run_checked(applying, checked).await?;
+                // The lock is released by now, so a server that hangs delays no other change.
+                let warnings = self.checker.diagnostics.sink_warnings(&outcome.pipeline, sinks).await;
+                outcome.warnings.extend(to_api::problems(warnings));
+                Ok(outcome)
+            })
+            .await
         })
-        .await
     }
 
     /// Returns an error if the file was compared with an outdated document, because this node lags behind the cluster.
@@ -186,39 +182,41 @@ impl Applier {
     }
 
     /// Stops and deletes a pipeline. Its topics and offsets stay.
-    pub(crate) async fn remove(self: &Arc<Self>, name: String) -> Result<RemoveOutcome, PipelineError> {
-        let mut warnings = match find_spec(&self.node.snapshot(), &name) {
-            Some(spec) => losses::check(&self.node, &spec, None).await,
-            None => Vec::new(),
-        };
-        warnings.extend(self.checker.diagnostics.stop_warnings(&name, |_, _| true).await);
-        let applying = self.applying.lock().await;
-        let state = Arc::clone(self);
-        run_to_completion(&self.node.tasks, async move {
-            let _applying = applying;
+    pub fn remove(self: &Arc<Self>, name: String) -> BoxFuture<'_, Result<RemoveOutcome, PipelineError>> {
+        Box::pin(async move {
+            let mut warnings = match find_spec(&self.node.snapshot(), &name) {
+                Some(spec) => losses::check(&self.node, &spec, None).await,
+                None => Vec::new(),
+            };
+            warnings.extend(self.checker.diagnostics.stop_warnings(&name, |_, _| true).await);
+            let applying = self.applying.lock().await;
+            let state = Arc::clone(self);
+            run_to_completion(&self.node.tasks, async move {
+                let _applying = applying;
 
-            if state.node.snapshot().document(PIPELINE, &name).is_none() {
-                return Err(PipelineError::Unknown(name));
-            }
-            let before = find_spec(&state.node.snapshot(), &name);
-            if let Some(before) = &before {
-                remember_parts(&*state.node.documents, before, None, state.node.clock.wall_ms()).await?;
-            }
-            state.node.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;
-            if let Err(error) = state.pauser.forget(&name).await {
-                // The next pipeline of that name deletes them before it starts.
-                tracing::warn!(pipeline = name, %error, "can't delete the pauses of a deleted pipeline");
-            }
-            if let Err(error) = caught_up::forget(&*state.node.documents, &name, None).await {
-                tracing::warn!(pipeline = name, %error, "can't forget that its sources have caught up");
-            }
-            state.node.bindings.release(&name, &applied_specs(&state.node.snapshot()));
-            state.runner.update_views().await;
-            let removed = state.runner.remove(&name).await;
-            retire::retire_topics_of(&state.node, &state.applying, before);
-            Ok(RemoveOutcome { stages: removed, warnings: to_api::problems(warnings) })
+                if state.node.snapshot().document(PIPELINE, &name).is_none() {
+                    return Err(PipelineError::Unknown(name));
+                }
+                let before = find_spec(&state.node.snapshot(), &name);
+                if let Some(before) = &before {
+                    remember_parts(&*state.node.documents, before, None, state.node.clock.wall_ms()).await?;
+                }
+                state.node.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;
+                if let Err(error) = state.pauser.forget(&name).await {
+                    // The next pipeline of that name deletes them before it starts.
+                    tracing::warn!(pipeline = name, %error, "can't delete the pauses of a deleted pipeline");
+                }
+                if let Err(error) = caught_up::forget(&*state.node.documents, &name, None).await {
+                    tracing::warn!(pipeline = name, %error, "can't forget that its sources have caught up");
+                }
+                state.node.bindings.release(&name, &applied_specs(&state.node.snapshot()));
+                state.runner.update_views().await;
+                let removed = state.runner.remove(&name).await;
+                retire::retire_topics_of(&state.node, &state.applying, before);
+                Ok(RemoveOutcome { stages: removed, warnings: to_api::problems(warnings) })
+            })
+            .await
         })
-        .await
     }
 
     /// Writes the document of a pipeline, unless its basis is outdated.

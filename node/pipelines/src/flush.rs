@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use millstream_api::pipelines::FlushOutcome;
 use millstream_api::stage::StageState;
 use millstream_runtime::grants::RunnerKind;
@@ -13,10 +14,9 @@ use tokio::time::Instant;
 
 use crate::attempts::run_to_completion;
 use crate::check::level::BelowLevel2;
-use crate::cluster_queries::ClusterQueries;
-use crate::dependencies::Dependencies;
 use crate::error::{FlushError, PipelineError};
 use crate::flows::{FLUSH, FlushDocument};
+use crate::pipelines::Pipelines;
 use crate::stored::document::problem_of;
 use crate::stored::{applied_spec, has_changelog};
 use crate::to_api;
@@ -36,57 +36,57 @@ const PRODUCERS_TIME_MAX: Duration = Duration::from_secs(5);
 /// A record that is further ahead of the node's clock has a wrong time.
 const AHEAD_MS: i64 = 60_000;
 
-/// Flushes pipelines.
-pub(crate) struct Flushes {
-    pub(crate) node: Arc<Dependencies>,
-    pub(crate) queries: Arc<ClusterQueries>,
-}
-
-impl Flushes {
+impl Pipelines {
     /// Returns when the results of all records that were written before are in their topics. With `only`, it flushes
     /// that stage alone, and does not wait for producers: the caller knows that the stage's input has ended.
-    pub(crate) async fn flush(
-        self: &Arc<Self>,
-        pipeline: &str,
-        only: Option<&str>,
-    ) -> Result<FlushOutcome, PipelineError> {
-        if let Some(below) = BelowLevel2::of(&*self.node.peers) {
-            return Err(FlushError::Level(below.reason("a flush")).into());
-        }
-        let (spec, until) = (applied_spec(&self.node.snapshot(), pipeline)?, Instant::now() + FLUSH_TIME_MAX);
-        let stages = match only {
-            Some(_) => crate::pauses::stages(&spec, only)?,
-            None => spec.stages.iter().collect(),
-        };
-        let mut flows: Vec<Flow> =
-            stages.into_iter().filter_map(|stage| self.node.flows.flow(pipeline, &stage.name)).collect();
-        // The flow of a stage contains those of the stages upstream.
-        flows.sort_by_key(|flow| flow.stages.len());
-        // The changelog stays when a stage loses its plugin with state.
-        let has_state = |stage: &&FlowStage| {
-            has_changelog(&self.node.snapshot(), pipeline, &stage.name)
-                && !self.node.runtime.is_stateless(pipeline, &stage.name)
-        };
-        if let Some(stage) =
-            flows.iter().filter_map(|flow| flow.stages.last()).filter(has_state).find(|stage| stage.is_paused)
-        {
-            return Err(FlushError::Paused(name_of(stage)).into());
-        }
-        let mut warnings: Vec<Problem> = Vec::new();
-        if only.is_none() {
-            warnings.extend(self.until_quiet(&spec, &flows, until).await?);
-        }
-        let mut flushed = Vec::new();
-        for flow in &flows {
-            self.drain(flow, until).await?;
-            let Some(stage) = flow.stages.last().filter(has_state) else { continue };
-            warnings.extend(self.check_windows(flow, until).await?);
-            let (state, flow) = (Arc::clone(self), flow.clone());
-            run_to_completion(&self.node.tasks, async move { state.close_windows(&flow, until).await })
-                .await?;
-            flushed.push(stage.name.clone());
-        }
-        Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings: to_api::problems(warnings) })
+    pub fn flush<'a>(
+        self: &'a Arc<Self>,
+        pipeline: &'a str,
+        only: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
+        Box::pin(async move {
+            if let Some(below) = BelowLevel2::of(&*self.node.peers) {
+                return Err(FlushError::Level(below.reason("a flush")).into());
+            }
+            let (spec, until) =
+                (applied_spec(&self.node.snapshot(), pipeline)?, Instant::now() + FLUSH_TIME_MAX);
+            let stages = match only {
+                Some(_) => crate::pauses::stages(&spec, only)?,
+                None => spec.stages.iter().collect(),
+            };
+            let mut flows: Vec<Flow> =
+                stages.into_iter().filter_map(|stage| self.node.flows.flow(pipeline, &stage.name)).collect();
+            // The flow of a stage contains those of the stages upstream.
+            flows.sort_by_key(|flow| flow.stages.len());
+            // The changelog stays when a stage loses its plugin with state.
+            let has_state = |stage: &&FlowStage| {
+                has_changelog(&self.node.snapshot(), pipeline, &stage.name)
+                    && !self.node.runtime.is_stateless(pipeline, &stage.name)
+            };
+            if let Some(stage) = flows
+                .iter()
+                .filter_map(|flow| flow.stages.last())
+                .filter(has_state)
+                .find(|stage| stage.is_paused)
+            {
+                return Err(FlushError::Paused(name_of(stage)).into());
+            }
+            let mut warnings: Vec<Problem> = Vec::new();
+            if only.is_none() {
+                warnings.extend(self.until_quiet(&spec, &flows, until).await?);
+            }
+            let mut flushed = Vec::new();
+            for flow in &flows {
+                self.drain(flow, until).await?;
+                let Some(stage) = flow.stages.last().filter(has_state) else { continue };
+                warnings.extend(self.check_windows(flow, until).await?);
+                let (state, flow) = (Arc::clone(self), flow.clone());
+                run_to_completion(&self.node.tasks, async move { state.close_windows(&flow, until).await })
+                    .await?;
+                flushed.push(stage.name.clone());
+            }
+            Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings: to_api::problems(warnings) })
+        })
     }
 
     /// Waits until no more records come. Returns a warning if producers go on writing.

@@ -1,12 +1,12 @@
-//! The front for the pipelines of this node. It passes each request to the job that does the work.
+//! The front for the pipelines of this node. `apply.rs`, `plan.rs`, `reset.rs` and `flush.rs` have its longer methods.
 //!
 //! ```text
-//! Applier ──> Checker                 checks a file, and compiles its plugins
-//!    ├──────> StageTopics             creates changelogs, repartition topics and views
+//! apply ────> Checker                 checks a file, and compiles its plugins
+//!    ├──────> stage_topics            creates changelogs, repartition topics and views
 //!    ├──────> a document ──> every node's Runner compares it with what runs there
 //!    └──────> Runner ──> Pauser       starts and stops stages on this node
-//! Resets ───> Pauser, StageTopics     moves offsets, and deletes state
-//! Flushes                             closes windows
+//! reset ────> Pauser, stage_topics    moves offsets, and deletes state
+//! flush                               closes windows
 //! ```
 //!
 //! Changes are made one at a time. Each change holds `applying` from when it reads the document until what runs
@@ -18,28 +18,21 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_api::connections::ConnectionChecks;
-use millstream_api::pipelines::{
-    AppliedFile, ApplyOutcome, ApplyRequest, FlushOutcome, PauseOutcome, RemoveOutcome, ResetOutcome,
-    ResetRequest,
-};
-use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanRequest};
+use millstream_api::pipelines::{AppliedFile, ApplyRequest, PauseOutcome};
 use millstream_api::plugins::InspectedPlugin;
 use millstream_api::trial::{TrialOutcome, TrialRequest};
 use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 
-use crate::apply::Applier;
-use crate::attempts::{ChangeLock, FilePermit, Permit};
+use crate::attempts::ChangeLock;
 use crate::check::topic_updates::TopicDifference;
 use crate::check::{Checker, FileOptions};
 use crate::check_queue::CheckError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::flush::Flushes;
 use crate::pauses::Pauser;
 use crate::plugins::store::PluginStoreError;
-use crate::reset::Resets;
 use crate::run::{OnRun, Runner, stalled};
 use crate::run_state::RunState;
 use crate::stage_topics::{growth, input_limits};
@@ -55,59 +48,24 @@ use crate::uploads::Uploads;
 /// Applies, pauses, resets, flushes and removes pipelines.
 pub struct Pipelines {
     pub(crate) node: Arc<Dependencies>,
-    uploads: Arc<Uploads>,
+    pub(crate) uploads: Arc<Uploads>,
+    pub(crate) queries: Arc<ClusterQueries>,
     pub(crate) checker: Arc<Checker>,
     pub(crate) pauser: Arc<Pauser>,
     pub(crate) runner: Arc<Runner>,
-    pub(crate) applier: Arc<Applier>,
-    resets: Arc<Resets>,
-    flushes: Arc<Flushes>,
+    pub(crate) applying: ChangeLock,
 }
 
 impl Pipelines {
-    pub(crate) fn new(
-        node: &Arc<Dependencies>,
-        uploads: &Arc<Uploads>,
-        queries: &Arc<ClusterQueries>,
-        run_state: &Arc<RunState>,
-        on_run: OnRun,
-    ) -> Self {
+    pub(crate) fn new(node: Arc<Dependencies>, on_run: OnRun) -> Self {
+        let uploads = Arc::new(Uploads { node: Arc::clone(&node) });
+        let run_state = Arc::new(RunState::default());
+        let queries = Arc::new(ClusterQueries::new(&node, Arc::clone(&run_state)));
         let applying = ChangeLock::default();
-        let checker = Arc::new(Checker::new(node, uploads));
-        let pauser = Arc::new(Pauser::new(node, queries, run_state));
-        let runner = Arc::new(Runner::new(node, uploads, run_state, &checker, &pauser, &applying, on_run));
-        let planner = Planner {
-            node: Arc::clone(node),
-            queries: Arc::clone(queries),
-            checker: Arc::clone(&checker),
-            applying: applying.clone(),
-        };
-        let applier = Applier {
-            node: Arc::clone(node),
-            uploads: Arc::clone(uploads),
-            queries: Arc::clone(queries),
-            checker: Arc::clone(&checker),
-            pauser: Arc::clone(&pauser),
-            runner: Arc::clone(&runner),
-            planner,
-            applying: applying.clone(),
-        };
-        let resets = Resets {
-            node: Arc::clone(node),
-            queries: Arc::clone(queries),
-            pauser: Arc::clone(&pauser),
-            applying,
-        };
-        Self {
-            node: Arc::clone(node),
-            uploads: Arc::clone(uploads),
-            applier: Arc::new(applier),
-            resets: Arc::new(resets),
-            flushes: Arc::new(Flushes { node: Arc::clone(node), queries: Arc::clone(queries) }),
-            checker,
-            pauser,
-            runner,
-        }
+        let checker = Arc::new(Checker::new(&node, &uploads));
+        let pauser = Arc::new(Pauser::new(&node, &queries, &run_state));
+        let runner = Arc::new(Runner::new(&node, &uploads, &run_state, &checker, &pauser, &applying, on_run));
+        Self { node, uploads, queries, checker, pauser, runner, applying }
     }
 
     pub(crate) fn spawn_tasks(&self) {
@@ -149,15 +107,6 @@ impl Pipelines {
         })
     }
 
-    /// Returns the changes that applying a file would make. Changes and stores nothing.
-    pub fn plan(
-        &self,
-        request: PlanRequest,
-        parameters: ApplyParameters,
-    ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
-        Box::pin(self.applier.planner.plan(request, parameters))
-    }
-
     /// Passes records through a stage of a file. Changes and stores nothing.
     pub fn try_stage(&self, request: TrialRequest) -> BoxFuture<'_, Result<TrialOutcome, PipelineError>> {
         Box::pin(try_stage(&self.checker, request))
@@ -181,29 +130,6 @@ impl Pipelines {
     /// Returns the existing topics that differ from their definitions in a file.
     pub fn differing_topics(&self, spec: &PipelineSpec) -> Vec<TopicDifference> {
         self.checker.differing_topics(spec)
-    }
-
-    /// Runs the pipeline as its file says. If that is impossible, or if this future is dropped during the check,
-    /// nothing changes. Once a change has begun, it is completed.
-    pub fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, Result<ApplyOutcome, PipelineError>> {
-        Box::pin(
-            async move { self.apply_if(&request, ApplyParameters::default(), Box::new(|_| Ok(()))).await },
-        )
-    }
-
-    /// Does the same, unless `permit` refuses it. No other change of a pipeline comes between `permit` and this one.
-    pub fn apply_if<'a>(
-        &'a self,
-        request: &'a ApplyRequest,
-        parameters: ApplyParameters,
-        permit: FilePermit<'a>,
-    ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
-        Box::pin(self.applier.apply_if(request, parameters, permit))
-    }
-
-    /// Stops and deletes a pipeline. Its topics and offsets stay.
-    pub fn remove(&self, name: String) -> BoxFuture<'_, Result<RemoveOutcome, PipelineError>> {
-        Box::pin(self.applier.remove(name))
     }
 
     /// Pauses or resumes a stage, a source or a sink, or all of a pipeline. Returns when the paused stages have left
@@ -235,32 +161,6 @@ impl Pipelines {
         is_paused: bool,
     ) -> BoxFuture<'a, Result<PauseOutcome, PipelineError>> {
         Box::pin(self.pauser.pause_ahead(pipeline, stage, is_paused))
-    }
-
-    /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
-    /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
-    pub fn reset<'a>(
-        &'a self,
-        pipeline: &'a str,
-        stage: Option<&'a str>,
-        request: &'a ResetRequest,
-        permit: Permit<'a>,
-    ) -> BoxFuture<'a, Result<ResetOutcome, PipelineError>> {
-        Box::pin(self.resets.reset(pipeline, stage, request, permit))
-    }
-
-    /// Returns when the results of all records that were written before are in their topics.
-    pub fn flush<'a>(&'a self, pipeline: &'a str) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
-        Box::pin(self.flushes.flush(pipeline, None))
-    }
-
-    /// Closes the windows of one stage, when it has processed the records that its input has now.
-    pub fn flush_stage<'a>(
-        &'a self,
-        pipeline: &'a str,
-        stage: &'a str,
-    ) -> BoxFuture<'a, Result<FlushOutcome, PipelineError>> {
-        Box::pin(self.flushes.flush(pipeline, Some(stage)))
     }
 
     /// Returns the names of the applied pipelines.

@@ -1,8 +1,8 @@
 //! Says what applying a file would change, and changes nothing. `apply` acts on the same results:
 //!
 //! ```text
-//! Checker ──> Checked ──┬──> Planner::plan             describes the document, the topics and the parts
-//! Runtime::change_of ───┴──> Applier::run_checked      writes, creates and runs them
+//! Checker ──> Checked ──┬──> Pipelines::plan           describes the document, the topics and the parts
+//! Runtime::change_of ───┴──> Pipelines::run_checked    writes, creates and runs them
 //! ```
 
 mod comparison;
@@ -13,50 +13,46 @@ mod values;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, NamedPlan, PartPlan, PipelinePlan, PlanAction, PlanRequest};
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, parse};
 
 use self::comparison::Comparison;
-use crate::attempts::ChangeLock;
-use crate::check::{Checked, Checker, FileOptions, Preview};
-use crate::cluster_queries::ClusterQueries;
-use crate::dependencies::Dependencies;
+use crate::check::{Checked, FileOptions, Preview};
 use crate::error::PipelineError;
+use crate::pipelines::Pipelines;
 use crate::stage_topics::{key_moves, repartition, views};
 use crate::stored::document::{PipelineDocument, problem_of};
 use crate::to_api;
 
-pub(crate) struct Planner {
-    pub(crate) node: Arc<Dependencies>,
-    pub(crate) queries: Arc<ClusterQueries>,
-    pub(crate) checker: Arc<Checker>,
-    pub(crate) applying: ChangeLock,
-}
-
-impl Planner {
-    pub(crate) async fn plan(
+impl Pipelines {
+    /// Returns the changes that applying a file would make. Changes and stores nothing.
+    pub fn plan(
         &self,
         PlanRequest { file, text, plugins, components, after }: PlanRequest,
         ApplyParameters { update_topics, if_version, .. }: ApplyParameters,
-    ) -> Result<PipelinePlan, PipelineError> {
-        let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
-        let options = FileOptions { update_topics, preview: Some(Arc::new(Preview { components, earlier })) };
-        let mut plan = PipelinePlan { file: file.clone(), ..PipelinePlan::default() };
-        let checked = self.checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
-        checked.require_version(if_version)?;
-        let mut problems = checked.validated.problems.clone();
-        // A change that is under way comes first, such as the start of this pipeline after that of the node.
-        drop(self.applying.lock().await);
-        if let Some(comparison) = self.compare(&checked) {
-            match self.refusal(&comparison).await {
-                Ok(()) => self.describe(&comparison, &checked, &mut plan, &mut problems).await,
-                Err(PipelineError::Problems(errors)) => problems.extend(errors),
-                Err(error) => return Err(error),
+    ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
+        Box::pin(async move {
+            let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
+            let options =
+                FileOptions { update_topics, preview: Some(Arc::new(Preview { components, earlier })) };
+            let mut plan = PipelinePlan { file: file.clone(), ..PipelinePlan::default() };
+            let checked = self.checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
+            checked.require_version(if_version)?;
+            let mut problems = checked.validated.problems.clone();
+            // A change that is under way comes first, such as the start of this pipeline after that of the node.
+            drop(self.applying.lock().await);
+            if let Some(comparison) = self.compare(&checked) {
+                match self.refusal(&comparison).await {
+                    Ok(()) => self.describe(&comparison, &checked, &mut plan, &mut problems).await,
+                    Err(PipelineError::Problems(errors)) => problems.extend(errors),
+                    Err(error) => return Err(error),
+                }
             }
-        }
-        Ok(PipelinePlan { problems: to_api::problems(problems), ..plan })
+            Ok(PipelinePlan { problems: to_api::problems(problems), ..plan })
+        })
     }
 
     /// True if applying a checked file restarts a part on any broker.

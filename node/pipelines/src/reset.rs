@@ -11,6 +11,7 @@ mod results;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetStage};
 use millstream_api::position::Position;
 use millstream_client::{ClientError, ClientPort, GroupClient, PortConfig, retry};
@@ -20,13 +21,12 @@ use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartition};
 
-use crate::attempts::{ChangeLock, run_to_completion};
+use crate::attempts::{Permit, run_to_completion};
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID, TRANSACTIONAL_ID_PREFIX};
-use crate::cluster_queries::ClusterQueries;
-use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, ResetError};
 use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of, reset_targets};
-use crate::pauses::{Pauser, stages};
+use crate::pauses::stages;
+use crate::pipelines::Pipelines;
 use crate::reset::replay::{note_duplicates, plan_replay};
 use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::stage_topics::{changelogs, growth, repartition};
@@ -48,18 +48,22 @@ pub(crate) struct Planned {
     reader: Option<StageDefinition>,
 }
 
-/// Resets paused stages.
-pub(crate) struct Resets {
-    pub(crate) node: Arc<Dependencies>,
-    pub(crate) queries: Arc<ClusterQueries>,
-    pub(crate) pauser: Arc<Pauser>,
-    pub(crate) applying: ChangeLock,
-}
-
-impl Resets {
+impl Pipelines {
     /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
     /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
-    pub(crate) async fn reset(
+    pub fn reset<'a>(
+        self: &'a Arc<Self>,
+        pipeline: &'a str,
+        stage: Option<&'a str>,
+        request: &'a ResetRequest,
+        permit: Permit<'a>,
+    ) -> BoxFuture<'a, Result<ResetOutcome, PipelineError>> {
+        Box::pin(self.reset_paused(pipeline, stage, request, permit))
+    }
+
+    /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
+    /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
+    async fn reset_paused(
         self: &Arc<Self>,
         pipeline: &str,
         stage: Option<&str>,
@@ -95,7 +99,7 @@ impl Resets {
             let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
             let config = Arc::new(PortConfig::new(RESET_CLIENT_ID, &stage.group, Vec::new()));
             let group = GroupClient { cluster: Arc::clone(&cluster), config };
-            let offsets = self.plan(&group, stage, request).await?;
+            let offsets = self.plan_offsets(&group, stage, request).await?;
             if !request.is_for_all() {
                 let mut with_state = [Some(stage), reader].into_iter().flatten();
                 if let Some(stage) = with_state.find(|stage| self.loses_state(pipeline, stage, &offsets)) {
@@ -247,7 +251,7 @@ impl Resets {
 
     /// Returns the committed and the new offsets of a stage. Empty for a source, and for a stage whose topics do not
     /// exist: it reads them from the beginning once they do.
-    async fn plan(
+    async fn plan_offsets(
         &self,
         group: &GroupClient,
         stage: &StageDefinition,

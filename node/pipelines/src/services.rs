@@ -10,7 +10,6 @@ use crate::pipelines::Pipelines;
 use crate::plugins::store::Unused;
 use crate::prefix_limits;
 use crate::prefix_limits::Limits;
-use crate::run_state::RunState;
 use crate::sandbox::Sandbox;
 use crate::stored::applied_specs;
 use crate::uploads::Uploads;
@@ -30,16 +29,18 @@ impl Services {
     /// Creates the services. No pipeline runs before [`Self::spawn_tasks`].
     pub fn new(node: &Arc<Dependencies>) -> Self {
         node.bindings.expect(&applied_specs(&node.snapshot()));
-        let uploads = Arc::new(Uploads { node: Arc::clone(node) });
-        let run_state = Arc::new(RunState::default());
-        let queries = Arc::new(ClusterQueries::new(node, Arc::clone(&run_state)));
         let watched = Arc::new(WatchedFiles::default());
         let retried = Arc::clone(&watched);
         let on_run = Box::new(move |pipeline: &str| retried.retry(pipeline));
-        let pipelines = Arc::new(Pipelines::new(node, &uploads, &queries, &run_state, on_run));
-        let deployments = Arc::new(Deployments::new(node, &pipelines, &uploads, &queries, watched));
-        let limits = Arc::new(Limits { node: Arc::clone(node) });
-        Self { uploads, pipelines, deployments, queries, limits, sandbox: Arc::new(Sandbox::new(node)) }
+        let pipelines = Arc::new(Pipelines::new(Arc::clone(node), on_run));
+        Self {
+            uploads: Arc::clone(&pipelines.uploads),
+            deployments: Arc::new(Deployments::new(&pipelines, watched)),
+            queries: Arc::clone(&pipelines.queries),
+            limits: Arc::new(Limits { node: Arc::clone(node) }),
+            sandbox: Arc::new(Sandbox::new(node)),
+            pipelines,
+        }
     }
 
     /// Deletes the plugins and the local state that no pipeline needs. Call it before clients can upload plugins.

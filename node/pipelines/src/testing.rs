@@ -33,12 +33,12 @@ impl Internals {
     }
 
     pub async fn lock_changes(&self) -> OwnedMutexGuard<()> {
-        self.0.applier.applying.lock().await
+        self.0.applying.lock().await
     }
 
     /// True while a change holds the lock for changes.
     pub fn is_applying(&self) -> bool {
-        self.0.applier.applying.is_locked()
+        self.0.applying.is_locked()
     }
 
     pub async fn lock_pauses(&self) -> OwnedMutexGuard<()> {
@@ -55,7 +55,7 @@ impl Internals {
         document: &PipelineDocument,
         basis: Basis,
     ) -> Result<u64, PipelineError> {
-        self.0.applier.put_document(pipeline, document, basis).await
+        self.0.put_document(pipeline, document, basis).await
     }
 
     pub fn progress(&self, pipeline: &str) -> Progress {

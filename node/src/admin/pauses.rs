@@ -42,10 +42,7 @@ pub(super) async fn flush(
 ) -> Result<Json<FlushOutcome>, Response> {
     // The pipeline may have changed while the body of the request arrived.
     permit_topics(&node, &caller, &pipeline)?;
-    let mut flushed = match &stage {
-        Some(stage) => node.pipelines.flush_stage(&pipeline, stage).await,
-        None => node.pipelines.flush(&pipeline).await,
-    };
+    let mut flushed = node.pipelines.flush(&pipeline, stage.as_deref()).await;
     // The stage that has failed may be upstream, in the pipeline of another team.
     if let Err(PipelineError::Flush(FlushError::Failed { stage, reason })) = &mut flushed
         && let Some((pipeline, stage)) = stage.split_once('/')

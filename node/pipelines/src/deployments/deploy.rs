@@ -121,7 +121,7 @@ impl Deployments {
         permit: &(impl Fn() -> Result<(), String> + Sync),
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.node.clock.wall_ms();
-        let applying = self.applier.applying.lock().await;
+        let applying = self.pipelines.applying.lock().await;
         if request.wanted.config.is_some() {
             self.check_config_has_effect(pipeline, plugin)?;
         }
@@ -145,7 +145,7 @@ impl Deployments {
         request.record_watched(versions);
         let version = versions.wait(content, needs, request.wanted.partitions.clone(), now_ms);
         let waiting = versions.waiting.as_ref().map(|waiting| waiting_of(pipeline, plugin, waiting));
-        self.applier.write_document(applying, pipeline, document, changed.checked.basis).await?;
+        self.pipelines.write_document(applying, pipeline, document, changed.checked.basis).await?;
         tracing::warn!(
             pipeline,
             plugin,
@@ -180,10 +180,10 @@ impl Deployments {
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
         Box::pin(async move {
             retry_overtaken(async || {
-                let applying = self.applier.applying.lock().await;
+                let applying = self.pipelines.applying.lock().await;
                 let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
                 let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
-                self.applier.write_document(applying, pipeline, document, basis).await?;
+                self.pipelines.write_document(applying, pipeline, document, basis).await?;
                 Ok(unchanged(pipeline, plugin, version))
             })
             .await
@@ -201,10 +201,10 @@ impl Deployments {
         let broker = self.node.peers.own_id();
         // Other brokers may find the same file at the same time.
         retry_overtaken(async || {
-            let applying = self.applier.applying.lock().await;
+            let applying = self.pipelines.applying.lock().await;
             let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
             match versions_of(&mut document, pipeline, plugin)?.record_watched(broker, sha256) {
-                true => self.applier.write_document(applying, pipeline, document, basis).await,
+                true => self.pipelines.write_document(applying, pipeline, document, basis).await,
                 false => Ok(()),
             }
         })
@@ -285,7 +285,7 @@ impl Deployments {
         change: impl Fn(&mut Versions) -> Result<u32, VersionError>,
     ) -> Result<DeployOutcome, PipelineError> {
         retry_overtaken(async || {
-            let applying = self.applier.applying.lock().await;
+            let applying = self.pipelines.applying.lock().await;
             let changed = self.checked_change(pipeline, plugin, &permit, &change).await?;
             self.finish_change(applying, plugin, changed).await
         })
@@ -306,7 +306,7 @@ impl Deployments {
         let versions = versions_of(&mut document, pipeline, plugin)?;
         let version = change(versions)?;
         let uploaded = versions.version(version).map(|version| version.sha256.clone());
-        let mut checked = self.checker.checked_document(document, read).await?;
+        let mut checked = self.pipelines.checker.checked_document(document, read).await?;
         checked.uploaded.extend(uploaded);
         Ok(Change { before, version, checked })
     }
@@ -332,7 +332,7 @@ impl Deployments {
         changed: Change,
     ) -> Result<DeployOutcome, PipelineError> {
         let Change { version, checked, .. } = changed;
-        let applied = self.applier.run_checked(applying, checked).await?;
+        let applied = self.pipelines.run_checked(applying, checked).await?;
         Ok(DeployOutcome { plugin: plugin.to_owned(), version, waiting: None, applied })
     }
 
@@ -364,15 +364,15 @@ impl Deployments {
     /// Records an automatic rollback. It also rolls back the other stages of the pipeline with that version.
     async fn record_rollback(&self, event: &StageEvent) -> Result<(), PipelineError> {
         let StageEvent { pipeline, rolled_back, .. } = event;
-        let applying = self.applier.applying.lock().await;
+        let applying = self.pipelines.applying.lock().await;
         let (mut document, Basis { replaces: read, .. }) = read_document(&self.node.snapshot(), pipeline)?;
         let now_ms = self.node.clock.wall_ms();
         let Some(versions) = document.versions.get_mut(&rolled_back.plugin) else { return Ok(()) };
         if !versions.record_rollback(rolled_back.from, rolled_back.to, &rolled_back.reason, now_ms) {
             return Ok(());
         }
-        let checked = self.checker.checked_document(document, read).await?;
-        self.applier.run_checked(applying, checked).await.map(drop)
+        let checked = self.pipelines.checker.checked_document(document, read).await?;
+        self.pipelines.run_checked(applying, checked).await.map(drop)
     }
 }
 

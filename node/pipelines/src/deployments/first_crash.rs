@@ -23,7 +23,9 @@ impl Deployments {
         loop {
             let reason = match self.rollback_reason(pipeline, plugin, version) {
                 Some(reason) => Some(reason),
-                None => stopped_by(&self.queries.stages_everywhere().await, pipeline, plugin, version),
+                None => {
+                    stopped_by(&self.pipelines.queries.stages_everywhere().await, pipeline, plugin, version)
+                }
             };
             if let Some(reason) = reason {
                 let (pipeline, plugin) = (pipeline.to_owned(), plugin.to_owned());

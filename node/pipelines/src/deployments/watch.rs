@@ -195,7 +195,7 @@ impl Deployments {
     async fn deploy_file(&self, found: &Found, active: Option<&str>) -> Result<(), Failure> {
         let Found { path, pipeline, plugin, .. } = found;
         let path = path.clone();
-        let uploads = Arc::clone(&self.uploads);
+        let uploads = Arc::clone(&self.pipelines.uploads);
         let stored = move || -> Result<String, PluginStoreError> {
             let fail = |path| move |source| PluginStoreError::Io { action: "read", path, source };
             let bytes = regular_file::read(&path, COMPONENT_BYTES_MAX).map_err(fail(path.clone()))?;
