@@ -71,7 +71,7 @@ use millstream_api::plan::ApplyParameters;
 use millstream_api::status::{ReadyParameters, Status};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_pipelines::{CheckError, PipelineError, VersionError, to_api};
+use millstream_pipelines::{CheckError, PipelineError, VersionError};
 use serde_json::Value;
 use tokio::task::JoinError;
 
@@ -205,7 +205,7 @@ async fn validate(
     permit_check(&node, &caller, &request)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let problems = node.pipelines.validate(request).await?;
-    Ok(HiddenNames::hide_in_answer(hidden, Json(to_api::problems(problems))).await)
+    Ok(HiddenNames::hide_in_answer(hidden, Json(problems)).await)
 }
 
 async fn check_connections(
@@ -278,7 +278,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         PipelineError::Check(error) => check_failed(error),
     };
     let problems = if let PipelineError::Problems(problems) = error { problems } else { Vec::new() };
-    (status, Json(ErrorBody { error: text, problems: to_api::problems(problems) })).into_response()
+    (status, Json(ErrorBody { error: text, problems })).into_response()
 }
 
 impl From<CheckError> for Refused {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use millstream_api::error::{FileProblem, Severity};
-use millstream_pipelines::to_api;
 use millstream_runtime::pipeline::{
     BUILTIN, DirPlugins, OCI, PipelineSpec, Place, PluginSource as _, Problem, parse, refuse_passwords,
 };
@@ -63,7 +62,6 @@ impl PipelineFile {
         let (text, rewritten) = (whole.text.clone(), [rewritten, whole]);
         let spec = refuse_passwords(&name, &text).and_then(|()| parse(&name, &text));
         let spec = spec.map_err(|problems| located(&rewritten, problems))?;
-        let warnings = to_api::problems(warnings);
         Ok(Self { name, text, spec, dir, puller: Puller::default(), warnings, variables: names, rewritten })
     }
 
@@ -98,8 +96,7 @@ impl PipelineFile {
     /// Gives problems that were found in `text` their line and column in the file.
     pub(crate) fn locate(&self, problems: &mut [FileProblem]) {
         for problem in problems.iter_mut().filter(|problem| problem.file == self.name) {
-            let place = self.original_place(Place { line: problem.line, column: problem.column });
-            (problem.line, problem.column) = (place.line, place.column);
+            problem.place = self.original_place(problem.place);
         }
     }
 

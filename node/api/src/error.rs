@@ -16,17 +16,24 @@ pub struct ErrorBody {
 }
 
 /// A problem of a pipeline's file.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct FileProblem {
     pub severity: Severity,
     pub file: String,
-    /// Line and column start at 1. Both are 0 if the position is unknown.
-    pub line: u64,
-    pub column: u64,
+    #[serde(flatten)]
+    pub place: Place,
     pub message: String,
     /// Instructions for solving the problem.
     pub remedy: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Place {
+    /// Line and column start at 1. Both are 0 if the position is unknown.
+    pub line: u64,
+    pub column: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -51,7 +58,7 @@ pub struct ClusterProblem {
 /// Formats the problem as a compiler would print it.
 impl fmt::Display for FileProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { severity, file, line, column, message, remedy } = self;
+        let Self { severity, file, place: Place { line, column }, message, remedy } = self;
         f.write_str(file)?;
         if *line > 0 {
             write!(f, ":{line}:{column}")?;

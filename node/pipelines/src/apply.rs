@@ -26,7 +26,6 @@ use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
 use crate::stored::{applied_specs, caught_up, find_spec};
-use crate::to_api;
 
 /// A kind of documents of which none is ever written.
 const BARRIER: &str = "pipeline-barrier";
@@ -86,7 +85,7 @@ impl Pipelines {
                 let mut outcome = self.run_checked(applying, checked).await?;
                 // The lock is released by now, so a server that hangs delays no other change.
                 let warnings = self.checker.diagnostics.sink_warnings(&outcome.pipeline, sinks).await;
-                outcome.warnings.extend(to_api::problems(warnings));
+                outcome.warnings.extend(warnings);
                 Ok(outcome)
             })
             .await
@@ -161,7 +160,7 @@ impl Pipelines {
             state.runner.update_views().await;
             let (stages, not_running) = state.runner.run(&pipeline, version).await;
             retire::retire_topics_of(&state.node, &state.applying, before);
-            let warnings = to_api::problems(problems.into_iter().chain(not_running));
+            let warnings = [problems, not_running].concat();
             let sources = pipeline.stages.iter().filter(|stage| is_source(stage));
             let elsewhere = not_here(sources.map(|source| source.name.as_str()), &stages);
             let pipeline = pipeline.name;
@@ -177,7 +176,7 @@ impl Pipelines {
             })
         });
         let mut outcome = made.await?;
-        outcome.warnings.extend(to_api::problems(self.queries.run_everywhere(&outcome.pipeline).await));
+        outcome.warnings.extend(self.queries.run_everywhere(&outcome.pipeline).await);
         Ok(outcome)
     }
 
@@ -213,7 +212,7 @@ impl Pipelines {
                 state.runner.update_views().await;
                 let removed = state.runner.remove(&name).await;
                 retire::retire_topics_of(&state.node, &state.applying, before);
-                Ok(RemoveOutcome { stages: removed, warnings: to_api::problems(warnings) })
+                Ok(RemoveOutcome { stages: removed, warnings })
             })
             .await
         })

@@ -19,7 +19,6 @@ use crate::flows::{FLUSH, FlushDocument};
 use crate::pipelines::Pipelines;
 use crate::stored::document::problem_of;
 use crate::stored::{applied_spec, has_changelog};
-use crate::to_api;
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(8 * 60);
@@ -85,7 +84,7 @@ impl Pipelines {
                     .await?;
                 flushed.push(stage.name.clone());
             }
-            Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings: to_api::problems(warnings) })
+            Ok(FlushOutcome { pipeline: pipeline.to_owned(), flushed, warnings })
         })
     }
 

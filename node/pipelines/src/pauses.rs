@@ -26,7 +26,6 @@ use crate::error::{PauseError, PipelineError};
 use crate::run_state::RunState;
 use crate::stored::document::{PAUSES, PIPELINE, pauses_version, problem_of};
 use crate::stored::{applied_spec, pauses_of};
-use crate::to_api;
 
 /// Writes the pauses of pipelines, and applies them on this node.
 pub(crate) struct Pauser {
@@ -91,12 +90,7 @@ impl Pauser {
         })
         .await?;
         let warnings = self.queries.run_everywhere(pipeline).await;
-        Ok(PauseOutcome {
-            pipeline: pipeline.to_owned(),
-            paused,
-            not_paused,
-            warnings: to_api::problems(warnings),
-        })
+        Ok(PauseOutcome { pipeline: pipeline.to_owned(), paused, not_paused, warnings })
     }
 
     /// Does the same, also for a pipeline or a stage that does not exist yet. It then begins paused, if it is applied

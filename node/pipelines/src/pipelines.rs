@@ -41,7 +41,6 @@ use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
 use crate::stored::renames::spec_of_file;
 use crate::stored::{find_spec, grants_of, read_document};
-use crate::to_api;
 use crate::trial::try_stage;
 use crate::uploads::Uploads;
 
@@ -103,7 +102,7 @@ impl Pipelines {
                 Some(pipeline) => self.checker.diagnostics.connect(pipeline).await?,
                 None => Vec::new(),
             };
-            Ok(ConnectionChecks { problems: to_api::problems(validated.problems), connections })
+            Ok(ConnectionChecks { problems: validated.problems, connections })
         })
     }
 
@@ -146,7 +145,7 @@ impl Pipelines {
                 let is_named =
                     |_: &PipelineSpec, of: &StageDefinition| stage.is_none_or(|name| of.name == name);
                 let warnings = self.checker.diagnostics.stop_warnings(pipeline, is_named).await;
-                outcome.warnings.extend(to_api::problems(warnings));
+                outcome.warnings.extend(warnings);
             }
             Ok(outcome)
         })

@@ -25,7 +25,6 @@ use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::stage_topics::{key_moves, repartition, views};
 use crate::stored::document::{PipelineDocument, problem_of};
-use crate::to_api;
 
 impl Pipelines {
     /// Returns the changes that applying a file would make. Changes and stores nothing.
@@ -51,7 +50,7 @@ impl Pipelines {
                     Err(error) => return Err(error),
                 }
             }
-            Ok(PipelinePlan { problems: to_api::problems(problems), ..plan })
+            Ok(PipelinePlan { problems, ..plan })
         })
     }
 

@@ -32,7 +32,6 @@ use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::stage_topics::{changelogs, growth, repartition};
 use crate::stored::document::pauses_version;
 use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
-use crate::to_api;
 
 /// The batches of tombstones in one commit.
 const BATCHES_TOGETHER: usize = 256;
@@ -134,7 +133,7 @@ impl Pipelines {
             }
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
-            let warnings = to_api::problems(replay.warnings);
+            let warnings = replay.warnings;
             Ok::<_, ResetError>(ResetOutcome { pipeline, stages, rewritten, tombstones, warnings })
         });
         Ok(made.await?)

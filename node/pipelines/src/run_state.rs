@@ -9,8 +9,6 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::to_api;
-
 /// The state of a pipeline on one broker, which other brokers can query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
@@ -137,7 +135,7 @@ impl RunState {
         let not_running = |(name, pending): (&String, &PendingChange)| NotRunning {
             broker: broker.0,
             pipeline: name.clone(),
-            problems: to_api::problems(pending.problems.clone()),
+            problems: pending.problems.clone(),
         };
         tried.map(not_running).collect()
     }

@@ -1,24 +1,10 @@
 //! Converts the runtime's types to those of the admin listener. The patterns have no `..`, so a new field of the
 //! runtime does not compile until it is handled here.
 
-use millstream_api::error::FileProblem;
 use millstream_api::name_of;
 use millstream_api::{logs, plugins};
 use millstream_runtime::grants::Grants;
-use millstream_runtime::pipeline::{Place, Problem};
 use millstream_runtime::plugin::{LineOrigin, LogLine};
-
-pub fn problems(problems: impl IntoIterator<Item = Problem>) -> Vec<FileProblem> {
-    let convert = |Problem { severity, file, place: Place { line, column }, message, remedy }| FileProblem {
-        severity,
-        file,
-        line,
-        column,
-        message,
-        remedy,
-    };
-    problems.into_iter().map(convert).collect()
-}
 
 pub fn grants(Grants { secrets, files, read, write, http, tcp, subjects }: Grants) -> plugins::Grants {
     let http = http.iter().map(ToString::to_string).collect();

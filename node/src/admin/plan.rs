@@ -6,7 +6,6 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanAction, PlanRequest, ValueChange};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_pipelines::to_api;
 use millstream_runtime::pipeline::{PipelineSpec, parse};
 
 use super::extract::{JsonBody, Query};
@@ -50,7 +49,7 @@ pub(super) async fn plan(
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let planned = node.pipelines.plan(request, parameters).await.map(|mut plan| {
         restrict(&mut plan, |operation, resource| caller.may(operation, resource));
-        plan.problems.extend(to_api::problems(Vec::from_iter(refusal)));
+        plan.problems.extend(refusal);
         plan.problems.extend(lacking.map(|why| FileProblem {
             severity: Severity::Warning,
             file: file.file,

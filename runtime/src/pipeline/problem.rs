@@ -1,9 +1,6 @@
 //! Problems in a pipeline file: the error, its position and a remedy.
 
-use std::fmt;
-
-pub use millstream_api::error::Severity;
-use serde::Serialize;
+pub use millstream_api::error::{FileProblem as Problem, Place, Severity};
 
 use super::invisible::visible;
 use crate::passwords::hide_passwords;
@@ -11,42 +8,6 @@ use crate::printable::printable;
 
 /// Maximum length of a message.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024;
-
-/// Line and column, starting at 1. Both are 0 if the position is unknown.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Place {
-    pub line: u64,
-    pub column: u64,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Problem {
-    pub severity: Severity,
-    pub file: String,
-    #[serde(flatten)]
-    pub place: Place,
-    pub message: String,
-    /// Instructions for solving the problem.
-    pub remedy: Option<String>,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { severity, file, place, message, remedy } = self;
-        let severity = match severity {
-            Severity::Error => "error",
-            Severity::Warning => "warning",
-        };
-        match place {
-            Place { line: 0, .. } => write!(f, "{file}: {severity}: {message}")?,
-            Place { line, column } => write!(f, "{file}:{line}:{column}: {severity}: {message}")?,
-        }
-        match remedy {
-            Some(remedy) => write!(f, "; {remedy}"),
-            None => Ok(()),
-        }
-    }
-}
 
 /// Collects the problems of one file.
 #[derive(Debug)]

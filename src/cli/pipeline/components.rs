@@ -70,7 +70,7 @@ pub(crate) fn all_problems(
     mut found: Vec<FileProblem>,
     refused: Vec<FileProblem>,
 ) -> Vec<FileProblem> {
-    let place = |problem: &FileProblem| (problem.line, problem.column);
+    let place = |problem: &FileProblem| problem.place;
     found.retain(|problem| !refused.iter().any(|refused| place(refused) == place(problem)));
     found.extend(refused);
     file.locate(&mut found);
@@ -86,8 +86,7 @@ fn read_plugin(pipeline: &PipelineFile, plugin: &PluginSpec) -> Result<Component
     let problem = |message: String, remedy: Option<&str>| FileProblem {
         severity: Severity::Error,
         file: pipeline.spec.file.clone(),
-        line: file_place.line,
-        column: file_place.column,
+        place: *file_place,
         message,
         remedy: remedy.map(str::to_owned),
     };

@@ -132,8 +132,7 @@ fn conflicts(file: &PipelineFile, other: &PipelineFile) -> Vec<FileProblem> {
     let problem = |topic: &TopicSpec| FileProblem {
         severity: Severity::Error,
         file: file.name.clone(),
-        line: topic.place.line,
-        column: topic.place.column,
+        place: topic.place,
         message: format!("{} defines topic {:?} with other values", other.name, topic.name),
         remedy: Some("define it in only one of the files".to_owned()),
     };

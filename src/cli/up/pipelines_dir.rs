@@ -20,8 +20,8 @@ use millstream_api::plan::ApplyParameters;
 use millstream_base::blocking::blocking;
 use millstream_base::own_problems::Problem;
 use millstream_node::Parts;
+use millstream_pipelines::PipelineError;
 use millstream_pipelines::signature::signature_path;
-use millstream_pipelines::{PipelineError, to_api};
 use millstream_runtime::pipeline::OCI;
 use tokio::time::Instant;
 
@@ -238,7 +238,7 @@ impl Follower<'_> {
                 self.applied.insert(pipeline, of_files);
                 Ok(())
             }
-            Err(PipelineError::Problems(found)) => refuse_errors(&problems(to_api::problems(found))),
+            Err(PipelineError::Problems(found)) => refuse_errors(&problems(found)),
             Err(error) => Err(Failure::Node(error.to_string())),
         }
     }
