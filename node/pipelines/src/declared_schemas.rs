@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use millstream_api::plan::{NamedPlan, PlanAction, ValueChange};
 use millstream_formats::Format;
-use millstream_runtime::pipeline::{PipelineSpec, Place, Problem, SchemaSpec, Severity};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, SchemaSpec};
 use millstream_runtime::schemas::{MemorySchemas, Schema, SchemaFormat, SchemaSource};
 use serde_json::Value;
 
 use self::comparison::Comparison;
 use crate::backend::{NewSchema, SchemaReference, Subjects};
+use crate::problems::error_at;
 
 /// The declared schemas of a file, each after those that it refers to.
 #[derive(Debug, Clone, Default)]
@@ -96,7 +97,7 @@ impl DeclaredSchemas {
             let SchemaSpec { subject, place, references, compatibility, .. } = &declared.spec;
             let failed = |reason: String| {
                 let message = format!("can't register the schema of subject {subject:?}: {reason}");
-                problem(Severity::Error, &self.file, *place, message, None)
+                error_at(&self.file, *place, message, None)
             };
             if let Some(level) = compatibility.as_ref().filter(|_| declared.old_level.is_some()) {
                 registry.set_level(subject, level).await.map_err(failed)?;
@@ -136,10 +137,6 @@ impl DeclaredSchemas {
         self.add_to(&mut amended, FIRST_ID);
         Arc::new(amended)
     }
-}
-
-fn problem(severity: Severity, file: &str, place: Place, message: String, remedy: Option<&str>) -> Problem {
-    Problem { severity, file: file.to_owned(), place, message, remedy: remedy.map(str::to_owned) }
 }
 
 #[cfg(test)]

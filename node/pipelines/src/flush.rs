@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use millstream_api::pipelines::FlushOutcome;
 use millstream_api::stage::StageState;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
 use millstream_runtime::time::{Flow, FlowInput, FlowStage, Flows as _, Reading, Readings, TimeNote};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use crate::check::level::BelowLevel2;
 use crate::error::{FlushError, PipelineError};
 use crate::flows::{FLUSH, FlushDocument};
 use crate::pipelines::Pipelines;
-use crate::stored::document::problem_of;
+use crate::problems::warning_of;
 use crate::stored::{applied_spec, has_changelog};
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.
@@ -121,7 +121,7 @@ impl Pipelines {
                         "producers still write to {topic}: their records for closed windows are late"
                     );
                     let remedy = "stop them before a flush".to_owned();
-                    return Ok(Some(problem_of(&spec.name, Severity::Warning, message, Some(remedy))));
+                    return Ok(Some(warning_of(&spec.name, message, Some(remedy))));
                 }
                 _ => {}
             }
@@ -165,9 +165,7 @@ impl Pipelines {
         if !has_timers(last) {
             return Ok(warnings);
         }
-        let mut warn = |message, remedy| {
-            warnings.push(problem_of(&own.pipeline, Severity::Warning, message, Some(remedy)))
-        };
+        let mut warn = |message, remedy| warnings.push(warning_of(&own.pipeline, message, Some(remedy)));
         for (at, other) in flow
             .stages
             .iter()

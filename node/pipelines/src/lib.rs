@@ -55,6 +55,7 @@ mod pipelines;
 mod plan;
 mod plugins;
 mod prefix_limits;
+mod problems;
 pub mod regular_file;
 mod reset;
 mod run;

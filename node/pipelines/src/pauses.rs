@@ -13,7 +13,7 @@ use std::sync::Arc;
 use millstream_api::pipelines::PauseOutcome;
 use millstream_api::stage::StageState;
 use millstream_runtime::batch::Position;
-use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, StageDefinition};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::StoredName;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -23,8 +23,9 @@ use crate::backend::DocumentError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
 use crate::error::{PauseError, PipelineError};
+use crate::problems::error_of;
 use crate::run_state::RunState;
-use crate::stored::document::{PAUSES, PIPELINE, pauses_version, problem_of};
+use crate::stored::document::{PAUSES, PIPELINE, pauses_version};
 use crate::stored::{applied_spec, pauses_of};
 
 /// Writes the pauses of pipelines, and applies them on this node.
@@ -215,7 +216,7 @@ impl Pauser {
         if !is_read {
             let message = "can't read which of its stages are paused: each stays as it is".to_owned();
             let remedy = format!("pause or resume all of them: `millstream pipeline pause {pipeline}`");
-            return Err(problem_of(pipeline, Severity::Error, message, Some(remedy)));
+            return Err(error_of(pipeline, message, Some(remedy)));
         }
         self.run_state.pauses_applied(pipeline, version);
         Ok(version)

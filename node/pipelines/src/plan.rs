@@ -17,14 +17,15 @@ use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, NamedPlan, PartPlan, PipelinePlan, PlanAction, PlanRequest};
 use millstream_runtime::batch::Position;
-use millstream_runtime::pipeline::{Pipeline, Problem, Severity, parse};
+use millstream_runtime::pipeline::{Pipeline, Problem, parse};
 
 use self::comparison::Comparison;
 use crate::check::{Checked, FileOptions, Preview};
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
+use crate::problems::warning_of;
 use crate::stage_topics::{key_moves, repartition, views};
-use crate::stored::document::{PipelineDocument, problem_of};
+use crate::stored::document::PipelineDocument;
 
 impl Pipelines {
     /// Returns the changes that applying a file would make. Changes and stores nothing.
@@ -108,7 +109,7 @@ impl Pipelines {
         if let Err(error) = comparison.add_inputs(&self.node, &mut plan.parts).await {
             let message =
                 format!("the plan lacks offsets, because they can't be read: {}", error.to_port_error());
-            problems.push(problem_of(name, Severity::Warning, message, Some("try again".to_owned())));
+            problems.push(warning_of(name, message, Some("try again".to_owned())));
         }
         let is_unchanged = plan.topics.is_empty()
             && plan.schemas.is_empty()

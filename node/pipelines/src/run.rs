@@ -37,11 +37,12 @@ use crate::check::Checker;
 use crate::dependencies::Dependencies;
 use crate::pauses::Pauser;
 use crate::plugins::store::Unused;
+use crate::problems::error_of;
 use crate::run_state::{RunState, RunningHere};
 use crate::stage_topics::key_moves::with_partitioners;
 use crate::stage_topics::{is_source, views};
 use crate::stored::applied_specs;
-use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version, problem_of};
+use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version};
 use crate::uploads::Uploads;
 
 /// Called with the name of each pipeline that runs something new.
@@ -214,7 +215,7 @@ impl Runner {
                 self.report(name, wanted, problems);
             }
             Err(message) => {
-                self.report(name, wanted, vec![problem_of(name, Severity::Error, message, None)]);
+                self.report(name, wanted, vec![error_of(name, message, None)]);
             }
         }
     }
@@ -399,7 +400,7 @@ fn not_started(pipeline: &Pipeline, applied: &Applied) -> Vec<Problem> {
     let problem = |name: &String| {
         let message = format!("ingest or view {name:?} can't start: the system has no thread for it");
         let remedy = "end other processes, or raise the limit for threads".to_owned();
-        problem_of(&pipeline.name, Severity::Error, message, Some(remedy))
+        error_of(&pipeline.name, message, Some(remedy))
     };
     missing.map(problem).collect()
 }

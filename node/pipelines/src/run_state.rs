@@ -9,6 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use crate::problems::error_of;
+
 /// The state of a pipeline on one broker, which other brokers can query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
@@ -181,7 +183,7 @@ mod tests {
     fn a_pipeline_that_runs_incompletely_is_pending_and_has_its_problems() {
         let state = RunState::default();
         let wanted = RunningHere { version: 7, pauses: 0, with_sources: false, is_complete: true };
-        let problem = || vec![problem_of("p", Severity::Error, "no thread".to_owned(), None)];
+        let problem = || vec![error_of("p", "no thread".to_owned(), None)];
         state.request("p".to_owned(), Some(wanted));
         state.record_incomplete("p", RunningHere { is_complete: false, ..wanted });
         assert!(state.fail("p", wanted, problem()));

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use millstream_api::plan::PlanComponent;
 use millstream_api::plugins::{InspectedPlugin, StoredPlugin, plugin_hash};
 use millstream_builtin as builtin;
-use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem, Severity};
+use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem};
 use tokio_util::sync::CancellationToken;
 
 use crate::dependencies::Dependencies;
 use crate::inspect::describe_plugin;
 use crate::plugins::store::{PluginStoreError, Unused};
+use crate::problems::error_at;
 use crate::stored::document::PipelineDocument;
 use crate::versions::Versions;
 
@@ -58,12 +59,9 @@ impl Uploads {
             let sha256 = builtin.sha256.to_owned();
             let stored =
                 if stores { self.node.plugins.put(&sha256, &builtin.component(), None) } else { Ok(()) };
-            stored.map_err(|error| Problem {
-                severity: Severity::Error,
-                file: spec.file.clone(),
-                place: plugin.file_place,
-                message: format!("cannot keep {:?}: {error}", plugin.file),
-                remedy: None,
+            stored.map_err(|error| {
+                let message = format!("cannot keep {:?}: {error}", plugin.file);
+                error_at(&spec.file, plugin.file_place, message, None)
             })?;
             plugins.insert(plugin.file.clone(), sha256);
         }

@@ -10,7 +10,8 @@ use millstream_runtime::stage::StageSpec;
 use tokio_util::sync::CancellationToken;
 
 use super::Checker;
-use crate::stored::document::{PipelineDocument, problem_of};
+use crate::problems::error_of;
+use crate::stored::document::PipelineDocument;
 use crate::stored::has_changelog;
 use crate::stored::renames::name_before;
 use crate::versions::Version;
@@ -38,7 +39,7 @@ impl Checker {
                     effect.remedy.map(|own| own + "; or ").unwrap_or_default()
                 );
                 let message = format!("stage {:?}: {}", stage.name, effect.message);
-                problems.push(problem_of(name, severity, message, Some(remedy)));
+                problems.push(Problem { severity, ..error_of(name, message, Some(remedy)) });
             }
         }
         problems

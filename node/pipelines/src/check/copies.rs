@@ -15,7 +15,8 @@ use super::Checked;
 use super::diagnostics::Diagnostics;
 use super::feeds::{Route, routes};
 use crate::backend::{Snapshot, Topics};
-use crate::stored::document::{PipelineDocument, problem_of};
+use crate::problems::warning_of;
+use crate::stored::document::PipelineDocument;
 use crate::stored::has_changelog;
 use crate::stored::parts::{Part, PartKind};
 use crate::uploads::Uploaded;
@@ -67,7 +68,7 @@ impl Copies {
     pub(super) fn unchecked(&self) -> Problem {
         let message = "can't check whether its sinks can copy the captured tables".to_owned();
         let remedy = "run `millstream validate --connect`".to_owned();
-        problem_of(&self.spec.name, Severity::Warning, message, Some(remedy))
+        warning_of(&self.spec.name, message, Some(remedy))
     }
 
     /// Returns an error for each sink that refuses, and a warning for each that can't tell. Runs plugins, and blocks.

@@ -10,8 +10,7 @@ use millstream_api::connections::{ConnectionCheck, ConnectionFinding};
 use millstream_api::name_of;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Problem, Severity, StageDefinition, check_connections, load_runners,
-    stop_warnings,
+    Pipeline, PipelineSpec, Problem, StageDefinition, check_connections, load_runners, stop_warnings,
 };
 use millstream_runtime::runner::{Finding, FindingLevel};
 use millstream_runtime::stage::StageSpec;
@@ -20,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 use crate::check::copies::Copies;
 use crate::check_queue::{CheckError, Checks};
 use crate::dependencies::Dependencies;
-use crate::stored::document::{PipelineDocument, problem_of};
+use crate::problems::warning_of;
+use crate::stored::document::PipelineDocument;
 use crate::uploads::{Uploaded, Uploads};
 
 /// The longest wait for warnings. A plugin that has not run on this node must be compiled first.
@@ -87,7 +87,7 @@ impl Diagnostics {
         let asked = self
             .connections
             .run(move |stop| check_connections(&sinks, &state.node.environment, &state.node.clock, stop));
-        let warning = |message| problem_of(pipeline, Severity::Warning, message, None);
+        let warning = |message| warning_of(pipeline, message, None);
         let Ok(Ok(Ok(found))) = tokio::time::timeout(WARNING_TIME_MAX, asked).await else {
             return vec![warning(
                 "can't check its sinks now: run `millstream validate --connect`".to_owned(),
@@ -127,7 +127,7 @@ impl Diagnostics {
             let runners = load_runners(spec, &state.node.engine, &plugins, stop);
             stop_warnings(&runners, &state.node.environment, &state.node.clock, stop)
         });
-        let warning = |message| problem_of(pipeline, Severity::Warning, message, None);
+        let warning = |message| warning_of(pipeline, message, None);
         match tokio::time::timeout(WARNING_TIME_MAX, asked).await {
             Ok(Ok(Ok(found))) => {
                 found.into_iter().map(|(name, text)| warning(format!("{name}: {text}"))).collect()

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use millstream_client::{Cluster, GroupClient, Offsets, PortConfig};
-use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::offsets::{has_records, partitions_of};
+use crate::problems::warning_at;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT, SOURCE_INPUT};
 use crate::stored::pauses_of;
@@ -166,13 +167,7 @@ impl Repeat<'_> {
                 spec.name, reader.name
             )
         });
-        Problem {
-            severity: Severity::Warning,
-            file: spec.file.clone(),
-            place: part.place,
-            message,
-            remedy: Some(remedy),
-        }
+        warning_at(&spec.file, part.place, message, Some(remedy))
     }
 
     /// Returns the change of the file with which the part continues the work of the earlier one, if there is one.

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 
 use millstream_builtin as builtin;
 use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3, OF_LEVEL_4};
-use millstream_runtime::pipeline::{
-    BUILTIN, PipelineSpec, Place, Problem, Severity, needs_of_level_2, parse_level_1,
-};
+use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, Place, Problem, needs_of_level_2, parse_level_1};
 
 use crate::backend::{ClusterLevel, Peers};
+use crate::problems::{error_at, warning_at};
 use crate::stored::document::PipelineDocument;
 
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
@@ -30,15 +29,10 @@ pub(crate) fn check_builtins(
             _ => return None,
         };
         let ClusterLevel { current, remedy } = peers.cluster_level();
-        (current < needed).then(|| Problem {
-            severity: Severity::Error,
-            file: spec.file.clone(),
-            place: plugin.file_place,
-            message: format!(
-                "{} needs cluster level {needed}, and the cluster has level {current}",
-                plugin.file
-            ),
-            remedy: Some(remedy),
+        (current < needed).then(|| {
+            let message =
+                format!("{} needs cluster level {needed}, and the cluster has level {current}", plugin.file);
+            error_at(&spec.file, plugin.file_place, message, Some(remedy))
         })
     });
     refusals.collect()
@@ -56,15 +50,15 @@ pub(crate) fn keep_builtins(
     let warnings = spec.plugins.iter().filter_map(|plugin| {
         let needed = if OF_LEVEL_4.contains(&plugin.file.strip_prefix(BUILTIN)?) { 4 } else { 2 };
         let stored = before?.plugins.get(&plugin.file).filter(|_| current < needed)?;
-        (plugins.insert(plugin.file.clone(), stored.clone())? != *stored).then(|| Problem {
-            severity: Severity::Warning,
-            file: spec.file.clone(),
-            place: plugin.file_place,
-            message: format!(
-                "{} stays at its older release until the cluster has level {needed}",
-                plugin.file
-            ),
-            remedy: Some(format!("{remedy}; then apply the file again")),
+        (plugins.insert(plugin.file.clone(), stored.clone())? != *stored).then(|| {
+            let message =
+                format!("{} stays at its older release until the cluster has level {needed}", plugin.file);
+            warning_at(
+                &spec.file,
+                plugin.file_place,
+                message,
+                Some(format!("{remedy}; then apply the file again")),
+            )
         })
     });
     warnings.collect()
@@ -115,12 +109,6 @@ impl BelowLevel2 {
     }
 
     fn refusal(&self, file: &str, place: Place, what: &str) -> Problem {
-        Problem {
-            severity: Severity::Error,
-            file: file.to_owned(),
-            place,
-            message: format!("{what} {NEEDS_LEVEL_2}"),
-            remedy: Some(self.remedy.clone()),
-        }
+        error_at(file, place, format!("{what} {NEEDS_LEVEL_2}"), Some(self.remedy.clone()))
     }
 }

@@ -5,14 +5,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use millstream_client::each_keyed_record;
-use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition};
 use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
 
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::offsets::partitions_of;
-use crate::stored::document::problem_of;
+use crate::problems::warning_of;
 use crate::stored::has_changelog;
 use crate::stored::parts::Part;
 
@@ -29,8 +29,7 @@ pub(crate) async fn check(
     let (pipeline, deadline) = (&before.name, Instant::now() + SEARCH_TIME_MAX);
     let new_parts = after.map(|(spec, _)| Part::all_of(spec)).unwrap_or_default();
     let mut warnings = Vec::new();
-    let mut warn =
-        |message, remedy| warnings.push(problem_of(pipeline, Severity::Warning, message, Some(remedy)));
+    let mut warn = |message, remedy| warnings.push(warning_of(pipeline, message, Some(remedy)));
     let mut with_state = Part::all_of(before);
     with_state.retain(|old| {
         has_changelog(&node.snapshot(), pipeline, &old.name)

@@ -1,9 +1,10 @@
 //! Refuses directories, TCP, TLS options and the functions for connectors while the cluster has brokers that lack them.
 
 use millstream_runtime::grants::{Capability, Grants, TcpGrant};
-use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Problem, Severity, Validated};
+use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Validated};
 
 use crate::backend::{ClusterLevel, Peers};
+use crate::problems::error_at;
 use crate::stored::document::PipelineDocument;
 
 const LEVEL: i32 = 3;
@@ -51,14 +52,9 @@ pub(super) fn check_level(
     };
     validated.pipeline = None;
     validated.needs.clear();
-    validated.problems.push(Problem {
-        severity: Severity::Error,
-        file: spec.file.clone(),
-        place: plugin.place,
-        message: format!(
-            "the {what} of plugin {:?} need cluster level {level}, and the cluster has level {current}",
-            plugin.name
-        ),
-        remedy: Some(remedy),
-    });
+    let message = format!(
+        "the {what} of plugin {:?} need cluster level {level}, and the cluster has level {current}",
+        plugin.name
+    );
+    validated.problems.push(error_at(&spec.file, plugin.place, message, Some(remedy)));
 }

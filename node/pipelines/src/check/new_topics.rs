@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Problem, Severity};
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Problem};
 
 use crate::backend::Peers;
-use crate::stored::document::{PipelineDocument, problem_of};
+use crate::problems::warning_of;
+use crate::stored::document::PipelineDocument;
 
 /// Ends the canary and forgets the previous version of each plugin that gets a new topic. Returns a warning for each.
 pub(super) fn end_other_versions(
@@ -28,7 +29,7 @@ pub(super) fn end_other_versions(
         let mut warn = |effect: String, remedy: String| {
             let message = format!("plugin {plugin:?} now {verb} topic {topic}, so {effect}");
             let remedy = format!("if you trust that version with this topic, {remedy}");
-            warnings.push(problem_of(&spec.name, Severity::Warning, message, Some(remedy)));
+            warnings.push(warning_of(&spec.name, message, Some(remedy)));
         };
         if let Some(canary) = versions.canary.take() {
             warn(format!("its canary, version {}, ends", canary.version), "deploy it again".to_owned());

@@ -11,8 +11,9 @@ use tokio_util::sync::CancellationToken;
 use super::known_topics::{KnownTopics, MissingTopics};
 use super::{Checker, FileOptions};
 use crate::backend::{ClusterLevel, Snapshot};
+use crate::problems::error_of;
 use crate::stored::applied_specs;
-use crate::stored::document::{PipelineDocument, problem_of};
+use crate::stored::document::PipelineDocument;
 use crate::stored::history::History;
 use crate::stored::parts::Part;
 use crate::stored::renames::stored_names;
@@ -84,7 +85,7 @@ impl Checker {
             };
         let message = format!("{what} need cluster level {LEVEL}, and the cluster has level {current}");
         let remedy = format!("{remedy}; then apply the file again");
-        planned.problems.push(problem_of(&spec.name, severity, message, Some(remedy)));
+        planned.problems.push(Problem { severity, ..error_of(&spec.name, message, Some(remedy)) });
         Ok(planned)
     }
 }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use millstream_runtime::batch::Position;
 use millstream_runtime::own_plugins::DECODE;
-use millstream_runtime::pipeline::{PipelineSpec, Problem, Reads, Severity, StageDefinition};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, Reads, StageDefinition};
 
 use crate::backend::{Snapshot, Subjects};
+use crate::problems::warning_at;
 
 const SCHEMAS_TOPIC: &str = "_schemas";
 /// A registry that is slower costs only the warnings.
@@ -36,15 +37,10 @@ pub(super) async fn check_decoding(
                     }
                     None => format!("make {DECODE} the first of the \"plugins\""),
                 };
-                warnings.push(Problem {
-                    severity: Severity::Warning,
-                    file: spec.file.clone(),
-                    place: *place,
-                    message: format!(
-                        "topic {topic:?} has a schema, but a plugin reads it as plain JSON, and will reject each record with a schema id"
-                    ),
-                    remedy: Some(remedy),
-                });
+                let message = format!(
+                    "topic {topic:?} has a schema, but a plugin reads it as plain JSON, and will reject each record with a schema id"
+                );
+                warnings.push(warning_at(&spec.file, *place, message, Some(remedy)));
             }
         }
     }

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
-use millstream_runtime::pipeline::{Problem, Severity};
+use millstream_runtime::pipeline::Problem;
 
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
 use crate::backend::Snapshot;
+use crate::problems::warning_of;
 use crate::run_state::Progress;
-use crate::stored::document::{PIPELINE, pauses_version, problem_of};
+use crate::stored::document::{PIPELINE, pauses_version};
 
 const INTERVAL: Duration = Duration::from_millis(50);
 
@@ -121,9 +122,7 @@ impl Behind {
     }
 
     fn warnings(self, pipeline: &str) -> Vec<Problem> {
-        let warning = |message: String, remedy: &str| {
-            problem_of(pipeline, Severity::Warning, message, Some(remedy.to_owned()))
-        };
+        let warning = |message: String, remedy: &str| warning_of(pipeline, message, Some(remedy.to_owned()));
         let names = |ids: &[BrokerId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let mut warnings = Vec::new();
         if !self.unheard.is_empty() {

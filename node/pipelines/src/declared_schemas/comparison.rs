@@ -6,7 +6,7 @@ use millstream_formats::Schema as Parsed;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, ReferenceSpec, SchemaSpec, Severity};
 use millstream_runtime::schemas::{Schema, SchemaKey, Unavailable};
 
-use super::{Declared, parsed_format, problem};
+use super::{Declared, parsed_format};
 use crate::backend::{NewSchema, SchemaReference, Subjects};
 
 /// The longest time for the comparison of one schema.
@@ -56,7 +56,14 @@ impl<'a> Comparison<'a> {
             let compared = tokio::time::timeout(TIME_MAX, self.compare(spec, at == 0, &refused)).await;
             let late = || Unavailable(format!("it has not answered within {} s", TIME_MAX.as_secs())).into();
             let mut add = |severity, message: String, remedy: Option<&str>| {
-                problems.push(problem(severity, &file.file, spec.place, message, remedy));
+                let remedy = remedy.map(str::to_owned);
+                problems.push(Problem {
+                    severity,
+                    file: file.file.clone(),
+                    place: spec.place,
+                    message,
+                    remedy,
+                });
             };
             match compared.unwrap_or_else(|_| Err(late())) {
                 Ok(declared) => {

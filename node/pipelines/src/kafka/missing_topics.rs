@@ -4,14 +4,13 @@
 use futures_util::future::join_all;
 use millstream_client::{NewTopic, TopicAdminError};
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Place, Problem, Repartition, Severity, TopicSpec,
-};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Problem, Repartition, TopicSpec};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 
 use super::{KafkaBackend, needs};
 use crate::backend::{Documents as _, TopicError};
 use crate::check::known_topics::{KnownTopics, MissingTopics};
+use crate::problems::{error_at, warning_at};
 use crate::stage_topics::{changelogs, is_node_topic, positions_config, repartition};
 
 impl KafkaBackend {
@@ -69,7 +68,7 @@ impl KafkaBackend {
                 TopicAdminError::Refused(_) if checked.is_none() => return None,
                 error => creation_error(error, topic),
             };
-            Some(needs::problem(spec, place, format!("can't create topic {name}: {error}"), None))
+            Some(error_at(&spec.file, place, format!("can't create topic {name}: {error}"), None))
         });
         join_all(problems).await.into_iter().flatten().collect()
     }
@@ -92,7 +91,7 @@ impl KafkaBackend {
             if created.iter().all(|topic| topic.name != *name) {
                 let message = format!("topic {name:?} does not exist");
                 let remedy = "ask the cluster's administrator to create it".to_owned();
-                problems.push(needs::problem(spec, Place::default(), message, Some(remedy)));
+                problems.push(error_at(&spec.file, Place::default(), message, Some(remedy)));
             }
         }
         for stage in spec.stages.iter().filter(|stage| needs::may_have_state(spec, stage)) {
@@ -101,8 +100,7 @@ impl KafkaBackend {
                 let message = format!("if stage {:?} has state, it also needs topic {name}", stage.name);
                 let remedy =
                     "give it cleanup.policy=compact, and the partitions of the stage's input".to_owned();
-                let problem = needs::problem(spec, stage.place, message, Some(remedy));
-                problems.push(Problem { severity: Severity::Warning, ..problem });
+                problems.push(warning_at(&spec.file, stage.place, message, Some(remedy)));
             }
         }
         problems

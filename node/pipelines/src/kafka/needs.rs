@@ -6,13 +6,14 @@ use millstream_client::{Operation, ResourceName, Rights, RightsError, check_righ
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
-    BUILTIN, OnErrorSpec, Pipeline, PipelineSpec, Place, Problem, Severity, StageDefinition,
+    BUILTIN, OnErrorSpec, Pipeline, PipelineSpec, Place, Problem, StageDefinition,
 };
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::Delivery;
 
 use super::KafkaBackend;
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
+use crate::problems::error_at;
 
 /// The remedy for a cluster in which only administrators create topics.
 const WITHOUT_CREATE: &str = "Instead of granting Create, an administrator can create these topics:
@@ -20,10 +21,6 @@ const WITHOUT_CREATE: &str = "Instead of granting Create, an administrator can c
   __millstream.*.workers: 1 partition, cleanup.policy=delete, retention.ms=3600000
   __by.* and __state.*: as many partitions as the stage's input; __state.* with cleanup.policy=compact
   __by.* and other topics that stages write: retention.ms=-1, if the data can have old timestamps";
-
-pub(super) fn problem(spec: &PipelineSpec, place: Place, message: String, remedy: Option<String>) -> Problem {
-    Problem { severity: Severity::Error, file: spec.file.clone(), place, message, remedy }
-}
 
 /// Returns an error for each part of a file that the workers of `pipeline` can't run.
 pub(super) fn refusals(spec: &PipelineSpec, pipeline: &str) -> Vec<Problem> {
@@ -38,13 +35,13 @@ pub(super) fn refusals(spec: &PipelineSpec, pipeline: &str) -> Vec<Problem> {
             stage.name
         );
         let remedy = "make it a stage that writes another topic, or apply the file to a Millstream node";
-        Some(problem(spec, stage.place, message, Some(remedy.to_owned())))
+        Some(error_at(&spec.file, stage.place, message, Some(remedy.to_owned())))
     };
     let mut problems: Vec<Problem> = spec.stages.iter().filter_map(refusal).collect();
     if spec.name != pipeline {
         let message = format!("this worker runs only pipeline {pipeline}, not {}", spec.name);
         let remedy = format!("start a worker for it: `millstream run {} --bootstrap HOST:PORT`", spec.file);
-        problems.push(problem(spec, Place::default(), message, Some(remedy)));
+        problems.push(error_at(&spec.file, Place::default(), message, Some(remedy)));
     }
     problems
 }

@@ -6,7 +6,7 @@
 //! the records before an end that is older than the retention which the topic would have had.
 
 use millstream_client::{NewTopic, TopicConfig, high_watermarks};
-use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity};
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::{KafkaBackend, needs, text_of, to_json};
 use crate::backend::{Documents as _, Snapshot};
 use crate::offsets::partitions_of;
+use crate::problems::warning_at;
 use crate::stage_topics::is_node_topic;
 use crate::stored::find_spec;
 
@@ -113,10 +114,7 @@ impl KafkaBackend {
                  was just written, and this pipeline takes timestamps from its data"
             );
             let remedy = format!("if the data can be that old, give the topic {RETENTION_MS}=-1");
-            Some(Problem {
-                severity: Severity::Warning,
-                ..needs::problem(spec, place, message, Some(remedy))
-            })
+            Some(warning_at(&spec.file, place, message, Some(remedy)))
         };
         outputs.into_iter().filter_map(warning).collect()
     }

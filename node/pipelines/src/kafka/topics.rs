@@ -20,6 +20,7 @@ use super::retention::RETENTION_MS;
 use super::state::State;
 use super::{CLEANUP_POLICY, JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, needs};
 use crate::backend::{Documents as _, Health, TopicError, Topics};
+use crate::problems::error_at;
 use crate::stored::renames::spec_of_file;
 
 /// How often the topics of the pipeline are described.
@@ -260,7 +261,7 @@ impl Topics for KafkaBackend {
             return self.refused_topics(spec, None).await;
         }
         if let Err(missing) = self.check_rights(spec, checked).await {
-            return vec![needs::problem(spec, Place::default(), missing, None)];
+            return vec![error_at(&spec.file, Place::default(), missing, None)];
         }
         let has_source = spec.stages.iter().any(|part| part.runner == Some(RunnerKind::Source));
         let policy = self.config(POSITIONS_TOPIC, CLEANUP_POLICY).filter(|policy| *policy != "compact");
@@ -269,7 +270,7 @@ impl Topics for KafkaBackend {
                 "topic {POSITIONS_TOPIC} has {CLEANUP_POLICY}={policy}, so sources would lose their positions"
             );
             let remedy = format!("set its {CLEANUP_POLICY} to compact");
-            return vec![needs::problem(spec, Place::default(), message, Some(remedy))];
+            return vec![error_at(&spec.file, Place::default(), message, Some(remedy))];
         }
         let refused = self.refused_topics(spec, checked).await;
         let used = self.used_topics(spec).await;

@@ -9,6 +9,7 @@ use millstream_runtime::pipeline::{PipelineSpec, Place, Problem, Severity};
 use super::{KafkaBackend, needs};
 use crate::backend::Documents as _;
 use crate::offsets::partitions_of;
+use crate::problems::error_at;
 use crate::stored::find_spec;
 
 impl KafkaBackend {
@@ -54,5 +55,5 @@ fn used_topic(spec: &PipelineSpec, topic: &str, place: Place) -> Problem {
     let remedy =
         format!("use another name, like \"{}.{topic}\". To share the topic, add it to \"topics\"", spec.name);
     let severity = if is_of_stage { Severity::Error } else { Severity::Warning };
-    Problem { severity, ..needs::problem(spec, place, message, Some(remedy)) }
+    Problem { severity, ..error_at(&spec.file, place, message, Some(remedy)) }
 }

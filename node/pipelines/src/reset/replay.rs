@@ -14,7 +14,7 @@ use millstream_api::position::Position;
 use millstream_client::{ClientError, Cluster, each_batch, high_watermarks, retry, transactional_ids};
 use millstream_record::RecordBatch;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{Problem, Severity, StageDefinition};
+use millstream_runtime::pipeline::{Problem, StageDefinition};
 use millstream_runtime::stage::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,8 +22,8 @@ use crate::backend::Documents;
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
 use crate::error::{PipelineError, ResetError, list};
 use crate::offsets::{RETRY_TIME_MAX, partitions_of};
+use crate::problems::warning_of;
 use crate::reset::Planned;
-use crate::stored::document::problem_of;
 use crate::stored::history::{History, change_history};
 use crate::stored::parts::{Flow, Part, PartKind};
 use crate::stored::{applied_specs, has_changelog};
@@ -111,7 +111,7 @@ impl Replay {
     }
 
     fn warn(&mut self, message: String, remedy: String) {
-        self.warnings.push(problem_of(&self.pipeline, Severity::Warning, message, Some(remedy)));
+        self.warnings.push(warning_of(&self.pipeline, message, Some(remedy)));
     }
 
     /// Refuses the reset. If it is forced, only warns.

@@ -6,15 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, StageDefinition, TopicSpec};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition, TopicSpec};
 use millstream_runtime::stage::StageSpec;
 
 use crate::backend::TopicError;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
+use crate::problems::{error_of, warning_of};
 use crate::state_stores::TOMBSTONES_KEPT_MS;
 use crate::stored::applied_specs;
-use crate::stored::document::problem_of;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
@@ -70,7 +70,7 @@ pub(crate) fn check_standby(node: &Dependencies, stage: &StageSpec) -> Option<Pr
             format!("give it more: `millstream cluster move {changelog} --replicas {wanted}`")
         }
     };
-    Some(problem_of(&stage.pipeline, Severity::Warning, message, Some(remedy)))
+    Some(warning_of(&stage.pipeline, message, Some(remedy)))
 }
 
 /// Creates the missing changelogs of a pipeline whose topics exist.
@@ -106,7 +106,7 @@ pub(crate) fn check_changelog(
 ) -> Result<Option<i32>, Problem> {
     let (snapshot, changelog) = (node.snapshot(), stage.stored_name().changelog());
     let name = &stage.name;
-    let failed = |message, remedy| Err(problem_of(&stage.pipeline, Severity::Error, message, Some(remedy)));
+    let failed = |message, remedy| Err(error_of(&stage.pipeline, message, Some(remedy)));
     if let Some((pipeline, other)) = other_owner(applied, &stage.pipeline, &changelog) {
         let message = format!(
             "stage {name:?} and {pipeline}/{other} would both store their state in topic {changelog}"

@@ -19,7 +19,8 @@ use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
 
 use crate::backend::{Snapshot, TopicError};
 use crate::dependencies::Dependencies;
-use crate::stored::document::{PIPELINE, PipelineDocument, problem_of};
+use crate::problems::error_of;
+use crate::stored::document::{PIPELINE, PipelineDocument};
 use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, find_spec, has_changelog};
 
@@ -44,7 +45,7 @@ pub(crate) fn check(
     let grown = spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&snapshot, &spec, stage));
     let problem = |grown: GrownInput| {
         let severity = if grown.is_repartitioned() { Severity::Warning } else { Severity::Error };
-        problem_of(&spec.name, severity, grown.to_string(), Some(grown.remedy()))
+        Problem { severity, ..error_of(&spec.name, grown.to_string(), Some(grown.remedy())) }
     };
     grown.map(problem).collect()
 }

@@ -11,7 +11,7 @@ use millstream_client::{ClientError, ClusterChangelogs, high_watermarks, retry};
 use millstream_record::{RecordBatch, RecordIter};
 use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::partitioner::Partitioner;
-use millstream_runtime::pipeline::{Groups, Pipeline, PipelineSpec, Repartition, Severity, StageDefinition};
+use millstream_runtime::pipeline::{Groups, Pipeline, PipelineSpec, Repartition, StageDefinition};
 use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, TopicPartition};
 use millstream_runtime::state::{Changelog, Changelogs, StateError};
 use millstream_value::FieldPath;
@@ -22,8 +22,8 @@ use crate::client_ids::PRINCIPAL;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::offsets::{RETRY_TIME_MAX, partitions_of};
+use crate::problems::error_of;
 use crate::stage_topics::repartition::{CLIENT_ID, group_client};
-use crate::stored::document::problem_of;
 use crate::stored::find_spec;
 use crate::stored::history::History;
 
@@ -290,7 +290,7 @@ fn refusal(pipeline: &str, old: &StageDefinition, is_applied: bool) -> PipelineE
         "to compute its state and its outputs again, {restore}run `millstream pipeline pause {pipeline}` and `millstream pipeline reset \
          {pipeline}/{first} --to beginning`, apply the file again, and run `millstream pipeline resume {pipeline}`"
     );
-    PipelineError::Problems(vec![problem_of(pipeline, Severity::Error, message, Some(remedy))])
+    PipelineError::Problems(vec![error_of(pipeline, message, Some(remedy))])
 }
 
 #[cfg(test)]

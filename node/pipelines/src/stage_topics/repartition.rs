@@ -9,7 +9,7 @@ use millstream_client::{
     ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
 };
 use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Place, Problem, Repartition, Severity, StageDefinition, TopicSpec,
+    Pipeline, PipelineSpec, Place, Problem, Repartition, StageDefinition, TopicSpec,
 };
 use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, consumer_lag};
 
@@ -17,8 +17,8 @@ use crate::backend::{Snapshot, TopicError, Topics};
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of};
+use crate::problems::{error_of, warning_of};
 use crate::stage_topics::key_moves::key_fields;
-use crate::stored::document::problem_of;
 use crate::stored::renames::name_before;
 use crate::stored::{find_spec, has_changelog, pauses_of};
 
@@ -213,7 +213,7 @@ pub(crate) fn check_changed_by(node: &Dependencies, spec: &PipelineSpec) -> Vec<
         let remedy = format!(
             "to compute all results again, pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"
         );
-        Some(problem_of(pipeline, Severity::Warning, message, Some(remedy)))
+        Some(warning_of(pipeline, message, Some(remedy)))
     };
     spec.stages.iter().filter_map(warning).collect()
 }
@@ -249,12 +249,7 @@ pub(crate) async fn check_removed_by(node: &Dependencies, pipeline: &Pipeline) -
             let remedy = format!(
                 "run `millstream pipeline pause {applied}/{name}.by`, let {name:?} process them, and apply the file again"
             );
-            return Err(PipelineError::Problems(vec![problem_of(
-                &applied,
-                Severity::Error,
-                message,
-                Some(remedy),
-            )]));
+            return Err(PipelineError::Problems(vec![error_of(&applied, message, Some(remedy))]));
         }
     }
     Ok(())

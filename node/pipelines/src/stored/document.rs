@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{
-    PipelineSpec, Place, Plan, Problem, Severity, parse, parse_level_1, parse_planned, parse_yaml_1_1,
+    PipelineSpec, Plan, Problem, parse, parse_level_1, parse_planned, parse_yaml_1_1,
 };
 use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
@@ -194,16 +194,6 @@ pub(crate) fn changelog_of(snapshot: &Snapshot, pipeline: &str, stage: &str) -> 
         snapshot.document(PIPELINE, pipeline).and_then(|document| PipelineDocument::spec_in(document.bytes));
     let stored = spec.and_then(|spec| spec.stages.into_iter().find(|other| other.name == stage)?.stored_as);
     stored.unwrap_or_else(|| StoredName::new(pipeline, stage)).changelog()
-}
-
-/// Returns a problem that has no place in the pipeline's file.
-pub(crate) fn problem_of(
-    pipeline: &str,
-    severity: Severity,
-    message: String,
-    remedy: Option<String>,
-) -> Problem {
-    Problem { severity, file: format!("pipeline {pipeline}"), place: Place::default(), message, remedy }
 }
 
 /// Returns the version of the document with a pipeline's pauses; 0 if there is none.

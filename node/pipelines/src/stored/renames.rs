@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use millstream_api::pipelines::ApplyRequest;
-use millstream_runtime::pipeline::{PipelineSpec, Problem, Severity, parse};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, parse};
 use millstream_runtime::stage::StoredName;
 
 use crate::backend::Snapshot;
+use crate::problems::error_at;
 use crate::stored::history::History;
 use crate::stored::parts::Part;
 
@@ -54,8 +55,7 @@ pub(crate) fn check_stored_names(spec: &PipelineSpec, others: &[PipelineSpec]) -
             false => "only one of them can continue that work: give the other a name that no stage has had, without \"was\""
                 .to_owned(),
         };
-        let (file, place) = (spec.file.clone(), part.place);
-        return Err(Problem { severity: Severity::Error, file, place, message, remedy: Some(remedy) });
+        return Err(error_at(&spec.file, part.place, message, Some(remedy)));
     }
     Ok(())
 }
