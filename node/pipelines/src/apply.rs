@@ -236,8 +236,7 @@ impl Pipelines {
         };
         put.map_err(|error| match error {
             DocumentError::Conflict(_) => {
-                let now =
-                    self.node.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version);
+                let now = self.node.snapshot().version(PIPELINE, pipeline);
                 // The author of an applied file had not seen the document that it would replace.
                 match newest.is_some() && now != replaces {
                     true => PipelineError::Changed(pipeline.to_owned()),

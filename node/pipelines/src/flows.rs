@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use millstream_client::{
-    ClientError, Cluster, Connector, GroupClient, NotedOffsets, Offsets, PortConfig, TIMESTAMP_EARLIEST,
-    high_watermarks, log_ends, offsets_at, retry,
+    ClientError, Cluster, Connector, NotedOffsets, Offsets, TIMESTAMP_EARLIEST, high_watermarks, log_ends,
+    offsets_at, retry,
 };
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use self::faults::Faults;
 use crate::backend::{Documents, Snapshot, Topics};
 use crate::client_ids::PRINCIPAL;
-use crate::offsets::partitions_of;
+use crate::offsets::{group_client, partitions_of};
 use crate::stored::document::PIPELINE;
 use crate::stored::{applied_specs, pauses_of};
 
@@ -119,8 +119,7 @@ impl NodeFlows {
     }
 
     async fn offsets(&self, group: &str, partitions: &[TopicPartition]) -> Result<NotedOffsets, ClientError> {
-        let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
-        GroupClient { cluster: Arc::clone(&self.cluster), config }.last_committed(partitions).await
+        group_client(&self.cluster, group).last_committed(partitions).await
     }
 
     /// A follower that hangs stops the high watermark, and its partition would seem idle until it has left the ISR. Not
@@ -130,7 +129,7 @@ impl NodeFlows {
         for input in flow.stages.iter().flat_map(|stage| &stage.inputs) {
             if input.writers.is_empty() && snapshot.topic(&input.topic).is_none_or(|topic| topic.replicas > 1)
             {
-                partitions.extend(partitions_of(snapshot, std::iter::once(&*input.topic)));
+                partitions.extend(partitions_of(snapshot, [&*input.topic]));
             }
         }
         partitions.sort_unstable();
@@ -140,7 +139,7 @@ impl NodeFlows {
 
     async fn readings(&self, flow: &Flow) -> Result<Readings, ClientError> {
         let snapshot = self.documents.snapshot();
-        let partitions = |topic: &str| partitions_of(&snapshot, std::iter::once(topic));
+        let partitions = |topic: &str| partitions_of(&snapshot, [topic]);
         let inputs: Vec<Vec<Vec<TopicPartition>>> = flow
             .stages
             .iter()

@@ -37,7 +37,7 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_base::ids::BrokerId;
 use millstream_base::own_problems::{OwnProblems, Problem};
 use millstream_client::{
-    ClientError, Cluster, Connector, GroupClient, PortConfig, SinglePartition, SocketConnector, TopicAdmin,
+    ClientError, Cluster, Connector, GroupClient, SinglePartition, SocketConnector, TopicAdmin,
 };
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::parse;
@@ -53,6 +53,7 @@ use self::messages::OpenQueries;
 use self::state::State;
 use crate::client_ids::PRINCIPAL;
 use crate::cluster_queries::ClusterQueries;
+use crate::offsets::group_client;
 use crate::plugins::Plugins;
 
 /// The beginning of the names of the topics that workers share.
@@ -246,8 +247,7 @@ impl KafkaBackend {
     }
 
     fn group(&self, group: &str) -> GroupClient {
-        let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
-        GroupClient { cluster: Arc::clone(&self.admin.0), config }
+        group_client(&self.admin.0, group)
     }
 
     /// Does the housekeeping. Only the worker that runs the sources changes topics.

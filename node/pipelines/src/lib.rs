@@ -93,7 +93,7 @@ pub use self::flows::NodeFlows;
 pub use self::graph::graph_of;
 pub use self::inspect::describe_plugin;
 pub use self::kafka::{JoinError, Joining, KafkaBackend, pipelines_of_workers};
-pub use self::offsets::reset_targets;
+pub use self::offsets::{commit_reset, group_client, reset_targets};
 pub use self::pipelines::Pipelines;
 pub use self::plugins::Plugins;
 pub use self::plugins::store::PluginStoreError;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use millstream_api::pipelines::ResetOffset;
 use millstream_api::position::Position;
 use millstream_client::{
-    ClientError, Cluster, GroupClient, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks,
-    offsets_at, retry,
+    ClientError, Cluster, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
+    high_watermarks, offsets_at, retry,
 };
 use millstream_runtime::stage::{CommittedOffset, PortError, TopicPartition};
 use tokio::time::Instant;
@@ -21,23 +21,28 @@ const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 const LEAVE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns all partitions of these topics and views.
-pub(crate) fn partitions_of<'a>(
+pub(crate) fn partitions_of(
     snapshot: &Snapshot,
-    topics: impl Iterator<Item = &'a str>,
+    topics: impl IntoIterator<Item: AsRef<str>>,
 ) -> Vec<TopicPartition> {
     let mut partitions = Vec::new();
     for topic in topics {
-        let count = snapshot.partition_count(topic).unwrap_or(0);
-        let topic: Arc<str> = topic.into();
+        let topic: Arc<str> = topic.as_ref().into();
+        let count = snapshot.partition_count(&topic).unwrap_or(0);
         partitions
             .extend((0..count).map(|partition| TopicPartition { topic: Arc::clone(&topic), partition }));
     }
     partitions
 }
 
+/// Returns a client for the offsets and the members of a group. Its requests have the client id of `cluster`.
+pub fn group_client(cluster: &Arc<Cluster>, group: &str) -> GroupClient {
+    GroupClient { cluster: Arc::clone(cluster), config: Arc::new(PortConfig::new("", group, Vec::new())) }
+}
+
 /// False if these topics are known to be missing, or to have had no record.
 pub(crate) async fn has_records(snapshot: &Snapshot, cluster: &Cluster, topics: &[String]) -> bool {
-    let partitions = partitions_of(snapshot, topics.iter().map(String::as_str));
+    let partitions = partitions_of(snapshot, topics);
     !high_watermarks(cluster, &partitions).await.is_ok_and(|ends| ends.values().all(|end| *end == 0))
 }
 
@@ -68,16 +73,9 @@ pub(crate) async fn commit(group: &GroupClient, offsets: &[ResetOffset]) -> Resu
     if offsets.is_empty() {
         return Ok(());
     }
-    let committed = |offset: &ResetOffset| CommittedOffset {
-        topic: offset.topic.as_str().into(),
-        partition: offset.partition,
-        next_offset: offset.to,
-        metadata: "".into(),
-    };
-    let offsets: Vec<_> = offsets.iter().map(committed).collect();
     let began = Instant::now();
     loop {
-        let committed = retry(RETRY_TIME_MAX, || group.commit_to_empty_group(&offsets)).await;
+        let committed = commit_reset(group, offsets).await;
         let has_members =
             committed.as_ref().is_err_and(|error| matches!(error.to_port_error(), PortError::Fenced(_)));
         if !has_members || began.elapsed() >= LEAVE_TIME_MAX {
@@ -85,4 +83,16 @@ pub(crate) async fn commit(group: &GroupClient, offsets: &[ResetOffset]) -> Resu
         }
         tokio::time::sleep(LEAVE_INTERVAL).await;
     }
+}
+
+/// Commits the new offsets. Fails if the group has members.
+pub async fn commit_reset(group: &GroupClient, offsets: &[ResetOffset]) -> Result<(), ClientError> {
+    let committed = |offset: &ResetOffset| CommittedOffset {
+        topic: offset.topic.as_str().into(),
+        partition: offset.partition,
+        next_offset: offset.to,
+        metadata: "".into(),
+    };
+    let offsets: Vec<_> = offsets.iter().map(committed).collect();
+    retry(RETRY_TIME_MAX, || group.commit_to_empty_group(&offsets)).await
 }

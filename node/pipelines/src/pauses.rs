@@ -25,7 +25,7 @@ use crate::dependencies::Dependencies;
 use crate::error::{PauseError, PipelineError};
 use crate::problems::error_of;
 use crate::run_state::RunState;
-use crate::stored::document::{PAUSES, PIPELINE, pauses_version};
+use crate::stored::document::{PAUSES, PIPELINE};
 use crate::stored::{applied_spec, pauses_of};
 
 /// Writes the pauses of pipelines, and applies them on this node.
@@ -144,7 +144,7 @@ impl Pauser {
             return Ok(());
         }
         let snapshot = self.node.snapshot();
-        let version = pauses_version(&snapshot, pipeline);
+        let version = snapshot.version(PAUSES, pipeline);
         // If the pipeline exists, somebody else has just created it again, and the pauses are its own.
         if version == 0 || snapshot.document(PIPELINE, pipeline).is_some() {
             return Ok(());

@@ -184,7 +184,7 @@ impl Pipelines {
 
     /// Returns the version of a pipeline's document; 0 if there is none.
     pub fn version(&self, pipeline: &str) -> u64 {
-        self.node.snapshot().document(PIPELINE, pipeline).map_or(0, |document| document.version)
+        self.node.snapshot().version(PIPELINE, pipeline)
     }
 
     /// Returns the grants of a plugin. It has none if its pipeline can't be read.

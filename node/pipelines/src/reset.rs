@@ -24,13 +24,13 @@ use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartitio
 use crate::attempts::{Permit, run_to_completion};
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID, TRANSACTIONAL_ID_PREFIX};
 use crate::error::{PipelineError, ResetError};
-use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of, reset_targets};
+use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, reset_targets};
 use crate::pauses::stages;
 use crate::pipelines::Pipelines;
 use crate::reset::replay::{note_duplicates, plan_replay};
 use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::stage_topics::{changelogs, growth, repartition};
-use crate::stored::document::pauses_version;
+use crate::stored::document::PAUSES;
 use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
 
 /// The batches of tombstones in one commit.
@@ -96,8 +96,7 @@ impl Pipelines {
                 return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())).into());
             }
             let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
-            let config = Arc::new(PortConfig::new(RESET_CLIENT_ID, &stage.group, Vec::new()));
-            let group = GroupClient { cluster: Arc::clone(&cluster), config };
+            let group = group_client(&cluster, &stage.group);
             let offsets = self.plan_offsets(&group, stage, request).await?;
             if !request.is_for_all() {
                 let mut with_state = [Some(stage), reader].into_iter().flatten();
@@ -123,7 +122,7 @@ impl Pipelines {
         let made = run_to_completion(&self.node.tasks, async move {
             let _locked = locked;
             // Another broker may have resumed a source, which is a member of no group.
-            if pauses_version(&state.node.snapshot(), &pipeline) != version {
+            if state.node.snapshot().version(PAUSES, &pipeline) != version {
                 return Err(ResetError::PausesChanged(pipeline));
             }
             let mut stages = state.reset_planned(&pipeline, planned).await?;

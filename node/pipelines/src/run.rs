@@ -42,7 +42,7 @@ use crate::run_state::{RunState, RunningHere};
 use crate::stage_topics::key_moves::with_partitioners;
 use crate::stage_topics::{is_source, views};
 use crate::stored::applied_specs;
-use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument, pauses_version};
+use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument};
 use crate::uploads::Uploads;
 
 /// Called with the name of each pipeline that runs something new.
@@ -222,7 +222,7 @@ impl Runner {
 
     /// Returns what this node should run of a pipeline, in this version of its document.
     fn wanted(&self, snapshot: &Snapshot, name: &str, version: u64) -> RunningHere {
-        let (pauses, with_sources) = (pauses_version(snapshot, name), self.runs_sources(snapshot));
+        let (pauses, with_sources) = (snapshot.version(PAUSES, name), self.runs_sources(snapshot));
         RunningHere { version, pauses, with_sources, is_complete: true }
     }
 
@@ -351,7 +351,7 @@ impl Runner {
     async fn apply_new_pauses(&self) {
         let (snapshot, running) = (self.node.snapshot(), self.run_state.running().clone());
         for (name, running) in running {
-            if running.pauses != pauses_version(&snapshot, &name) {
+            if running.pauses != snapshot.version(PAUSES, &name) {
                 // `resume` reports pauses that can't be read.
                 let _ = self.pauser.apply(&name).await;
             }

@@ -13,6 +13,11 @@ pub type Snapshot = Arc<dyn ClusterState>;
 pub trait ClusterState: Send + Sync {
     fn document(&self, kind: &str, name: &str) -> Option<Document<'_>>;
 
+    /// Returns the version of a document; 0 if there is none.
+    fn version(&self, kind: &str, name: &str) -> u64 {
+        self.document(kind, name).map_or(0, |document| document.version)
+    }
+
     /// Returns the documents of a kind, sorted by name.
     fn documents<'a>(
         &'a self,

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use millstream_client::{Cluster, GroupClient, Offsets, PortConfig};
+use millstream_client::{Cluster, Offsets};
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
-use crate::offsets::{has_records, partitions_of};
+use crate::offsets::{group_client, has_records, partitions_of};
 use crate::problems::warning_at;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT, SOURCE_INPUT};
@@ -81,12 +81,11 @@ async fn offsets(
     group: &str,
     topics: &[String],
 ) -> Option<Offsets> {
-    let partitions = partitions_of(snapshot, topics.iter().map(String::as_str));
+    let partitions = partitions_of(snapshot, topics);
     if partitions.is_empty() {
         return Some(Offsets::new());
     }
-    let config = Arc::new(PortConfig::new(RESET_CLIENT_ID, group, Vec::new()));
-    GroupClient { cluster: Arc::clone(cluster), config }.committed(&partitions).await.ok()
+    group_client(cluster, group).committed(&partitions).await.ok()
 }
 
 /// Returns the parts whose work `part` would repeat, the closest match first. `file` are all parts of its file.

@@ -120,7 +120,7 @@ async fn lost_windows(
 /// also while the stage is paused, or runs on other brokers.
 async fn has_event_timers(node: &Dependencies, changelog: &str) -> Option<bool> {
     let cluster = node.cluster(RESET_CLIENT_ID);
-    let partitions = partitions_of(&node.snapshot(), std::iter::once(changelog));
+    let partitions = partitions_of(&node.snapshot(), [changelog]);
     for partition in partitions {
         let mut timers = HashSet::new();
         let mut note = |key: &[u8], value: Option<&[u8]>| match value {

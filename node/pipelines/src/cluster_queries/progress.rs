@@ -14,7 +14,7 @@ use super::broker_query::BrokerQuery;
 use crate::backend::Snapshot;
 use crate::problems::warning_of;
 use crate::run_state::Progress;
-use crate::stored::document::{PIPELINE, pauses_version};
+use crate::stored::document::{PAUSES, PIPELINE};
 
 const INTERVAL: Duration = Duration::from_millis(50);
 
@@ -35,7 +35,7 @@ impl ClusterQueries {
         let behind = self.wait_for_others(pipeline, |snapshot, others, answers| {
             // The pipeline was deleted.
             let Some(document) = snapshot.document(PIPELINE, pipeline) else { return Behind::default() };
-            Behind::new(document.version, pauses_version(snapshot, pipeline), others.into_iter(), answers)
+            Behind::new(document.version, snapshot.version(PAUSES, pipeline), others.into_iter(), answers)
         });
         behind.await.warnings(pipeline)
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millstream_api::stage::Stage;
-use millstream_client::{Cluster, GroupClient, PortConfig, TopicClient};
+use millstream_client::{Cluster, TopicClient};
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{Growth, PipelineSpec, StageDefinition};
 use millstream_runtime::time::{TimeField, TimeNote};
 
-const CLIENT_ID: &str = "millstream-replay";
+use crate::offsets::group_client;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lateness {
@@ -147,8 +147,6 @@ fn readers<'a>(specs: &'a [PipelineSpec], topic: &str) -> Vec<(&'a PipelineSpec,
 async fn notes(cluster: &Arc<Cluster>, group: &str, topic: &str) -> Option<Vec<TimeNote>> {
     let topic = TopicClient::open(Arc::clone(cluster), topic).await.ok()??;
     let partitions: Vec<_> = (0..topic.partitions()).map(|index| topic.partition(index)).collect();
-    let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
-    let offsets =
-        GroupClient { cluster: Arc::clone(cluster), config }.last_committed(&partitions).await.ok()?;
+    let offsets = group_client(cluster, group).last_committed(&partitions).await.ok()?;
     Some(offsets.values().filter_map(|(_, metadata)| TimeNote::of_metadata(metadata)).collect())
 }

@@ -116,7 +116,7 @@ fn require_version(
     name: &str,
     expected: Option<u64>,
 ) -> Result<(), DocumentError> {
-    let found = state.document(kind, name).map_or(0, |document| document.version);
+    let found = state.version(kind, name);
     match expected.filter(|expected| *expected != found) {
         Some(expected) => {
             Err(DocumentError::Conflict(format!("{kind} {name} has version {found}, not {expected}")))

@@ -67,7 +67,7 @@ impl KafkaBackend {
     }
 
     async fn has_offsets(&self, group: &str, topic: &str) -> Result<bool, ClientError> {
-        let partitions = partitions_of(&self.snapshot(), std::iter::once(topic));
+        let partitions = partitions_of(&self.snapshot(), [topic]);
         Ok(!self.group(group).last_committed(&partitions).await?.is_empty())
     }
 }

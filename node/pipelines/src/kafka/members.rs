@@ -119,7 +119,7 @@ impl KafkaBackend {
     /// Returns the fingerprint of the file that was applied last, and the version of its document.
     fn stored_file(&self, state: &State) -> (Option<String>, u64) {
         let stored = state.parse::<PipelineDocument>(PIPELINE, &self.pipeline);
-        let version = state.document(PIPELINE, &self.pipeline).map_or(0, |document| document.version);
+        let version = state.version(PIPELINE, &self.pipeline);
         (stored.map(|stored| fingerprint(&stored.text, stored.plugins.iter())), version)
     }
 

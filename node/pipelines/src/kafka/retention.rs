@@ -147,7 +147,7 @@ impl KafkaBackend {
         if trimmed.ends.last().is_some_and(|(at, _)| age_of(*at) < trimmed.retention_ms / ENDS) {
             return Ok(());
         }
-        let partitions = partitions_of(snapshot, std::iter::once(topic));
+        let partitions = partitions_of(snapshot, [topic]);
         let expired = trimmed.ends.iter().take_while(|(at, _)| age_of(*at) >= trimmed.retention_ms).count();
         let last_expired = trimmed.ends.drain(..expired).next_back();
         if let Some((_, mut starts)) = last_expired {

@@ -77,8 +77,7 @@ impl KafkaBackend {
         let mut lags = false;
         for stage in stages.iter().filter(|stage| stage.pipeline == pipeline) {
             for input in &stage.inputs {
-                let partitions =
-                    partitions_of(&snapshot, std::iter::once(snapshot.topic(&input.topic)?.name));
+                let partitions = partitions_of(&snapshot, [snapshot.topic(&input.topic)?.name]);
                 let read = self.group(&stage.group).last_committed(&partitions).await.ok()?;
                 let ends = high_watermarks(&self.admin.0, &partitions).await.ok()?;
                 lags |= ends.iter().any(|(of, end)| read.get(of).map_or(0, |(offset, _)| *offset) < *end);

@@ -38,7 +38,7 @@ impl KafkaBackend {
         if !self.state().topics.contains_key(topic) {
             return false;
         }
-        let partitions = partitions_of(&self.snapshot(), std::iter::once(topic));
+        let partitions = partitions_of(&self.snapshot(), [topic]);
         let ends = high_watermarks(&self.admin.0, &partitions).await;
         ends.is_ok_and(|ends| ends.values().any(|end| *end > 0))
     }

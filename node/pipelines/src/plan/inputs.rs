@@ -7,8 +7,7 @@ use millstream_runtime::stage::TopicPartition;
 use super::comparison::Comparison;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
-use crate::offsets::{RETRY_TIME_MAX, partitions_of};
-use crate::stage_topics::repartition::group_client;
+use crate::offsets::{RETRY_TIME_MAX, group_client, partitions_of};
 use crate::stored::document::PIPELINE;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -31,7 +30,7 @@ impl Comparison<'_> {
             }
             let group = group_client(&cluster, &stage.group);
             for (topic, _) in &stage.from {
-                let partitions = partitions_of(&self.snapshot, std::iter::once(topic.as_str()));
+                let partitions = partitions_of(&self.snapshot, [topic]);
                 let mut input = InputPlan { topic: topic.clone(), partitions: Vec::new() };
                 if !partitions.is_empty() {
                     let committed = match has_groups {

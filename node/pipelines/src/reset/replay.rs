@@ -259,7 +259,7 @@ pub(super) async fn find_writers(
         producers.extend(foreign.map(|(_, producer_id)| producer_id));
     }
     let mut writers = Writers::OnlyParts;
-    for partition in partitions_of(&snapshot, std::iter::once(topic.as_str())) {
+    for partition in partitions_of(&snapshot, [topic]) {
         let mut find = |batch: &RecordBatch<'_>| {
             let id = batch.producer_id();
             if id < 0 || producers.contains(&id) || (is_transactional && !batch.is_transactional()) {

@@ -64,8 +64,7 @@ pub(super) async fn find_old_results(
             continue;
         }
         // If the state is empty already, this may repeat a reset that was interrupted.
-        let states =
-            partitions_of(&snapshot, [stage.stored_name(&spec.name).changelog().as_str()].into_iter());
+        let states = partitions_of(&snapshot, [stage.stored_name(&spec.name).changelog()]);
         let ends = retry(RETRY_TIME_MAX, || high_watermarks(cluster, &states)).await.map_err(failed)?;
         if !(reset.goes_back() || reset.begins_anew || ends.values().all(|end| *end == 0)) {
             continue;
@@ -96,8 +95,7 @@ pub(super) async fn find_old_results(
                 {
                     return Ok(None);
                 }
-                tombstones(cluster, partitions_of(&snapshot, std::iter::once(topic.as_str())), &mut room)
-                    .await
+                tombstones(cluster, partitions_of(&snapshot, [topic]), &mut room).await
             };
             let searched = timeout_at(deadline, search).await;
             match searched.unwrap_or(Ok(None)).map_err(failed)? {

@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::stage::StageState;
-use millstream_client::{
-    ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, offsets_at,
-};
+use millstream_client::{ClientError, Cluster, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, offsets_at};
 use millstream_runtime::stage::{StageStatus, TopicPartition, consumer_lag};
 
 use crate::dependencies::Dependencies;
-use crate::offsets::partitions_of;
+use crate::offsets::{group_client, partitions_of};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const CLIENT_ID: &str = "millstream-lag";
@@ -38,7 +36,7 @@ async fn update(
     if matches!(status.state, StageState::Failed | StageState::Paused) {
         node.runtime.set_stalled_lag(pipeline, stage, lag_of(node, cluster, status).await?);
     } else if status.lag > 0 {
-        let partitions = partitions_of(&node.snapshot(), status.from.iter().map(String::as_str));
+        let partitions = partitions_of(&node.snapshot(), &status.from);
         let ends = offsets_at(cluster, &partitions, TIMESTAMP_LATEST).await?;
         node.runtime.set_input_ends(pipeline, stage, ends.into_iter().collect());
     }
@@ -53,7 +51,7 @@ pub(crate) async fn lag_of(
     status: &StageStatus,
 ) -> Result<i64, ClientError> {
     let snapshot = node.snapshot();
-    let mut partitions = partitions_of(&snapshot, status.from.iter().map(String::as_str));
+    let mut partitions = partitions_of(&snapshot, &status.from);
     partitions.retain(|of| snapshot.owner(&of.topic, of.partition) == Some(node.peers.own_id()));
     lag_in(cluster, status, partitions).await
 }
@@ -63,7 +61,7 @@ pub(crate) async fn first_lagging(node: &Dependencies, names: &[String]) -> Opti
     let cluster = node.cluster(CLIENT_ID);
     for status in node.runtime.status() {
         let name = format!("{}/{}", status.pipeline, status.stage);
-        let partitions = partitions_of(&node.snapshot(), status.from.iter().map(String::as_str));
+        let partitions = partitions_of(&node.snapshot(), &status.from);
         if names.contains(&name)
             && !status.group.is_empty()
             && !matches!(lag_in(&cluster, &status, partitions).await, Ok(0))
@@ -82,8 +80,7 @@ async fn lag_in(
     if partitions.is_empty() {
         return Ok(0);
     }
-    let config = PortConfig::new(CLIENT_ID, &status.group, Vec::new());
-    let group = GroupClient { cluster: Arc::clone(cluster), config: Arc::new(config) };
+    let group = group_client(cluster, &status.group);
     let committed = group.committed(&partitions).await?;
     // The lag of only some partitions could end an alert. So this fails if one of them has no leader.
     let ends = offsets_at(cluster, &partitions, TIMESTAMP_LATEST).await?;

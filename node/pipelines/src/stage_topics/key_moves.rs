@@ -21,9 +21,9 @@ use crate::backend::Snapshot;
 use crate::client_ids::PRINCIPAL;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::offsets::{RETRY_TIME_MAX, partitions_of};
+use crate::offsets::{RETRY_TIME_MAX, group_client, partitions_of};
 use crate::problems::error_of;
-use crate::stage_topics::repartition::{CLIENT_ID, group_client};
+use crate::stage_topics::repartition::CLIENT_ID;
 use crate::stored::find_spec;
 use crate::stored::history::History;
 
@@ -135,7 +135,7 @@ async fn partitioner_for(
     }
     let snapshot = node.snapshot();
     let changelog = old.stored_name(&applied.name).changelog();
-    let states = partitions_of(&snapshot, std::iter::once(changelog.as_str()));
+    let states = partitions_of(&snapshot, [&changelog]);
     let Some(writer) = spec.stages.iter().find(|writer| writer.repartitions_for(reader)) else {
         return Ok(None);
     };

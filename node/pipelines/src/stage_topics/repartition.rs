@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millstream_api::pipelines::ResetOffset;
-use millstream_client::{
-    ClientError, Cluster, GroupClient, PortConfig, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry,
-};
+use millstream_client::{ClientError, GroupClient, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry};
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Repartition, StageDefinition, TopicSpec,
 };
@@ -16,7 +14,7 @@ use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, c
 use crate::backend::{Snapshot, TopicError, Topics};
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::offsets::{RETRY_TIME_MAX, commit, partitions_of};
+use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of};
 use crate::problems::{error_of, warning_of};
 use crate::stage_topics::key_moves::key_fields;
 use crate::stored::renames::name_before;
@@ -138,14 +136,14 @@ fn new_with_state<'a>(node: &Dependencies, pipeline: &'a Pipeline) -> Vec<(&'a S
 
 async fn keep_state(node: &Dependencies, writer: &StageSpec, reader: &StageSpec) -> Result<(), ClientError> {
     let snapshot = node.snapshot();
-    let inputs = partitions_of(&snapshot, writer.from.iter().map(|topic| &**topic));
+    let inputs = partitions_of(&snapshot, &writer.from);
     if inputs.is_empty() {
         return Ok(());
     }
     let cluster = node.cluster(CLIENT_ID);
     let writers = group_client(&cluster, &writer.group);
     let has_written = !retry(RETRY_TIME_MAX, || writers.committed(&inputs)).await?.is_empty();
-    let partitions = partitions_of(&snapshot, reader.from.iter().map(|topic| &**topic));
+    let partitions = partitions_of(&snapshot, &reader.from);
     let readers = group_client(&cluster, &reader.group);
     let has_read = !retry(RETRY_TIME_MAX, || readers.committed(&partitions)).await?.is_empty();
     if !has_written || has_read {
@@ -161,7 +159,7 @@ pub(crate) async fn begin_with_state(
     group: &str,
     topic: &str,
 ) -> Result<(), ClientError> {
-    let partitions = partitions_of(&node.snapshot(), std::iter::once(topic));
+    let partitions = partitions_of(&node.snapshot(), [topic]);
     let start = |of: &TopicPartition| ResetOffset {
         topic: of.topic.to_string(),
         partition: of.partition,
@@ -255,18 +253,13 @@ pub(crate) async fn check_removed_by(node: &Dependencies, pipeline: &Pipeline) -
     Ok(())
 }
 
-pub(crate) fn group_client(cluster: &Arc<Cluster>, group: &str) -> GroupClient {
-    let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
-    GroupClient { cluster: Arc::clone(cluster), config }
-}
-
 /// Returns the lag of a group in a repartition topic.
 pub(crate) async fn unprocessed(
     snapshot: &Snapshot,
     readers: &GroupClient,
     topic: &str,
 ) -> Result<i64, ClientError> {
-    let partitions = partitions_of(snapshot, std::iter::once(topic));
+    let partitions = partitions_of(snapshot, [topic]);
     let committed = readers.committed(&partitions).await?;
     let starts = offsets_at(&readers.cluster, &partitions, TIMESTAMP_EARLIEST).await?;
     // Includes the records of open transactions, which may still be committed.

@@ -15,7 +15,8 @@ use crate::attempts::ChangeLock;
 use crate::backend::TopicError;
 use crate::client_ids::client_id_of;
 use crate::dependencies::Dependencies;
-use crate::stage_topics::repartition::{CLIENT_ID, group_client, unprocessed};
+use crate::offsets::group_client;
+use crate::stage_topics::repartition::{CLIENT_ID, unprocessed};
 use crate::stored::applied_specs;
 use crate::stored::document::PIPELINE;
 

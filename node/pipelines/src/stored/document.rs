@@ -196,11 +196,6 @@ pub(crate) fn changelog_of(snapshot: &Snapshot, pipeline: &str, stage: &str) -> 
     stored.unwrap_or_else(|| StoredName::new(pipeline, stage)).changelog()
 }
 
-/// Returns the version of the document with a pipeline's pauses; 0 if there is none.
-pub(crate) fn pauses_version(snapshot: &Snapshot, pipeline: &str) -> u64 {
-    snapshot.document(PAUSES, pipeline).map_or(0, |document| document.version)
-}
-
 #[cfg(test)]
 mod tests {
     use millstream_runtime::grants::{Capability, Grants};

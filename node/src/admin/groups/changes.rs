@@ -1,8 +1,6 @@
 //! The routes that reset and delete consumer groups.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -10,15 +8,15 @@ use millstream_api::groups::{Group, GroupParameters, GroupReset, GroupStage, Res
 use millstream_api::pipelines::{ResetOffset, ResetRequest};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_client::{GroupClient, PortConfig, Target, retry};
-use millstream_pipelines::reset_targets;
-use millstream_runtime::stage::{CommittedOffset, TopicPartition};
+use millstream_client::Target;
+use millstream_pipelines::{commit_reset, group_client, reset_targets};
+use millstream_runtime::stage::TopicPartition;
 use millstream_wire::delete_groups_request::DeleteGroupsRequest;
 
 use super::{find, unknown_group};
 use crate::admin::extract::{JsonBody, Query};
 use crate::admin::gate::Caller;
-use crate::admin::kafka::{CLIENT_ID, check, incomplete};
+use crate::admin::kafka::{check, incomplete};
 use crate::admin::parts::AdminParts;
 use crate::admin::stage_names::StageNames;
 use crate::admin::survey::Survey;
@@ -26,8 +24,6 @@ use crate::admin::topics::unknown_topic;
 use crate::admin::{Answer, Refused, refused};
 
 const DELETE_GROUPS_VERSION: i16 = 2;
-/// How long a commit is retried while its coordinator moves or loads.
-const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 
 pub(in crate::admin) async fn reset(
     node: AdminParts,
@@ -60,7 +56,7 @@ pub(in crate::admin) async fn reset(
     }
     let executed = dry_run != Some(true);
     if executed {
-        commit(&survey, &name, &offsets).await?;
+        commit_reset(&group_client(&survey.cluster, &name), &offsets).await?;
     }
     Ok(Json(GroupReset { executed, partitions: offsets }))
 }
@@ -88,19 +84,6 @@ async fn select(survey: &Survey, names: &[String], chosen: &[i32]) -> Result<Vec
         }
     }
     Ok(selected)
-}
-
-async fn commit(survey: &Survey, group: &str, offsets: &[ResetOffset]) -> Result<(), Refused> {
-    let committed = |offset: &ResetOffset| CommittedOffset {
-        topic: offset.topic.as_str().into(),
-        partition: offset.partition,
-        next_offset: offset.to,
-        metadata: "".into(),
-    };
-    let offsets: Vec<CommittedOffset> = offsets.iter().map(committed).collect();
-    let config = Arc::new(PortConfig::new(CLIENT_ID, group, Vec::new()));
-    let client = GroupClient { cluster: Arc::clone(&survey.cluster), config };
-    Ok(retry(RETRY_TIME_MAX, || client.commit_to_empty_group(&offsets)).await?)
 }
 
 pub(in crate::admin) async fn delete(
