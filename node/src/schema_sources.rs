@@ -4,6 +4,7 @@ mod http;
 mod topic;
 
 use millstream_pipelines::backend::NewSchema;
+use millstream_pipelines::parsed_format;
 use millstream_registry::{Reference, Schema, SchemaType};
 use millstream_runtime::schemas::SchemaFormat;
 
@@ -22,15 +23,10 @@ fn format_of(schema_type: SchemaType) -> SchemaFormat {
 
 /// Returns a schema in the types of the registry's API.
 fn body_of(NewSchema { format, text, references }: &NewSchema) -> Schema {
-    let schema_type = match format {
-        SchemaFormat::Avro => SchemaType::Avro,
-        SchemaFormat::Protobuf => SchemaType::Protobuf,
-        SchemaFormat::Json => SchemaType::Json,
-    };
     let references = references.iter().map(|to| Reference {
         name: to.name.clone(),
         subject: to.subject.clone(),
         version: to.version.cast_signed(),
     });
-    Schema { references: references.collect(), ..Schema::new(schema_type, text) }
+    Schema { references: references.collect(), ..Schema::new(parsed_format(*format).into(), text) }
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use millstream_api::graph::{Carries, Graph, GraphEdge, GraphNode, NodeKind as Kind};
 use millstream_runtime::batch::Position;
-use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
     BUILTIN, OnErrorSpec, PipelineSpec, PluginUse, Repartition, StageDefinition, StdioPart,
 };
 use serde_json::Value;
+
+use crate::stored::parts::kind_of;
 
 pub fn graph_of(spec: &PipelineSpec) -> Graph {
     let mut shape = Shape::default();
@@ -60,13 +61,7 @@ impl Shape {
     }
 
     fn add(&mut self, part: &StageDefinition, spec: &PipelineSpec) {
-        let kind = match (part.runner, part.position) {
-            (Some(RunnerKind::Source), _) => Kind::Source,
-            (Some(RunnerKind::Sink), _) => Kind::Sink,
-            (None, Position::Ingest) => Kind::Ingest,
-            (None, Position::Stream) => Kind::Stage,
-            (None, Position::View) => Kind::View,
-        };
+        let kind = kind_of(part);
         let (id, is_writer) =
             (self.node(kind, part.name_in_file()), part.repartition == Some(Repartition::Writer));
         // The last plugin of a writer is the one that sets the key.

@@ -108,6 +108,4 @@ pub use self::state_stores::allocator::return_free_memory;
 pub use self::stored::history::written_topics;
 pub use self::stored::lineage::{Inheritance, Lineage, PartNames, Quoted};
 pub use self::uploads::Uploads;
-pub use self::versions::{
-    CanaryVersion, Content, PluginVersions, TakenBack, Version, VersionError, Versions, WaitingVersion,
-};
+pub use self::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};

@@ -19,6 +19,7 @@ mod watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use millstream_api::plugins::{CanaryVersion, Rollback};
 use millstream_runtime::grants::{Grants, GrantsError};
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::passwords::hide_passwords_in;
@@ -87,20 +88,7 @@ pub struct Version {
     pub grants: Grants,
     pub deployed_ms: i64,
     /// Set if the version crashed and was rolled back for it.
-    pub taken_back: Option<TakenBack>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TakenBack {
-    pub at_ms: i64,
-    pub reason: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CanaryVersion {
-    pub version: u32,
-    /// The partitions of the stage's input topics on which the canary runs.
-    pub partitions: BTreeSet<i32>,
+    pub taken_back: Option<Rollback>,
 }
 
 /// The content of a version. Different content makes a different version.
@@ -286,7 +274,7 @@ impl Versions {
             self.previous = None;
         }
         if let Some(version) = self.versions.iter_mut().find(|version| version.number == from) {
-            version.taken_back = Some(TakenBack { at_ms: now_ms, reason: reason.to_owned() });
+            version.taken_back = Some(Rollback { at_ms: now_ms, reason: reason.to_owned() });
         }
         true
     }

@@ -124,7 +124,7 @@ fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {
         active,
         active_since_ms,
         previous,
-        canary: canary.map(|of| plugins::CanaryVersion { version: of.version, partitions: of.partitions }),
+        canary,
         granted: granted.map(to_api::grants),
         waiting,
         rejections: rejections.into(),
@@ -145,7 +145,7 @@ fn listed_version(version: Version) -> plugins::Version {
         limits: limits.expect("limits are an object of numbers"),
         grants: to_api::grants(grants),
         deployed_ms,
-        taken_back: taken_back.map(|of| plugins::Rollback { at_ms: of.at_ms, reason: of.reason }),
+        taken_back,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use millstream_api::graph::NodeKind;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Problem, Severity, captured_tables, load_runners, refusals,
@@ -18,7 +19,7 @@ use crate::backend::{Snapshot, Topics};
 use crate::problems::warning_of;
 use crate::stored::document::PipelineDocument;
 use crate::stored::has_changelog;
-use crate::stored::parts::{Part, PartKind};
+use crate::stored::parts::Part;
 use crate::uploads::Uploaded;
 
 /// Limits of all feeds that a sink gets.
@@ -45,12 +46,12 @@ impl Copies {
         // A stage with state may write totals, which are not the changes of the table.
         parts.retain(|part| {
             part.pipeline != spec.name
-                && part.kind != PartKind::Sink
+                && part.kind != NodeKind::Sink
                 && !has_changelog(&snapshot, &part.pipeline, &part.name)
         });
         parts.extend(Part::all_of(&spec).into_iter().filter(|part| {
             pipeline.stages.iter().find(|stage| stage.name == part.name).is_none_or(|stage| match part.kind {
-                PartKind::Source | PartKind::Sink => knows_copies(stage),
+                NodeKind::Source | NodeKind::Sink => knows_copies(stage),
                 _ => !stage.has_state(),
             })
         }));

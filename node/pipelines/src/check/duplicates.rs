@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use millstream_api::graph::NodeKind;
 use millstream_client::{Cluster, Offsets};
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
@@ -14,7 +15,7 @@ use crate::dependencies::Dependencies;
 use crate::offsets::{group_client, has_records, partitions_of};
 use crate::problems::warning_at;
 use crate::stored::history::History;
-use crate::stored::parts::{Flow, Part, PartKind, SINK_OUTPUT, SOURCE_INPUT};
+use crate::stored::parts::{Flow, Part, SINK_OUTPUT, SOURCE_INPUT};
 use crate::stored::pauses_of;
 
 /// A part of the new file that would repeat the work of another one.
@@ -47,7 +48,7 @@ pub(crate) async fn check_duplicates(node: &Dependencies, spec: &PipelineSpec) -
         for repeat in repeats(part, &parts, &applied, &history.parts) {
             let earlier = repeat.earlier;
             let read = offsets(snapshot, &cluster, &earlier.group, &earlier.from).await;
-            let read = read.filter(|_| earlier.kind != PartKind::Source);
+            let read = read.filter(|_| earlier.kind != NodeKind::Source);
             if repeat.standing == Standing::Former && read.as_ref().is_some_and(Offsets::is_empty) {
                 continue;
             }
@@ -66,7 +67,7 @@ pub(crate) async fn check_duplicates(node: &Dependencies, spec: &PipelineSpec) -
             let is_harm = is_behind
                 && !awaits_reset
                 && (part.work == earlier.work || replaces_state)
-                && (earlier.kind == PartKind::Sink || has_records(snapshot, &cluster, &earlier.to).await);
+                && (earlier.kind == NodeKind::Sink || has_records(snapshot, &cluster, &earlier.to).await);
             warnings.push((repeat.warning(spec, &parts), is_harm));
             break;
         }
@@ -144,7 +145,7 @@ impl Repeat<'_> {
         let Self { part, input, earlier, .. } = *self;
         let (label, earlier_label) = (part.label_in(&spec.name), earlier.label_in(&spec.name));
         let begins = match part.kind {
-            PartKind::Source => "has no position, so it starts from its beginning".to_owned(),
+            NodeKind::Source => "has no position, so it starts from its beginning".to_owned(),
             _ => format!("reads topic {input} from its beginning with group {:?}", part.group),
         };
         let message = match earlier.stored_as == part.stored_as {
@@ -186,7 +187,7 @@ impl Repeat<'_> {
             return None;
         }
         let mut lines = format!("\"was: {}\"", earlier.name_in(&part.pipeline));
-        if part.kind != PartKind::Source
+        if part.kind != NodeKind::Source
             && [part, earlier].iter().any(|of| of.group != of.stored_as.default_group())
         {
             lines = format!("{lines} and {group}");
@@ -288,7 +289,7 @@ mod tests {
         let former = parts("p", "users");
         for (topic, count) in [("users", 1), ("orders", 0)] {
             let file = parts("q", topic);
-            let source = file.iter().find(|part| part.kind == PartKind::Source).unwrap();
+            let source = file.iter().find(|part| part.kind == NodeKind::Source).unwrap();
             assert_eq!(repeats(source, &file, &[], &former).len(), count, "{topic}");
         }
     }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use millstream_api::graph::NodeKind;
 use millstream_runtime::runner::{CapturedTable, Feed};
 
-use crate::stored::parts::{Flow, Part, PartKind};
+use crate::stored::parts::{Flow, Part};
 
 /// The way from an output of a source to an input of a sink.
 #[derive(Debug)]
@@ -42,10 +43,10 @@ impl Route {
 pub(crate) fn routes(mut parts: Vec<Part>, partitions_of: impl Fn(&str) -> i32) -> Vec<Route> {
     parts.iter_mut().for_each(|part| part.dead_letter = None);
     let of_kind = |kind| parts.iter().filter(move |part| part.kind == kind);
-    let steps: Vec<&Part> = of_kind(PartKind::Stage).chain(of_kind(PartKind::View)).collect();
+    let steps: Vec<&Part> = of_kind(NodeKind::Stage).chain(of_kind(NodeKind::View)).collect();
     let flow = Flow::of(steps.iter().copied());
-    let outputs = of_kind(PartKind::Source).flat_map(|source| source.to.iter().map(move |to| (source, to)));
-    let inputs = of_kind(PartKind::Sink).flat_map(|sink| sink.from.iter().map(move |from| (sink, from)));
+    let outputs = of_kind(NodeKind::Source).flat_map(|source| source.to.iter().map(move |to| (source, to)));
+    let inputs = of_kind(NodeKind::Sink).flat_map(|sink| sink.from.iter().map(move |from| (sink, from)));
     let mut routes = Vec::new();
     for (sink, input) in inputs {
         let before = flow.upstream([input]);
@@ -70,7 +71,7 @@ fn keeps_order(topics: &BTreeSet<&String>, steps: &[&Part], partitions_of: impl 
     let among = |names: &[String]| names.iter().filter(|name| topics.contains(name)).count();
     let links: usize = steps.iter().map(|step| among(&step.from) * among(&step.to)).sum();
     // A view has the partitions of its topic.
-    let is_view = |topic| steps.iter().any(|step| step.kind == PartKind::View && step.to.contains(topic));
+    let is_view = |topic| steps.iter().any(|step| step.kind == NodeKind::View && step.to.contains(topic));
     links + 1 == topics.len()
         && !steps.iter().any(|step| step.is_repartitioned && among(&step.from) * among(&step.to) > 0)
         && topics.iter().all(|topic| is_view(*topic) || partitions_of(topic) == 1)

@@ -1,8 +1,8 @@
 //! Says what happens to each source, stage, sink, ingest and view.
 
+use millstream_api::name_of;
 use millstream_api::plan::{PartPlan, PlanAction, ValueChange};
 use millstream_api::stage::{Stage, StageState};
-use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Pipeline, StageDefinition, file_values};
 use millstream_runtime::runtime::{Change, Runtime, stays_finished};
@@ -12,7 +12,7 @@ use super::comparison::Comparison;
 use super::values;
 use crate::stage_topics::key_moves::with_partitioners;
 use crate::stored::history::History;
-use crate::stored::parts::Part;
+use crate::stored::parts::{Part, kind_of};
 use crate::stored::pauses_of;
 
 impl Comparison<'_> {
@@ -82,7 +82,7 @@ impl Comparison<'_> {
         (new_file, stage): (&Value, &StageDefinition),
     ) -> Vec<ValueChange> {
         let entry = |file: &Value, stage: &StageDefinition| {
-            file[format!("{}s", kind_of(stage))][stage.name_in_file()].clone()
+            file[format!("{}s", name_of(kind_of(stage)))][stage.name_in_file()].clone()
         };
         let mut changes =
             values::changes(&old.map_or(Value::Null, |old| entry(old_file, old)), &entry(new_file, stage));
@@ -147,15 +147,5 @@ impl Comparison<'_> {
 }
 
 fn named(stage: &StageDefinition, action: PlanAction) -> PartPlan {
-    PartPlan { name: stage.name.clone(), kind: kind_of(stage).to_owned(), action, ..PartPlan::default() }
-}
-
-fn kind_of(stage: &StageDefinition) -> &'static str {
-    match (stage.runner, stage.position) {
-        (Some(RunnerKind::Source), _) => "source",
-        (Some(RunnerKind::Sink), _) => "sink",
-        (None, Position::Stream) => "stage",
-        (None, Position::Ingest) => "ingest",
-        (None, Position::View) => "view",
-    }
+    PartPlan { name: stage.name.clone(), kind: name_of(kind_of(stage)), action, ..PartPlan::default() }
 }

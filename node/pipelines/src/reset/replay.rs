@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::graph::NodeKind;
 use millstream_api::pipelines::ResetOffset;
 use millstream_api::position::Position;
 use millstream_client::{ClientError, Cluster, each_batch, high_watermarks, retry, transactional_ids};
@@ -25,7 +26,7 @@ use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::problems::warning_of;
 use crate::reset::Planned;
 use crate::stored::history::{History, change_history};
-use crate::stored::parts::{Flow, Part, PartKind};
+use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, has_changelog};
 
 /// How long the topics between stages are searched for the records of producers.
@@ -88,7 +89,7 @@ impl Replay {
     /// True if a part writes the topic that does not write its records again.
     fn has_other_writer(&self, topic: &String, between: &BTreeSet<String>) -> bool {
         self.parts.iter().any(|part| match part.kind {
-            PartKind::Ingest => part.dead_letter.as_ref() == Some(topic),
+            NodeKind::Ingest => part.dead_letter.as_ref() == Some(topic),
             _ if !part.outputs().any(|output| output == topic) => false,
             _ if part.pipeline == self.pipeline && part.has_progress() => self.kept.contains(&part.name),
             _ => !part.from.iter().all(|input| between.contains(input)),

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 use crate::error::PipelineError;
-use crate::stored::parts::{Ending, Part, PartKind};
+use crate::stored::parts::{Ending, Part};
 
 /// The kind of the document. It has the name of the pipeline.
 const HISTORY: &str = "pipeline-history";
@@ -65,7 +66,7 @@ pub(crate) async fn remember_parts(
     };
     let staying = after.map(Part::all_of).unwrap_or_default();
     let mut ended = Part::all_of(before);
-    ended.retain(|part| part.kind != PartKind::View && !staying.iter().any(|other| is_same(part, other)));
+    ended.retain(|part| part.kind != NodeKind::View && !staying.iter().any(|other| is_same(part, other)));
     let snapshot = documents.snapshot();
     for part in &mut ended {
         part.ending = Some(Ending::of(part, &snapshot, now_ms));

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::{StoredName, repartition_topic};
 
 use crate::backend::Snapshot;
 use crate::stored::history::History;
-use crate::stored::parts::{Ending, Part, PartKind};
+use crate::stored::parts::{Ending, Part};
 
 /// How long a part may still run on some broker after its pipeline has changed.
 const STOP_TIME_MS: i64 = 60_000;
@@ -105,7 +106,7 @@ impl Lineage {
             let quoted = found.get_or_insert_default();
             quoted.inputs.extend(inputs(part).cloned());
             quoted.inputs.extend(self.state_origins(&part.stored_as));
-            if part.kind == PartKind::Source {
+            if part.kind == NodeKind::Source {
                 quoted.outputs.extend(part.to.iter().cloned());
             }
         }
@@ -151,7 +152,7 @@ impl Ending {
 
 /// Returns the topics that a part reads, with its tables.
 fn inputs(part: &Part) -> impl Iterator<Item = &String> {
-    let topics = if part.kind == PartKind::Source { &[][..] } else { &part.from[..] };
+    let topics = if part.kind == NodeKind::Source { &[][..] } else { &part.from[..] };
     topics.iter().chain(&part.tables)
 }
 

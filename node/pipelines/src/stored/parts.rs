@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use millstream_api::graph::NodeKind;
+use millstream_api::name_of;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition, Shuffle, StageDefinition};
@@ -22,7 +24,7 @@ pub(crate) const SOURCE_INPUT: &str = "source ";
 pub(crate) struct Part {
     pub(crate) pipeline: String,
     pub(crate) name: String,
-    pub(crate) kind: PartKind,
+    pub(crate) kind: NodeKind,
     pub(crate) stored_as: StoredName,
     /// The name of its progress in its inputs: its group, or the stored name of a source. Empty for an ingest and a
     /// view.
@@ -58,14 +60,15 @@ pub(crate) struct Ending {
     pub(crate) stores: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum PartKind {
-    Source,
-    Stage,
-    Sink,
-    Ingest,
-    View,
+/// Returns the kind of a part, which is never `Topic`.
+pub(crate) fn kind_of(part: &StageDefinition) -> NodeKind {
+    match (part.runner, part.position) {
+        (Some(RunnerKind::Source), _) => NodeKind::Source,
+        (Some(RunnerKind::Sink), _) => NodeKind::Sink,
+        (None, Position::Ingest) => NodeKind::Ingest,
+        (None, Position::Stream) => NodeKind::Stage,
+        (None, Position::View) => NodeKind::View,
+    }
 }
 
 impl Part {
@@ -94,23 +97,16 @@ impl Part {
         let stored_as = stage.stored_name(&spec.name);
         // The groups of the halves begin with that of the file.
         let mut group = halves().map(|half| &half.group).min().unwrap_or(&stage.group).clone();
-        let kind = match (stage.runner, stage.position) {
-            (Some(RunnerKind::Source), _) => {
+        let kind = kind_of(stage);
+        match kind {
+            NodeKind::Source => {
                 from.push(format!("{SOURCE_INPUT}{file}"));
                 group = stored_as.to_string();
-                PartKind::Source
             }
-            (Some(RunnerKind::Sink), _) => {
-                to.push(format!("{SINK_OUTPUT}{file}"));
-                PartKind::Sink
-            }
-            (None, Position::Stream) => PartKind::Stage,
-            (None, Position::Ingest) => PartKind::Ingest,
-            (None, Position::View) => {
-                to = vec![stage.name.clone()];
-                PartKind::View
-            }
-        };
+            NodeKind::Sink => to.push(format!("{SINK_OUTPUT}{file}")),
+            NodeKind::View => to = vec![stage.name.clone()],
+            _ => {}
+        }
         let dead_letter = match &stage.on_error {
             OnErrorSpec::DeadLetter { topic, .. } => Some(topic.clone()),
             OnErrorSpec::Stop | OnErrorSpec::Skip => None,
@@ -155,14 +151,7 @@ impl Part {
 
     /// Returns its kind and name, for a message about `pipeline`.
     pub(crate) fn label_in(&self, pipeline: &str) -> String {
-        let kind = match self.kind {
-            PartKind::Source => "source",
-            PartKind::Stage => "stage",
-            PartKind::Sink => "sink",
-            PartKind::Ingest => "ingest",
-            PartKind::View => "view",
-        };
-        format!("{kind} {:?}", self.name_in(pipeline))
+        format!("{} {:?}", name_of(self.kind), self.name_in(pipeline))
     }
 }
 
@@ -172,7 +161,7 @@ pub(crate) struct Flow<'a>(Vec<(&'a String, &'a String)>);
 impl<'a> Flow<'a> {
     pub(crate) fn of(parts: impl IntoIterator<Item = &'a Part>) -> Self {
         // An ingest does not read what its topic has.
-        let parts = parts.into_iter().filter(|part| part.kind != PartKind::Ingest);
+        let parts = parts.into_iter().filter(|part| part.kind != NodeKind::Ingest);
         let steps =
             |part: &'a Part| part.from.iter().flat_map(|from| part.outputs().map(move |to| (from, to)));
         Self(parts.flat_map(steps).collect())

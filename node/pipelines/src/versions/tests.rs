@@ -72,7 +72,7 @@ fn a_rollback_does_not_return_to_a_version_that_crashed() {
     assert!(versions.record_rollback(2, 1, "trap", 3));
     assert!(!versions.record_rollback(2, 1, "trap", 4), "the other stages say it, too");
     assert_eq!(numbers(&versions), (1, None, None));
-    let taken_back = Some(TakenBack { at_ms: 3, reason: "trap".to_owned() });
+    let taken_back = Some(Rollback { at_ms: 3, reason: "trap".to_owned() });
     assert_eq!(versions.version(2).unwrap().taken_back, taken_back);
     versions.deploy(content("b"), 5);
     assert_eq!(versions.version(2).unwrap().taken_back, None);
