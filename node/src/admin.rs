@@ -202,7 +202,7 @@ async fn validate(
     caller: Caller,
     JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<Vec<FileProblem>>, Refused> {
-    permit_check(&node, &caller, &request)?;
+    permit_check(&node, &caller, &request.file, &request.text)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let problems = node.pipelines.validate(request).await?;
     Ok(HiddenNames::hide_in_answer(hidden, Json(problems)).await)
@@ -213,7 +213,7 @@ async fn check_connections(
     caller: Caller,
     JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<ConnectionChecks>, Refused> {
-    permit_check(&node, &caller, &request)?;
+    permit_check(&node, &caller, &request.file, &request.text)?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let checks = node.pipelines.check_connections(request).await?;
     Ok(HiddenNames::hide_in_answer(hidden, Json(checks)).await)
@@ -227,9 +227,10 @@ async fn apply(
     JsonBody(request): JsonBody<ApplyRequest>,
 ) -> Result<Encoded<ApplyOutcome>, Refused> {
     if owner.is_none()
-        && let Some(refusal) = node.pipelines.spec_of(&request).and_then(|spec| spec.stdio_refusal())
+        && let Some(refusal) =
+            node.pipelines.spec_of(&request.file, &request.text).and_then(|spec| spec.stdio_refusal())
     {
-        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, refusal));
+        return Err(unprocessable(refusal));
     }
     let permit = |spec: &_| match caller.login {
         Login::Open => Ok(()),
@@ -237,7 +238,7 @@ async fn apply(
     };
     // The check of the file starts its plugins. Afterwards, it may inherit from a pipeline that was applied meanwhile.
     // A file that can't be parsed is not applied either.
-    node.pipelines.spec_of(&request).map_or(Ok(()), |spec| permit(&spec))?;
+    node.pipelines.spec_of(&request.file, &request.text).map_or(Ok(()), |spec| permit(&spec))?;
     let hidden = HiddenNames::of(&node, &caller, &request.text);
     let applied = node
         .pipelines
@@ -319,6 +320,18 @@ impl From<Refused> for Response {
 
 fn refused(status: StatusCode, why: impl ToString) -> Refused {
     Refused(status, why.to_string())
+}
+
+fn bad_request(why: impl ToString) -> Refused {
+    refused(StatusCode::BAD_REQUEST, why)
+}
+
+fn unprocessable(why: impl ToString) -> Refused {
+    refused(StatusCode::UNPROCESSABLE_ENTITY, why)
+}
+
+fn unavailable(why: impl ToString) -> Refused {
+    refused(StatusCode::SERVICE_UNAVAILABLE, why)
 }
 
 fn failed(status: StatusCode, error: impl ToString) -> Response {

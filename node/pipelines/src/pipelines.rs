@@ -178,8 +178,8 @@ impl Pipelines {
     }
 
     /// Returns the pipeline that a file would become now; none if the file can't be parsed.
-    pub fn spec_of(&self, request: &ApplyRequest) -> Option<PipelineSpec> {
-        spec_of_file(&self.node.snapshot(), request)
+    pub fn spec_of(&self, file: &str, text: &str) -> Option<PipelineSpec> {
+        spec_of_file(&self.node.snapshot(), file, text)
     }
 
     /// Returns the version of a pipeline's document; 0 if there is none.

@@ -9,7 +9,7 @@ use millstream_broker::security::acl::{AclFilter, PatternFilter, WILDCARD};
 use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::extract::JsonBody;
-use super::{AdminParts, Answer, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused, unprocessable};
 
 /// The limit for entries and filters of one request. Each may be a change of the metadata.
 const ENTRIES_MAX: usize = 1_000;
@@ -77,7 +77,7 @@ pub(super) async fn remove(
     let selections = few(request)?;
     if selections.iter().any(AclSelection::is_everything) {
         let why = "this selects every entry: name at least a resource, a principal, a host or an operation";
-        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why));
+        return Err(unprocessable(why));
     }
     let mut outcomes = AclOutcomes { enforced: node.broker().has_authorizer(), ..AclOutcomes::default() };
     for selection in &selections {

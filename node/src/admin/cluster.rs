@@ -13,7 +13,7 @@ use millstream_broker::metadata::{Load, MoveGoal, PlannedMove};
 use millstream_broker::security::InviteError;
 
 use super::extract::{JsonBody, Path, Query};
-use super::{AdminParts, Answer, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused, unavailable, unprocessable};
 
 fn record(outcomes: &mut Outcomes, (topic, partition): (String, i32), result: Result<(), AdminError>) {
     match result {
@@ -38,7 +38,7 @@ pub(super) async fn plan(node: AdminParts, JsonBody(goal): JsonBody<Goal>) -> An
     };
     // Planning for a hundred thousand partitions takes a while.
     let planned = tokio::task::spawn_blocking(move || node.broker().plan_moves(&goal)).await?;
-    let planned = planned.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, error))?;
+    let planned = planned.map_err(unprocessable)?;
     let copies = planned.moves.iter().map(|planned| planned.adding().count()).sum();
     let numbers = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
     let planned_move = |PlannedMove { topic, partition, from, to }| Move {
@@ -66,10 +66,7 @@ pub(super) async fn start(
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
     if let Some(rate) = throttle {
         if rate < 1 {
-            return Err(refused(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "a throttle is at least 1 byte per second",
-            ));
+            return Err(unprocessable("a throttle is at least 1 byte per second"));
         }
         let image = node.broker().metadata().image();
         let planned = |wanted: &Move| {
@@ -79,7 +76,7 @@ pub(super) async fn start(
         };
         let planned: Vec<PlannedMove> = moves.iter().filter_map(planned).collect();
         let throttled = node.broker().throttle_moves(&planned, rate).await;
-        throttled.map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))?;
+        throttled.map_err(unavailable)?;
     }
     let named: Vec<_> = moves.iter().map(|wanted| (wanted.topic.clone(), wanted.partition)).collect();
     let wanted = named.iter().cloned().zip(moves.iter().map(|wanted| Some(ids(&wanted.to)))).collect();
@@ -109,7 +106,7 @@ pub(super) async fn cancel(node: AdminParts) -> Json<Outcomes> {
 
 pub(super) async fn lift_throttle(node: AdminParts) -> Result<StatusCode, Refused> {
     let lifted = node.broker().lift_throttle().await;
-    lifted.map(|()| StatusCode::NO_CONTENT).map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))
+    lifted.map(|()| StatusCode::NO_CONTENT).map_err(unavailable)
 }
 
 pub(super) async fn elect(
@@ -119,7 +116,7 @@ pub(super) async fn elect(
     if unclean && partitions.as_ref().is_none_or(|named| named.iter().any(|named| named.partition.is_none()))
     {
         let why = "an unclean election loses records: name each partition";
-        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why));
+        return Err(unprocessable(why));
     }
     let image = node.broker().metadata().image();
     let each = |Partitions { topic, partition }: Partitions| {
@@ -145,13 +142,10 @@ pub(super) async fn remove(
     Query(query): Query<RemoveBrokerParameters>,
 ) -> Result<StatusCode, Refused> {
     let removed = node.broker().remove_broker(BrokerId(id), query.replaced).await;
-    removed.map(|()| StatusCode::NO_CONTENT).map_err(|error| {
-        let status = match error {
-            AdminError::UnknownBroker => StatusCode::NOT_FOUND,
-            AdminError::ControllerUnavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
-            _ => StatusCode::CONFLICT,
-        };
-        refused(status, error)
+    removed.map(|()| StatusCode::NO_CONTENT).map_err(|error| match error {
+        AdminError::UnknownBroker => refused(StatusCode::NOT_FOUND, error),
+        AdminError::ControllerUnavailable(_) => unavailable(error),
+        _ => refused(StatusCode::CONFLICT, error),
     })
 }
 
@@ -168,14 +162,11 @@ pub(super) async fn choose_controllers(
 ) -> Answer<Controllers> {
     let chosen = chosen.into_iter().map(BrokerId).collect();
     let changed = node.broker().choose_controllers(&chosen).await;
-    changed.map_err(|error| {
-        let status = match error {
-            ControllersError::Number(_) | ControllersError::Away(_) | ControllersError::OfOneBroker => {
-                StatusCode::UNPROCESSABLE_ENTITY
-            }
-            ControllersError::Propose(_) => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        refused(status, error)
+    changed.map_err(|error| match error {
+        ControllersError::Number(_) | ControllersError::Away(_) | ControllersError::OfOneBroker => {
+            unprocessable(error)
+        }
+        ControllersError::Propose(_) => unavailable(error),
     })?;
     Ok(controllers(node).await)
 }

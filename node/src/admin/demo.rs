@@ -38,7 +38,7 @@ pub(super) fn is_demo(spec: &PipelineSpec) -> bool {
 fn file_of(node: &AdminParts, name: &str) -> Result<(ApplyRequest, PipelineSpec), Refused> {
     let file =
         ApplyRequest { file: FILE.to_owned(), text: TEXT.replace("DEMO", name), plugins: BTreeMap::new() };
-    let spec = node.pipelines.spec_of(&file);
+    let spec = node.pipelines.spec_of(&file.file, &file.text);
     let spec = spec.ok_or_else(|| refused(StatusCode::CONFLICT, format!("a demo can't be named {name}")))?;
     Ok((file, spec))
 }

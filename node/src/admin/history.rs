@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use axum::Json;
-use axum::http::StatusCode;
 use millstream_api::history::{History, HistoryParameters, Traffic, TrafficParameters};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
@@ -15,7 +14,7 @@ use millstream_pipelines::history::{
 
 use super::extract::Query;
 use super::gate::Caller;
-use super::{AdminParts, Answer, refused};
+use super::{AdminParts, Answer, bad_request};
 use crate::sampler::TRAFFIC;
 
 /// Most topics of one request for their traffic.
@@ -45,7 +44,7 @@ pub(super) async fn history(
     caller.require_named(&needed)?;
     // The empty name is that of the totals.
     if [&topic, &group, &pipeline].iter().any(|name| name.as_deref() == Some("")) {
-        return Err(refused(StatusCode::BAD_REQUEST, "a name is empty: leave the parameter out"));
+        return Err(bad_request("a name is empty: leave the parameter out"));
     }
     let reader = Reader { node: &node, caller: &caller, is_partial: partial };
     Ok(Json(match (topic, group, pipeline, stage) {
@@ -55,7 +54,7 @@ pub(super) async fn history(
         (None, None, Some(pipeline), stage) => reader.pipeline(pipeline, stage).await,
         _ => {
             let why = "select a `topic`, a `group` (and its `topic`), or a `pipeline` (and its `stage`)";
-            return Err(refused(StatusCode::BAD_REQUEST, why));
+            return Err(bad_request(why));
         }
     }))
 }
@@ -67,10 +66,7 @@ pub(super) async fn traffic(
 ) -> Answer<BTreeMap<String, Traffic>> {
     let topics: Vec<&str> = parameters.topics.split(',').take(TOPICS_MAX + 1).collect();
     if topics.len() > TOPICS_MAX {
-        return Err(refused(
-            StatusCode::BAD_REQUEST,
-            format!("ask for at most {TOPICS_MAX} topics at a time"),
-        ));
+        return Err(bad_request(format!("ask for at most {TOPICS_MAX} topics at a time")));
     }
     Ok(Json(traffic_of(&node, &caller, &topics).await))
 }

@@ -11,7 +11,7 @@ use millstream_wire::ErrorCode;
 
 use super::gate::{Caller, Login};
 use super::parts::Host;
-use super::{Refused, refused};
+use super::{Refused, refused, unavailable, unprocessable};
 use crate::ports::HttpCallerConnector;
 
 /// The client id of these requests, by which quotas can select them.
@@ -47,13 +47,8 @@ impl From<ClientError> for Refused {
                 refused(status_of(*code), &error)
             }
             ClientError::Topic { code, .. } => refused(status_of(*code), format!("can't {error}")),
-            _ => {
-                let status = match error.is_retriable() {
-                    true => StatusCode::SERVICE_UNAVAILABLE,
-                    false => StatusCode::BAD_GATEWAY,
-                };
-                refused(status, format!("can't {}", with_causes(&error)))
-            }
+            _ if error.is_retriable() => unavailable(format!("can't {}", with_causes(&error))),
+            _ => refused(StatusCode::BAD_GATEWAY, format!("can't {}", with_causes(&error))),
         }
     }
 }
@@ -61,8 +56,7 @@ impl From<ClientError> for Refused {
 impl From<CallError> for Refused {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::Encode { .. } => refused(
-                StatusCode::UNPROCESSABLE_ENTITY,
+            CallError::Encode { .. } => unprocessable(
                 "a name or a value is too long: Kafka's protocol takes texts of up to 32,767 bytes",
             ),
             error => ClientError::from(error).into(),

@@ -6,7 +6,6 @@ use axum::http::{HeaderName, StatusCode, header};
 use millstream_api::users::{ListedToken, LoginRequest, NewLogin};
 use millstream_broker::clock::SystemClock;
 use millstream_broker::ids::Principal;
-use millstream_broker::metadata::ProposeError;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 
@@ -14,7 +13,7 @@ use super::extract::Path;
 use super::gate::{Caller, Login};
 use super::parts::AdminParts;
 use super::tokens::{self, KnownToken, TokenError};
-use super::{Refused, refused};
+use super::{Refused, bad_request, refused, unavailable, unprocessable};
 
 /// How long a token is valid, unless the request asks for less.
 const TOKEN_TIME_MAX_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -49,13 +48,13 @@ pub(super) async fn log_in(
         true => Ok(LoginRequest::default()),
         false => serde_json::from_slice(&body),
     };
-    let request: LoginRequest = request.map_err(|error| refused(StatusCode::BAD_REQUEST, error))?;
-    let lifetime_ms = lifetime(&request).map_err(|why| refused(StatusCode::UNPROCESSABLE_ENTITY, why))?;
+    let request: LoginRequest = request.map_err(bad_request)?;
+    let lifetime_ms = lifetime(&request).map_err(unprocessable)?;
     let (metadata, now_ms) = (node.broker().metadata(), SystemClock::shared().wall_ms());
     let made = tokens::create(metadata, principal.name(), user_version, now_ms, lifetime_ms).await;
     let made = made.map_err(|error| match error {
         TokenError::Random(_) => refused(StatusCode::INTERNAL_SERVER_ERROR, error),
-        TokenError::TooMany | TokenError::Propose(_) => refused(StatusCode::SERVICE_UNAVAILABLE, error),
+        TokenError::TooMany | TokenError::Propose(_) => unavailable(error),
     })?;
     let login = NewLogin { token: made.text.to_string(), listed: made.known.into() };
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(login)))
@@ -102,10 +101,6 @@ pub(super) async fn revoke(
     }
     tokens::revoke(node.broker().metadata(), &id).await.map_err(unavailable)?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn unavailable(error: ProposeError) -> Refused {
-    refused(StatusCode::SERVICE_UNAVAILABLE, error)
 }
 
 #[cfg(test)]

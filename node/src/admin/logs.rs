@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use axum::Json;
-use axum::http::StatusCode;
 use millstream_api::logs::{LogLine, Logs, LogsParameters, LogsPosition};
 use millstream_pipelines::LogsQuery;
 use millstream_runtime::plugin::ANSWER_LINES_MAX;
@@ -14,7 +13,7 @@ use super::gate::Caller;
 use super::parts::AdminParts;
 use super::permits::WAITERS_MAX;
 use super::viewer::Viewer;
-use super::{Answer, refused};
+use super::{Answer, bad_request, unavailable};
 
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often the brokers are queried for a request that waits.
@@ -29,10 +28,7 @@ pub(super) async fn logs(
     let LogsParameters { pipeline, stage, plugin, after, newest, wait_ms } = parameters;
     let after = after.map_or(Ok(Vec::new()), |after| serde_json::from_str::<Vec<LogsPosition>>(&after));
     let after = after.map_err(|error| {
-        refused(
-            StatusCode::BAD_REQUEST,
-            format!("after is not the `after` value of an earlier answer: {error}"),
-        )
+        bad_request(format!("after is not the `after` value of an earlier answer: {error}"))
     })?;
     if let Some(pipeline) = &pipeline {
         Viewer::new(&node, &caller).require_any(pipeline, stage.as_deref())?;
@@ -47,7 +43,7 @@ pub(super) async fn logs(
     let Ok(_permit) = node.permits.log_waiters.try_acquire() else {
         let message =
             format!("{WAITERS_MAX} requests wait for lines already: try again later, or without wait_ms");
-        return Err(refused(StatusCode::SERVICE_UNAVAILABLE, message));
+        return Err(unavailable(message));
     };
     let waited = tokio::time::sleep(Duration::from_millis(wait_ms).min(WAIT_MAX));
     let mut waited = std::pin::pin!(waited);

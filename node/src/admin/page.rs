@@ -1,8 +1,6 @@
 //! Searches and pages the lists of topics and groups.
 
-use axum::http::StatusCode;
-
-use super::{Refused, refused};
+use super::{Refused, bad_request};
 
 const LIMIT_DEFAULT: usize = 50;
 /// Each row of a page costs queries to brokers.
@@ -27,12 +25,12 @@ impl Page {
         let limit = limit.unwrap_or(LIMIT_DEFAULT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             let why = format!("limit must be from 1 to {LIMIT_MAX}: ask for further pages with offset");
-            return Err(refused(StatusCode::BAD_REQUEST, why));
+            return Err(bad_request(why));
         }
         let search = search.unwrap_or_default();
         if search.len() > SEARCH_BYTES_MAX {
             let why = format!("search has more than {SEARCH_BYTES_MAX} bytes: search for a part of the name");
-            return Err(refused(StatusCode::BAD_REQUEST, why));
+            return Err(bad_request(why));
         }
         let words = search.split_whitespace().map(str::to_lowercase).collect();
         Ok(Self { words, offset: offset.unwrap_or(0), limit })

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::response::Response;
-use millstream_api::pipelines::{AppliedFile, ApplyRequest};
+use millstream_api::pipelines::AppliedFile;
 use millstream_api::trial::{TrialOutcome, TrialRequest};
 use millstream_pipelines::PluginSchemas;
 use serde_json::Value;
@@ -28,13 +28,8 @@ pub(super) async fn try_stage(
     caller: Caller,
     JsonBody(request): JsonBody<TrialRequest>,
 ) -> Result<Encoded<TrialOutcome>, Refused> {
-    let TrialRequest { file, text, plugins, .. } = &request;
-    permit_check(
-        &node,
-        &caller,
-        &ApplyRequest { file: file.clone(), text: text.clone(), plugins: plugins.clone() },
-    )?;
-    let hidden = HiddenNames::of(&node, &caller, text);
+    permit_check(&node, &caller, &request.file, &request.text)?;
+    let hidden = HiddenNames::of(&node, &caller, &request.text);
     let tried = node.pipelines.try_stage(request).await;
     Ok(HiddenNames::hide_in_answer(hidden, tried.map(Json).map_err(pipeline_failed)).await)
 }

@@ -2,7 +2,6 @@
 
 use axum::Json;
 use millstream_api::error::{FileProblem, Severity};
-use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, PipelinePlan, PlanAction, PlanRequest, ValueChange};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
@@ -30,14 +29,10 @@ pub(super) async fn plan(
             format!("the files have more than {EARLIER_BYTES_MAX} bytes together: plan fewer at a time");
         return Err(refused(axum::http::StatusCode::PAYLOAD_TOO_LARGE, why));
     }
-    let file = ApplyRequest {
-        file: request.file.clone(),
-        text: request.text.clone(),
-        plugins: request.plugins.clone(),
-    };
+    let file = request.file.clone();
     let mut lacking = None;
     let mut refusal = None;
-    if let Some(spec) = node.pipelines.spec_of(&file) {
+    if let Some(spec) = node.pipelines.spec_of(&file, &request.text) {
         // As in `validate`, the check starts the plugins with their grants, and its problems tell about topics.
         if !caller.is_administrator() {
             permit_file(&node, &caller, &spec)?;
@@ -52,7 +47,7 @@ pub(super) async fn plan(
         plan.problems.extend(refusal);
         plan.problems.extend(lacking.map(|why| FileProblem {
             severity: Severity::Warning,
-            file: file.file,
+            file,
             message: format!("you can't apply the plan: {why}"),
             ..FileProblem::default()
         }));

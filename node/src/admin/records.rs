@@ -41,7 +41,7 @@ use self::shown::Shown;
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
-use super::{Answer, Refused, refused};
+use super::{Answer, Refused, bad_request, refused};
 
 /// The records of a page, by default and at most.
 const PAGE_RECORDS: usize = 50;
@@ -116,19 +116,16 @@ pub(super) fn no_record(partition: i32, offset: i64) -> Refused {
 pub(super) fn page_limit(limit: Option<usize>) -> Result<usize, Refused> {
     match limit.unwrap_or(PAGE_RECORDS) {
         limit @ 1..=PAGE_RECORDS_MAX => Ok(limit),
-        _ => Err(refused(
-            StatusCode::BAD_REQUEST,
-            format!(
-                "limit must be from 1 to {PAGE_RECORDS_MAX}: the cursor of an answer leads to more records"
-            ),
-        )),
+        _ => Err(bad_request(format!(
+            "limit must be from 1 to {PAGE_RECORDS_MAX}: the cursor of an answer leads to more records"
+        ))),
     }
 }
 
 fn refuse_conditions(parameters: &ReadParameters) -> Result<(), Refused> {
     match (&parameters.key, &parameters.text, &parameters.jq) {
         (None, None, None) => Ok(()),
-        _ => Err(refused(StatusCode::BAD_REQUEST, "key, text and jq need the route /v1/topics/NAME/search")),
+        _ => Err(bad_request("key, text and jq need the route /v1/topics/NAME/search")),
     }
 }
 

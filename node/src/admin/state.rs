@@ -17,7 +17,7 @@ use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::viewer::NOW;
-use super::{Answer, Refused, refused};
+use super::{Answer, Refused, bad_request, refused, unavailable, unprocessable};
 
 /// Most entries of an answer.
 const ENTRIES_MAX: usize = 1000;
@@ -103,7 +103,7 @@ fn permit(node: &AdminParts, caller: &Caller, store: &StoreId) -> Result<(), Ref
         let why = format!(
             "a store's name has 1 to {STORE_NAME_BYTES_MAX} letters, digits, `_`, `-` and `.`, not {store:?}"
         );
-        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why));
+        return Err(unprocessable(why));
     }
     if node.queries.state_partition_count(of) == 0 {
         let why = format!(
@@ -128,7 +128,7 @@ fn check_found(read: &StateEntries) -> Result<(), Refused> {
     let missing = missing.collect::<Vec<_>>().join(", ");
     let why =
         format!("the key was not found, but it may be in a partition that can't be read now: {missing}");
-    Err(refused(StatusCode::SERVICE_UNAVAILABLE, why))
+    Err(unavailable(why))
 }
 
 fn page(StateEntries { entries, after, missing }: StateEntries) -> StorePage {
@@ -149,17 +149,17 @@ impl Wanted {
         let prefix = bytes("prefix", prefix, prefix_base64)?;
         if let Some(key) = key {
             if prefix.is_some() || limit.is_some() || after.is_some() {
-                return Err(invalid("with a key, there is no other parameter"));
+                return Err(bad_request("with a key, there is no other parameter"));
             }
             return Ok(Wanted::Key(key));
         }
         let at_most = limit.unwrap_or(ENTRIES);
         if !(1..=ENTRIES_MAX).contains(&at_most) {
-            return Err(invalid(format!("limit is from 1 to {ENTRIES_MAX}")));
+            return Err(bad_request(format!("limit is from 1 to {ENTRIES_MAX}")));
         }
         let after = after.map(|after| serde_json::from_str(&after)).transpose();
         let after = after.map_err(|error| {
-            invalid(format!("after is not the `after` value of an earlier answer: {error}"))
+            bad_request(format!("after is not the `after` value of an earlier answer: {error}"))
         })?;
         Ok(Wanted::Entries { prefix: prefix.unwrap_or_default(), after, at_most })
     }
@@ -168,18 +168,14 @@ impl Wanted {
 /// Returns the bytes that one of two parameters gives.
 fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>, Refused> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(invalid(format!("{name} and {name}_base64 exclude each other"))),
+        (Some(_), Some(_)) => Err(bad_request(format!("{name} and {name}_base64 exclude each other"))),
         (Some(text), None) => Ok(Some(text.into_bytes())),
         (None, Some(base64)) => {
             let bytes = BASE64_STANDARD.decode(base64);
-            bytes.map(Some).map_err(|error| invalid(format!("{name}_base64 is not base64: {error}")))
+            bytes.map(Some).map_err(|error| bad_request(format!("{name}_base64 is not base64: {error}")))
         }
         (None, None) => Ok(None),
     }
-}
-
-fn invalid(why: impl ToString) -> Refused {
-    refused(StatusCode::BAD_REQUEST, why)
 }
 
 #[cfg(test)]

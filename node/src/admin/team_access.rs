@@ -1,7 +1,6 @@
 //! Checks whether a client may give a pipeline what it uses: topics and groups, subjects, secrets, files and hosts, and the state
 //! of earlier stages. A client with ALTER on the cluster needs only the permissions on topics and groups.
 
-use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{AclFilter, Operation, Permission, ResourceType};
 use millstream_runtime::batch::Position;
@@ -18,9 +17,10 @@ use super::pipeline_access::{subjects_declared_by, subjects_read_by, used_by};
 pub(super) fn permit_check(
     node: &AdminParts,
     caller: &Caller,
-    request: &ApplyRequest,
+    file: &str,
+    text: &str,
 ) -> Result<(), Refused> {
-    let spec = (!caller.is_administrator()).then(|| node.pipelines.spec_of(request)).flatten();
+    let spec = (!caller.is_administrator()).then(|| node.pipelines.spec_of(file, text)).flatten();
     spec.map_or(Ok(()), |spec| permit_file(node, caller, &spec))
 }
 

@@ -9,7 +9,7 @@ use millstream_api::plugins::{InspectedPlugin, SIGNATURE_HEADER, StoredPlugin, p
 use millstream_pipelines::PluginStoreError;
 
 use super::extract::Path;
-use super::{AdminParts, Answer, Refused, refused};
+use super::{AdminParts, Answer, Refused, refused, unprocessable};
 
 pub(super) async fn list(node: AdminParts) -> Answer<Vec<StoredPlugin>> {
     node.uploads.list().map(Json).map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, error))
@@ -36,9 +36,8 @@ async fn store(
     body: Bytes,
 ) -> Result<StoredPlugin, Refused> {
     let signature = headers.get(SIGNATURE_HEADER).map(|header| BASE64_STANDARD.decode(header)).transpose();
-    let signature = signature.map_err(|error| {
-        refused(StatusCode::UNPROCESSABLE_ENTITY, format!("header {SIGNATURE_HEADER} is not base64: {error}"))
-    })?;
+    let signature = signature
+        .map_err(|error| unprocessable(format!("header {SIGNATURE_HEADER} is not base64: {error}")))?;
     let put = move || {
         let sha256 = sha256.unwrap_or_else(|| plugin_hash(&body));
         let stored = node.uploads.put(&sha256, &body, signature.as_deref());

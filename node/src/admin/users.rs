@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::extract::{JsonBody, Path};
 use super::parts::AdminParts;
-use super::{Answer, Refused, refused};
+use super::{Answer, Refused, refused, unavailable, unprocessable};
 
 pub(super) async fn list(node: AdminParts) -> Json<Vec<ListedUser>> {
     Json(listed(&node))
@@ -37,7 +37,7 @@ pub(super) async fn create(
 ) -> Result<(StatusCode, Json<ListedUser>), Refused> {
     let password = Zeroizing::new(password);
     if let Some(wrong) = wrong_name(&user) {
-        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, wrong));
+        return Err(unprocessable(wrong));
     }
     if find(&node, &user).is_ok() {
         let why = format!("user {user:?} exists already: `millstream user passwd` sets another password");
@@ -78,14 +78,11 @@ fn wrong_name(user: &str) -> Option<&'static str> {
 
 /// Returns the answer to a change that has failed.
 fn access_failed(error: AccessError) -> Refused {
-    let may_pass = match &error {
-        AccessError::Propose(error) => {
-            !matches!(error, ProposeError::Rejected(_) | ProposeError::TooLarge(_))
-        }
-        error => matches!(error, AccessError::Contended),
-    };
-    let status = if may_pass { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::UNPROCESSABLE_ENTITY };
-    refused(status, error)
+    match error {
+        AccessError::Propose(ProposeError::Rejected(_) | ProposeError::TooLarge(_)) => unprocessable(error),
+        AccessError::Propose(_) | AccessError::Contended => unavailable(error),
+        _ => unprocessable(error),
+    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest,
 };
-use millstream_pipelines::{Version, Versions, WaitingVersion, to_api};
+use millstream_pipelines::{PipelineError, Version, Versions, WaitingVersion, to_api};
 use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
 
@@ -17,7 +17,7 @@ use super::gate::Caller;
 use super::parts::AdminParts;
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
-use super::{Refused, pipeline_failed, refused};
+use super::{Refused, pipeline_failed, refused, unprocessable};
 
 type Deployed = Result<(StatusCode, Json<DeployOutcome>), Response>;
 
@@ -44,11 +44,7 @@ pub(super) async fn deploy(
     JsonBody(request): JsonBody<DeployRequest>,
 ) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments
-        .deploy(&pipeline, &plugin, request.into(), Box::new(permit))
-        .await
-        .map(answer)
-        .map_err(pipeline_failed)
+    answer(node.deployments.deploy(&pipeline, &plugin, request.into(), Box::new(permit)).await)
 }
 
 pub(super) async fn roll_back(
@@ -58,11 +54,7 @@ pub(super) async fn roll_back(
     JsonBody(request): JsonBody<RollbackRequest>,
 ) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments
-        .roll_back(&pipeline, &plugin, request, Box::new(permit))
-        .await
-        .map(answer)
-        .map_err(pipeline_failed)
+    answer(node.deployments.roll_back(&pipeline, &plugin, request, Box::new(permit)).await)
 }
 
 pub(super) async fn approve(
@@ -74,11 +66,7 @@ pub(super) async fn approve(
     let grants = parse_grants(grants)?;
     permit_grants(&node, &caller, &grants)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments
-        .approve(&pipeline, &plugin, version, grants, Box::new(permit))
-        .await
-        .map(answer)
-        .map_err(pipeline_failed)
+    answer(node.deployments.approve(&pipeline, &plugin, version, grants, Box::new(permit)).await)
 }
 
 pub(super) async fn reject(
@@ -86,7 +74,7 @@ pub(super) async fn reject(
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(request): JsonBody<RejectRequest>,
 ) -> Deployed {
-    node.deployments.reject(&pipeline, &plugin, request).await.map(answer).map_err(pipeline_failed)
+    answer(node.deployments.reject(&pipeline, &plugin, request).await)
 }
 
 pub(super) async fn promote(
@@ -95,7 +83,7 @@ pub(super) async fn promote(
     Path((pipeline, plugin)): Path<(String, String)>,
 ) -> Deployed {
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await.map(answer).map_err(pipeline_failed)
+    answer(node.deployments.promote(&pipeline, &plugin, Box::new(permit)).await)
 }
 
 fn listed_plugin(principal: String, all: Versions) -> ListedPlugin {
@@ -152,11 +140,9 @@ fn listed_version(version: Version) -> plugins::Version {
 fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
     let plugins::Grants { secrets, files, read, write, http, tcp, subjects } = grants;
     let http = http.iter().map(|host| host.parse::<HostGrant>()).collect::<Result<_, _>>();
-    let http =
-        http.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.http: {error}")))?;
+    let http = http.map_err(|error| unprocessable(format!("grants.http: {error}")))?;
     let tcp = tcp.iter().map(|host| host.parse::<TcpGrant>()).collect::<Result<_, _>>();
-    let tcp =
-        tcp.map_err(|error| refused(StatusCode::UNPROCESSABLE_ENTITY, format!("grants.tcp: {error}")))?;
+    let tcp = tcp.map_err(|error| unprocessable(format!("grants.tcp: {error}")))?;
     Ok(Grants { secrets, files, read, write, http, tcp, subjects })
 }
 
@@ -168,7 +154,8 @@ fn permit(node: &AdminParts, caller: &Caller, pipeline: &str, plugin: &str) -> R
         .map_err(|refused| refused.1)
 }
 
-fn answer(outcome: DeployOutcome) -> (StatusCode, Json<DeployOutcome>) {
+fn answer(outcome: Result<DeployOutcome, PipelineError>) -> Deployed {
+    let outcome = outcome.map_err(pipeline_failed)?;
     let status = if outcome.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    (status, Json(outcome))
+    Ok((status, Json(outcome)))
 }

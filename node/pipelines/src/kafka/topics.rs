@@ -243,7 +243,7 @@ impl Topics for KafkaBackend {
     }
 
     async fn update_for(&self, file: &ApplyRequest) -> Result<(), TopicError> {
-        let spec = spec_of_file(&self.snapshot(), file);
+        let spec = spec_of_file(&self.snapshot(), &file.file, &file.text);
         let Some(spec) = spec.filter(|spec| spec.name == self.pipeline) else { return Ok(()) };
         self.followed.lock().extend(needs::topics_of(&spec));
         let outputs = spec.stages.iter().flat_map(needs::outputs);

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, parse};
 use millstream_runtime::stage::StoredName;
 
@@ -61,8 +60,8 @@ pub(crate) fn check_stored_names(spec: &PipelineSpec, others: &[PipelineSpec]) -
 }
 
 /// Returns the pipeline that a file would become now; none if the file can't be parsed.
-pub(crate) fn spec_of_file(snapshot: &Snapshot, request: &ApplyRequest) -> Option<PipelineSpec> {
-    let spec = parse(&request.file, &request.text).ok()?;
+pub(crate) fn spec_of_file(snapshot: &Snapshot, file: &str, text: &str) -> Option<PipelineSpec> {
+    let spec = parse(file, text).ok()?;
     let names = stored_names(&spec, snapshot);
     Some(spec.with_stored_names(&names))
 }

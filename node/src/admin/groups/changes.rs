@@ -21,7 +21,7 @@ use crate::admin::parts::AdminParts;
 use crate::admin::stage_names::StageNames;
 use crate::admin::survey::Survey;
 use crate::admin::topics::unknown_topic;
-use crate::admin::{Answer, Refused, refused};
+use crate::admin::{Answer, Refused, refused, unavailable, unprocessable};
 
 const DELETE_GROUPS_VERSION: i16 = 2;
 
@@ -40,7 +40,7 @@ pub(in crate::admin) async fn reset(
     }
     if topics.is_empty() {
         let why = format!("group {name} has no committed offsets: name the topics to reset");
-        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why));
+        return Err(unprocessable(why));
     }
     let topics = Vec::from_iter(topics);
     let needed: Vec<_> = topics.iter().map(|topic| (Operation::Read, Resource::Topic(topic))).collect();
@@ -73,12 +73,12 @@ async fn select(survey: &Survey, names: &[String], chosen: &[i32]) -> Result<Vec
             chosen.iter().find(|of| !usize::try_from(**of).is_ok_and(|index| index < count))
         {
             let why = format!("topic {name} has no partition {unknown}: it has {count}, counted from 0");
-            return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, why));
+            return Err(unprocessable(why));
         }
         for of in partitions.iter().filter(|of| chosen.is_empty() || chosen.contains(&of.partition)) {
             if of.leader.is_none() {
                 let why = format!("{name}-{} has no leader: see `millstream cluster status`", of.partition);
-                return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
+                return Err(unavailable(why));
             }
             selected.push(TopicPartition { topic: name.as_str().into(), partition: of.partition });
         }

@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use super::send::{Encoding, RecordBytes};
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, bad_request, refused};
 
 /// The limit for the records of one request.
 const RECORDS_MAX: usize = 100_000;
@@ -21,7 +21,7 @@ const KEYS_BYTES_MAX: usize = 32 << 20;
 
 /// Returns all records, or an error if any of them is invalid.
 pub(super) fn parse(body: &[u8], parameters: &SendParameters) -> Result<Vec<RecordBytes>, Refused> {
-    let invalid = |why: String| refused(StatusCode::BAD_REQUEST, format!("{why}; nothing was written"));
+    let invalid = |why: String| bad_request(format!("{why}; nothing was written"));
     let text = text(body).map_err(invalid)?;
     let records_max =
         RECORDS_MAX.min(KEYS_BYTES_MAX / parameters.key.as_ref().map_or(1, |key| key.len() + 1));

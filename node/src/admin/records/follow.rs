@@ -21,7 +21,7 @@ use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::permits::FOLLOWS_MAX;
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, bad_request, refused, unavailable};
 
 /// The pause between two rounds, and after a round that has skipped records.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -41,13 +41,13 @@ pub(in crate::admin) async fn follow(
     refuse_conditions(&parameters)?;
     let Ok(permit) = Arc::clone(&node.permits.follows).try_acquire_owned() else {
         let why = format!("{FOLLOWS_MAX} clients follow topics already: close one");
-        return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
+        return Err(unavailable(why));
     };
     let partitions = node.broker.snapshot().partition_count(&name);
     let reader = reader(&node, &caller, &name).await?;
     parameters.direction.get_or_insert(Direction::Newer);
     let (Direction::Newer, lanes) = lanes(&reader.topic, &parameters).await? else {
-        return Err(refused(StatusCode::BAD_REQUEST, "only newer records can be followed"));
+        return Err(bad_request("only newer records can be followed"));
     };
     let shown = Arc::new(Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller)));
     let rounds = Rounds { reader, lanes, shown, pause: Duration::ZERO, turn: 0 };

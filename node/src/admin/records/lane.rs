@@ -11,7 +11,7 @@ use millstream_api::records::{Direction, ReadParameters};
 use millstream_client::{ClientError, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, TopicClient};
 use millstream_record::RecordBatch;
 
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, bad_request, refused, unavailable};
 
 /// Kafka reads only forwards. So older records are read in windows of offsets, with at most about this many bytes.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -178,8 +178,7 @@ pub(in crate::admin) async fn lanes(
     let direction = parameters.direction.unwrap_or(usual);
     let (direction, positions, otherwise) = match (&parameters.cursor, from) {
         (Some(cursor), _) => {
-            let invalid =
-                || refused(StatusCode::BAD_REQUEST, "the cursor is invalid: take it from an answer");
+            let invalid = || bad_request("the cursor is invalid: take it from an answer");
             let (direction, positions) = parse_cursor(cursor).ok_or_else(invalid)?;
             (direction, positions, 0)
         }
@@ -234,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_partitions_without_a_leader() {
-        let why = name_leaderless(refused(StatusCode::SERVICE_UNAVAILABLE, "x"), &[0, 1, 2], &[1]).1;
+        let why = name_leaderless(unavailable("x"), &[0, 1, 2], &[1]).1;
         assert!(why.contains("without a leader: 0, 2 (x)") && why.contains("one by one"), "{why}");
     }
 

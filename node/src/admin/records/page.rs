@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use millstream_api::records::Direction;
@@ -13,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::lane::{Lane, cursor};
 use super::select::{Reader, Room, Selected, Selector};
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, unavailable};
 
 /// After this time a page ends with the records that it has.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(15);
@@ -99,7 +98,7 @@ pub(in crate::admin) async fn page<S: Selector>(
     let covered: Vec<_> = all.into_iter().map(|ahead| ahead.covered(direction)).collect();
     if is_late && covered.iter().all(|(_, covered)| covered.is_empty()) {
         let why = format!("can't read a record within {} s: choose one partition", PAGE_TIME_MAX.as_secs());
-        return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
+        return Err(unavailable(why));
     }
     Ok(Page { items, covered })
 }

@@ -14,7 +14,7 @@ use super::send::{Encoding, RecordBytes};
 use crate::admin::caller_schemas::lookup;
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, refused, unavailable, unprocessable};
 use crate::codecs::{Codecs, Encoder, EncoderError, Part};
 
 /// The limit for the bytes of a request's records after they are encoded. Defaults can make them much larger.
@@ -67,12 +67,9 @@ impl RecordSchemas {
                     Entry::Vacant(new) => new.insert(self.encoder(topic, part, encoding)?),
                 };
                 let Some(encoder) = encoder else { continue };
-                *bytes = encoder.encode(part, bytes).map_err(|why| {
-                    refused(
-                        StatusCode::UNPROCESSABLE_ENTITY,
-                        format!("record {}: {why}; nothing was written", at + 1),
-                    )
-                })?;
+                *bytes = encoder
+                    .encode(part, bytes)
+                    .map_err(|why| unprocessable(format!("record {}: {why}; nothing was written", at + 1)))?;
                 total_bytes += bytes.len();
                 if total_bytes > ENCODED_BYTES_MAX {
                     let why = "the encoded records have more than 64 MiB: send them in several requests";
@@ -104,15 +101,10 @@ impl RecordSchemas {
             _ => Ok(None),
         };
         encoder.map_err(|error| match error {
-            EncoderError::Unusable(why) | EncoderError::Rule(why) => {
-                refused(StatusCode::UNPROCESSABLE_ENTITY, why)
-            }
-            EncoderError::Unavailable(why) => refused(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!(
-                    "can't read the topic's schemas: {why}; nothing was written: try again, or add raw=true"
-                ),
-            ),
+            EncoderError::Unusable(why) | EncoderError::Rule(why) => unprocessable(why),
+            EncoderError::Unavailable(why) => unavailable(format!(
+                "can't read the topic's schemas: {why}; nothing was written: try again, or add raw=true"
+            )),
         })
     }
 }

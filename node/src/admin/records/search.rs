@@ -29,7 +29,7 @@ use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::permits::SCANS_MAX;
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, refused, unavailable, unprocessable};
 
 /// One request of a search ends after this many bytes, or this time. Its cursor continues it.
 const SEARCH_BYTES_MAX: u64 = 1 << 30;
@@ -92,7 +92,7 @@ pub(in crate::admin) async fn export(
                         break;
                     }
                     if failed > 0 {
-                        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, "jq has failed"));
+                        return Err(unprocessable("jq has failed"));
                     }
                     return Ok(None);
                 }
@@ -165,7 +165,7 @@ impl Scan {
     ) -> Result<Self, Refused> {
         let Ok(permit) = Arc::clone(&node.permits.scans).try_acquire_owned() else {
             let why = format!("{SCANS_MAX} searches or exports are running already: try again later");
-            return Err(refused(StatusCode::SERVICE_UNAVAILABLE, why));
+            return Err(unavailable(why));
         };
         let topic = open(&caller, name).await?.with_quota_wait(QUOTA_WAIT_MAX);
         let schemas = RecordSchemas::new(&node, &caller);

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use millstream_api::records::Direction;
 use millstream_client::TopicClient;
 use millstream_record::{Record, RecordBatch, RecordIter};
@@ -12,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::lane::{Chunk, Lane};
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, unprocessable};
 
 /// The size limit of an uncompressed batch whose records are read.
 const BATCH_BYTES_MAX: usize = 128 << 20;
@@ -222,6 +221,6 @@ impl<S: Selector> Turn<'_, S> {
     fn unreadable(&self, offset: i64, error: &dyn std::error::Error) -> Refused {
         let partition = self.chunk.partition;
         let why = format!("can't read the batch at offset {offset} of partition {partition}: {error}");
-        refused(StatusCode::UNPROCESSABLE_ENTITY, why)
+        unprocessable(why)
     }
 }

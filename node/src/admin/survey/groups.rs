@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::http::StatusCode;
 use futures_util::future::join_all;
 use millstream_api::groups::{AssignedPartition, Group, GroupMember, GroupPartition};
 use millstream_client::{Coordinated, GroupDescription, GroupListing, Target};
@@ -12,7 +11,7 @@ use millstream_wire::offset_fetch_response::OffsetFetchResponseGroup;
 
 use super::{Partitions, Survey};
 use crate::admin::kafka::status_of;
-use crate::admin::{Refused, refused};
+use crate::admin::{Refused, refused, unavailable};
 
 /// The first version that takes several groups.
 const OFFSET_FETCH_VERSION: i16 = 8;
@@ -48,7 +47,7 @@ impl Survey {
         let silent = || {
             let why =
                 format!("broker {coordinator}, which coordinates group {name}, does not answer: try again");
-            refused(StatusCode::SERVICE_UNAVAILABLE, why)
+            unavailable(why)
         };
         let names = [name.to_owned()];
         let group = self.members(coordinator, &names).await.pop().ok_or_else(silent)?;

@@ -21,7 +21,7 @@ use crate::admin::extract::{JsonBody, Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::hidden_names::HiddenNames;
 use crate::admin::kafka::{check, incomplete};
-use crate::admin::{AdminParts, Answer, Refused, refused};
+use crate::admin::{AdminParts, Answer, Refused, unprocessable};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 const CREATE_PARTITIONS_VERSION: i16 = 3;
@@ -136,8 +136,6 @@ pub(in crate::admin) async fn delete(
 fn without_unit(key: &str, value: String) -> Result<String, Refused> {
     match millstream_units::in_unit_of_key(key, &value) {
         Ok(number) => Ok(number.map_or(value, |number| number.to_string())),
-        Err(error) => {
-            Err(refused(StatusCode::UNPROCESSABLE_ENTITY, format!("invalid value for {key}: {error}")))
-        }
+        Err(error) => Err(unprocessable(format!("invalid value for {key}: {error}"))),
     }
 }
