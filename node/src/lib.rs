@@ -67,7 +67,7 @@ use tokio_util::task::TaskTracker;
 use self::broker_backend::BrokerBackend;
 use self::config::NodeConfig;
 use self::hooks::NodeHooks;
-use self::metrics::{NodeMetrics, ProcessMetrics};
+use self::metrics::NodeMetrics;
 use self::ports::{LocalPorts, NodeConnector, state_backend};
 use self::schema_sources::{Place, TopicSchemas};
 use crate::admin::{AdminListener, Host, OwnNames};
@@ -158,7 +158,7 @@ impl Node {
         let clients = bind_for_clients(&config).await?;
         let brokers = bind(&config.inter_broker().to_string(), "--inter-broker").await?;
         let (tasks, starting) = (TaskTracker::new(), Starting::default());
-        let (mut registry, process) = (metrics::registry(), ProcessMetrics::new());
+        let (mut registry, process) = (metrics::registry(), metrics::process_registry());
         let mut admin = serve_admin(&config, &mut registry, starting.clone(), &tasks).await?;
         admin.owner = owner;
         exposure::check(&config, &clients, &brokers, admin.address, admin.registry_address())?;
@@ -188,7 +188,7 @@ impl Node {
         // Its connections to other brokers last as long as the runtime, so a stop must not wait for their tasks.
         let untracked = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, TaskTracker::new()));
         let flows = Arc::new(NodeFlows::new(backend.clone(), untracked, Arc::clone(&clock)));
-        let (ports, handle) = (LocalPorts::new(Arc::clone(&connector)), tokio::runtime::Handle::current());
+        let (ports, handle) = (LocalPorts(Arc::clone(&connector)), tokio::runtime::Handle::current());
         let stage_metrics = RuntimeMetrics::register(&mut registry);
         let runtime = Runtime::new(ports, stage_metrics, Arc::clone(&clock), environment.clone(), handle);
         let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));

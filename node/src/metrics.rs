@@ -36,7 +36,7 @@ pub(crate) struct NodeMetrics {
     runtime: Arc<Runtime>,
     state: StateMetrics,
     registry: Mutex<Registry>,
-    process: ProcessMetrics,
+    process: Registry,
 }
 
 impl NodeMetrics {
@@ -44,7 +44,7 @@ impl NodeMetrics {
         broker: Option<Arc<RunningBroker>>,
         runtime: &Arc<Runtime>,
         mut registry: Registry,
-        process: ProcessMetrics,
+        process: Registry,
     ) -> Self {
         let runtime = Arc::clone(runtime);
         let state = StateMetrics::register(&mut registry);
@@ -65,7 +65,7 @@ impl NodeMetrics {
             self.state.set(sizes.unwrap_or_default());
             encode_registry(&mut text, &registry)?;
         }
-        encode_registry(&mut text, &self.process.0)?;
+        encode_registry(&mut text, &self.process)?;
         encode_eof(&mut text)?;
         Ok(text)
     }
@@ -78,16 +78,11 @@ impl NodeMetrics {
 }
 
 /// Memory, CPU time and files of this process, under the names that all Prometheus clients use.
-pub(super) struct ProcessMetrics(Registry);
-
-impl ProcessMetrics {
-    /// Creates the metrics, with the current time as the start time of the process.
-    pub(super) fn new() -> Self {
-        let mut registry = Registry::default();
-        let start_seconds = SystemClock::shared().wall_ms() as f64 / 1000.0;
-        registry.register_collector(Box::new(Process { start_seconds }));
-        Self(registry)
-    }
+pub(super) fn process_registry() -> Registry {
+    let mut registry = Registry::default();
+    let start_seconds = SystemClock::shared().wall_ms() as f64 / 1000.0;
+    registry.register_collector(Box::new(Process { start_seconds }));
+    registry
 }
 
 #[derive(Debug)]
@@ -136,7 +131,7 @@ mod tests {
     #[test]
     fn process_metrics_have_the_names_that_prometheus_clients_use() {
         let mut text = String::new();
-        encode_registry(&mut text, &ProcessMetrics::new().0).unwrap();
+        encode_registry(&mut text, &process_registry()).unwrap();
         for name in ["process_cpu_seconds_total", "process_start_time_seconds", "process_max_fds"] {
             assert!(text.contains(&format!("\n{name} ")), "{name} is missing in {text}");
         }

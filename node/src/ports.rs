@@ -28,13 +28,7 @@ use self::placement::ReplicaPlacement;
 /// The size of the length field in front of each response.
 const LENGTH_BYTES: usize = 4;
 
-pub(crate) struct LocalPorts(Arc<NodeConnector>);
-
-impl LocalPorts {
-    pub(crate) fn new(connector: Arc<NodeConnector>) -> Self {
-        Self(connector)
-    }
-}
+pub(crate) struct LocalPorts(pub(crate) Arc<NodeConnector>);
 
 #[async_trait]
 impl PortFactory for LocalPorts {

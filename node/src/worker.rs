@@ -35,7 +35,7 @@ use uuid::Uuid;
 use self::ports::{AnyWorker, KafkaPorts};
 use crate::admin::{AdminListener, AdminParts, Host, Owner};
 use crate::config::NodeConfig;
-use crate::metrics::{self, NodeMetrics, ProcessMetrics};
+use crate::metrics::{self, NodeMetrics};
 use crate::schema_sources::{HttpSchemas, Place, RegistryAddress, TopicSchemas};
 use crate::{NodeError, PEER_WAIT_MAX, open_files};
 
@@ -133,7 +133,7 @@ impl Worker {
         let runtime = Runtime::new(ports, stage_metrics, Arc::clone(&clock), environment.clone(), handle);
         let runtime = Arc::new(runtime.with_state(state).with_flows(Arc::clone(&flows) as _));
         register_metrics(&engine, &mut registry);
-        let metrics = Arc::new(NodeMetrics::new(None, &runtime, registry, ProcessMetrics::new()));
+        let metrics = Arc::new(NodeMetrics::new(None, &runtime, registry, metrics::process_registry()));
         let dependencies = Arc::new(Dependencies {
             documents: backend.clone(),
             topics: backend.clone(),

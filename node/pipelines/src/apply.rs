@@ -17,6 +17,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use crate::attempts::{FilePermit, retry_overtaken, run_to_completion};
 use crate::backend::DocumentError;
+use crate::check::copies::Copies;
 use crate::check::diagnostics::is_checked_by_apply;
 use crate::check::{Checked, FileOptions, add_problems, losses};
 use crate::error::PipelineError;
@@ -71,7 +72,7 @@ impl Pipelines {
             };
             retry_overtaken(async || {
                 let (mut applying, mut checked) = check().await?;
-                if let Some(copies) = self.checker.copies(&checked).filter(|_| !checked.is_stored) {
+                if let Some(copies) = Copies::of(&checked, &self.node).filter(|_| !checked.is_stored) {
                     // A server that hangs must delay no other change. The file is checked again afterwards.
                     drop(applying);
                     let problems = self.checker.diagnostics.copy_problems(copies).await;

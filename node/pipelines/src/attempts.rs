@@ -21,12 +21,12 @@ pub type Permit<'a> = Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>;
 pub type FilePermit<'a> =
     Box<dyn Fn(&millstream_runtime::pipeline::PipelineSpec) -> Result<(), String> + Send + Sync + 'a>;
 
-/// The lock that lets one change of pipelines run at a time on this node. Clones share it.
+/// A lock that lets one change run at a time on this node. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct ChangeLock(Arc<Mutex<()>>);
 
 impl ChangeLock {
-    /// Nobody else changes pipelines through this node until the returned guard is dropped.
+    /// Nobody else makes such a change through this node until the returned guard is dropped.
     pub(crate) async fn lock(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.0).lock_owned().await
     }

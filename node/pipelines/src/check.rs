@@ -28,7 +28,6 @@ use millstream_runtime::pipeline::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::check::copies::Copies;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
@@ -98,19 +97,6 @@ impl Checker {
         };
         add_problems(&mut checked.validated, problems);
         Ok(checked)
-    }
-
-    /// Returns the sinks of a checked file that may refuse the tables which reach them.
-    pub(crate) fn copies(&self, checked: &Checked) -> Option<Copies> {
-        Copies::of(checked, self.node.snapshot(), &*self.node.topics)
-    }
-
-    /// Returns the existing topics that differ from their definitions in a file.
-    pub(crate) fn differing_topics(&self, spec: &PipelineSpec) -> Vec<TopicDifference> {
-        differences(
-            &spec.topics,
-            &KnownTopics::new(self.node.snapshot(), &*self.node.topics, MissingTopics::Refused),
-        )
     }
 
     /// Checks a pipeline that was applied before, perhaps with other versions of its plugins. `read` is the version of
@@ -229,17 +215,8 @@ impl Checker {
             let problems = self.compare_states((&spec, &document), pipeline, stop);
             add_problems(&mut validated, problems);
         }
-        let schemas = DeclaredSchemas::default();
-        Ok(Checked {
-            validated,
-            document: Some(document),
-            basis,
-            uploaded,
-            topics,
-            schemas,
-            is_stored,
-            harms: Vec::new(),
-        })
+        let document = Some(document);
+        Ok(Checked { validated, document, basis, uploaded, topics, is_stored, ..Checked::default() })
     }
 
     /// Checks the parts of a pipeline against its topics, its plugins and the other pipelines.
@@ -370,6 +347,7 @@ impl Wanted {
 }
 
 /// The result of a check.
+#[derive(Default)]
 pub(crate) struct Checked {
     pub(crate) validated: Validated,
     /// The document to write, if the pipeline could be parsed.
@@ -411,15 +389,6 @@ impl Checked {
     }
 
     fn refused(problems: Vec<Problem>) -> Self {
-        Self {
-            validated: Validated { problems, ..Validated::default() },
-            document: None,
-            basis: Basis { replaces: 0, newest: None },
-            uploaded: BTreeSet::new(),
-            topics: TopicFindings::default(),
-            schemas: DeclaredSchemas::default(),
-            is_stored: false,
-            harms: Vec::new(),
-        }
+        Self { validated: Validated { problems, ..Validated::default() }, ..Self::default() }
     }
 }

@@ -67,14 +67,11 @@ impl Checks {
                 checked.await
             }
         };
-        match (outcome, thread) {
-            (Ok(checked), _) => Ok(checked),
+        outcome.map_err(|_| {
             // The thread has panicked, with the reason on standard error. The caller continues.
-            (Err(_), thread) => {
-                drop(thread.join());
-                Err(CheckError::Panicked)
-            }
-        }
+            drop(thread.join());
+            CheckError::Panicked
+        })
     }
 }
 

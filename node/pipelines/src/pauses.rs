@@ -16,9 +16,9 @@ use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::StoredName;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::Mutex;
 
-use crate::attempts::{retry_overtaken, run_to_completion};
+use crate::attempts::{ChangeLock, retry_overtaken, run_to_completion};
 use crate::backend::DocumentError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
@@ -33,8 +33,8 @@ pub(crate) struct Pauser {
     node: Arc<Dependencies>,
     queries: Arc<ClusterQueries>,
     run_state: Arc<RunState>,
-    /// One change of pauses at a time.
-    pausing: Arc<Mutex<()>>,
+    /// Held while pauses are changed or applied through this node.
+    pub(crate) pausing: ChangeLock,
     /// Pipelines, and stages as `PIPELINE/STAGE`, that were paused through this node before their first `apply`.
     paused_ahead: Mutex<BTreeSet<String>>,
 }
@@ -49,7 +49,7 @@ impl Pauser {
             node: Arc::clone(node),
             queries: Arc::clone(queries),
             run_state: Arc::clone(run_state),
-            pausing: Arc::default(),
+            pausing: ChangeLock::default(),
             paused_ahead: Mutex::default(),
         }
     }
@@ -63,7 +63,7 @@ impl Pauser {
         is_paused: bool,
     ) -> Result<PauseOutcome, PipelineError> {
         let (paused, not_paused) = retry_overtaken(async || {
-            let pausing = self.lock().await;
+            let pausing = self.pausing.lock().await;
             let spec = applied_spec(&self.node.snapshot(), pipeline)?;
             stages(&spec, stage)?;
             let (before, replaces) = pauses_of(&self.node.snapshot(), pipeline);
@@ -109,7 +109,7 @@ impl Pauser {
             return self.pause(pipeline, stage, is_paused).await;
         }
         retry_overtaken(async || {
-            let _pausing = self.lock().await;
+            let _pausing = self.pausing.lock().await;
             let mut ahead = self.paused_ahead.lock().await;
             let is_new = self.node.snapshot().document(PIPELINE, pipeline).is_none();
             let (before, replaces) = pauses_of(&self.node.snapshot(), pipeline);
@@ -176,7 +176,7 @@ impl Pauser {
         if renamed.is_empty() {
             return Ok(());
         }
-        let _pausing = self.lock().await;
+        let _pausing = self.pausing.lock().await;
         let (old_pauses, replaces) = pauses_of(&self.node.snapshot(), &after.name);
         let old_pauses = old_pauses?;
         let mut pauses = old_pauses.clone();
@@ -188,17 +188,12 @@ impl Pauser {
         if pauses == old_pauses { Ok(()) } else { self.put_pauses(&after.name, &pauses, replaces).await }
     }
 
-    /// Locks the pauses: nobody else changes or applies them through this node until the returned guard is dropped.
-    pub(crate) async fn lock(&self) -> OwnedMutexGuard<()> {
-        Arc::clone(&self.pausing).lock_owned().await
-    }
-
     /// Pauses and resumes stages on this broker as the newest metadata says. The pipeline is not checked first: a check
     /// may fail, and pausing must not. If this broker does not run the newest version of the pipeline yet, resumed
     /// stages start when it does, because people pause a stage to replace its plugin. Returns the version of the
     /// document with the pauses, or why that can't be read.
     pub(crate) async fn apply(&self, pipeline: &str) -> Result<u64, Problem> {
-        let _pausing = self.lock().await;
+        let _pausing = self.pausing.lock().await;
         self.apply_locked(pipeline).await
     }
 

@@ -25,7 +25,9 @@ use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 
 use crate::attempts::ChangeLock;
-use crate::check::topic_updates::TopicDifference;
+use crate::check::copies::Copies;
+use crate::check::known_topics::{KnownTopics, MissingTopics};
+use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check::{Checker, FileOptions};
 use crate::check_queue::CheckError;
 use crate::cluster_queries::ClusterQueries;
@@ -35,12 +37,12 @@ use crate::pauses::Pauser;
 use crate::plugins::store::PluginStoreError;
 use crate::run::{OnRun, Runner, stalled};
 use crate::run_state::RunState;
-use crate::stage_topics::{growth, input_limits};
+use crate::stage_topics::growth;
 use crate::stored::applied_file::applied_file;
 use crate::stored::document::PIPELINE;
 use crate::stored::lineage::Lineage;
 use crate::stored::renames::spec_of_file;
-use crate::stored::{find_spec, grants_of, read_document};
+use crate::stored::{find_spec, read_document};
 use crate::trial::try_stage;
 use crate::uploads::Uploads;
 
@@ -67,18 +69,6 @@ impl Pipelines {
         Self { node, uploads, queries, checker, pauser, runner, applying }
     }
 
-    pub(crate) fn spawn_tasks(&self) {
-        let Dependencies { tasks, stop, .. } = &*self.node;
-        tasks.spawn(Arc::clone(&self.runner).resume_all());
-        tasks.spawn(Arc::clone(&self.runner).follow_documents());
-        tasks.spawn(Arc::clone(&self.runner).follow_stops());
-        tasks.spawn(Arc::clone(&self.node.flows).follow_flushes(stop.clone()));
-        tasks.spawn(Arc::clone(&self.node.flows).follow_faults(stop.clone()));
-        tasks.spawn(stalled::watch(Arc::clone(&self.node)));
-        tasks.spawn(growth::grow_changelogs(Arc::clone(&self.node)));
-        tasks.spawn(input_limits::follow(Arc::clone(&self.node)));
-    }
-
     /// Checks a pipeline without any change to it. Returns its errors and warnings.
     pub fn validate(&self, request: ApplyRequest) -> BoxFuture<'_, Result<Vec<Problem>, CheckError>> {
         Box::pin(async move {
@@ -93,7 +83,7 @@ impl Pipelines {
     ) -> BoxFuture<'_, Result<ConnectionChecks, CheckError>> {
         Box::pin(async move {
             let checked = self.checker.checked_file(request, FileOptions::default()).await?;
-            let copies = self.checker.copies(&checked);
+            let copies = Copies::of(&checked, &self.node);
             let mut validated = checked.validated;
             if let Some(copies) = copies {
                 validated.problems.extend(self.checker.diagnostics.copy_problems(copies).await);
@@ -128,7 +118,8 @@ impl Pipelines {
 
     /// Returns the existing topics that differ from their definitions in a file.
     pub fn differing_topics(&self, spec: &PipelineSpec) -> Vec<TopicDifference> {
-        self.checker.differing_topics(spec)
+        let known = KnownTopics::new(self.node.snapshot(), &*self.node.topics, MissingTopics::Refused);
+        differences(&spec.topics, &known)
     }
 
     /// Pauses or resumes a stage, a source or a sink, or all of a pipeline. Returns when the paused stages have left
@@ -189,7 +180,8 @@ impl Pipelines {
 
     /// Returns the grants of a plugin. It has none if its pipeline can't be read.
     pub fn grants(&self, pipeline: &str, plugin: &str) -> Grants {
-        grants_of(&self.node.snapshot(), pipeline, plugin)
+        let found = read_document(&self.node.snapshot(), pipeline);
+        found.map(|(document, _)| document.grants(plugin)).unwrap_or_default()
     }
 
     /// Returns the name that a granted file has in access control entries.
@@ -210,7 +202,7 @@ impl Pipelines {
 
     /// Returns a warning for each stage that more partitions of this topic would affect.
     pub fn growth_warnings(&self, topic: &str) -> Vec<String> {
-        growth::warnings(&self.node, topic)
+        growth::warnings(&self.node, topic, None)
     }
 
     /// Returns the reason why the topic should not get more partitions now.

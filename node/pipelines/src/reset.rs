@@ -71,7 +71,7 @@ impl Pipelines {
     ) -> Result<ResetOutcome, PipelineError> {
         // Keeps clients from resuming them through this broker in the meantime. If another broker resumes them, they
         // join their groups, and then only members can commit offsets.
-        let locked = (self.applying.lock().await, self.pauser.lock().await);
+        let locked = (self.applying.lock().await, self.pauser.pausing.lock().await);
         let spec = applied_spec(&self.node.snapshot(), pipeline)?;
         permit().map_err(PipelineError::Forbidden)?;
         let mut stages = stages(&spec, stage)?;
@@ -241,10 +241,10 @@ impl Pipelines {
 
     /// True if the stage has state, and would process records again or needs state with more partitions.
     fn loses_state(&self, pipeline: &str, stage: &StageDefinition, offsets: &[ResetOffset]) -> bool {
-        let goes_back = |offset: &ResetOffset| offset.from.is_some_and(|from| offset.to < from);
         let is_outgrown = growth::grown_input(&self.node, pipeline, stage).is_some();
         is_outgrown
-            || (offsets.iter().any(goes_back) && has_changelog(&self.node.snapshot(), pipeline, &stage.name))
+            || (offsets.iter().any(ResetOffset::goes_back)
+                && has_changelog(&self.node.snapshot(), pipeline, &stage.name))
     }
 
     /// Returns the committed and the new offsets of a stage. Empty for a source, and for a stage whose topics do not

@@ -115,7 +115,7 @@ impl Runner {
 
     /// Compares what runs with the newest snapshot, and requests the changes.
     fn compare(&self) {
-        let mut compared = self.run_state.compared();
+        let mut compared = self.run_state.compared.lock();
         let snapshot = self.node.snapshot();
         let (running, mut changes) = (self.run_state.running().clone(), Vec::new());
         for (name, document) in snapshot.documents(PIPELINE) {
@@ -233,7 +233,7 @@ impl Runner {
         let name = pipeline.name.as_str();
         // Locked until the new version is recorded. Otherwise, a stage that is resumed meanwhile could stay paused: it
         // waits for the start of the new version, which has already begun with the old pauses.
-        let pausing = self.pauser.lock().await;
+        let pausing = self.pauser.pausing.lock().await;
         let pauses = self.pauser.apply_locked(name).await;
         // Read only now, because the check of the pipeline may have taken minutes.
         let wanted = self.wanted(&self.node.snapshot(), name, version);

@@ -55,7 +55,7 @@ pub(crate) struct RunState {
     changed: Notify,
     /// Locked while documents are compared with what runs, so that an older image can't be compared after a newer
     /// one.
-    compared: Mutex<ComparedDocuments>,
+    pub(crate) compared: Mutex<ComparedDocuments>,
 }
 
 /// The documents that were compared last with what runs.
@@ -70,10 +70,6 @@ pub(crate) struct ComparedDocuments {
 impl RunState {
     pub(crate) fn running(&self) -> MutexGuard<'_, BTreeMap<String, RunningHere>> {
         self.running.lock()
-    }
-
-    pub(crate) fn compared(&self) -> MutexGuard<'_, ComparedDocuments> {
-        self.compared.lock()
     }
 
     /// Removes the pending change of a pipeline, and records what runs here; None if it was stopped.
@@ -121,7 +117,7 @@ impl RunState {
 
     pub(crate) fn progress(&self, pipeline: &str) -> Progress {
         // Read first: every change that came with this document is then pending or running.
-        let known = self.compared().newest;
+        let known = self.compared.lock().newest;
         let running = self.running().get(pipeline).copied();
         let (runs, pauses) = running.map_or((0, 0), |running| (running.version, running.pauses));
         let problems =

@@ -10,7 +10,9 @@ use crate::pipelines::Pipelines;
 use crate::plugins::store::Unused;
 use crate::prefix_limits;
 use crate::prefix_limits::Limits;
+use crate::run::stalled;
 use crate::sandbox::Sandbox;
+use crate::stage_topics::{growth, input_limits};
 use crate::stored::applied_specs;
 use crate::uploads::Uploads;
 
@@ -58,11 +60,18 @@ impl Services {
     /// Starts the applied pipelines, and the tasks that run as long as the node. Plugins that are put into `watch_dir`
     /// are deployed.
     pub fn spawn_tasks(&self, watch_dir: Option<PathBuf>) {
-        let Dependencies { documents, runtime, state_stores, problems, tasks, stop, .. } =
-            &*self.pipelines.node;
+        let Pipelines { node, runner, .. } = &*self.pipelines;
+        let Dependencies { documents, runtime, flows, state_stores, problems, tasks, stop, .. } = &**node;
         tasks.spawn(prefix_limits::follow(documents.watch(), Arc::clone(runtime), stop.clone()));
         tasks.spawn(Arc::clone(state_stores).keep(problems.clone(), stop.clone()));
-        self.pipelines.spawn_tasks();
+        tasks.spawn(Arc::clone(runner).resume_all());
+        tasks.spawn(Arc::clone(runner).follow_documents());
+        tasks.spawn(Arc::clone(runner).follow_stops());
+        tasks.spawn(Arc::clone(flows).follow_flushes(stop.clone()));
+        tasks.spawn(Arc::clone(flows).follow_faults(stop.clone()));
+        tasks.spawn(stalled::watch(Arc::clone(node)));
+        tasks.spawn(growth::grow_changelogs(Arc::clone(node)));
+        tasks.spawn(input_limits::follow(Arc::clone(node)));
         let events = runtime.events().expect("the events are taken only here");
         tasks.spawn(Arc::clone(&self.deployments).follow_stages(events));
         tasks.spawn(Arc::clone(&self.queries).close_unread_taps());

@@ -19,12 +19,12 @@
 mod private_key;
 mod trusted_keys;
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use derive_more::Display;
 use ed25519_dalek::{SIGNATURE_LENGTH, VerifyingKey};
 use sha2::{Digest as _, Sha256};
 
@@ -42,18 +42,12 @@ const DOMAIN: &[u8] = b"millstream plugin signature 1\0";
 const KEY_ID_BYTES: usize = 8;
 
 /// Identifies a key: the start of the public key's sha-256, in hexadecimal.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display)]
 pub struct KeyId(String);
 
 impl KeyId {
     fn of(key: &VerifyingKey) -> Self {
         Self(hex::encode(&Sha256::digest(key.as_bytes())[..KEY_ID_BYTES]))
-    }
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -38,7 +38,8 @@ pub(crate) fn check(node: &Dependencies, spec: &PipelineSpec, pipeline: &Pipelin
 pub(crate) async fn create(node: &Dependencies, pipeline: &Pipeline) -> Result<Vec<String>, PipelineError> {
     let mut created = Vec::new();
     if pipeline.stages.iter().any(is_source) {
-        ensure_positions(node).await?;
+        let made = node.topics.ensure(POSITIONS_TOPIC, Some(1), positions_config()).await;
+        made.map_err(|source| PipelineError::Topic { name: POSITIONS_TOPIC.to_owned(), source })?;
     }
     for topic in &pipeline.topics {
         let made = node.topics.ensure(&topic.name, topic.partitions, topic.config.clone()).await;
@@ -50,13 +51,6 @@ pub(crate) async fn create(node: &Dependencies, pipeline: &Pipeline) -> Result<V
     repartition::ensure(node, pipeline).await?;
     changelogs::ensure(node, pipeline).await?;
     Ok(created)
-}
-
-/// Creates the topic in which sources store their positions.
-async fn ensure_positions(node: &Dependencies) -> Result<(), PipelineError> {
-    let made = node.topics.ensure(POSITIONS_TOPIC, Some(1), positions_config()).await;
-    let failed = |source| PipelineError::Topic { name: POSITIONS_TOPIC.to_owned(), source };
-    made.map(|_| ()).map_err(failed)
 }
 
 /// Returns the configuration of the topic in which sources store their positions.

@@ -9,7 +9,6 @@ mod parsed;
 pub(crate) mod parts;
 pub(crate) mod renames;
 
-use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::runtime::Pauses;
 
@@ -44,11 +43,6 @@ pub(crate) fn applied_spec(snapshot: &Snapshot, pipeline: &str) -> Result<Pipeli
 /// Returns the same; None if there is no such pipeline, or if its document can't be read.
 pub(crate) fn find_spec(snapshot: &Snapshot, pipeline: &str) -> Option<PipelineSpec> {
     applied_spec(snapshot, pipeline).ok()
-}
-
-/// Returns the grants of a plugin. It has none if its pipeline can't be read.
-pub(crate) fn grants_of(snapshot: &Snapshot, pipeline: &str, plugin: &str) -> Grants {
-    read_document(snapshot, pipeline).map(|(document, _)| document.grants(plugin)).unwrap_or_default()
 }
 
 /// True if a stage of an applied pipeline has a changelog.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_client::{ClientError, Cluster};
-use millstream_runtime::pipeline::{PipelineSpec, Problem};
+use millstream_runtime::pipeline::Problem;
 use millstream_runtime::stage::{StageSpec, StageStatus};
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
@@ -15,6 +15,7 @@ use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::run::stalled;
 use crate::stage_topics::{changelogs, views};
+use crate::stored::applied_specs;
 
 pub use crate::plugins::store::PluginStore;
 pub use crate::run_state::Progress;
@@ -42,7 +43,7 @@ impl Internals {
     }
 
     pub async fn lock_pauses(&self) -> OwnedMutexGuard<()> {
-        self.0.pauser.lock().await
+        self.0.pauser.pausing.lock().await
     }
 
     pub async fn forget_pauses(&self, pipeline: &str) -> Result<(), PipelineError> {
@@ -70,16 +71,12 @@ impl Internals {
         views::sync(&self.0.node).await
     }
 
-    fn applied(&self) -> Vec<PipelineSpec> {
-        self.0.names().iter().filter_map(|name| self.0.spec(name)).collect()
-    }
-
     pub async fn ensure_changelog(&self, stage: &StageSpec) -> Result<(), PipelineError> {
-        changelogs::ensure_changelog(&self.0.node, stage, &self.applied()).await
+        changelogs::ensure_changelog(&self.0.node, stage, &applied_specs(&self.0.node.snapshot())).await
     }
 
     pub fn check_changelog(&self, stage: &StageSpec) -> Result<Option<i32>, Problem> {
-        changelogs::check_changelog(&self.0.node, stage, &[], &self.applied())
+        changelogs::check_changelog(&self.0.node, stage, &[], &applied_specs(&self.0.node.snapshot()))
     }
 
     pub fn check_standby(&self, stage: &StageSpec) -> Option<Problem> {

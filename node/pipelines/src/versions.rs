@@ -406,13 +406,8 @@ impl Version {
     }
 
     fn to_runtime(&self) -> PluginVersion {
-        PluginVersion {
-            number: self.number,
-            sha256: self.sha256.clone(),
-            config: self.config.clone(),
-            limits: self.limits.clone(),
-            grants: self.grants.clone(),
-        }
+        let Self { number, sha256, config, limits, grants, .. } = self.clone();
+        PluginVersion { number, sha256, config, limits, grants }
     }
 }
 

@@ -46,7 +46,7 @@ async fn start(node_id: i32, dir: &TempDir, join: Option<&str>) -> (Arc<RunningB
 async fn check(broker: &Arc<RunningBroker>, node_id: i32) {
     let tasks = TaskTracker::new();
     let connector = NodeConnector::new(Arc::clone(broker), BrokerId(node_id), tasks.clone());
-    let ports = LocalPorts::new(Arc::new(connector));
+    let ports = LocalPorts(Arc::new(connector));
     for delivery in Delivery::ALL {
         let [source, target] = topics(delivery);
         port_contract::check(&ports, &source, &target, delivery).await;

@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 use super::Checked;
 use super::diagnostics::Diagnostics;
 use super::feeds::{Route, routes};
-use crate::backend::{Snapshot, Topics};
+use crate::backend::Snapshot;
+use crate::dependencies::Dependencies;
 use crate::problems::warning_of;
 use crate::stored::document::PipelineDocument;
 use crate::stored::has_changelog;
@@ -38,8 +39,9 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
-    /// Returns `None` if no sink needs to be asked.
-    pub(super) fn of(checked: &Checked, snapshot: Snapshot, topics: &dyn Topics) -> Option<Self> {
+    /// Returns the sinks of a checked file that may refuse the tables which reach them; `None` if there is none.
+    pub(crate) fn of(checked: &Checked, node: &Dependencies) -> Option<Self> {
+        let snapshot = node.snapshot();
         let pipeline = checked.validated.pipeline.as_ref().filter(|of| of.stages.iter().any(can_refuse))?;
         let spec = checked.document.as_ref()?.spec().ok()?;
         let mut parts = Part::applied(&snapshot);
@@ -59,7 +61,7 @@ impl Copies {
             let defined = pipeline.topics.iter().find(|of| of.name == topic).and_then(|of| of.partitions);
             let existing = snapshot.partition_count(topic);
             let count = if checked.topics.are_updated { existing.max(defined) } else { existing.or(defined) };
-            count.or_else(|| topics.default_partitions()).unwrap_or(1)
+            count.or_else(|| node.topics.default_partitions()).unwrap_or(1)
         };
         let routes = routes(parts, partitions_of);
         (!routes.is_empty()).then(|| Self { snapshot, spec, pipeline: pipeline.clone(), routes })

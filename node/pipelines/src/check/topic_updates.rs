@@ -1,7 +1,7 @@
 //! Existing topics that differ from a pipeline's file. With `--update-topics`, they are changed to match it, unless that
 //! would make the state of a stage wrong.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Severity, TopicCatalogue, TopicSpec,
@@ -61,8 +61,9 @@ impl TopicDifference {
             )),
             Some((_, wanted)) => {
                 let refusal = |why| format!("topic {name:?} can't get {wanted} partitions: {why}");
-                let reasons = growth::warnings_with(node, name, spec, pipeline).into_iter();
-                problems.extend(reasons.map(|why| problem(Severity::Error, refusal(why), None)));
+                let mut reasons = BTreeSet::from_iter(growth::warnings(node, name, None));
+                reasons.extend(growth::warnings(node, name, Some((spec, pipeline))));
+                problems.extend(reasons.into_iter().map(|why| problem(Severity::Error, refusal(why), None)));
             }
             None => {}
         }

@@ -81,7 +81,7 @@ impl ClusterQueries {
         match query {
             BrokerQuery::Stages => serde_json::to_vec(&self.stages_with_state()),
             BrokerQuery::NotRunning => serde_json::to_vec(&self.not_running()),
-            BrokerQuery::Problems => serde_json::to_vec(&self.own_problems()),
+            BrokerQuery::Problems => serde_json::to_vec(&self.node.problems.list()),
             BrokerQuery::Progress(pipeline) => serde_json::to_vec(&self.run_state.progress(pipeline)),
             BrokerQuery::Logs(argument) => serde_json::to_vec(&self.own_logs(argument)),
             BrokerQuery::Tap(argument) => serde_json::to_vec(&self.read_tap(argument)),

@@ -2,16 +2,10 @@
 
 use futures_util::future::BoxFuture;
 use millstream_api::error::ClusterProblem;
-use millstream_base::own_problems::Problem;
 
 use super::{BrokerQuery, ClusterQueries};
 
 impl ClusterQueries {
-    /// Returns the problems of this node. Must not block.
-    pub(super) fn own_problems(&self) -> Vec<Problem> {
-        self.node.problems.list()
-    }
-
     /// Returns the problems of all brokers that answer soon, each with its broker's id in front. Brokers of older
     /// releases report none.
     pub fn problems_everywhere(&self) -> BoxFuture<'_, Vec<ClusterProblem>> {

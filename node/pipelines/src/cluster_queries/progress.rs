@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::Problem;
 
@@ -42,14 +41,12 @@ impl ClusterQueries {
 
     /// Waits until every other live broker has applied this version of the pipeline's pauses. Returns the brokers that
     /// don't report it in time: the paused stages may still run there.
-    pub(crate) fn not_paused<'a>(&'a self, pipeline: &'a str, pauses: u64) -> BoxFuture<'a, Vec<BrokerId>> {
-        Box::pin(async move {
-            let behind = self.wait_for_others(pipeline, |_, mut others, answers| {
-                others.retain(|id| !answers.get(id).is_some_and(|progress| progress.has_paused(pauses)));
-                Behind { unheard: others, ..Behind::default() }
-            });
-            behind.await.unheard
-        })
+    pub(crate) async fn not_paused(&self, pipeline: &str, pauses: u64) -> Vec<BrokerId> {
+        let behind = self.wait_for_others(pipeline, |_, mut others, answers| {
+            others.retain(|id| !answers.get(id).is_some_and(|progress| progress.has_paused(pauses)));
+            Behind { unheard: others, ..Behind::default() }
+        });
+        behind.await.unheard
     }
 
     /// Queries the state of a pipeline on all other live brokers until `compare` finds none of them behind, or until

@@ -20,18 +20,14 @@ pub(super) struct Comparison<'a> {
 }
 
 /// The reason why a schema can't be registered.
+#[derive(derive_more::From)]
 enum Refusal {
+    #[from]
     Unavailable(Unavailable),
     /// A message and a remedy.
     Mistake(String, &'static str),
     /// A schema that it refers to has a problem of its own.
     Reported,
-}
-
-impl From<Unavailable> for Refusal {
-    fn from(unavailable: Unavailable) -> Self {
-        Self::Unavailable(unavailable)
-    }
 }
 
 /// The schemas that a schema refers to.

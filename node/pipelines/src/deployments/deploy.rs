@@ -219,7 +219,7 @@ impl Deployments {
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
         Box::pin(async move {
             let now_ms = self.node.clock.wall_ms();
-            let seen = self.seen_versions(pipeline, plugin);
+            let seen = self.stored_versions(pipeline, plugin).map(|of| of.seen());
             let change = |versions: &mut Versions| match seen {
                 Some((_, canary)) if canary != versions.seen().1 => Err(VersionError::OtherCanary),
                 _ => versions.promote(now_ms),
@@ -238,7 +238,8 @@ impl Deployments {
         Box::pin(async move {
             let now_ms = self.node.clock.wall_ms();
             // After a concurrent rollback, this one would return to a version that nobody has requested.
-            let seen = self.seen_versions(pipeline, plugin).filter(|_| request.to.is_none());
+            let seen =
+                self.stored_versions(pipeline, plugin).map(|of| of.seen()).filter(|_| request.to.is_none());
             let change = |versions: &mut Versions| {
                 let (active, canary) = versions.seen();
                 match seen {
@@ -251,10 +252,10 @@ impl Deployments {
         })
     }
 
-    /// Returns the active version and the canary at the time of a request, which may have to wait for other changes.
-    fn seen_versions(&self, pipeline: &str, plugin: &str) -> Option<(u32, Option<u32>)> {
-        let (document, _) = read_document(&self.node.snapshot(), pipeline).ok()?;
-        document.versions.get(plugin).map(Versions::seen)
+    /// Returns the versions of a plugin now. A request notes them, because it may have to wait for other changes.
+    pub(super) fn stored_versions(&self, pipeline: &str, plugin: &str) -> Option<Versions> {
+        let (mut document, _) = read_document(&self.node.snapshot(), pipeline).ok()?;
+        document.versions.remove(plugin)
     }
 
     /// Returns the plugins' versions of all pipelines whose documents can be read.
@@ -381,14 +382,10 @@ fn versions_of<'a>(
     pipeline: &str,
     plugin: &str,
 ) -> Result<&'a mut Versions, PipelineError> {
-    if !document.versions.contains_key(plugin) {
-        return Err(PipelineError::UnknownPlugin {
-            pipeline: pipeline.to_owned(),
-            plugin: plugin.to_owned(),
-            known: document.versions.keys().cloned().collect(),
-        });
-    }
-    Ok(document.versions.get_mut(plugin).expect("it has just been found"))
+    let known = document.versions.keys().cloned().collect();
+    let unknown =
+        || PipelineError::UnknownPlugin { pipeline: pipeline.to_owned(), plugin: plugin.to_owned(), known };
+    document.versions.get_mut(plugin).ok_or_else(unknown)
 }
 
 /// Returns the outcome of a change that does not affect what runs.

@@ -40,8 +40,7 @@ impl Deployments {
     }
 
     fn rollback_reason(&self, pipeline: &str, plugin: &str, version: u32) -> Option<String> {
-        let (_, plugins) = self.versions().into_iter().find(|(name, _)| name == pipeline)?;
-        Some(plugins.get(plugin)?.version(version)?.taken_back.as_ref()?.reason.clone())
+        Some(self.stored_versions(pipeline, plugin)?.version(version)?.taken_back.as_ref()?.reason.clone())
     }
 }
 

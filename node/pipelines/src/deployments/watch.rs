@@ -36,7 +36,6 @@ use super::deploy::Deployment;
 use crate::error::PipelineError;
 use crate::plugins::store::PluginStoreError;
 use crate::signature::{read_beside, signature_path};
-use crate::versions::Versions;
 use crate::{regular_file, versions};
 
 /// Files are read when nothing was written for this time, because writing a file takes a moment.
@@ -174,7 +173,9 @@ impl Deployments {
     async fn deploy_changed(&self, listing: Listing) {
         for found in self.watched.changed_files(listing) {
             let retries = self.watched.retries.load(Ordering::Relaxed);
-            let active = self.versions_of_file(&found).map(|versions| versions.active().sha256.clone());
+            let active = self
+                .stored_versions(&found.pipeline, &found.plugin)
+                .map(|versions| versions.active().sha256.clone());
             let deployed = self.deploy_file(&found, active.as_deref()).await;
             if let Err(Failure { error, .. }) = &deployed {
                 let file = found.path.display();
@@ -185,11 +186,6 @@ impl Deployments {
             }
             self.watched.record_result(&found, active, retries, deployed.err());
         }
-    }
-
-    fn versions_of_file(&self, found: &Found) -> Option<Versions> {
-        let pipeline = self.versions().into_iter().find(|(name, _)| *name == found.pipeline);
-        pipeline.and_then(|(_, mut versions)| versions.remove(&found.plugin))
     }
 
     async fn deploy_file(&self, found: &Found, active: Option<&str>) -> Result<(), Failure> {
@@ -210,7 +206,7 @@ impl Deployments {
         if self.watched.is_overtaken(found, active) {
             self.record_watched(pipeline, plugin, &sha256).await?;
         }
-        if let Some(versions) = self.versions_of_file(found) {
+        if let Some(versions) = self.stored_versions(pipeline, plugin) {
             // After a restart, the node finds components that it has deployed before, or that were rejected or wait
             // for approval.
             match versions.component_state(broker, &sha256) {

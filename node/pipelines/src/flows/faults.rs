@@ -4,9 +4,9 @@
 //! to keep partitions from becoming idle: the first producer that recovers would close the windows of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
+use derive_more::Display;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::time::retry_time;
 
@@ -24,27 +24,20 @@ const ELECTION_WAIT: Duration = Duration::from_secs(5);
 const GAP_MAX: Duration = Duration::from_secs(6);
 
 /// Causes come before their effects, because the status shows the first one.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display)]
 enum Fault {
+    #[display("broker {_0} stopped answering")]
     Silent(BrokerId),
+    #[display("a node lost contact with the cluster")]
     CutOff,
+    #[display("a node was suspended")]
     Suspended,
+    #[display("a broker restarted")]
     Restarted,
+    #[display("topic {_0} stopped accepting records")]
     Unwritable(String),
+    #[display("topic {_0} got a new leader")]
     Election(String),
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Silent(broker) => write!(f, "broker {broker} stopped answering"),
-            Self::CutOff => write!(f, "a node lost contact with the cluster"),
-            Self::Suspended => write!(f, "a node was suspended"),
-            Self::Restarted => write!(f, "a broker restarted"),
-            Self::Unwritable(topic) => write!(f, "topic {topic} stopped accepting records"),
-            Self::Election(topic) => write!(f, "topic {topic} got a new leader"),
-        }
-    }
 }
 
 /// The present and the recent faults.

@@ -92,7 +92,7 @@ pub(crate) async fn ensure_changelog(
     // Without an input, the stage waits for it.
     let Some(partitions) = partitions else { return Ok(()) };
     let name = stage.stored_name().changelog();
-    let created = create_changelog(node, &name, partitions).await;
+    let created = node.topics.ensure(&name, Some(partitions), config()).await.map(drop);
     created.map_err(|source| PipelineError::Topic { name, source })
 }
 
@@ -153,10 +153,6 @@ pub(crate) fn check_changelog(
     }
 }
 
-async fn create_changelog(node: &Dependencies, name: &str, partitions: i32) -> Result<(), TopicError> {
-    node.topics.ensure(name, Some(partitions), config()).await.map(drop)
-}
-
 /// Deletes the state of a paused stage on all nodes: the changelog is created again, and local stores of a topic
 /// with another id are void.
 pub(crate) async fn delete_state(
@@ -169,7 +165,7 @@ pub(crate) async fn delete_state(
     let input = stage.from.first().and_then(|(topic, _)| snapshot.partition_count(topic));
     let partitions = input.unwrap_or(before.partitions);
     node.topics.delete(&name).await?;
-    create_changelog(node, &name, partitions).await
+    node.topics.ensure(&name, Some(partitions), config()).await.map(drop)
 }
 
 /// Returns a stage of another pipeline whose changelog would have this name: stage `c` of `a.b`, and `b.c` of `a`.

@@ -61,22 +61,12 @@ pub(crate) fn grown_input(
     grown.filter(|_| !node.runtime.is_stateless(pipeline, &stage.name))
 }
 
-/// Returns a warning for each stage that more partitions of this topic would affect.
-pub(crate) fn warnings(node: &Dependencies, topic: &str) -> Vec<String> {
-    warnings_for(node, topic, None)
-}
-
-/// Returns the same, and those for the stages of a file that is applied together with the change.
-pub(crate) fn warnings_with(
+/// Returns a warning for each stage that more partitions of this topic would affect, after `file` is applied.
+pub(crate) fn warnings(
     node: &Dependencies,
     topic: &str,
-    spec: &PipelineSpec,
-    pipeline: &Pipeline,
-) -> BTreeSet<String> {
-    warnings(node, topic).into_iter().chain(warnings_for(node, topic, Some((spec, pipeline)))).collect()
-}
-
-fn warnings_for(node: &Dependencies, topic: &str, file: Option<(&PipelineSpec, &Pipeline)>) -> Vec<String> {
+    file: Option<(&PipelineSpec, &Pipeline)>,
+) -> Vec<String> {
     let snapshot = node.snapshot();
     let mut applied = applied_specs(&snapshot);
     if let Some((spec, _)) = file {

@@ -45,7 +45,7 @@ pub struct PipelineDocument {
 }
 
 /// The versions of the documents from which a new document was made. If these have changed, the new one is outdated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Basis {
     /// The version of the document that is replaced; 0 if there was none.
     pub replaces: u64,
