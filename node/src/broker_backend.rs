@@ -128,11 +128,8 @@ impl Documents for BrokerBackend {
         replaces: u64,
         newest: u64,
     ) -> Result<u64, DocumentError> {
-        self.0
-            .metadata()
-            .put_compared_document(kind, name, bytes, replaces, newest)
-            .await
-            .map_err(document_error)
+        let put = self.0.metadata().put_compared_document(kind, name, bytes, replaces, newest);
+        put.await.map_err(document_error)
     }
 
     async fn delete(&self, kind: &str, name: &str, version: Option<u64>) -> Result<(), DocumentError> {

@@ -263,10 +263,7 @@ impl Parts {
         let services = Services::new(dependencies);
         hooks.queries.set(Arc::downgrade(&services.queries)).expect("it is set here");
         hooks.schemas.set((Arc::downgrade(&broker), Arc::downgrade(&schemas))).expect("it is set here");
-        services.remove_unused();
-        if let Some(owner) = &admin.owner {
-            services.hold_until_applied(&owner.to_apply);
-        }
+        services.prepare(admin.owner.as_ref().map_or(&[], |owner| &owner.to_apply));
         let served = AdminParts::new(Host::Broker(Arc::clone(&broker)), &services, metrics, schemas);
         admin.serve_node(served.clone());
         let served = Arc::new(served);

@@ -77,7 +77,8 @@ impl NodeMetrics {
     }
 }
 
-/// Memory, CPU time and files of this process, under the names that all Prometheus clients use.
+/// Memory, CPU time and files of this process, under the names that all Prometheus clients use. The current
+/// time counts as the start time of the process.
 pub(super) fn process_registry() -> Registry {
     let mut registry = Registry::default();
     let start_seconds = SystemClock::shared().wall_ms() as f64 / 1000.0;

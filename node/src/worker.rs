@@ -201,10 +201,7 @@ fn serve(
 ) {
     let services = Services::new(dependencies);
     backend.answer_with(&services.queries);
-    services.remove_unused();
-    if let Some(owner) = &admin.owner {
-        services.hold_until_applied(&owner.to_apply);
-    }
+    services.prepare(admin.owner.as_ref().map_or(&[], |owner| &owner.to_apply));
     let connector = Arc::clone(&dependencies.connector);
     let host = Host::Worker { backend: Arc::clone(backend), bootstrap, connector };
     let mut parts = AdminParts::new(host, &services, metrics, schemas);

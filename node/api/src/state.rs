@@ -35,16 +35,12 @@ pub struct StateSize {
 impl StateSize {
     /// Returns none if there are no partitions.
     pub fn of(partitions: &[PartitionState]) -> Option<Self> {
-        let (mut restored, mut count) = (0.0, 0.0);
-        for partition in partitions {
-            restored += partition.restoring.unwrap_or(1.0);
-            count += 1.0;
-        }
+        let restored: f64 = partitions.iter().map(|partition| partition.restoring.unwrap_or(1.0)).sum();
         let is_restoring = partitions.iter().any(|partition| partition.restoring.is_some());
         (!partitions.is_empty()).then(|| Self {
             keys: partitions.iter().map(|partition| partition.keys).sum(),
             bytes: partitions.iter().map(|partition| partition.bytes).sum(),
-            restoring: is_restoring.then_some(restored / count),
+            restoring: is_restoring.then_some(restored / partitions.len() as f64),
         })
     }
 }

@@ -227,7 +227,7 @@ impl Pipelines {
         basis: Basis,
     ) -> Result<u64, PipelineError> {
         let mut document = document.clone();
-        document.versions.values_mut().for_each(|versions| versions.mark_shipped(self.uploads.shipped()));
+        document.versions.values_mut().for_each(|versions| versions.mark_shipped(&self.node.plugins.shipped));
         let (bytes, Basis { replaces, newest }) = (document.to_bytes(), basis);
         let put = match newest {
             Some(newest) => {

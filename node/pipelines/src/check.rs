@@ -188,7 +188,7 @@ impl Checker {
                     PipelineDocument::applied(request, &spec, before.as_ref(), self.node.clock.wall_ms());
                 kept.extend(end_other_versions(&*self.node.peers, before.as_ref(), &spec, &mut document));
                 is_stored =
-                    before.is_some_and(|before| document.is_stored_as(&before, self.uploads.shipped()));
+                    before.is_some_and(|before| document.is_stored_as(&before, &self.node.plugins.shipped));
                 (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
             }
             Wanted::Document { document, read } => {
@@ -254,13 +254,9 @@ impl Checker {
             let before = applied.as_ref().and_then(|applied| name_before(applied, spec, stage));
             self.node.runtime.state_formats(pipeline, before.unwrap_or(stage))
         };
-        let world = World {
-            topics: &topics,
-            others: &others,
-            environment: &self.node.environment,
-            formats: &formats,
-        };
-        let validated = validate(spec, &self.node.engine, &plugins, &world, &self.node.clock, stop);
+        let Dependencies { environment, engine, clock, .. } = &*self.node;
+        let world = World { topics: &topics, others: &others, environment, formats: &formats };
+        let validated = validate(spec, engine, &plugins, &world, clock, stop);
         let defined =
             validated.pipeline.iter().flat_map(|pipeline| &pipeline.topics).map(|topic| &topic.name);
         findings.existing = defined.filter(|topic| topics.partitions_of(topic).is_some()).cloned().collect();

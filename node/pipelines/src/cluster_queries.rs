@@ -4,7 +4,6 @@
 mod broker_query;
 mod history;
 mod logs;
-mod problems;
 mod progress;
 mod stages;
 pub(crate) mod state;

@@ -60,8 +60,6 @@ impl Pipelines {
         Box::pin(self.reset_paused(pipeline, stage, request, permit))
     }
 
-    /// Moves the committed offsets of a stage or a sink, or of a whole pipeline, which must be paused. Once the first
-    /// offset is moved, all are, even if this future is dropped. `permit` is called under the lock.
     async fn reset_paused(
         self: &Arc<Self>,
         pipeline: &str,

@@ -23,7 +23,7 @@
 
 pub(crate) mod stalled;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use millstream_runtime::inline::InlineSpec;
@@ -293,15 +293,12 @@ impl Runner {
     /// Deletes the local stores of stages that no applied pipeline has. They must have been stopped.
     pub(crate) fn sweep_state(&self) {
         let snapshot = self.node.snapshot();
-        let stages: BTreeMap<&str, Option<BTreeSet<String>>> = snapshot
+        let specs: BTreeMap<_, _> = snapshot
             .documents(PIPELINE)
-            .map(|(name, document)| {
-                let spec = PipelineDocument::spec_in(document.bytes);
-                (name, spec.map(|spec| spec.stages.into_iter().map(|stage| stage.name).collect()))
-            })
+            .map(|(name, of)| (name, PipelineDocument::spec_in(of.bytes)))
             .collect();
-        self.node.state_stores.retain(|pipeline, stage| match stages.get(pipeline) {
-            Some(Some(names)) => names.contains(stage),
+        self.node.state_stores.retain(|pipeline, stage| match specs.get(pipeline) {
+            Some(Some(spec)) => spec.stages.iter().any(|of| of.name == stage),
             // Its document can't be read, so it may have any stage.
             Some(None) => true,
             None => false,

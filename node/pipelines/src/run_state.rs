@@ -9,8 +9,6 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::problems::error_of;
-
 /// The state of a pipeline on one broker, which other brokers can query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
@@ -170,10 +168,8 @@ impl RunState {
 
 #[cfg(test)]
 mod tests {
-    use millstream_runtime::pipeline::Severity;
-
     use super::*;
-    use crate::stored::document::problem_of;
+    use crate::problems::error_of;
 
     #[test]
     fn a_pipeline_that_runs_incompletely_is_pending_and_has_its_problems() {

@@ -45,16 +45,13 @@ impl Services {
         }
     }
 
-    /// Deletes the plugins and the local state that no pipeline needs. Call it before clients can upload plugins.
-    pub fn remove_unused(&self) {
+    /// Deletes the plugins and the local state that no pipeline needs. Keeps the stored pipelines of `to_apply` from
+    /// starting until they are applied again, so that no record passes through a file that is about to be replaced.
+    /// Call it once, before clients can upload plugins, and before [`Self::spawn_tasks`].
+    pub fn prepare(&self, to_apply: &[String]) {
         self.uploads.sweep(Unused::None);
         self.pipelines.runner.sweep_state();
-    }
-
-    /// Keeps these stored pipelines from starting until they are applied again, so that no record passes through a file
-    /// that is about to be replaced. Call it once, before [`Self::spawn_tasks`].
-    pub fn hold_until_applied(&self, pipelines: &[String]) {
-        self.pipelines.runner.hold_until_applied(pipelines);
+        self.pipelines.runner.hold_until_applied(to_apply);
     }
 
     /// Starts the applied pipelines, and the tasks that run as long as the node. Plugins that are put into `watch_dir`

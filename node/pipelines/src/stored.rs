@@ -9,6 +9,8 @@ mod parsed;
 pub(crate) mod parts;
 pub(crate) mod renames;
 
+use std::collections::BTreeSet;
+
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::runtime::Pauses;
 
@@ -55,4 +57,10 @@ pub(crate) fn pauses_of(snapshot: &Snapshot, pipeline: &str) -> (Result<Pauses, 
     let Some(document) = snapshot.document(PAUSES, pipeline) else { return (Ok(Pauses::default()), 0) };
     let pauses = serde_json::from_slice(document.bytes);
     (pauses.map_err(|_| PauseError::Unreadable(pipeline.to_owned())), document.version)
+}
+
+/// Returns the hashes of all plugins that pipelines have; `None` if a document can't be read.
+pub(crate) fn used_hashes(snapshot: &Snapshot) -> Option<BTreeSet<String>> {
+    let documents: Option<Vec<_>> = PipelineDocument::all(snapshot).map(|(_, of)| of.ok()).collect();
+    Some(documents?.into_iter().flat_map(PipelineDocument::hashes).collect())
 }

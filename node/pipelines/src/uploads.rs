@@ -16,6 +16,7 @@ use crate::inspect::describe_plugin;
 use crate::plugins::store::{PluginStoreError, Unused};
 use crate::problems::error_at;
 use crate::stored::document::PipelineDocument;
+use crate::stored::used_hashes;
 use crate::versions::Versions;
 
 /// Stores and removes plugins, and exchanges them with other nodes.
@@ -33,11 +34,6 @@ pub(crate) struct Needed {
 }
 
 impl Uploads {
-    /// Returns the hashes of the components that ship with this binary.
-    pub(crate) fn shipped(&self) -> &BTreeSet<String> {
-        &self.node.plugins.shipped
-    }
-
     /// Stores a plugin for a pipeline that is applied next. `signature` is the text of the signature file.
     pub fn put(&self, sha256: &str, bytes: &[u8], signature: Option<&[u8]>) -> Result<(), PluginStoreError> {
         self.node.plugins.put(sha256, bytes, signature)?;
@@ -86,12 +82,8 @@ impl Uploads {
     /// Removes plugins that no pipeline names, and their compiled code. A plugin that can't be removed only costs
     /// disk space.
     pub(crate) fn sweep(&self, unused: Unused) {
-        let snapshot = self.node.snapshot();
-        let documents: Result<Vec<_>, _> =
-            PipelineDocument::all(&snapshot).map(|(_, document)| document).collect();
         // A document that can't be read may name any plugin, so nothing is removed.
-        let Ok(documents) = documents else { return };
-        let used: BTreeSet<String> = documents.into_iter().flat_map(PipelineDocument::hashes).collect();
+        let Some(used) = used_hashes(&self.node.snapshot()) else { return };
         match self.node.plugins.store.sweep(&used, unused) {
             Ok(kept) => self.node.engine.forget_others(&kept),
             Err(error) => tracing::warn!(%error, "can't remove unused plugins"),
@@ -146,7 +138,7 @@ impl Uploaded<'_> {
         let Some(PlanComponent { bytes, signature }) = self.lent?.get(sha256) else {
             let mut files = self.document.plugins.iter().filter(|(_, hash)| *hash == sha256);
             let builtin = files.find_map(|(file, _)| builtin::find(file.strip_prefix(BUILTIN)?))?;
-            return self.uploads.shipped().contains(sha256).then(|| Ok(builtin.component()));
+            return self.uploads.node.plugins.shipped.contains(sha256).then(|| Ok(builtin.component()));
         };
         if plugin_hash(bytes) != sha256 {
             return Some(Err(io::Error::other("the component has another hash")));

@@ -17,7 +17,7 @@ use super::gate::Caller;
 use super::parts::AdminParts;
 use super::team_access::{permit_grants, permit_topics};
 use super::viewer::Viewer;
-use super::{Refused, pipeline_failed, refused, unprocessable};
+use super::{Refused, pipeline_failed, unprocessable};
 
 type Deployed = Result<(StatusCode, Json<DeployOutcome>), Response>;
 

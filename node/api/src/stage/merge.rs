@@ -155,17 +155,17 @@ impl Stage {
 impl StageFailure {
     fn add(&mut self, other: Self) {
         let Self { kind: _, plugin, topic, partition, offset, backtrace: _ } = other;
-        fill(&mut self.plugin, plugin);
-        fill(&mut self.topic, topic);
-        fill(&mut self.partition, partition);
-        fill(&mut self.offset, offset);
+        self.plugin = self.plugin.take().or(plugin);
+        self.topic = self.topic.take().or(topic);
+        self.partition = self.partition.or(partition);
+        self.offset = self.offset.or(offset);
     }
 }
 
 impl Plugin {
     fn add(&mut self, other: Self) {
         let Self { name: _, principal: _, number: _, version: _, form: _, contract, usage, canary } = other;
-        fill(&mut self.contract, contract);
+        self.contract = self.contract.take().or(contract);
         self.usage.add(usage);
         if let (Some(known), Some(canary)) = (&mut self.canary, canary)
             && known.number == canary.number
@@ -206,12 +206,6 @@ impl Usage {
             call_us_p50: self.call_us_p50.max(other.call_us_p50),
             call_us_p99: self.call_us_p99.max(other.call_us_p99),
         };
-    }
-}
-
-fn fill<T>(known: &mut Option<T>, other: Option<T>) {
-    if known.is_none() {
-        *known = other;
     }
 }
 

@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::Checker;
 use crate::problems::error_of;
 use crate::stored::document::PipelineDocument;
-use crate::stored::has_changelog;
 use crate::stored::renames::name_before;
+use crate::stored::{has_changelog, read_document};
 use crate::versions::Version;
 
 type File<'a> = (&'a PipelineSpec, &'a PipelineDocument);
@@ -26,7 +26,7 @@ impl Checker {
         stop: &CancellationToken,
     ) -> Vec<Problem> {
         let name = &pipeline.name;
-        let (Ok(Some(applied)), _) = PipelineDocument::find(&self.node.snapshot(), name) else {
+        let Ok((applied, _)) = read_document(&self.node.snapshot(), name) else {
             return Vec::new();
         };
         let Ok(old) = applied.spec() else { return Vec::new() };

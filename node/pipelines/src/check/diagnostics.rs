@@ -20,7 +20,7 @@ use crate::check::copies::Copies;
 use crate::check_queue::{CheckError, Checks};
 use crate::dependencies::Dependencies;
 use crate::problems::warning_of;
-use crate::stored::document::PipelineDocument;
+use crate::stored::read_document;
 use crate::uploads::{Uploaded, Uploads};
 
 /// The longest wait for warnings. A plugin that has not run on this node must be compiled first.
@@ -107,10 +107,8 @@ impl Diagnostics {
         pipeline: &str,
         is_stopped: impl Fn(&PipelineSpec, &StageDefinition) -> bool,
     ) -> Vec<Problem> {
-        let document = PipelineDocument::find(&self.node.snapshot(), pipeline).0.ok().flatten();
-        let Some((document, Ok(whole))) = document.map(|document| (document.clone(), document.spec())) else {
-            return Vec::new();
-        };
+        let Ok((document, _)) = read_document(&self.node.snapshot(), pipeline) else { return Vec::new() };
+        let Ok(whole) = document.spec() else { return Vec::new() };
         // Only a plugin that reaches another system can leave something behind there.
         let connects = |stage: &StageDefinition| {
             let mut grants = stage.plugins.iter().map(|used| document.grants(&used.name));

@@ -53,12 +53,8 @@ pub(crate) fn keep_builtins(
         (plugins.insert(plugin.file.clone(), stored.clone())? != *stored).then(|| {
             let message =
                 format!("{} stays at its older release until the cluster has level {needed}", plugin.file);
-            warning_at(
-                &spec.file,
-                plugin.file_place,
-                message,
-                Some(format!("{remedy}; then apply the file again")),
-            )
+            let remedy = format!("{remedy}; then apply the file again");
+            warning_at(&spec.file, plugin.file_place, message, Some(remedy))
         })
     });
     warnings.collect()

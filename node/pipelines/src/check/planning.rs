@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::known_topics::{KnownTopics, MissingTopics};
 use super::{Checker, FileOptions};
 use crate::backend::{ClusterLevel, Snapshot};
+use crate::dependencies::Dependencies;
 use crate::problems::error_of;
 use crate::stored::applied_specs;
 use crate::stored::document::PipelineDocument;
@@ -50,15 +51,10 @@ impl Checker {
             }
         }
         let formats = |_: &str, _: &str| Default::default();
-        let world = World {
-            topics: &topics,
-            others: &others,
-            environment: &self.node.environment,
-            formats: &formats,
-        };
+        let Dependencies { environment, engine, clock, .. } = &*self.node;
+        let world = World { topics: &topics, others: &others, environment, formats: &formats };
         let shuffles = earlier_shuffles(spec, snapshot);
-        let mut planned =
-            make_plan(&written, &self.node.engine, &plugins, &world, &shuffles, &self.node.clock, stop);
+        let mut planned = make_plan(&written, engine, &plugins, &world, &shuffles, clock, stop);
         let ClusterLevel { current, remedy } = self.node.peers.cluster_level();
         let split = spec.with_plan(&planned.plan);
         if current >= LEVEL {

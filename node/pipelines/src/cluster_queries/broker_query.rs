@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_api::error::ClusterProblem;
 use millstream_api::state::StageId;
 use millstream_api::status::NotRunning;
 use millstream_base::ids::BrokerId;
@@ -163,6 +164,22 @@ impl ClusterQueries {
             let own = self.not_running().into_iter();
             let others = self.query_others::<Vec<NotRunning>>(&BrokerQuery::NotRunning).await;
             own.chain(others.into_iter().flat_map(|(_, theirs)| theirs)).collect()
+        })
+    }
+
+    /// Returns the problems of all brokers that answer soon, each with its broker's id in front. Brokers of older
+    /// releases report none.
+    pub fn problems_everywhere(&self) -> BoxFuture<'_, Vec<ClusterProblem>> {
+        Box::pin(async move {
+            let (mut answers, _) = self.query_all::<Vec<ClusterProblem>>(&BrokerQuery::Problems).await;
+            answers.sort_by_key(|(id, _)| *id);
+            let mut all = Vec::new();
+            for (id, problems) in answers {
+                for ClusterProblem { what, remedy } in problems {
+                    all.push(ClusterProblem { what: format!("broker {id}: {what}"), remedy });
+                }
+            }
+            all
         })
     }
 }

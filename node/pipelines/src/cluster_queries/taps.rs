@@ -57,7 +57,7 @@ pub(super) type OpenTaps = Mutex<BTreeMap<Uuid, OpenTap>>;
 
 pub(super) struct OpenTap {
     tap: Tap,
-    /// True if the tap was read since the last call of [`OpenTaps::close_unread`].
+    /// True if the tap was read since the last round of `close_unread_taps`.
     is_read: bool,
 }
 

@@ -8,6 +8,7 @@ use millstream_runtime::schemas::{Schema, SchemaKey, Unavailable};
 
 use super::{Declared, parsed_format};
 use crate::backend::{NewSchema, SchemaReference, Subjects};
+use crate::problems::error_at;
 
 /// The longest time for the comparison of one schema.
 const TIME_MAX: Duration = Duration::from_secs(20);
@@ -53,13 +54,7 @@ impl<'a> Comparison<'a> {
             let late = || Unavailable(format!("it has not answered within {} s", TIME_MAX.as_secs())).into();
             let mut add = |severity, message: String, remedy: Option<&str>| {
                 let remedy = remedy.map(str::to_owned);
-                problems.push(Problem {
-                    severity,
-                    file: file.file.clone(),
-                    place: spec.place,
-                    message,
-                    remedy,
-                });
+                problems.push(Problem { severity, ..error_at(&file.file, spec.place, message, remedy) });
             };
             match compared.unwrap_or_else(|_| Err(late())) {
                 Ok(declared) => {

@@ -178,16 +178,13 @@ impl Deployments {
         plugin: &'a str,
         request: RejectRequest,
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
-        Box::pin(async move {
-            retry_overtaken(async || {
-                let applying = self.pipelines.applying.lock().await;
-                let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
-                let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
-                self.pipelines.write_document(applying, pipeline, document, basis).await?;
-                Ok(unchanged(pipeline, plugin, version))
-            })
-            .await
-        })
+        Box::pin(retry_overtaken(move || async move {
+            let applying = self.pipelines.applying.lock().await;
+            let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
+            let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
+            self.pipelines.write_document(applying, pipeline, document, basis).await?;
+            Ok(unchanged(pipeline, plugin, version))
+        }))
     }
 
     /// Records that a component in the watched directory was handled, so that it is not deployed again when another

@@ -1,7 +1,7 @@
 //! Stores plugins in a compacted topic, in chunks that every cluster accepts. A document names the chunks of a plugin
 //! once all of them are written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use millstream_api::plugins::plugin_hash;
@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{KafkaBackend, RETRY_TIME_MAX, text_of, to_json};
 use crate::backend::{DocumentError, Documents as _};
-use crate::stored::document::PipelineDocument;
+use crate::stored::used_hashes;
 
 /// Half of Kafka's default limit for a batch.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
@@ -110,16 +110,9 @@ impl KafkaBackend {
         self.append_chunks(&(0..count).map(|index| (file.key(index), None)).collect::<Vec<_>>()).await
     }
 
-    /// Returns the plugins that the pipeline names; none if its document can't be read.
-    fn used_files(&self) -> Option<BTreeSet<String>> {
-        let snapshot = self.snapshot();
-        let documents: Option<Vec<_>> = PipelineDocument::all(&snapshot).map(|(_, of)| of.ok()).collect();
-        Some(documents?.into_iter().flat_map(PipelineDocument::hashes).collect())
-    }
-
     /// Stores the plugins of the pipeline that this worker has and the topic lacks, for example after a failed write.
     pub(super) async fn share_missing_files(&self) {
-        for name in self.used_files().unwrap_or_default() {
+        for name in used_hashes(&self.snapshot()).unwrap_or_default() {
             if self.state().log.document(FILE, &name).is_none()
                 && let Ok(packed) = self.plugins.pack(&name)
                 && let Err(error) = self.write_file(&name, &packed).await
@@ -130,7 +123,7 @@ impl KafkaBackend {
     }
 
     pub(super) async fn delete_unused_files(&self, unused: &mut UnusedFiles) -> Result<(), String> {
-        let Some(used) = self.used_files() else { return Ok(()) };
+        let Some(used) = used_hashes(&self.snapshot()) else { return Ok(()) };
         let mut files = self.state().parsed::<StoredFile>(FILE);
         files.retain(|(name, ..)| !used.contains(name));
         unused.0.retain(|name, _| files.iter().any(|(other, ..)| other == name));

@@ -246,10 +246,10 @@ mod tests {
         let mut changes = [(&b"a"[..], Some(&b"1"[..]))].into_iter();
         store.write(&mut changes, Saved { next_offset: 1, saved_ms: 0 }).unwrap();
         let full = StateError::Unavailable("the disk is full".to_owned());
-        store.give_up(&mut store.state(), &full);
+        store.give_up(&mut store.slot.state.lock(), &full);
         assert_eq!(store.get(b"a"), Ok(Some(b"1".to_vec())));
         fs::remove_file(&path).unwrap();
-        store.give_up(&mut store.state(), &full);
+        store.give_up(&mut store.slot.state.lock(), &full);
         assert!(matches!(store.get(b"a"), Err(StateError::Damaged(_))));
     }
 }

@@ -21,7 +21,7 @@ use crate::admin::extract::{Path, Query};
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::permits::FOLLOWS_MAX;
-use crate::admin::{Refused, bad_request, refused, unavailable};
+use crate::admin::{Refused, bad_request, unavailable};
 
 /// The pause between two rounds, and after a round that has skipped records.
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -11,7 +11,7 @@ use millstream_api::records::{Direction, ReadParameters};
 use millstream_client::{ClientError, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, TopicClient};
 use millstream_record::RecordBatch;
 
-use crate::admin::{Refused, bad_request, refused, unavailable};
+use crate::admin::{Refused, bad_request, refused};
 
 /// Kafka reads only forwards. So older records are read in windows of offsets, with at most about this many bytes.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_partitions_without_a_leader() {
-        let why = name_leaderless(unavailable("x"), &[0, 1, 2], &[1]).1;
+        let why = name_leaderless(refused(StatusCode::SERVICE_UNAVAILABLE, "x"), &[0, 1, 2], &[1]).1;
         assert!(why.contains("without a leader: 0, 2 (x)") && why.contains("one by one"), "{why}");
     }
 

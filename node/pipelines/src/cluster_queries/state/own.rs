@@ -33,16 +33,11 @@ pub(in crate::cluster_queries) struct OwnState {
 impl ClusterQueries {
     /// Returns the partitions of each stage that this node has.
     pub(in crate::cluster_queries) fn own_state(&self, stages: &[StageId]) -> Vec<OwnState> {
+        let runtime = &self.node.runtime;
         let own = |of: &StageId| OwnState {
             partitions: self.own_partitions(of),
-            standbys: self.node.runtime.state_standbys(&of.pipeline, &of.stage),
-            stores: self
-                .node
-                .runtime
-                .state_formats(&of.pipeline, &of.stage)
-                .into_iter()
-                .map(|of| of.0)
-                .collect(),
+            standbys: runtime.state_standbys(&of.pipeline, &of.stage),
+            stores: runtime.state_formats(&of.pipeline, &of.stage).into_iter().map(|of| of.0).collect(),
         };
         stages.iter().map(own).collect()
     }
