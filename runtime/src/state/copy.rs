@@ -5,13 +5,12 @@
 
 use std::ops::{ControlFlow, Range};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use millstream_port::{Changelog, ChangelogBounds, ChangelogPart, Changelogs, StateError};
 use millstream_record::RecordBatch;
-use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::blocking::blocking;
@@ -59,9 +58,9 @@ pub(super) struct LocalCopy {
     /// True if the last part that was read was large.
     has_backlog: AtomicBool,
     /// The reason why the last part of a table was not added.
-    pub(super) held_back: Mutex<Option<String>>,
+    pub(super) held_back: parking_lot::Mutex<Option<String>>,
     /// The size of the plugin's keys in the local store; none until it is asked for. Changes only while `writing` is held.
-    plugin_size: Mutex<Option<StoreSize>>,
+    plugin_size: parking_lot::Mutex<Option<StoreSize>>,
     filter: KeyFilter,
     /// Held while the local store is written, or its filter is built.
     writing: Mutex<()>,
@@ -141,8 +140,8 @@ impl LocalCopy {
             memory,
             account,
             has_backlog: AtomicBool::new(false),
-            held_back: Mutex::default(),
-            plugin_size: Mutex::default(),
+            held_back: parking_lot::Mutex::default(),
+            plugin_size: parking_lot::Mutex::default(),
             filter: KeyFilter::default(),
             writing: Mutex::default(),
         })
@@ -155,7 +154,7 @@ impl LocalCopy {
 
     /// True if the rest of a partition with these bounds completes this copy.
     pub(super) fn can_continue(&self, bounds: &ChangelogBounds) -> bool {
-        let (is_intact, memory) = (self.check().is_ok(), self.memory.lock());
+        let (is_intact, memory) = (self.check().is_ok(), self.lock());
         let is_old = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms) > TABLE_AGE_MAX_MS;
         self.is_of(&bounds.topic_id)
             && is_intact
@@ -166,7 +165,7 @@ impl LocalCopy {
     /// Makes all later reads fail with this error, and keeps the copy from being written. An earlier failure stays.
     /// Returns the failure that reads get.
     pub(super) fn fail(&self, error: StateError) -> StateError {
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         let failure = memory.failure.get_or_insert(error).clone();
         self.count_unsaved(&memory);
         failure
@@ -278,7 +277,7 @@ impl LocalCopy {
     /// `saves` times the changes after which it is written.
     pub(super) fn make_room(&self, saves: u64) -> Result<(), StateError> {
         let budget = &self.account.budget;
-        let unsaved = self.memory.lock().recent.held_bytes();
+        let unsaved = self.lock().recent.held_bytes();
         if unsaved >= saves * budget.copy_unsaved_bytes_max() {
             self.save_if_due()?;
         }
@@ -322,7 +321,7 @@ impl LocalCopy {
 
     /// Adds changes that this node has committed.
     pub(super) fn extend(&self, changes: Changes) {
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         memory.recent.extend(changes);
         self.count_unsaved(&memory);
     }
@@ -335,7 +334,7 @@ impl LocalCopy {
 
     /// Notes that this node has written all records from the copy's offset up to this one, and added their changes.
     pub(super) fn advance(&self, next_offset: i64) {
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         memory.next_offset = memory.next_offset.max(next_offset);
     }
 
@@ -353,7 +352,7 @@ impl LocalCopy {
         let misses = wanted.iter().filter(|at| lookup.value(**at).is_none()).count();
         self.filter.count_misses(misses);
         if self.form == Form::Table && misses < wanted.len() {
-            self.memory.lock().rows.add(lookup, &wanted, writes, &self.account.budget);
+            self.lock().rows.add(lookup, &wanted, writes, &self.account.budget);
         }
         Ok(())
     }
@@ -386,7 +385,7 @@ impl LocalCopy {
             let unsaved: usize = self.usable()?.layers().iter().map(|layer| layer.len()).sum();
             let (known, is_busy) = (*self.plugin_size.lock(), unsaved > MEASURED_CHANGES_MAX);
             attempts += 1;
-            match (known.filter(|_| is_busy), self.writing.try_lock()) {
+            match (known.filter(|_| is_busy), self.writing.try_lock().ok()) {
                 (Some(saved), _) => return Ok(saved),
                 (None, Some(writing)) => break writing,
                 (None, None) if is_busy || attempts > WRITE_WAITS_MAX => {
@@ -410,7 +409,7 @@ impl LocalCopy {
 
     /// Returns the size of all keys. Unsaved changes are included if they are few, and if no write is under way.
     pub(super) fn whole_size(&self) -> StoreSize {
-        let writing = self.writing.try_lock();
+        let writing = self.writing.try_lock().ok();
         let saved = self.account.stored();
         match self.usable() {
             Ok(memory) if writing.is_some() && memory.recent.len() <= MEASURED_CHANGES_MAX => {
@@ -432,7 +431,7 @@ impl LocalCopy {
         // Checked before the wait for another thread that writes.
         let is_wanted = is_due(&*self.usable()?);
         if self.filter.is_due(self.account.stored())
-            && let Some(_writing) = self.writing.try_lock()
+            && let Ok(_writing) = self.writing.try_lock()
         {
             self.filter.build(&*self.store, &self.account.budget)?;
         }
@@ -442,7 +441,7 @@ impl LocalCopy {
     /// Writes the local store, and builds its filter without waiting for look-ups in vain.
     pub(super) fn build_filter(&self) -> Result<(), StateError> {
         self.save()?;
-        let _writing = self.writing.lock();
+        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
         self.filter.build(&*self.store, &self.account.budget)
     }
 
@@ -452,7 +451,7 @@ impl LocalCopy {
     }
 
     fn save_if(&self, is_due: impl Fn(&Memory) -> bool) -> Result<(), StateError> {
-        let _writing = self.writing.lock();
+        let _writing = self.writing.lock().expect("no code panics while it holds this lock");
         let (saving, saved) = {
             let mut memory = self.usable()?;
             if !is_due(&memory) {
@@ -463,7 +462,7 @@ impl LocalCopy {
             (Arc::clone(&memory.saving), saved)
         };
         let written = self.write(&saving, saved);
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         memory.saving = Arc::default();
         if !saving.is_empty() {
             memory.rows.note_write();
@@ -501,8 +500,13 @@ impl LocalCopy {
     }
 
     fn usable(&self) -> Result<MutexGuard<'_, Memory>, StateError> {
-        let memory = self.memory.lock();
+        let memory = self.lock();
         memory.failure.clone().map_or(Ok(memory), Err)
+    }
+
+    /// After a panic the lock stays poisoned: changes may be lost, so no later offset may be saved.
+    fn lock(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().expect("no code panics while it holds this lock")
     }
 }
 

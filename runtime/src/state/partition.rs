@@ -10,13 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{ControlFlow, Range};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use millstream_port::{Changelog, StateError};
 use millstream_record::Compression;
-use parking_lot::Mutex;
 
 use super::changelog;
 use super::changes::Changes;
@@ -111,7 +110,7 @@ impl PartitionState {
         let state =
             Self { copy, memory, tables, confirmed: AtomicU64::new(0), sent_bytes: AtomicUsize::new(0) };
         let event_time = state.get(EVENT_TIME)?;
-        state.memory.lock().event_time =
+        state.lock().event_time =
             event_time.and_then(|entry| str::from_utf8(&entry.bytes).ok()?.parse().ok());
         Ok(state)
     }
@@ -119,7 +118,7 @@ impl PartitionState {
     /// Deletes everything with the next unit. The stage reads its input from the beginning, so what the state knows of it would
     /// count twice. Blocks.
     pub(super) fn forget(&self) -> Result<(), StateError> {
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         let mut forgotten = Changes::default();
         let every = Vec::new()..behind_all();
         self.copy.scan(&[], every, &mut |key, _| {
@@ -157,7 +156,7 @@ impl PartitionState {
     /// Finds the values that the plugin sees. `changes` are those of its call.
     pub(super) fn look_up(&self, changes: &Changes, lookup: &mut Lookup<'_>) -> Result<(), StateError> {
         let mut wanted = lookup.all();
-        for layer in self.memory.lock().layers(&[changes]) {
+        for layer in self.lock().layers(&[changes]) {
             lookup.in_layer(layer, &mut wanted);
         }
         // A change leaves the layers only after the copy has it.
@@ -171,13 +170,13 @@ impl PartitionState {
         range: Range<Vec<u8>>,
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
-        self.copy.scan(&self.memory.lock().layers(&[changes]), range, each)
+        self.copy.scan(&self.lock().layers(&[changes]), range, each)
     }
 
     /// Adds the changes of a batch to those of the next unit. `event_time` is the event time after it, if that has moved.
     pub(super) fn apply(&self, changes: Changes, event_time: Option<i64>) {
         self.settle();
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         for (key, _) in changes.iter().filter(|(key, value)| is_of_host(key) && value.is_some()) {
             for (at, clock) in TimerClock::ALL.into_iter().enumerate() {
                 let Some(timer) = Timer::of_key(clock, key) else { continue };
@@ -205,20 +204,19 @@ impl PartitionState {
     /// Returns the reason why the changes of a batch have to wait, if a prefix of the pipeline has no room for them. Blocks.
     pub(super) fn lack_of_room(&self, changes: &Changes) -> Result<Option<String>, StateError> {
         lack_of_room(&self.copy, changes, || {
-            self.copy
-                .with_layers(&self.memory.lock().layers(&[]), |layers, store| growth(changes, layers, store))
+            self.copy.with_layers(&self.lock().layers(&[]), |layers, store| growth(changes, layers, store))
         })
     }
 
     /// Moves the event time. It never goes back.
     pub(crate) fn advance(&self, event_time: Option<i64>) {
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         memory.event_time = memory.event_time.max(event_time);
     }
 
     /// Returns a time before which no timer of event time is due; none without such timers.
     pub(crate) fn first_event_timer(&self) -> Option<i64> {
-        let mut clocks = TimerClock::ALL.into_iter().zip(self.memory.lock().quiet_until);
+        let mut clocks = TimerClock::ALL.into_iter().zip(self.lock().quiet_until);
         clocks.find_map(|(clock, until)| (clock == TimerClock::Event && until < i64::MAX).then_some(until))
     }
 
@@ -234,14 +232,14 @@ impl PartitionState {
 
     /// Returns the event time for the plugin.
     pub(super) fn ask_event_time(&self) -> Option<i64> {
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         memory.is_time_asked = true;
         memory.event_time
     }
 
     /// True if the plugin has asked for the event time, or has timers that wait for it.
     pub(crate) fn uses_event_time(&self) -> bool {
-        self.first_event_timer().is_some_and(|at| at > i64::MIN) || self.memory.lock().is_time_asked
+        self.first_event_timer().is_some_and(|at| at > i64::MIN) || self.lock().is_time_asked
     }
 
     /// Returns the gathered changes as batches for the changelog, with the number of records in each. The caller commits
@@ -251,7 +249,7 @@ impl PartitionState {
         compression: Compression,
         now_ms: i64,
     ) -> Option<(SentChanges, Vec<(u32, Bytes)>)> {
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         if memory.gathered.is_empty() {
             return None;
         }
@@ -267,7 +265,7 @@ impl PartitionState {
     /// Returns due timers in the order of their times, not more than `at_most`.
     pub(crate) fn due(&self, clock: TimerClock, now: i64, at_most: usize) -> Result<Vec<Timer>, StateError> {
         let at = TimerClock::ALL.into_iter().position(|each| each == clock).expect("all clocks are listed");
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         if now < memory.quiet_until[at] {
             return Ok(Vec::new());
         }
@@ -292,7 +290,7 @@ impl PartitionState {
 
     /// Returns a time of the node's clock before which no timer is due.
     pub(crate) fn next_timer(&self) -> i64 {
-        let memory = self.memory.lock();
+        let memory = self.lock();
         let next = TimerClock::ALL.into_iter().zip(memory.quiet_until).map(|(clock, until)| match clock {
             // Such a timer is due at once, or waits for the event time.
             TimerClock::Event if until < i64::MAX && memory.event_time >= Some(until) => i64::MIN,
@@ -303,17 +301,17 @@ impl PartitionState {
     }
 
     pub(crate) fn event_time(&self) -> Option<i64> {
-        self.memory.lock().event_time
+        self.lock().event_time
     }
 
     /// True if a store has had values of this format.
     pub(super) fn has_format(&self, store: &str, format: u32) -> bool {
-        self.memory.lock().formats.contains(&(store.to_owned(), format))
+        self.lock().formats.contains(&(store.to_owned(), format))
     }
 
     /// Returns the formats of the values that stores have had.
     pub(crate) fn formats(&self) -> BTreeSet<(String, u32)> {
-        self.memory.lock().formats.clone()
+        self.lock().formats.clone()
     }
 
     /// Writes local stores now if this one has fallen far behind, or if the node has no room for more changes. Blocks.
@@ -324,16 +322,16 @@ impl PartitionState {
 
     /// Returns the next offset of each topic of the stage's input.
     pub(crate) fn positions(&self) -> Vec<(Arc<str>, i64)> {
-        self.memory.lock().positions.iter().map(|(topic, offset)| (Arc::clone(topic), *offset)).collect()
+        self.lock().positions.iter().map(|(topic, offset)| (Arc::clone(topic), *offset)).collect()
     }
 
     pub(crate) fn move_to(&self, topic: &Arc<str>, next_offset: i64) {
-        self.memory.lock().positions.insert(Arc::clone(topic), next_offset);
+        self.lock().positions.insert(Arc::clone(topic), next_offset);
     }
 
     /// Returns the size that the state has at most, with these changes: a key that several layers have counts several times.
     pub(super) fn size_at_most(&self, changes: &[&Changes]) -> Result<StoreSize, StateError> {
-        self.copy.with_layers(&self.memory.lock().layers(changes), |layers, _| {
+        self.copy.with_layers(&self.lock().layers(changes), |layers, _| {
             let mut size = self.saved_size();
             for layer in layers {
                 size.keys += layer.len() as u64;
@@ -345,7 +343,7 @@ impl PartitionState {
 
     /// Returns the size of the state with these changes, the latest first. Looks up each changed key.
     pub(super) fn size_with(&self, changes: &[&Changes]) -> Result<StoreSize, StateError> {
-        self.copy.with_layers(&self.memory.lock().layers(changes), |layers, store| {
+        self.copy.with_layers(&self.lock().layers(changes), |layers, store| {
             store.size()?.after(layers, store, |_| true)
         })
     }
@@ -368,7 +366,7 @@ impl PartitionState {
     /// Notes the present end of the changelog. The copy contains it when a later unit is committed. Blocks.
     pub(super) fn set_end(&self, offset: i64) {
         self.settle();
-        let mut memory = self.memory.lock();
+        let mut memory = self.lock();
         let sent = memory.sent_count;
         // If commits are slow, newer and newer ends would never be followed by one.
         if memory.end.is_none_or(|end| end.sent == sent) {
@@ -379,7 +377,7 @@ impl PartitionState {
 
     /// Moves the changes of confirmed units to the copy. Blocks.
     pub(crate) fn settle(&self) {
-        let (mut memory, confirmed) = (self.memory.lock(), self.confirmed.load(Ordering::Acquire));
+        let (mut memory, confirmed) = (self.lock(), self.confirmed.load(Ordering::Acquire));
         while let Some((_, changes)) = memory.sent.pop_front_if(|(number, _)| *number <= confirmed) {
             self.copy.extend(changes);
             self.count_uncommitted(&memory);
@@ -393,6 +391,11 @@ impl PartitionState {
     pub(super) fn committed(&self) -> &Arc<LocalCopy> {
         self.settle();
         &self.copy
+    }
+
+    /// After a panic the lock stays poisoned: changes may be lost, so no later offset may be saved.
+    fn lock(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().expect("no code panics while it holds this lock")
     }
 }
 
