@@ -54,11 +54,11 @@ pub struct StreamTransport<S> {
     open: Open<S>,
     open_timeout: Duration,
     tasks: TaskTracker,
+    /// Cancels the task, whatever it waits for.
+    closed: DropGuard,
     /// The queue of the task that owns the stream, if there is one. Locked in the order in which calls are first
     /// polled.
     calls: Mutex<Option<mpsc::Sender<Call>>>,
-    /// Cancels the task, whatever it waits for.
-    closed: DropGuard,
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + 'static> StreamTransport<S> {
