@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::http::StatusCode;
-use axum::response::Response;
 use millstream_api::name_of;
 use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
@@ -16,10 +15,11 @@ use super::extract::{JsonBody, Path};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::team_access::{permit_grants, permit_topics};
+use super::typed::Encoded;
 use super::viewer::Viewer;
 use super::{Refused, pipeline_failed, unprocessable};
 
-type Deployed = Result<(StatusCode, Json<DeployOutcome>), Response>;
+type Deployed = Encoded<DeployOutcome>;
 
 pub(super) async fn list(node: AdminParts, caller: Caller) -> Json<ListedPlugins> {
     let viewer = Viewer::new(&node, &caller);
@@ -62,11 +62,11 @@ pub(super) async fn approve(
     caller: Caller,
     Path((pipeline, plugin)): Path<(String, String)>,
     JsonBody(ApproveRequest { version, grants }): JsonBody<ApproveRequest>,
-) -> Deployed {
+) -> Result<Deployed, Refused> {
     let grants = parse_grants(grants)?;
     permit_grants(&node, &caller, &grants)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
-    answer(node.deployments.approve(&pipeline, &plugin, version, grants, Box::new(permit)).await)
+    Ok(answer(node.deployments.approve(&pipeline, &plugin, version, grants, Box::new(permit)).await))
 }
 
 pub(super) async fn reject(
@@ -155,7 +155,9 @@ fn permit(node: &AdminParts, caller: &Caller, pipeline: &str, plugin: &str) -> R
 }
 
 fn answer(outcome: Result<DeployOutcome, PipelineError>) -> Deployed {
-    let outcome = outcome.map_err(pipeline_failed)?;
-    let status = if outcome.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
-    Ok((status, Json(outcome)))
+    let with_status = |outcome: DeployOutcome| {
+        let status = if outcome.waiting.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
+        (status, Json(outcome))
+    };
+    Encoded::new(outcome.map(with_status).map_err(pipeline_failed))
 }
