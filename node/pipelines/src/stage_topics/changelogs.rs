@@ -133,7 +133,7 @@ pub(crate) fn check_changelog(
          pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
     );
     let has = existing.partitions;
-    // An input with more partitions has another remedy: see `Growth::check`.
+    // An input with more partitions has another remedy: see `growth::check`.
     if has > partitions {
         let message = format!(
             "the state of stage {name:?} is in topic {changelog} with {has} partition(s), but its input has \
