@@ -67,7 +67,10 @@ fn a_file_without_variables_keeps_its_meaning_and_gets_a_warning() {
     let text = format!("{HEAD} {{a: '${{PATH}} $${{b}} ${{1}}', b: \"${{c}} (?<PATH>.)\"}} # ${{e}}");
     let file = load(&text, &[("OTHER", "1")]).unwrap();
     assert_eq!(file.text, text);
-    assert_eq!(file.warnings.iter().map(|of| (of.line, of.column)).collect::<Vec<_>>(), [(7, 18), (7, 43)]);
+    assert_eq!(
+        file.warnings.iter().map(|of| (of.place.line, of.place.column)).collect::<Vec<_>>(),
+        [(7, 18), (7, 43)]
+    );
     let error = load(&text.replace("from:", "form:"), &[]).unwrap_err();
     assert!(error.contains("did you mean \"from\"") && !error.contains("variable"), "{error}");
     assert!(load(&text, &[("c", "given")]).unwrap().text.contains("given"));
