@@ -61,6 +61,8 @@ pub struct BatchBuilder {
     attributes: Attributes,
     #[cfg(feature = "codecs")]
     compression: Compression,
+    #[cfg(feature = "codecs")]
+    zstd_level: Option<i32>,
     /// `None` until a record or the caller sets it.
     base_timestamp: Option<i64>,
     max_timestamp: i64,
@@ -83,6 +85,8 @@ impl BatchBuilder {
             attributes: Attributes::default(),
             #[cfg(feature = "codecs")]
             compression: Compression::None,
+            #[cfg(feature = "codecs")]
+            zstd_level: None,
             base_timestamp: None,
             max_timestamp: NO_TIMESTAMP,
             append_time: None,
@@ -155,6 +159,14 @@ impl BatchBuilder {
     #[must_use]
     pub fn compression(mut self, compression: Compression) -> Self {
         self.compression = compression;
+        self
+    }
+
+    /// Sets the level for [`Compression::Zstd`]. The default is 3, as in Kafka.
+    #[cfg(feature = "codecs")]
+    #[must_use]
+    pub fn zstd_level(mut self, level: i32) -> Self {
+        self.zstd_level = Some(level);
         self
     }
 
@@ -298,7 +310,12 @@ impl BatchBuilder {
         #[cfg(feature = "codecs")]
         if self.compression != Compression::None {
             let mut batch = alloc::vec![0; HEADER_BYTES];
-            crate::codec::compress(self.compression, &self.batch[HEADER_BYTES..], &mut batch)?;
+            crate::codec::compress_at(
+                self.compression,
+                self.zstd_level,
+                &self.batch[HEADER_BYTES..],
+                &mut batch,
+            )?;
             return Ok((batch, attributes.with_compression(self.compression)));
         }
         Ok((mem::take(&mut self.batch), attributes))

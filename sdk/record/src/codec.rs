@@ -86,6 +86,15 @@ pub fn decompress(
 
 /// Compresses `input` at the codec's usual level, and appends the result to `out`.
 pub fn compress(compression: Compression, input: &[u8], out: &mut Vec<u8>) -> Result<(), CompressError> {
+    compress_at(compression, None, input, out)
+}
+
+pub(crate) fn compress_at(
+    compression: Compression,
+    zstd_level: Option<i32>,
+    input: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), CompressError> {
     match compression {
         Compression::None => {
             out.extend_from_slice(input);
@@ -94,7 +103,7 @@ pub fn compress(compression: Compression, input: &[u8], out: &mut Vec<u8>) -> Re
         Compression::Gzip => gzip::compress(input, out),
         Compression::Snappy => snappy::compress(input, out),
         Compression::Lz4 => lz4::compress(input, out),
-        Compression::Zstd => zstd::compress(input, out),
+        Compression::Zstd => zstd::compress(input, zstd_level, out),
     }
     .map_err(|source| CompressError { codec: compression, source })
 }

@@ -24,6 +24,8 @@ const CODEC_SLACK_SHARE: usize = 256;
 /// Batches of a repartition topic are compressed from this size on, even if the stage does not compress. Smaller ones would
 /// shrink little, and would take longer.
 const REPARTITION_COMPRESSED_BYTES_MIN: usize = 16 * 1024;
+/// A repartition topic is read only once, so a higher level would not pay for its CPU time.
+const REPARTITION_ZSTD_LEVEL: i32 = 1;
 
 /// Gathers records into batches. A topic is identified by its index.
 #[derive(Default)]
@@ -265,7 +267,7 @@ impl Assembler {
                 && self.compression == Compression::None
                 && batch.size_in_bytes() >= REPARTITION_COMPRESSED_BYTES_MIN
             {
-                batch = batch.compression(Compression::Zstd);
+                batch = batch.compression(Compression::Zstd).zstd_level(REPARTITION_ZSTD_LEVEL);
             }
             let records = batch.records_count().unsigned_abs();
             self.put_finished(topic, partition, records, finished(batch));
