@@ -13,6 +13,7 @@ use std::borrow::Cow;
 
 use millstream_sdk::description::{Description, Groups, Growth, Keys, Kind, Takes};
 use millstream_sdk::prelude::*;
+use millstream_sdk::{FieldPath, JsonFields};
 use serde::{Deserialize, Serialize};
 
 /// The largest valid `paths_max`.
@@ -67,6 +68,7 @@ enum Count {
 
 struct AccessLogErrors {
     config: Config,
+    status: JsonFields,
     /// By the keys of the outputs.
     counts: State<u64>,
     /// The number of the pairs that have their own counter.
@@ -74,6 +76,15 @@ struct AccessLogErrors {
 }
 
 impl AccessLogErrors {
+    /// Returns true for a valid request that is no error. Most are, and a scan finds that out much faster than serde.
+    fn is_success(&self, record: &Record<'_>) -> bool {
+        let mut found = [None];
+        self.status.find_into(record.value(), &mut found).is_ok()
+            && found[0]
+                .and_then(|status| status.parse::<u16>().ok())
+                .is_some_and(|status| status < self.config.min_status)
+    }
+
     /// Counts a request. Returns the path under which it was counted, and the new count.
     fn count<'p>(&mut self, status: u16, mut path: &'p str) -> Result<(&'p str, Count)> {
         let Ok(pairs) = self.pairs.get(PAIRS).map(Option::unwrap_or_default) else {
@@ -123,10 +134,15 @@ impl Transform for AccessLogErrors {
         if !(1..=PATHS_MAX).contains(&config.paths_max) {
             return Err(Error::stop(format!("`paths_max` is {}: use 1 to {PATHS_MAX}", config.paths_max)));
         }
-        Ok(Self { config, counts: State::open("counts")?, pairs: State::open(PAIRS)? })
+        let mut status = JsonFields::default();
+        status.add_path(FieldPath::direct(vec!["status".to_owned()])?);
+        Ok(Self { config, status, counts: State::open("counts")?, pairs: State::open(PAIRS)? })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        if self.is_success(&record) {
+            return Ok(());
+        }
         let request: Request<'_> = record.json()?;
         if request.status < self.config.min_status {
             return Ok(());
