@@ -60,7 +60,11 @@ fn names(config: &Json, field: &str) -> bool {
                 let (before, behind) = (&text[..at], &text[at + path.len()..]);
                 !(before.ends_with(is_word) || before.ends_with("del(") || behind.starts_with(is_word))
             };
-            text.trim_start_matches('/') == field || text.match_indices(&format!(".{field}")).any(is_read)
+            // A join or a look-up puts the record into a field.
+            let is_path = text.chars().all(|next| is_word(next) || "./-".contains(next));
+            (is_path && text.rsplit(['.', '/']).next() == Some(field))
+                || text.contains(&format!("[{field:?}]"))
+                || text.match_indices(&format!(".{field}")).any(is_read)
         }
         Json::Array(all) => all.iter().any(|one| names(one, field)),
         Json::Object(all) => all.values().any(|one| names(one, field)),
