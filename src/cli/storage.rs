@@ -62,7 +62,7 @@ fn dump(dir: &Path, output: &mut Output) -> Result<(), Failure> {
                     })
                 };
                 output.document(&json!({
-                    "path": segment.path, "format_version": segment.format_version, "state": state,
+                    "path": segment.path.to_string_lossy(), "format_version": segment.format_version, "state": state,
                     "file_bytes": segment.file_bytes, "batch_bytes": segment.batch_bytes,
                     "batches": segment.batches, "commits": [segment.commits.0, segment.commits.1],
                     "logs": segment.logs.iter().map(log).collect::<Vec<_>>(),
@@ -99,11 +99,12 @@ fn check(dir: &Path, output: &mut Output) -> Result<(), Failure> {
         let checked = checked.map_err(|error| Failure::Node(chain(&error)))?;
         damaged += checked.findings.len();
         if output.json() {
-            let findings = checked.findings.iter();
+            let findings =
+                checked.findings.iter().map(|f| json!({"path": f.path.to_string_lossy(), "what": f.what}));
             output.document(&json!({
-                "log_dir": log_dir, "segments": checked.segments, "batches": checked.batches,
+                "log_dir": log_dir.to_string_lossy(), "segments": checked.segments, "batches": checked.batches,
                 "bytes": checked.bytes,
-                "findings": findings.map(|f| json!({"path": f.path, "what": f.what})).collect::<Vec<_>>(),
+                "findings": findings.collect::<Vec<_>>(),
             }))?;
             continue;
         }

@@ -49,7 +49,8 @@ pub(super) fn run(args: &PipelineNewArgs, output: &mut Output) -> Result<(), Fai
         create(path, &text.replace("PIPELINE_NAME", &in_yaml))?;
     }
     if output.json() {
-        return output.document(&json!({"pipeline": name, "files": [file, cases]}));
+        let files = [file.to_string_lossy(), cases.to_string_lossy()];
+        return output.document(&json!({"pipeline": name, "files": files}));
     }
     let file = file.display();
     output.line(format_args!("wrote {file} and {}. Next:", cases.display()))?;

@@ -59,7 +59,8 @@ pub(super) fn keygen(args: &PluginKeygenArgs, output: &mut Output) -> Result<(),
     public_file.write_all(key.public_line(&name).as_bytes()).map_err(Failure::writing(&public))?;
     let id = key.id().to_string();
     if output.json() {
-        return output.document(&json!({"private": args.file, "public": public, "name": name, "id": id}));
+        let (private, public) = (args.file.to_string_lossy(), public.to_string_lossy());
+        return output.document(&json!({"private": private, "public": public, "name": name, "id": id}));
     }
     output.line(format_args!("{}: the private key {id}; keep it to yourself", args.file.display()))?;
     output.line(format_args!("{}: a line for the node's plugin.signature.keys", public.display()))
@@ -80,6 +81,7 @@ pub(super) fn sign(args: &PluginSignArgs, output: &mut Output) -> Result<(), Fai
     let path = signature_path(&args.file);
     fs::write(&path, key.sign(&sha256).to_text()).map_err(Failure::writing(&path))?;
     if output.json() {
+        let path = path.to_string_lossy();
         return output.document(&json!({"signature": path, "key": key.id().to_string(), "sha256": sha256}));
     }
     output.line(format_args!("{}: signed with the key {}", path.display(), key.id()))

@@ -66,7 +66,8 @@ fn correct_metadata(data_dir: &Path, options: &SalvageOptions, output: &mut Outp
         Corrected::Intact if output.json() => Ok(()),
         Corrected::Intact => output.line(format_args!("{}: not damaged", path.display())),
         Corrected::Whole(originals) if output.json() => {
-            output.document(&json!({"metadata": path, "originals": originals}))
+            let originals = originals.as_deref().map(Path::to_string_lossy);
+            output.document(&json!({"metadata": path.to_string_lossy(), "originals": originals}))
         }
         Corrected::Whole(originals) => {
             output.line(format_args!("{}: damaged, but nothing is lost", path.display()))?;
@@ -111,8 +112,10 @@ impl Report<'_> {
             })
         };
         let Salvaged { segments, kept_batches, losses, originals, .. } = &self.salvaged;
+        let segments: Vec<_> = segments.iter().map(|path| path.to_string_lossy()).collect();
+        let originals = originals.as_deref().map(Path::to_string_lossy);
         json!({
-            "log_dir": self.log_dir, "damaged_segments": segments, "kept_batches": kept_batches,
+            "log_dir": self.log_dir.to_string_lossy(), "damaged_segments": segments, "kept_batches": kept_batches,
             "lost": losses.iter().map(lost).collect::<Vec<_>>(), "warnings": self.warnings(), "originals": originals,
         })
     }
