@@ -56,11 +56,19 @@ impl Field {
             }
             _ => (None, None),
         };
-        let inner = [".", "/"].into_iter().filter(|_| twin.is_none()).find_map(|dot| {
-            let (outer, column) = path.split_once(&format!("{dot}after{dot}"))?;
-            Some(([outer, "op"].join(dot), [outer, "before", column].join(dot)))
-        });
-        let (inner_op, inner_twin) = inner.unzip();
+        let inner = |row: &str, other: &str| {
+            [".", "/"].into_iter().filter(|_| twin.is_none()).find_map(|dot| {
+                let (outer, column) = path.split_once(&format!("{dot}{row}{dot}"))?;
+                Some(([outer, "op"].join(dot), [outer, other, column].join(dot)))
+            })
+        };
+        let (mut inner_op, inner_twin) = inner("after", "before").unzip();
+        if inner_op.is_none() && unnamed_after.is_none() && !only_before {
+            let parents = |path: &str| dotted(path) + ".";
+            let is_masked = |path: &str| named.iter().any(|name| parents(path).starts_with(&parents(name)));
+            (inner_op, unnamed_after) =
+                inner("before", "after").filter(|(_, after)| !is_masked(after)).unzip();
+        }
         let twin = twin.or(inner_twin);
         let is_twin_named =
             twin.as_ref().is_some_and(|twin| named.contains(twin) || (inner_op.is_some() && is_named(twin)));
@@ -85,11 +93,20 @@ impl Field {
         self.twin.is_some()
     }
 
-    /// Returns an error if the value is a change that has the field where the path does not lead.
-    pub fn check_reach(&self, record: &Record<'_>, value: &mut JsonObject<'_>) -> Result<()> {
+    /// Returns an error if the value is a change that has the field where the path does not lead. `is_change` is the
+    /// result of [`has_inner_row`].
+    pub fn check_reach(
+        &self,
+        record: &Record<'_>,
+        value: &mut JsonObject<'_>,
+        is_change: bool,
+    ) -> Result<()> {
+        if !is_change && self.inner_op.is_none() {
+            return Ok(());
+        }
         let path = &self.path;
         if let Some(after) =
-            self.unnamed_after.as_ref().filter(|after| self.is_envelope(value) && has(value, after))
+            self.unnamed_after.as_ref().filter(|after| self.has_envelope(value) && has(value, after))
         {
             return Err(halt(
                 record,
@@ -98,7 +115,7 @@ impl Field {
                 ),
             ));
         }
-        match self.inner_paths.iter().find(|inner| has(value, inner)) {
+        match self.inner_paths.iter().find(|inner| is_change && has(value, inner)) {
             Some(inner) if !has(value, path) => Err(halt(
                 record,
                 format!(
@@ -111,10 +128,15 @@ impl Field {
 
     /// Returns the path of the field's copy in an envelope, unless the configuration names that itself.
     pub fn twin(&self, value: &mut JsonObject<'_>) -> Option<&str> {
-        self.twin.as_deref().filter(|_| !self.is_twin_named).filter(|_| match &self.inner_op {
+        self.twin.as_deref().filter(|_| !self.is_twin_named).filter(|_| self.has_envelope(value))
+    }
+
+    /// Returns true if the path leads through an envelope, which may lie inside the value.
+    fn has_envelope(&self, value: &mut JsonObject<'_>) -> bool {
+        match &self.inner_op {
             Some(op) => has(value, op),
             None => self.is_envelope(value),
-        })
+        }
     }
 
     /// Returns one path for both copies of a column: the one in `after` if the configuration names both.
@@ -149,7 +171,7 @@ pub fn key<'a>(record: &Record<'a>) -> Option<JsonObject<'a>> {
     .ok()
 }
 
-/// Returns true for an envelope, and for Kafka Connect's wrapper. Only these need [`Field::check_reach`].
+/// Returns true for an envelope, and for Kafka Connect's wrapper.
 pub fn has_inner_row(value: &JsonObject<'_>) -> bool {
     is_plain(value) || (value.get(PAYLOAD).is_some() && value.get("schema").is_some())
 }

@@ -135,9 +135,8 @@ impl Transform for Mask {
 impl Mask {
     /// Masks all fields, and looks for their values in `key`.
     fn change(&mut self, record: &Record<'_>, key: Option<&str>, object: &mut JsonObject<'_>) -> Result<()> {
-        if has_inner_row(object) {
-            self.fields.iter().try_for_each(|(field, ..)| field.check_reach(record, object))?;
-        }
+        let is_change = has_inner_row(object);
+        self.fields.iter().try_for_each(|(field, ..)| field.check_reach(record, object, is_change))?;
         for (field, change, expected, copies) in &mut self.fields {
             copies.clear();
             let mut is_found = false;
@@ -322,6 +321,23 @@ mod tests {
         let change = r#"{"before":{"id":1},"after":{"id":1},"source":{},"op":"u"}"#;
         let outcome = harness.run([Input::value(change).key(r#"{"id":1}"#)]).unwrap();
         assert_eq!(outcome.outputs[0].text(), r#"{"before":{},"after":{"id":1},"source":{},"op":"u"}"#);
+    }
+
+    #[test]
+    fn a_path_only_in_before_stops_the_plugin_behind_a_join() {
+        let value =
+            r#"{"a":{"before":{"m":1},"after":{"m":2},"op":"u"},"b":{"before":{"m":3},"after":{"m":4}}}"#;
+        let run = |hide: &str| Harness::<Mask>::new(&format!(r#"{{"hide": {hide}}}"#)).unwrap().run([value]);
+        assert!(run(r#"["a.before.m"]"#).unwrap_err().reason().contains("a.after.m"));
+        assert!(run(r#"["/a/before/m"]"#).unwrap_err().reason().contains("/a/after/m"));
+        for hide in [
+            r#"["a.before.m", "/a/after/m"]"#,
+            r#"["a.before.m", "a.after"]"#,
+            r#"["a.before.m"], "only_before": true"#,
+            r#"["b.before.m"]"#,
+        ] {
+            assert_eq!(run(hide).unwrap().outputs.len(), 1, "{hide}");
+        }
     }
 
     #[test]

@@ -109,8 +109,9 @@ impl Transform for Pseudonymize {
         let mut key = None;
         let mut made = 0;
         let compared = record.key().filter(|_| self.record_key.is_none()).map(String::from_utf8_lossy);
-        if let Some(value) = value.as_mut().filter(|value| has_inner_row(value)) {
-            self.fields.iter().try_for_each(|(_, field, _)| field.check_reach(&record, value))?;
+        if let Some(value) = &mut value {
+            let is_change = has_inner_row(value);
+            self.fields.iter().try_for_each(|(_, field, _)| field.check_reach(&record, value, is_change))?;
         }
         for (expected, field, copies) in &mut self.fields {
             copies.clear();
