@@ -35,6 +35,16 @@ impl Envelopes {
         )
     }
 
+    /// Returns true for the envelope of a delete. Most other values are not parsed.
+    pub fn is_delete(&self, value: &[u8]) -> bool {
+        let first = value.strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
+        let others = ["\"source\"", "\"payload\"", "\"transaction\"", "\"ts_"];
+        (Self::begins_like_one(value) || others.iter().any(|name| first.starts_with(name.as_bytes())))
+            && str::from_utf8(value)
+                .is_ok_and(|json| json.contains(r#""d""#) || json.contains(r#""payload":null"#))
+            && self.read(value).is_some_and(|envelope| envelope.op == b'd')
+    }
+
     /// Returns `None` for a value that is no envelope. A wrapped null is a delete.
     pub fn read<'j>(&self, value: &'j [u8]) -> Option<Envelope<'j>> {
         let [op, source, before, after, ..] = match self.find(value)? {

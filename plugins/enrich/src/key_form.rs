@@ -1,32 +1,107 @@
-//! Finds the form of a table's keys. Change data capture writes the key 7 as `{"id":7}`.
+//! Finds the forms of a table's keys. Change data capture writes the key 7 as `{"id":7}`.
 
-use millstream_sdk::{Decimal, json_members};
+use millstream_sdk::state::Bytes;
+use millstream_sdk::{Decimal, Result, json_members, prelude::State};
 
+/// Most keys that are read to find the forms. Each leaves one more range to check.
+const SAMPLES_MAX: usize = 16;
+
+/// The form of a key that is JSON with one value.
 #[derive(Debug)]
-pub(crate) enum KeyForm {
-    Plain,
-    /// JSON with one value. The texts are those before and behind it, like `{"id": ` and `}`.
-    OneValue(String, String),
-    SeveralFields,
+pub(crate) struct KeyForm {
+    /// The texts before and behind the value, like `{"id": ` and `}`.
+    pub(crate) before: String,
+    behind: String,
+    /// The name of the value's field.
+    pub(crate) name: Option<String>,
+    /// The value in the key that has shown this form.
+    pub(crate) sample: String,
+    has_decimals: bool,
 }
 
 impl KeyForm {
-    /// Returns the form of the table whose first key this is.
-    pub(crate) fn of(key: &[u8]) -> Self {
-        let key = str::from_utf8(key).unwrap_or_default();
+    /// Returns `None` for an object that does not have exactly one value.
+    pub(crate) fn of(key: &str) -> Option<Self> {
         let mut value = key;
-        while let Ok(members) = json_members(value) {
-            value = match &Vec::from_iter(members)[..] {
-                [] => return Self::Plain,
-                [(_, only)] => only,
-                [(first, _), (second, payload)] if first == "schema" && second == "payload" => payload,
-                _ => return Self::SeveralFields,
+        let mut name = None;
+        while value.starts_with('{') {
+            (name, value) = match &Vec::from_iter(json_members(value).ok()?)[..] {
+                [(name, only)] => (Some(name.to_string()), *only),
+                [(first, _), (second, payload)] if first == "schema" && second == "payload" => {
+                    (None, *payload)
+                }
+                _ => return None,
             };
         }
-        match key.rsplit_once(value).filter(|_| value != key || key.starts_with('"')) {
-            Some((before, behind)) => Self::OneValue(before.to_owned(), behind.to_owned()),
-            None => Self::Plain,
+        let (before, behind) = key.rsplit_once(value)?;
+        let has_decimals = value.contains('.') && Decimal::parse(value.trim_matches('"')).is_some();
+        Some(Self { before: before.into(), behind: behind.into(), name, sample: value.into(), has_decimals })
+    }
+
+    /// Looks a key up in this form. The caller has tried its plain text.
+    pub(crate) fn get(&self, table: &State<Bytes>, key: &FieldKey) -> Result<Option<Bytes>> {
+        let Self { before, behind, .. } = self;
+        let quote = if self.sample.starts_with('"') { "\"" } else { "" };
+        if !before.is_empty() || !quote.is_empty() {
+            for json in key.spellings() {
+                if let Some(value) = table.get(format!("{before}{json}{behind}"))? {
+                    return Ok(Some(value));
+                }
+            }
         }
+        // A number may have zeros behind its last digit.
+        if !key.json.starts_with('"') && (self.has_decimals || key.json.contains('.')) {
+            let point = if key.plain.contains('.') { "" } else { "." };
+            let mut padded = format!("{before}{quote}{}{point}0", key.plain);
+            while table.scan(padded.as_str())?.next().transpose()?.is_some() {
+                if let Some(value) = table.get(format!("{padded}{quote}{behind}"))? {
+                    return Ok(Some(value));
+                }
+                padded.push('0');
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The forms of a table's keys. Keys of one form are neighbours, so a new form shows as a key between the known ranges.
+pub(crate) struct KeyForms {
+    pub(crate) known: Vec<KeyForm>,
+    /// The ranges that have had no key so far.
+    gaps: Vec<[String; 2]>,
+    samples: usize,
+}
+
+impl KeyForms {
+    pub(crate) fn new() -> Self {
+        // Objects, numbers and texts in quotes.
+        let gaps = [["{", "{#"], ["-", ":"], ["\"", "#"]].map(|range| range.map(str::to_owned));
+        Self { known: Vec::new(), gaps: gaps.into(), samples: 0 }
+    }
+
+    /// Adds the forms that are new in the table.
+    pub(crate) fn update(&mut self, table: &State<Bytes>) -> Result<()> {
+        let mut index = 0;
+        while let Some([start, end]) = self.gaps.get(index).filter(|_| self.samples < SAMPLES_MAX) {
+            let Some((key, _)) = table.range(start.as_str(), end.as_str())?.next().transpose()? else {
+                index += 1;
+                continue;
+            };
+            self.samples += 1;
+            let [start, end] = self.gaps.remove(index);
+            let Some(form) = str::from_utf8(&key).ok().and_then(KeyForm::of) else { continue };
+            if !form.before.is_empty() {
+                let rest = [[start, format!("{}\"", form.before)], [format!("{}{{", form.before), end]];
+                self.gaps.extend(rest.into_iter().filter(|[start, end]| start < end));
+            }
+            // A field with another name identifies another kind of row.
+            if form.name.is_none()
+                || self.known.iter().all(|known| known.name.is_none() || known.name == form.name)
+            {
+                self.known.push(form);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -39,8 +114,16 @@ pub(crate) struct FieldKey {
 }
 
 impl FieldKey {
+    pub(crate) fn new(json: String) -> Result<Self> {
+        let plain = match json.starts_with('"') {
+            true => serde_json::from_str(&json)?,
+            false => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
+        };
+        Ok(Self { plain, json })
+    }
+
     /// Returns the ways to write it in JSON. As in plain keys, 7 and "7" are the same.
-    pub(crate) fn spellings(&self) -> Vec<String> {
+    fn spellings(&self) -> Vec<String> {
         let quoted = serde_json::Value::from(self.plain.as_str()).to_string();
         let escape = |unit| match u8::try_from(unit) {
             Ok(byte @ ..128) => char::from(byte).to_string(),

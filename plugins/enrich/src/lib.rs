@@ -14,12 +14,16 @@
 
 mod key_form;
 
-use key_form::{FieldKey, KeyForm};
+use change_fields::envelope::Envelopes;
+use key_form::{FieldKey, KeyForm, KeyForms};
 use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Decimal, Expected, FieldPath, JsonObject, check_json_nesting};
+use millstream_sdk::{Expected, FieldPath, JsonObject, check_json_nesting};
 use serde::Deserialize;
+
+/// Dropped records hide where a batch begins. After so many of them, the table may have changed.
+const DROPS_PER_CHECK: u64 = 256;
 
 /// The pipeline's `config:`.
 #[derive(Debug, Deserialize, ConfigSchema)]
@@ -54,8 +58,13 @@ struct Enrich {
     key: Expected,
     /// A key that can be in the table, if its keys are objects.
     fitting_key: Expected,
-    /// Unknown until a key is missing in a table that has others.
-    form: Option<KeyForm>,
+    /// True if the table's first key is an object. Unknown until a key is missing in a table that has others.
+    has_objects: Option<bool>,
+    forms: KeyForms,
+    /// True if the table may have changed since `forms` was updated.
+    are_forms_stale: bool,
+    records_since_output: u64,
+    envelopes: Envelopes,
     has_warned: bool,
 }
 
@@ -79,11 +88,25 @@ impl Transform for Enrich {
         let key = config.by.as_deref().map_or_else(|| Expected::named("a key"), Expected::field);
         let fitting_key =
             Expected::named(format!("a JSON object as its key, like the keys of table {:?}", config.table));
-        Ok(Self { config, table, key, fitting_key, form: None, has_warned: false })
+        Ok(Self {
+            config,
+            table,
+            key,
+            fitting_key,
+            has_objects: None,
+            forms: KeyForms::new(),
+            are_forms_stale: true,
+            records_since_output: 0,
+            envelopes: Envelopes::new()?,
+            has_warned: false,
+        })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.are_forms_stale |= out.bytes() == 0 && self.records_since_output.is_multiple_of(DROPS_PER_CHECK);
+        self.records_since_output += 1;
         if record.value().is_none() {
+            self.records_since_output = 0;
             out.keep(&record);
             return Ok(());
         }
@@ -95,6 +118,7 @@ impl Transform for Enrich {
         let key = by.as_ref().map(|by| by.plain.as_bytes()).or(own);
         self.key.note(key.is_some());
         let value = key.map_or(Ok(None), |key| self.look_up(key, by.as_ref()))?;
+        let value = value.filter(|value| !self.envelopes.is_delete(value));
         let field = self.config.field.as_ref().unwrap_or(&self.config.table);
         match (value, self.config.missing) {
             (Some(value), _) => set(&mut object, field, &value)?,
@@ -105,6 +129,7 @@ impl Transform for Enrich {
                 return Err(Error::reject(format!("table {:?} has no key {key}", self.config.table)));
             }
         }
+        self.records_since_output = 0;
         out.record(&record).value(&object).emit()
     }
 }
@@ -116,37 +141,57 @@ impl Enrich {
             self.fitting_key.note(true);
             return Ok(Some(value));
         }
-        self.find_form()?;
-        match (&self.form, field) {
-            (Some(KeyForm::OneValue(before, behind)), Some(field)) => {
-                self.fitting_key.note(true);
-                let mut values = field
-                    .spellings()
-                    .into_iter()
-                    .map(|json| self.table.get(format!("{before}{json}{behind}")));
-                return values.find_map(Result::transpose).transpose();
-            }
-            (Some(KeyForm::Plain), Some(FieldKey { plain, json }))
-                if json != plain && !json.starts_with('"') =>
-            {
-                return self.table.get(json.as_str());
-            }
-            (Some(KeyForm::OneValue(before, _)), None) if before.is_empty() => {}
-            (Some(KeyForm::OneValue(..) | KeyForm::SeveralFields), _) => {
-                self.fitting_key.note(key.starts_with(b"{"));
-            }
-            (Some(KeyForm::Plain) | None, _) => {}
+        self.read_first_key()?;
+        let Some(has_objects) = self.has_objects else { return Ok(None) };
+        if std::mem::take(&mut self.are_forms_stale) {
+            self.forms.update(&self.table)?;
         }
-        Ok(None)
+        let value = field.map_or_else(|| self.get_own_key(key), |field| self.get_field(field))?;
+        if has_objects {
+            let has_form = field.is_some() && !self.forms.known.is_empty();
+            self.fitting_key.note(has_form || value.is_some() || key.starts_with(b"{"));
+        }
+        Ok(value)
     }
 
-    /// Takes the form from the table's first key. Logs once if there is none: the host has no other sign of a table that
-    /// the stage does not declare.
-    fn find_form(&mut self) -> Result<()> {
-        if self.form.is_none() {
-            self.form = self.table.scan("")?.next().transpose()?.map(|(key, _)| KeyForm::of(&key));
+    /// Tries the other spellings of a field's value.
+    fn get_field(&self, field: &FieldKey) -> Result<Option<Bytes>> {
+        let is_unusual_number = field.json != field.plain && !field.json.starts_with('"');
+        let as_written = is_unusual_number.then(|| self.table.get(field.json.as_str()));
+        let others = self.forms.known.iter().map(|form| form.get(&self.table, field));
+        as_written.into_iter().chain(others).find_map(Result::transpose).transpose()
+    }
+
+    /// Tries the other spellings of a record's key. An object equals only those with the same field.
+    fn get_own_key(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        let Ok(key) = str::from_utf8(key) else { return Ok(None) };
+        let is_json = key.starts_with(['{', '"']);
+        let differs = |form: &&KeyForm| match form.before.as_str() {
+            "" => form.sample.starts_with('"') && !key.starts_with('"'),
+            before => {
+                (is_json || form.name.is_none())
+                    && key.strip_prefix(before).is_none_or(|rest| rest.starts_with(' '))
+            }
+        };
+        let mut forms = self.forms.known.iter().filter(differs).peekable();
+        if forms.peek().is_none() && !key.starts_with('"') {
+            return Ok(None);
         }
-        if self.form.is_none() && !self.has_warned {
+        let Some(KeyForm { name, sample, .. }) = KeyForm::of(key) else { return Ok(None) };
+        let json = if is_json { sample } else { serde_json::to_string(key)? };
+        let Ok(field) = FieldKey::new(json) else { return Ok(None) };
+        let plain = name.is_none().then(|| self.table.get(field.plain.as_str()));
+        let others = forms.filter(|form| form.name == name).map(|form| form.get(&self.table, &field));
+        plain.into_iter().chain(others).find_map(Result::transpose).transpose()
+    }
+
+    /// Logs once if the table has no key: the host has no other sign of a table that the stage does not declare.
+    fn read_first_key(&mut self) -> Result<()> {
+        if self.has_objects.is_none() {
+            let is_object = |key: &[u8]| str::from_utf8(key).is_ok_and(|key| JsonObject::parse(key).is_ok());
+            self.has_objects = self.table.scan("")?.next().transpose()?.map(|(key, _)| is_object(&key));
+        }
+        if self.has_objects.is_none() && !self.has_warned {
             self.has_warned = true;
             log::warn(format!(
                 "table {0:?} is empty: if the stage has no table of this name, add `tables: {{{0}: TOPIC}}` to it",
@@ -176,11 +221,7 @@ fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<FieldKey>> {
     if json.starts_with(['{', '[']) {
         return Err(Error::reject(format!("{path} is neither text nor a number, so it can't be a key")));
     }
-    let plain = match json.starts_with('"') {
-        true => serde_json::from_str(&json)?,
-        false => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
-    };
-    Ok(Some(FieldKey { plain, json }))
+    FieldKey::new(json).map(Some)
 }
 
 /// Sets a field to JSON, or to a string of other text.

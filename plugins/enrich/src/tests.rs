@@ -127,3 +127,64 @@ fn a_field_finds_a_key_as_clients_write_it() {
         assert_eq!(texts(&outcome), [r#"{"k":1}"#, r#"{"k":null}"#], "{key}");
     }
 }
+
+const BY_FIELD: &str = r#"{"table": "t", "by": "k", "missing": "reject"}"#;
+
+fn finds(harness: &mut Harness<Enrich>, field: &str) -> bool {
+    harness.run([Input::value(format!(r#"{{"k":{field}}}"#))]).unwrap().rejected.is_empty()
+}
+
+#[test]
+fn a_table_can_get_keys_of_further_forms() {
+    let keys =
+        [r#"{"id":0}"#, r#"{"id": 1}"#, r#"{ "id" : 2 }"#, r#""3""#, r#"{"schema":{},"payload":{"id":4}}"#];
+    let mut harness = Harness::<Enrich>::new(BY_FIELD).unwrap();
+    for last in 0..keys.len() {
+        harness.table("t", keys[..=last].iter().map(|key| (*key, "1")).chain([(r#"{"other":9}"#, "1")]));
+        assert!(!finds(&mut harness, "9"));
+        assert!((0..=last).all(|id| finds(&mut harness, &id.to_string())), "{last}");
+    }
+}
+
+#[test]
+fn a_number_finds_a_key_with_trailing_zeros() {
+    for (key, field, is_found) in [
+        ("1.50", "1.5", true),
+        (r#"{"id":1.5000}"#, "1.50", true),
+        (r#"{"id":"12.00"}"#, "12", true),
+        ("1.501", "1.5", false),
+        ("120", "12.0", false),
+        ("1.10", r#""1.1""#, false),
+    ] {
+        let mut harness = Harness::<Enrich>::new(BY_FIELD).unwrap();
+        assert_eq!(finds(harness.table("t", [(key, "1")]), field), is_found, "{key}");
+    }
+}
+
+#[test]
+fn the_key_of_a_record_finds_its_other_spellings() {
+    for (one, other, count) in
+        [("EUR", r#""EUR""#, 1), (r#"{"id":7}"#, r#"{"id": 7}"#, 1), (r#"{"a":7}"#, r#"{"b":7}"#, 0)]
+    {
+        for (row, key) in [(one, other), (other, one)] {
+            let mut harness = Harness::<Enrich>::new(r#"{"table": "t", "missing": "drop"}"#).unwrap();
+            let outcome = harness.table("t", [(row, "1")]).run([Input::value("{}").key(key)]).unwrap();
+            assert_eq!(texts(&outcome).len(), count, "{key}");
+        }
+    }
+}
+
+#[test]
+fn the_envelope_of_a_delete_is_a_missing_row() {
+    for (value, is_found) in [
+        (r#"{"before":{"id":7},"after":null,"op":"d"}"#, false),
+        (r#"{"source": {}, "op": "d", "before": {}}"#, false),
+        (r#"{"schema":{},"payload":{"before":{},"after":null,"op":"d"}}"#, false),
+        (r#"{"schema":null,"payload":null}"#, false),
+        (r#"{"before":null,"after":{"op":"d"},"op":"c"}"#, true),
+        (r#"{"op":"d"}"#, true),
+    ] {
+        let mut harness = Harness::<Enrich>::new(BY_FIELD).unwrap();
+        assert_eq!(finds(harness.table("t", [(r#"{"id":7}"#, value)]), "7"), is_found, "{value}");
+    }
+}
