@@ -5,7 +5,7 @@
 
 use millstream_sdk::description::{Origin, ROW_HEADER};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Expected, JsonFields};
+use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_table, check_whole,
@@ -28,6 +28,8 @@ pub(crate) struct Tables {
     made_with: MadeWith,
     rows: [State<Row>; 2],
     truncates: [Truncates; 2],
+    /// By the shortest form of a number, the keys of the partners that write it with trailing zeros.
+    padded: State<Vec<Vec<u8>>>,
     /// The prefix of a foreign key, a slash, and the key of a row that has it.
     references: State<()>,
     /// By the prefix of a partner that has changed: its time, and the first reference whose result is outdated.
@@ -45,6 +47,12 @@ struct Row {
     value: Json,
     #[serde(skip_serializing_if = "Option::is_none")]
     foreign_key: Option<String>,
+    /// True if the foreign key is a number.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_number: bool,
+    /// The [`prefix_of`] a partner's key as it is written, unless that is its plain form.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spelling: Option<String>,
 }
 
 /// The record or timer that changes results, and their time.
@@ -62,6 +70,7 @@ impl Tables {
             fields,
             rows: [State::open(STORES[MAIN])?, State::open(STORES[OTHER])?],
             truncates: [Truncates::open(STORES[MAIN])?, Truncates::open(STORES[OTHER])?],
+            padded: State::open("padded")?,
             references: State::open("references")?,
             outdated: State::open("outdated")?,
             written: State::open("written")?,
@@ -108,19 +117,24 @@ impl Tables {
         }
         let row = match record.value() {
             Some(value) if !self.truncates[table].have_deleted(&origin)? => {
-                let foreign_key =
-                    if table == MAIN && !self.by.is_empty() { self.foreign_key(value)? } else { None };
+                let (foreign_key, is_number) = if table == MAIN && !self.by.is_empty() {
+                    self.foreign_key(value)?
+                } else {
+                    (None, false)
+                };
+                let spelling = record.key().filter(|written| !self.by.is_empty() && *written != key);
+                let spelling = spelling.map(|written| String::from_utf8(prefix_of(written))).transpose()?;
                 let value = Json::new(value)?;
                 check_whole(value.text())?;
-                Some(Row { origin, value, foreign_key })
+                Some(Row { origin, value, foreign_key, is_number, spelling })
             }
             _ => None,
         };
         self.replace(table, &key, row, (record, record.timestamp()), out)
     }
 
-    /// Returns `None` if a part of it is null or missing.
-    fn foreign_key(&self, value: &[u8]) -> Result<Option<String>> {
+    /// Returns `None` if a part of it is null or missing, and true if it is a number.
+    fn foreign_key(&self, value: &[u8]) -> Result<(Option<String>, bool)> {
         let found = self.fields.find(Some(value))?;
         self.by.iter().for_each(|(field, expected)| expected.note(found[*field].is_some()));
         let values: Option<Vec<&str>> =
@@ -131,7 +145,24 @@ impl Tables {
             }
             _ => key_of_values(&values),
         };
-        values.map(key).transpose()
+        let is_number = matches!(values.as_deref(), Some([only]) if Decimal::parse(only).is_some());
+        Ok((values.map(key).transpose()?, is_number))
+    }
+
+    /// Returns the row that a foreign key refers to.
+    fn partner_of(&self, row: &Row) -> Result<Option<Row>> {
+        let Some(key) = row.foreign_key.as_ref().map(String::as_bytes) else { return Ok(None) };
+        let partners = &self.rows[OTHER];
+        if let Some(partner) = partners.get(key)? {
+            return Ok(Some(partner));
+        }
+        if row.is_number {
+            return self.padded.get(key)?.iter().flatten().min().map_or(Ok(None), |key| partners.get(key));
+        }
+        // A text that looks like JSON also equals the key with exactly its bytes.
+        let partner = plain_key(key, false).map_or(Ok(None), |plain| partners.get(plain))?;
+        Ok(partner
+            .filter(|row| row.spelling.as_ref().is_some_and(|written| written.as_bytes() == prefix_of(key))))
     }
 
     fn replace(
@@ -148,11 +179,18 @@ impl Tables {
         }
         self.made_with.count(old.is_some(), row.is_some())?;
         let [before, now] = [&old, &row].map(|row| {
-            Some([&prefix_of(row.as_ref()?.foreign_key.as_ref()?.as_bytes())[..], b"/", key].concat())
+            Some([&shared_prefix(row.as_ref()?.foreign_key.as_ref()?.as_bytes())[..], b"/", key].concat())
         });
         if before != now {
             before.into_iter().try_for_each(|reference| self.references.delete(reference))?;
             now.into_iter().try_for_each(|reference| self.references.put(reference, ()))?;
+        }
+        if let Some(number) = unpadded(key).filter(|_| table == OTHER && !self.by.is_empty()) {
+            self.padded.modify(number, |keys| {
+                let others = keys.take().into_iter().flatten().filter(|other| other != key);
+                let all: Vec<_> = others.chain(row.as_ref().map(|_| key.to_vec())).collect();
+                *keys = (!all.is_empty()).then_some(all);
+            })?;
         }
         match row {
             Some(row) => self.rows[table].put(key, row)?,
@@ -161,7 +199,7 @@ impl Tables {
         if table == MAIN || self.by.is_empty() {
             return self.write(key, cause, out);
         }
-        self.outdated.put(prefix_of(key), (cause.1, Vec::new()))?;
+        self.outdated.put(shared_prefix(key), (cause.1, Vec::new()))?;
         continue_at_once(&mut self.timers, WORK)
     }
 
@@ -172,9 +210,10 @@ impl Tables {
             return continue_at_once(&mut self.timers, WORK);
         }
         let row = self.rows[MAIN].get(key)?;
-        let foreign_key = row.as_ref().and_then(|row| row.foreign_key.as_ref()).map(String::as_bytes);
-        let partner_key = if self.by.is_empty() { Some(key) } else { foreign_key };
-        let partner = partner_key.map_or(Ok(None), |key| self.rows[OTHER].get(key))?;
+        let partner = match self.by.is_empty() {
+            true => self.rows[OTHER].get(key)?,
+            false => row.as_ref().map_or(Ok(None), |row| self.partner_of(row))?,
+        };
         let plan = &self.plan;
         let alone = |side: usize, row: Row| {
             plan.sides[side].writes_unmatched.then(|| plan.output(side, &row.value, None))
@@ -233,6 +272,21 @@ impl Tables {
         }
         Ok(())
     }
+}
+
+/// Returns the prefix that a foreign key shares with all keys that it can refer to.
+fn shared_prefix(key: &[u8]) -> Vec<u8> {
+    let mut key = key.to_vec();
+    while let Some(plain) = plain_key(&key, false).ok().filter(|plain| *plain != key) {
+        key = plain;
+    }
+    prefix_of(unpadded(&key).map_or(&key, str::as_bytes))
+}
+
+/// Returns `1.5` for `1.50`, and `None` unless the key is a number with zeros at the end of its fraction.
+fn unpadded(key: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(key).ok().filter(|text| text.ends_with('0') && text.contains('.'))?;
+    Decimal::parse(text).map(|_| text.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// True if a key begins with a zero and a number that a schema registry can have given out. So do 64-bit integers.

@@ -1,6 +1,7 @@
 //! Joins records of two topics, `orders` and `payments`.
 
 mod changes;
+mod keys;
 mod nested_loop;
 
 use std::time::Duration;
