@@ -22,9 +22,6 @@ use millstream_sdk::state::Bytes;
 use millstream_sdk::{Expected, FieldPath, JsonObject, check_json_nesting};
 use serde::Deserialize;
 
-/// Dropped records hide where a batch begins. After so many of them, the table may have changed.
-const DROPS_PER_CHECK: u64 = 256;
-
 /// The pipeline's `config:`.
 #[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
@@ -61,9 +58,8 @@ struct Enrich {
     /// True if the table's first key is an object. Unknown until a key is missing in a table that has others.
     has_objects: Option<bool>,
     forms: KeyForms,
-    /// True if the table may have changed since `forms` was updated.
-    are_forms_stale: bool,
-    records_since_output: u64,
+    /// The call in which `forms` was updated. The table can change between two calls.
+    updated_in: Option<u64>,
     envelopes: Envelopes,
     has_warned: bool,
 }
@@ -95,18 +91,14 @@ impl Transform for Enrich {
             fitting_key,
             has_objects: None,
             forms: KeyForms::new(),
-            are_forms_stale: true,
-            records_since_output: 0,
+            updated_in: None,
             envelopes: Envelopes::new()?,
             has_warned: false,
         })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        self.are_forms_stale |= out.bytes() == 0 && self.records_since_output.is_multiple_of(DROPS_PER_CHECK);
-        self.records_since_output += 1;
         if record.value().is_none() {
-            self.records_since_output = 0;
             out.keep(&record);
             return Ok(());
         }
@@ -129,7 +121,6 @@ impl Transform for Enrich {
                 return Err(Error::reject(format!("table {:?} has no key {key}", self.config.table)));
             }
         }
-        self.records_since_output = 0;
         out.record(&record).value(&object).emit()
     }
 }
@@ -143,7 +134,8 @@ impl Enrich {
         }
         self.read_first_key()?;
         let Some(has_objects) = self.has_objects else { return Ok(None) };
-        if std::mem::take(&mut self.are_forms_stale) {
+        let call = self.table.call_number();
+        if self.updated_in.replace(call) != Some(call) {
             self.forms.update(&self.table)?;
         }
         let value = field.map_or_else(|| self.get_own_key(key), |field| self.get_field(field))?;

@@ -176,6 +176,12 @@ impl<T: Value> State<T> {
     pub fn range(&self, start: impl Key, end: impl Key) -> Result<Entries<'_, T>> {
         Ok(Entries::new(&self.store, required(&start)?, Some(required(&end)?.to_vec())))
     }
+
+    /// Returns a number that is another one for each batch. Use it to look at a table once in a batch, and not for each record.
+    #[must_use]
+    pub fn call_number(&self) -> u64 {
+        self.store.call.number.get()
+    }
 }
 
 // For windows, whose entries have keys of their own.
@@ -223,11 +229,6 @@ impl<T: Value> State<T> {
     /// Returns the entries with keys from `start` on.
     pub(crate) fn entries_from(&self, start: &[u8]) -> Entries<'_, T> {
         Entries::new(&self.store, start, None)
-    }
-
-    /// Returns a number that is another one in each call.
-    pub(crate) fn call_number(&self) -> u64 {
-        self.store.call.number.get()
     }
 
     /// True if the current record should read no more than it needs.
