@@ -26,7 +26,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Module;
 use wasmtime::component::Component;
@@ -210,9 +209,17 @@ impl<L: Link> Engine<L> {
 
     /// Like [`Self::load`], but cancels the compilation when `stop` fires.
     pub fn load_until(&self, stop: &CancellationToken, wasm: &[u8]) -> Result<L::Plugin, LoadError> {
+        self.load_hashed(stop, wasm, cache::sha256(wasm))
+    }
+
+    fn load_hashed(
+        &self,
+        stop: &CancellationToken,
+        wasm: &[u8],
+        sha256: [u8; 32],
+    ) -> Result<L::Plugin, LoadError> {
         Self::check(wasm)?;
         let (engine, linker) = self.start()?;
-        let sha256: [u8; 32] = Sha256::digest(wasm).into();
         let code = match self.code(&engine, &sha256, wasm, stop)? {
             Code::Component(component) => checked(component)?,
             Code::Module(module) => CompiledCode::Redpanda(module),
@@ -230,11 +237,11 @@ impl<L: Link> Engine<L> {
     /// machine code and its initial memory exist once, however many pipelines run it.
     pub fn load_shared(&self, stop: &CancellationToken, wasm: &[u8]) -> Result<Arc<L::Plugin>, LoadError> {
         let shared = || self.shared.lock();
-        let sha256: [u8; 32] = Sha256::digest(wasm).into();
+        let sha256 = cache::sha256(wasm);
         if let Some(plugin) = shared().get(&sha256).and_then(Weak::upgrade) {
             return Ok(plugin);
         }
-        let plugin = Arc::new(self.load_until(stop, wasm)?);
+        let plugin = Arc::new(self.load_hashed(stop, wasm, sha256)?);
         let mut shared = shared();
         shared.retain(|_, plugin| plugin.strong_count() > 0);
         shared.insert(sha256, Arc::downgrade(&plugin));

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use sha2::{Digest as _, Sha256};
 
 use crate::pipelines::ApplyOutcome;
 
@@ -14,7 +14,7 @@ pub const SIGNATURE_HEADER: &str = "millstream-signature";
 
 /// Returns the name under which a component is uploaded: its sha-256 in hexadecimal.
 pub fn plugin_hash(bytes: &[u8]) -> String {
-    hex::encode(Sha256::digest(bytes))
+    hex::encode(digest(&SHA256, bytes))
 }
 
 /// A stored plugin.

@@ -23,6 +23,11 @@ const CODE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// No write takes this long, so an older unfinished file was left by a crash.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
 
+/// Hashes with ring, which has assembly code also for processors without instructions for SHA-256.
+pub(super) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    ring::digest::digest(&ring::digest::SHA256, bytes).as_ref().try_into().expect("a SHA-256 has 32 bytes")
+}
+
 /// Loaded machine code.
 pub(super) enum Code {
     Component(Component),
@@ -44,7 +49,7 @@ impl CompileCache {
         let prefix = key(engine, component);
         let (path, expected) = self.find(&prefix)?;
         let code = read(&path).inspect_err(|error| warn("read", &path, error)).ok()?;
-        if hex::encode(Sha256::digest(&code)) != expected {
+        if hex::encode(sha256(&code)) != expected {
             tracing::warn!(path = %path.display(), "compiled code is damaged: compiling the plugin again");
             let _ = fs::remove_file(&path);
             return None;
@@ -61,7 +66,7 @@ impl CompileCache {
 
     /// Stores `code`. A failure is only logged, because it only costs another compilation later.
     pub(super) fn put(&self, engine: &Engine, component: &[u8; 32], code: &[u8]) {
-        let name = format!("{}-{}.cwasm", key(engine, component), hex::encode(Sha256::digest(code)));
+        let name = format!("{}-{}.cwasm", key(engine, component), hex::encode(sha256(code)));
         let path = self.dir.join(name);
         if let Err(error) = self.write(&path, code) {
             warn("write", &path, &error);
