@@ -8,8 +8,10 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::ops::{ControlFlow, Range};
+use std::sync::LazyLock;
 
 use bytes::Buf as _;
+use memchr::memmem::Finder;
 use millstream_description::Origin;
 use millstream_port::StateError;
 use millstream_value::FieldPath;
@@ -38,13 +40,15 @@ pub(crate) fn is_truncate(mark: Option<&[u8]>, value: Option<&[u8]>) -> bool {
 
 /// True if a value is Debezium's envelope with this JSON as its `op`.
 pub(crate) fn is_envelope(value: Option<&[u8]>, op: &str) -> bool {
+    static OP: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r#""op""#));
     let has = |prefix: &str| {
         let field = |name: &str| FieldPath::new(&format!("{prefix}/{name}")).ok()?.one(value?).ok()?;
         let parts = || ["source", "before", "after"].into_iter().filter_map(&field).count();
         field("op") == Some(op) && (parts() > 1 || (op == r#""t""# && field("source").is_some()))
     };
-    str::from_utf8(value.unwrap_or_default()).is_ok_and(|json| json.contains(r#""op""#) && json.contains(op))
-        && (has("") || has("/payload"))
+    value.is_some_and(|value| {
+        OP.find(value).is_some() && str::from_utf8(value).is_ok_and(|json| json.contains(op))
+    }) && (has("") || has("/payload"))
 }
 
 /// Returns the key for the last TRUNCATE of one captured table. Several can share a topic.

@@ -282,6 +282,10 @@ impl Assembler {
 
 /// Returns Debezium's TRUNCATE with the mark that it has left this partition. None for any other record.
 fn moved_truncate(body: &[u8], partition: i32) -> Option<Vec<u8>> {
+    // A body begins with the length of its key as a zigzag number, which is even unless the key is null.
+    if body.first()?.is_multiple_of(2) {
+        return None;
+    }
     let (key, value, headers) = parsed(body).fields();
     (key.is_none() && is_truncate(None, value) && headers.last_of(CHANGE_HEADER.as_bytes()).is_none()).then(
         || {
