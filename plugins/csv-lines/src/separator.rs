@@ -1,6 +1,7 @@
 //! Finds the separator of a table whose configuration does not name it.
 
 use millstream_csv::{SEPARATORS, fields};
+use millstream_sdk::find_byte;
 
 /// Returns the number of fields that a line has with this separator.
 pub(crate) fn count(line: &str, separator: char) -> usize {
@@ -34,6 +35,12 @@ pub(crate) fn depends_on_row(header: &str) -> bool {
             .any(|separator| separator != SEPARATORS[0] && tight_count(header, separator) == 0)
 }
 
+/// Returns true if a row has one of the other separators.
+fn has_other(row: &[u8], usual: char) -> bool {
+    // No text has the byte 255.
+    find_byte(row, SEPARATORS.map(|other| if other == usual { u8::MAX } else { other as u8 })).is_some()
+}
+
 /// Returns true if each comma may be a part of a value, as in `1,5` or `Doe, Jane`.
 fn has_only_inner_commas(row: &str) -> bool {
     row.match_indices(',').all(|(at, _)| {
@@ -55,8 +62,11 @@ impl Seen {
     /// Returns the separator that gives a row `width` fields. If several do, those that earlier rows have used come
     /// first, and then `usual`.
     pub(crate) fn of_row(&mut self, row: &str, width: usize, usual: char) -> Result<char, String> {
-        let has_other = row.contains(|character| character != usual && SEPARATORS.contains(&character));
-        if width == 1 || (!has_other && self.used.contains(&usual)) {
+        let has_other = has_other(row.as_bytes(), usual);
+        if width == 1
+            || (!has_other && self.used.contains(&usual))
+            || (self.used == [usual] && count(row, usual) == width)
+        {
             return Ok(usual);
         }
         let mut fitting: Vec<char> =
