@@ -182,7 +182,7 @@ impl Read for Bytes {
         let new = read.strip_prefix(&before[..]).filter(|new| !new.is_empty());
         let new = new.ok_or_else(|| io::Error::other(Emptied))?;
         buffer[..new.len()].copy_from_slice(new);
-        self.read.advance(new);
+        self.read.skip(new);
         Ok(new.len())
     }
 }

@@ -24,10 +24,15 @@ pub struct Trail {
 
 impl Trail {
     pub fn advance(&mut self, bytes: &[u8]) {
-        self.offset += bytes.len() as u64;
         let mut checksum = crc32fast::Hasher::new_with_initial(self.checksum);
         checksum.update(bytes);
         self.checksum = checksum.finalize();
+        self.skip(bytes);
+    }
+
+    /// Advances, and leaves the checksum as it is.
+    pub fn skip(&mut self, bytes: &[u8]) {
+        self.offset += bytes.len() as u64;
         self.before.extend_from_slice(&bytes[bytes.len().saturating_sub(EDGE_BYTES)..]);
         self.before.drain(..self.before.len().saturating_sub(EDGE_BYTES));
     }
