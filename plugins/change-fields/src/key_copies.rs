@@ -1,6 +1,6 @@
 //! Finds masked values in the key of an ordinary record, where they would stay readable.
 
-use millstream_sdk::{JsonObject, Position, Record, Result, json_text};
+use millstream_sdk::{JsonObject, Position, Record, Result, find_byte, json_text};
 
 use crate::{halt, has, key};
 
@@ -35,11 +35,12 @@ impl KeyCopies {
             has_word(key, &text).then_some(&*text)
         } else {
             // A small number, such as an age, often equals a key by chance.
-            let can_identify = (json.starts_with('"')
-                && (text.len() > 3 || text.contains(char::is_alphabetic)))
-                || path == "id"
-                || ["_id", ".id", "/id", "Id", "ID"].iter().any(|end| path.ends_with(end));
-            (can_identify && (key == text || is_quoted())).then_some(&*text)
+            let can_identify = || {
+                (json.starts_with('"') && (text.len() > 3 || text.contains(char::is_alphabetic)))
+                    || path == "id"
+                    || ["_id", ".id", "/id", "Id", "ID"].iter().any(|end| path.ends_with(end))
+            };
+            ((key == text || is_quoted()) && can_identify()).then_some(&*text)
         };
         self.found = copy.map(str::to_owned).or(self.found.take());
     }
@@ -75,7 +76,9 @@ impl KeyCopies {
 
 /// Returns true if `text` has `word` without a letter or digit beside it.
 fn has_word(text: &str, word: &str) -> bool {
-    text.len() >= word.len()
+    let Some(last_start) = text.len().checked_sub(word.len()) else { return false };
+    // The search for a text takes long to prepare.
+    word.bytes().next().is_none_or(|first| find_byte(&text.as_bytes()[..=last_start], [first]).is_some())
         && text.match_indices(word).any(|(at, _)| {
             !text[..at].ends_with(char::is_alphanumeric)
                 && !text[at + word.len()..].starts_with(char::is_alphanumeric)

@@ -166,7 +166,7 @@ impl Change {
             }
             // It is set, because an earlier field with the same name may have a real value.
             _ if object.get(name) == Some(UNCHANGED) => object.set_json(name, UNCHANGED),
-            Self::Hide => object.set(name, "***"),
+            Self::Hide => object.set_json(name, r#""***""#),
             Self::Round(places) => round(object, name, places),
         }
     }
@@ -174,7 +174,9 @@ impl Change {
 
 fn round(object: &mut JsonObject<'_>, name: &str, places: u32) -> Result<()> {
     let Some(json) = object.get(name).filter(|json| *json != "null") else { return Ok(()) };
-    let number = json_number(json).and_then(|text| Number::parse(&text).map(Decimal::from));
+    let number = Number::parse(json)
+        .map(Decimal::from)
+        .or_else(|| Number::parse(&json_number(json)?).map(Decimal::from));
     let number = number.ok_or_else(|| Error::reject(format!("{name} is not a number")))?;
     let rounded = number.rounded(places);
     let mut text = rounded.to_string();

@@ -152,7 +152,7 @@ impl<'a> JsonObject<'a> {
     pub fn remove(&mut self, name: &str) -> bool {
         let is_there = self.get(name).is_some();
         self.added.retain(|(added, _)| added != name);
-        self.change(name, &Change::Remove);
+        self.change(name, Change::Remove);
         is_there
     }
 
@@ -168,16 +168,18 @@ impl<'a> JsonObject<'a> {
     fn put(&mut self, name: &str, json: String) {
         let is_there = self.fields.iter().any(|field| field.name == name && field.is_kept());
         if is_there {
-            self.change(name, &Change::Set(json));
+            self.change(name, Change::Set(json));
         } else {
             self.added.retain(|(added, _)| added != name);
             self.added.push((name.to_owned(), json));
         }
     }
 
-    fn change(&mut self, name: &str, change: &Change) {
-        for field in self.fields.iter_mut().filter(|field| field.name == name && field.is_kept()) {
-            field.change = change.clone();
+    fn change(&mut self, name: &str, change: Change) {
+        let mut named = self.fields.iter_mut().filter(|field| field.name == name && field.is_kept());
+        if let Some(first) = named.next() {
+            named.for_each(|field| field.change = change.clone());
+            first.change = change;
         }
     }
 }
