@@ -104,7 +104,11 @@ impl Groups {
             [bare @ .., _] => (bare, false),
             [] => return None,
         };
-        matches!(bare, [b'-' | b'0'..=b'9', ..] | b"null" | b"true" | b"false").then_some(Ambiguous {
+        // Dates, addresses and ids begin with a digit, too.
+        let is_number = matches!(bare, [b'-' | b'0'..=b'9', ..])
+            && (!is_text
+                || str::from_utf8(bare).is_ok_and(|text| millstream_sdk::Number::parse(text).is_some()));
+        (is_number || matches!(bare, b"null" | b"true" | b"false")).then_some(Ambiguous {
             start,
             bare,
             is_text,
