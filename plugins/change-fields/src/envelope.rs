@@ -40,8 +40,10 @@ impl Envelopes {
         let first = value.strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
         let others = ["\"source\"", "\"payload\"", "\"transaction\"", "\"ts_"];
         (Self::begins_like_one(value) || others.iter().any(|name| first.starts_with(name.as_bytes())))
-            && str::from_utf8(value)
-                .is_ok_and(|json| json.contains(r#""d""#) || json.contains(r#""payload":null"#))
+            && str::from_utf8(value).is_ok_and(|json| {
+                json.contains(r#""d""#)
+                    || [r#""payload":null"#, r#""payload": null"#].iter().any(|null| json.contains(null))
+            })
             && self.read(value).is_some_and(|envelope| envelope.op == b'd')
     }
 
