@@ -76,7 +76,7 @@ struct AccessLogErrors {
 }
 
 impl AccessLogErrors {
-    /// Returns true for a valid request that is no error. Most are, and a scan finds that out much faster than serde.
+    /// Returns true for JSON whose status is no error. Most are, and a scan finds that out much faster than serde.
     fn is_success(&self, record: &Record<'_>) -> bool {
         let mut found = [None];
         self.status.find_into(record.value(), &mut found).is_ok()

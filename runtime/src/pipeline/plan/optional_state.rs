@@ -61,9 +61,10 @@ fn names(config: &Json, field: &str) -> bool {
                 !(before.ends_with(is_word) || before.ends_with("del(") || behind.starts_with(is_word))
             };
             // A join or a look-up puts the record into a field.
-            let is_path = text.chars().all(|next| is_word(next) || "./-".contains(next));
-            (is_path && text.rsplit(['.', '/']).next() == Some(field))
-                || text.contains(&format!("[{field:?}]"))
+            let is_path = text.chars().all(|next| is_word(next) || ".-".contains(next));
+            text.trim_start_matches('/') == field
+                || (is_path && text.rsplit('.').next() == Some(field))
+                || text.match_indices(&format!(".[{field:?}]")).any(is_read)
                 || text.match_indices(&format!(".{field}")).any(is_read)
         }
         Json::Array(all) => all.iter().any(|one| names(one, field)),

@@ -139,6 +139,7 @@ fn a_field_that_was_not_computed_is_not_read() {
         ("{plugin: drop, config: 'select(.n > 1)'}", "Error"),
         (r#"{plugin: drop, config: 'select(.["n"] > 1)'}"#, "Error"),
         ("{plugin: drop, config: {field: left.n}}", "Error"),
+        ("{plugin: drop, config: {starts_with: /api/n}}", ""),
         ("{plugin: drop, config: 'del(.n) | {n: .name, m: .other.n}'}", ""),
     ] {
         let reader = format!("s: {{from: [x, in], plugins: [{plugins}], to: out}}");
