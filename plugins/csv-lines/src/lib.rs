@@ -57,6 +57,8 @@ struct LastHeader {
     is_guess: bool,
     /// False if another row may need another layout.
     is_reusable: bool,
+    /// True if its separator wins for each row that it fits.
+    is_preferred: bool,
     /// The lines of a guess that are no rows: the header line, and the titles above it.
     dropped: Vec<Vec<u8>>,
     layout: Layout,
@@ -182,11 +184,12 @@ impl CsvLines {
         let Some((text, is_guess)) = header("columns", false).or_else(|| header(HEADER, true)) else {
             return Ok(false);
         };
-        if self
-            .last
-            .as_ref()
-            .is_some_and(|last| last.is_reusable && last.text == text && last.is_guess == is_guess)
-        {
+        let fits = |LastHeader { is_preferred, layout, .. }: &LastHeader| {
+            *is_preferred
+                && record.text().is_ok_and(|row| separator::count(row, layout.separator) == layout.width_max)
+        };
+        let same = self.last.as_ref().filter(|last| last.text == text && last.is_guess == is_guess);
+        if same.is_some_and(|last| last.is_reusable || fits(last)) {
             return Ok(true);
         }
         if self.in_order.is_none() && str::from_utf8(text).is_err() {
@@ -204,7 +207,11 @@ impl CsvLines {
         let header = String::from_utf8_lossy(lines.get(at).copied().unwrap_or(text));
         let is_reusable =
             self.in_order.is_some() || self.config.separator.is_some() || !separator::depends_on_row(&header);
-        self.last = Some(LastHeader { text: text.to_owned(), is_guess, is_reusable, dropped, layout });
+        let is_preferred = at == 0
+            && layout.width_max > 1
+            && separator::of_header(&header, is_guess, &header) == layout.separator;
+        self.last =
+            Some(LastHeader { text: text.to_owned(), is_guess, is_reusable, is_preferred, dropped, layout });
         Ok(true)
     }
 
