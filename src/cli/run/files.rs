@@ -7,7 +7,7 @@ use millstream_api::plan::ApplyParameters;
 use millstream_api::route;
 use millstream_api::stage::StageState;
 use millstream_runtime::grants::Grants;
-use millstream_runtime::pipeline::{BUILTIN, StdioPart};
+use millstream_runtime::pipeline::StdioPart;
 
 use super::access;
 use super::node::{Settings, Started};
@@ -106,10 +106,8 @@ impl Files {
         entry.watched.extend(plugins_of(&file));
         self.check_beside_others(&file, Some(at))?;
         pull(&file, &file.spec.plugins)?;
-        if stdin_of(&file).is_some()
-            && file.spec.plugins.iter().any(|plugin| !plugin.file.starts_with(BUILTIN))
-        {
-            // The plugins decide whether stdin is CSV. Those of this binary need not be loaded for that.
+        if stdin_of(&file).is_some() {
+            // The plugins decide whether stdin is CSV.
             file.spec.stdio = offline::described(&file, |part| part.runner.is_none()).stdio;
         }
         Ok(file)

@@ -177,10 +177,6 @@ impl Parts {
 
 /// Refuses a pipeline for which `--until-end` would wait for ever.
 pub(super) fn refuse_endless_sources(file: &PipelineFile) -> Result<(), Failure> {
-    let sources = file.spec.stages.iter().filter(|part| part.runner == Some(RunnerKind::Source));
-    if sources.flat_map(|part| part.descriptions().next()).all(|plugin| plugin.ends == Ends::Certainly) {
-        return Ok(());
-    }
     let spec = offline::described(file, |part| part.runner == Some(RunnerKind::Source));
     for source in &spec.stages {
         if let Some(Ends::Never(remedy)) = source.descriptions().next().map(|plugin| &plugin.ends) {
