@@ -177,12 +177,7 @@ impl Checker {
             Wanted::File(mut request) => {
                 let names = stored_names(&spec, &snapshot);
                 spec = spec.with_stored_names(&names);
-                // Planning has stored all but the plugins of shuffles.
-                let written = spec.unsplit().plugins;
-                let is_new = |file: &str| {
-                    options.preview.is_none() && written.iter().all(|plugin| plugin.file != file)
-                };
-                let added = self.uploads.add_builtins(&spec, &mut request.plugins, is_new);
+                let added = self.uploads.add_builtins(&spec, &mut request.plugins, options.preview.is_none());
                 added.map_err(|problem| vec![problem])?;
                 let (before, replaces) = PipelineDocument::find(&snapshot, &spec.name);
                 // A document that can't be read is replaced, like a missing one.

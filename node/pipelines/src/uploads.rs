@@ -41,23 +41,20 @@ impl Uploads {
         Ok(())
     }
 
-    /// Adds the hashes of the plugins that a pipeline's file names as `builtin:NAME` to `plugins`. Those that
-    /// `stores` chooses are stored like uploads. Unknown names get no hash: the check of the pipeline reports them.
+    /// Adds the hashes of the plugins that a pipeline's file names as `builtin:NAME` to `plugins`. With `stores`, it
+    /// stores them as if they were uploaded. Unknown names get no hash: the check of the pipeline reports them.
     pub(crate) fn add_builtins(
         &self,
         spec: &PipelineSpec,
         plugins: &mut BTreeMap<String, String>,
-        stores: impl Fn(&str) -> bool,
+        stores: bool,
     ) -> Result<(), Problem> {
         plugins.retain(|file, _| !file.starts_with(BUILTIN));
         for plugin in &spec.plugins {
             let Some(builtin) = plugin.file.strip_prefix(BUILTIN).and_then(builtin::find) else { continue };
             let sha256 = builtin.sha256.to_owned();
-            let stored = if stores(&plugin.file) {
-                self.node.plugins.put(&sha256, &builtin.component(), None)
-            } else {
-                Ok(())
-            };
+            let stored =
+                if stores { self.node.plugins.put(&sha256, &builtin.component(), None) } else { Ok(()) };
             stored.map_err(|error| {
                 let message = format!("cannot keep {:?}: {error}", plugin.file);
                 error_at(&spec.file, plugin.file_place, message, None)

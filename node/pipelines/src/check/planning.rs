@@ -35,7 +35,7 @@ impl Checker {
     ) -> Result<Planned, Vec<Problem>> {
         let written = spec.unsplit();
         self.uploads
-            .add_builtins(&written, &mut request.plugins, |_| preview.is_none())
+            .add_builtins(&written, &mut request.plugins, preview.is_none())
             .map_err(|problem| vec![problem])?;
         let document = PipelineDocument::applied(request, &written, None, 0);
         let lent = preview.as_ref().map(|preview| &preview.components);
