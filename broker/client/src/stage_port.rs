@@ -351,6 +351,19 @@ impl StagePort for ClientPort {
         }
     }
 
+    async fn poll_revoked(&self) -> Vec<TopicPartition> {
+        let mut inbox = self.inbox.lock().await;
+        while self.reported().is_some() {
+            if let Some(Ok(polled)) = self.assignment_change(&mut inbox) {
+                return polled.revoked;
+            }
+            if inbox.ownership.changed().await.is_err() {
+                break;
+            }
+        }
+        std::future::pending().await
+    }
+
     async fn commit(&self, commit: Commit) -> Result<(), PortError> {
         self.write(commit).await.map_err(|error| error.to_port_error())
     }

@@ -96,6 +96,10 @@ impl StagePort for KafkaPort {
         Ok(polled)
     }
 
+    async fn poll_revoked(&self) -> Vec<TopicPartition> {
+        self.port.poll_revoked().await
+    }
+
     async fn commit(&self, commit: Commit) -> Result<(), PortError> {
         self.port.commit(commit).await
     }

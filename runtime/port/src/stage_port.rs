@@ -96,6 +96,10 @@ pub trait StagePort: Send + Sync + 'static {
     /// Waits at most `max_wait` for records or a change of assignment.
     async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError>;
 
+    /// A poll of a member that has no room for records. It returns only [`Polled::revoked`], and waits for that. Nothing is lost
+    /// if it is dropped.
+    async fn poll_revoked(&self) -> Vec<TopicPartition>;
+
     /// Writes the outputs and the position, and commits the offsets.
     ///
     /// With `Delivery::ExactlyOnce`, readers of committed records see all of this or nothing. After an error, they

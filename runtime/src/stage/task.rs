@@ -171,7 +171,7 @@ struct Session<'a> {
     /// The partitions whose lag this task reports. Outlives the session: while a lost port can't be opened again, the
     /// last known lag is reported.
     owned: &'a mut Vec<TopicPartition>,
-    /// Partitions that are being revoked: the next poll waits until everything in flight is committed.
+    /// Partitions that are being revoked: the next poll waits until the batches that the worker has begun are committed.
     revoked: Vec<TopicPartition>,
     /// The state of assigned partitions, which is being opened. Nothing is read from a partition until then.
     opening: Option<BoxStream<'a, Result<Opened, PortError>>>,
@@ -263,6 +263,7 @@ impl<'a> Session<'a> {
     /// Forgets the revoked partitions. The next poll gives them up.
     fn release(&mut self) {
         let revoked = std::mem::take(&mut self.revoked);
+        self.worker.owned.revoked.lock().clear();
         // The worker has reported their lag until now.
         self.shared.metrics.forget_lags(&revoked);
         self.owned.retain(|partition| !revoked.contains(partition));
@@ -285,6 +286,9 @@ impl<'a> Session<'a> {
             opened = next_of(&mut self.opening) => Event::Opened(opened),
             () = finished(&mut self.closing) => Event::Closed,
             polled = finished(&mut self.poll) => Event::Polled(polled),
+            revoked = self.port.poll_revoked(), if self.job.is_some() && self.revoked.is_empty() => {
+                Event::Polled(Ok(Polled { revoked, ..Polled::default() }))
+            }
         }
     }
 
@@ -345,6 +349,7 @@ impl<'a> Session<'a> {
 
     async fn polled(&mut self, polled: Polled) -> Result<(), Ended> {
         let Polled { revoked, assigned, mut fetched } = polled;
+        self.worker.owned.revoked.lock().extend_from_slice(&revoked);
         self.revoked.extend(revoked);
         let mut notes = Vec::new();
         if !assigned.is_empty() {

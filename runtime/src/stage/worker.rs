@@ -64,21 +64,26 @@ impl Topology {
     }
 }
 
-/// The partitions whose state a task has. Clones share them.
+/// The partitions of a task, as its worker sees them. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct OwnedStates(Arc<Mutex<BTreeSet<i32>>>);
+pub(super) struct Assignment {
+    /// The partitions whose state the task has.
+    states: Arc<Mutex<BTreeSet<i32>>>,
+    /// The partitions that the group revokes. Their next owner reads the batches that are still queued.
+    pub(super) revoked: Arc<Mutex<Vec<TopicPartition>>>,
+}
 
-impl OwnedStates {
+impl Assignment {
     pub(super) fn set(&self, partitions: impl IntoIterator<Item = i32>) {
-        *self.0.lock() = partitions.into_iter().collect();
+        *self.states.lock() = partitions.into_iter().collect();
     }
 
     pub(super) fn partitions(&self) -> Vec<i32> {
-        self.0.lock().iter().copied().collect()
+        self.states.lock().iter().copied().collect()
     }
 
     pub(super) fn contains(&self, partition: i32) -> bool {
-        self.0.lock().contains(&partition)
+        self.states.lock().contains(&partition)
     }
 }
 
@@ -86,7 +91,7 @@ impl OwnedStates {
 pub(super) struct Worker {
     pub(super) jobs: mpsc::Sender<Job>,
     pub(super) units: mpsc::Receiver<Unit>,
-    pub(super) owned: OwnedStates,
+    pub(super) owned: Assignment,
     finish: CancellationToken,
     cancel: CancellationToken,
     /// The task that starts the worker's threads. It returns false if one of them has panicked.
@@ -98,7 +103,7 @@ impl Worker {
         let (jobs, job_receiver) = mpsc::channel(JOBS_QUEUED_MAX);
         let (unit_sender, units) = mpsc::channel(UNITS_QUEUED_MAX);
         let (finish, cancel) = (CancellationToken::new(), CancellationToken::new());
-        let (finishing, owned) = (finish.clone(), OwnedStates::default());
+        let (finishing, owned) = (finish.clone(), Assignment::default());
         let (of_worker, sender) = (owned.clone(), unit_sender.clone());
         let name = format!("stage-{}-{task}", shared.spec.name);
         let starter =

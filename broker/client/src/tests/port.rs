@@ -129,6 +129,21 @@ async fn a_port_joins_reads_commits_and_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_without_room_for_records_learns_of_a_rebalance() {
+    let broker = FakeBroker::with_topics(&[("in", 1), ("out", 1)]);
+    broker.append("in", 0, &batch(3));
+    let port = open(&broker);
+    assigned(&port).await;
+    assert!(tokio::time::timeout(2 * HEARTBEAT_INTERVAL, port.poll_revoked()).await.is_err());
+    assert_eq!(positions(&fetched(&port).await), [(0, 0)], "it has taken no records");
+    broker.fail(ApiKey::Heartbeat, Fault::Code(ErrorCode::REBALANCE_IN_PROGRESS));
+    assert_eq!(port.poll_revoked().await.len(), 1);
+    assert_eq!(assigned(&port).await, [0]);
+    assert_eq!(positions(&fetched(&port).await), [(0, 0)], "records without a commit come again");
+    port.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn revoked_partitions_are_released_by_the_next_poll() {
     let broker = FakeBroker::with_topics(&[("in", 1), ("out", 1)]);
     broker.append("in", 0, &batch(3));

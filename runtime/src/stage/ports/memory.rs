@@ -246,15 +246,19 @@ impl PortFactory for MemoryCluster {
 }
 
 impl MemoryPort {
+    fn take_revoked(&self) -> Vec<TopicPartition> {
+        let revoked = std::mem::take(&mut self.cluster.state.lock().revoked);
+        self.positions.lock().retain(|partition, _| !revoked.contains(partition));
+        revoked
+    }
+
     fn try_poll(&self) -> Polled {
-        let mut state = self.cluster.state.lock();
-        let mut positions = self.positions.lock();
-        let mut polled = Polled::default();
-        if !state.revoked.is_empty() {
-            polled.revoked = std::mem::take(&mut state.revoked);
-            positions.retain(|partition, _| !polled.revoked.contains(partition));
+        let mut polled = Polled { revoked: self.take_revoked(), ..Polled::default() };
+        if !polled.revoked.is_empty() {
             return polled;
         }
+        let state = self.cluster.state.lock();
+        let mut positions = self.positions.lock();
         for topic in &self.from {
             let Some(Topic { logs, .. }) = state.topics.get(topic) else { continue };
             for (at, log) in logs.iter().enumerate() {
@@ -331,6 +335,16 @@ impl StagePort for MemoryPort {
             }
         };
         Ok(tokio::time::timeout(max_wait, wait).await.unwrap_or_default())
+    }
+
+    async fn poll_revoked(&self) -> Vec<TopicPartition> {
+        let mut changed = self.cluster.changed.subscribe();
+        loop {
+            let revoked = self.take_revoked();
+            if !revoked.is_empty() || changed.changed().await.is_err() {
+                return revoked;
+            }
+        }
     }
 
     async fn commit(&self, commit: Commit) -> Result<(), PortError> {

@@ -16,7 +16,7 @@ use super::{Ended, topology};
 use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::worker::processor::{BatchProcessor, Halt};
 use crate::stage::worker::unit::Unit;
-use crate::stage::worker::{Job, OwnedStates, Topology};
+use crate::stage::worker::{Assignment, Job, Topology};
 use crate::state::SentChanges;
 use crate::time::{Now, Tracker};
 
@@ -44,7 +44,7 @@ impl SteppedStage {
         let port = factory.open(shared.port_request(0)).await.map_err(port_failure)?;
         let topology = Arc::new(topology(&shared, &port).await.map_err(port_failure)?);
         // The units of a job are committed after it, so the processor must never wait for room.
-        let ((sender, units), owned) = (mpsc::channel(Semaphore::MAX_PERMITS), OwnedStates::default());
+        let ((sender, units), owned) = (mpsc::channel(Semaphore::MAX_PERMITS), Assignment::default());
         let started =
             BatchProcessor::start(Arc::clone(&shared), 0, owned.clone(), sender, CancellationToken::new());
         let processor = started.await.map_err(|ending| match ending {

@@ -150,6 +150,31 @@ async fn revoked_partitions_are_committed_first_and_come_back() {
     fixture.runtime.shutdown().await;
 }
 
+/// Symptom: a slow plugin held up the rebalance until its member was fenced, and no other member worked meanwhile. Cause: the
+/// worker first mapped all that was fetched. Fix: it skips the batches of revoked partitions.
+#[tokio::test]
+async fn a_rebalance_does_not_wait_for_the_fetched_batches() {
+    let fixture = Fixture::new();
+    (0..2_000).for_each(|_| fixture.append(0, &["x"]));
+    fixture.append(1, &["behind them"]);
+    let mut stage = fixture.stage(&[guests::busy(40_000_000)]);
+    stage.plugins[0].limits = PluginLimits { call_timeout_ms: 10_000, ..PluginLimits::default() };
+    fixture.apply(vec![stage]).await;
+    let committed =
+        || fixture.cluster.committed("test.stage", "in", 0).map_or(0, |offset| offset.next_offset);
+    // Each record is a job. They fill the worker's queue, so the task no longer polls for records.
+    for _ in 0..4 {
+        fixture.until_committed(0, committed() + 1).await;
+        fixture.append(0, &["x"]);
+    }
+    fixture.cluster.revoke([TopicPartition { topic: "in".into(), partition: 0 }]);
+    fixture.until_committed(1, 1).await;
+    fixture.until_committed(0, committed() + 1).await;
+    fixture.runtime.shutdown().await;
+    assert!(committed() < 2_000, "the stage has mapped all batches before the rebalance");
+    assert_eq!(fixture.runtime.status()[0].records_in, committed().unsigned_abs() + 1, "none is left out");
+}
+
 #[tokio::test]
 async fn an_unchanged_stage_is_not_disturbed() {
     let fixture = Fixture::new();

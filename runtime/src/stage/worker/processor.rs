@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::clocks::Clocks;
 use super::rest::REST_AFTER;
 use super::unit::{BatchCounts, Unit, UnitBuilder};
-use super::{Job, OwnedStates, Topology};
+use super::{Assignment, Job, Topology};
 use crate::batch::{InputBatch, Position};
 use crate::plugin::PluginError;
 use crate::stage::deployment::instances::{DeployedChains, not_started, start_chains};
@@ -41,7 +41,7 @@ pub(in crate::stage) struct BatchProcessor {
     pub(super) unit: UnitBuilder,
     /// The topology of the last job.
     pub(super) topology: Arc<Topology>,
-    pub(super) owned: OwnedStates,
+    pub(super) owned: Assignment,
     pub(super) clocks: Clocks,
     /// The partition of the last batch.
     pub(super) reading: TopicPartition,
@@ -68,7 +68,7 @@ impl BatchProcessor {
     pub(in crate::stage) async fn start(
         shared: Arc<StageShared>,
         task: u32,
-        owned: OwnedStates,
+        owned: Assignment,
         units: mpsc::Sender<Unit>,
         finish: CancellationToken,
     ) -> Result<Self, Halt> {
@@ -189,6 +189,9 @@ impl BatchProcessor {
             let mut position = fetched.position;
             for batch in RecordBatch::batches(&fetched.batches) {
                 self.check_finish().await?;
+                if self.owned.revoked.lock().contains(&partition) {
+                    break;
+                }
                 let batch = match batch {
                     Ok(batch) => batch,
                     // A fetch may end inside a batch. The next fetch begins with that batch.
