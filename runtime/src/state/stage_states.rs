@@ -25,8 +25,9 @@ use super::changelog::Form;
 use super::copies::{Copies, log_unsaved, until_released};
 use super::copy::Progress;
 use super::entry::Entry;
-use super::key::{check_store, range_of, within};
+use super::key::{check_store, key_of, range_of, within};
 use super::local_store::{StateBackend, StoreSize};
+use super::lookup::Lookup;
 use super::partition::PartitionState;
 use super::standby::{Standby, StateStandby};
 use super::table::{StageTable, TableCopy, Tables};
@@ -363,9 +364,12 @@ impl StageStates {
 
     /// Returns the number of records that the plugin holds back, if it counts them. Blocks.
     pub(crate) fn records_waiting(&self) -> u64 {
+        let key = key_of(millstream_description::WAITING_STORE, b"count");
+        // A scan would sort all changes of the partition.
         let count = |partition| {
-            let entry = self.scan(millstream_description::WAITING_STORE, partition, b"", 1).ok()??.pop()?;
-            serde_json::from_slice(&entry.value).ok()
+            let mut lookup = Lookup::new(vec![&key], usize::MAX);
+            self.of(partition)?.committed().look_up(&mut lookup, vec![0]).ok()?;
+            serde_json::from_slice(&lookup.into_values()?.pop()??.bytes).ok()
         };
         self.numbers().into_iter().filter_map(count).fold(0, u64::saturating_add)
     }

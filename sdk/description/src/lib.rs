@@ -27,7 +27,7 @@ pub const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 pub const GONE_HEADER: &str = "postgres.gone";
 /// The gauge that a source sets to 1 whenever it has [caught up](Description::catches_up).
 pub const CAUGHT_UP_GAUGE: &str = "caught_up";
-/// The store in which a transform can count the records that it holds back. `millstream status` shows its first value.
+/// The store in which a transform can count the records that it holds back. `millstream status` shows its key `count`.
 pub const WAITING_STORE: &str = "millstream.waiting";
 
 /// The behaviour of a plugin with one configuration. The default is a transform that may change or drop each record.
