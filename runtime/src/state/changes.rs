@@ -190,8 +190,14 @@ impl Changes {
             let mut earlier = order.indexes.as_slice();
             let mut merged = Vec::with_capacity(earlier.len() + new.len());
             for index in new {
+                // The new keys are sorted, so each belongs near the one before.
+                let (key, mut near) = (self.change(index).0, 1);
+                while earlier.get(near).is_some_and(|other| self.change(*other as usize).0 < key) {
+                    near *= 2;
+                }
+                let count = near / 2 + self.count_before(&earlier[near / 2..near.min(earlier.len())], key);
                 let before;
-                (before, earlier) = earlier.split_at(self.count_before(earlier, self.change(index).0));
+                (before, earlier) = earlier.split_at(count);
                 merged.extend_from_slice(before);
                 merged.push(u32::try_from(index).expect("it was stored as such"));
             }

@@ -1,6 +1,5 @@
 //! Reads a range of keys through several layers of changes and a local store.
 
-use std::iter::Peekable;
 use std::ops::{ControlFlow, Range};
 
 use millstream_port::StateError;
@@ -11,11 +10,6 @@ use super::local_store::{LocalStore, StoreChange};
 
 /// Bytes of the entries that one scan returns to a plugin.
 pub(super) const SCAN_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Entries that are read from the local store at a time.
-const CHUNK_ENTRIES: usize = 256;
-
-/// Changes in the order of their keys.
-type Source<'a> = Peekable<Box<dyn Iterator<Item = StoreChange<'a>> + 'a>>;
 
 /// Passes the entries of a range to `each`, in the order of their keys. Of several layers that have a key, the first one
 /// counts, and the store is the last layer.
@@ -25,40 +19,44 @@ pub(super) fn scan(
     range: Range<Vec<u8>>,
     each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
 ) -> Result<(), StateError> {
-    let Range { mut start, end } = range;
-    while start < end {
-        let mut stored = Vec::new();
-        store.scan(&start, &end, &mut |key, value| {
-            stored.push((key.to_vec(), value.to_vec()));
-            if stored.len() < CHUNK_ENTRIES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        // Behind a full chunk the store has more entries, so only keys up to its last one are merged now.
-        let chunk_end = match stored.last() {
-            Some((last, _)) if stored.len() == CHUNK_ENTRIES => [last.as_slice(), &[0]].concat(),
-            _ => end.clone(),
-        };
-        let changed = layers.iter().map(|layer| source(layer.range(&start..&chunk_end)));
-        let stored = source(stored.iter().map(|(key, value)| (key.as_slice(), Some(value.as_slice()))));
-        let mut sources: Vec<Source<'_>> = changed.chain([stored]).collect();
-        while let Some(key) = sources.iter_mut().filter_map(|source| Some(source.peek()?.0)).min() {
-            let mut newest = None;
-            for source in &mut sources {
-                if let Some((_, value)) = source.next_if(|(found, _)| *found == key) {
-                    newest.get_or_insert(value);
-                }
-            }
-            if let Some(value) = newest.flatten()
-                && each(key, &Entry::decode(value)?).is_break()
-            {
-                return Ok(());
+    let Range { start, end } = range;
+    if start >= end {
+        return Ok(());
+    }
+    let mut changes = merged(layers, &start..&end).peekable();
+    let mut pass = |(key, value): StoreChange<'_>| match value.map(Entry::decode) {
+        None => ControlFlow::Continue(()),
+        Some(Ok(entry)) => each(key, &entry).map_break(Ok),
+        Some(Err(error)) => ControlFlow::Break(Err(error)),
+    };
+    let mut pass_until = |key: &[u8], stored: &[u8]| {
+        while let Some(change) = changes.next_if(|(changed, _)| *changed <= key) {
+            pass(change)?;
+            if change.0 == key {
+                return ControlFlow::Continue(());
             }
         }
-        start = chunk_end;
-    }
-    Ok(())
+        pass((key, Some(stored)))
+    };
+    let mut ended = None;
+    store.scan(&start, &end, &mut |key, stored| {
+        pass_until(key, stored).map_break(|outcome| ended = Some(outcome))
+    })?;
+    ended.or_else(|| changes.try_for_each(pass).break_value()).unwrap_or(Ok(()))
 }
 
-fn source<'a>(changes: impl Iterator<Item = StoreChange<'a>> + 'a) -> Source<'a> {
-    let changes: Box<dyn Iterator<Item = _> + 'a> = Box::new(changes);
-    changes.peekable()
+/// Returns the changes of a range in the order of their keys, each from the first layer that has its key.
+fn merged<'a>(
+    layers: &[&'a Changes],
+    range: Range<&[u8]>,
+) -> impl Iterator<Item = StoreChange<'a>> + use<'a> {
+    let mut sources: Vec<_> = layers.iter().map(|&layer| layer.range(range.clone()).peekable()).collect();
+    std::iter::from_fn(move || {
+        let first =
+            sources.iter_mut().filter_map(|source| source.peek().copied()).min_by_key(|(key, _)| *key)?;
+        for source in &mut sources {
+            source.next_if(|(key, _)| *key == first.0);
+        }
+        Some(first)
+    })
 }
