@@ -42,6 +42,11 @@ pub(super) fn behind_all() -> Vec<u8> {
     vec![0xff; 1024]
 }
 
+/// True for the least key that a store of the plugin can have.
+pub(super) fn begins_store(key: &[u8]) -> bool {
+    !is_of_host(key) && key.strip_suffix(&[SEPARATOR]).is_some_and(|store| !store.contains(&SEPARATOR))
+}
+
 /// True for the keys of the host's own stores.
 pub(super) fn is_of_host(key: &[u8]) -> bool {
     key.starts_with(b"@")

@@ -21,12 +21,15 @@ use super::changelog;
 use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
-use super::key::{EVENT_TIME, FORMATS, behind_all, is_of_host, range_of};
+use super::key::{EVENT_TIME, FORMATS, begins_store, behind_all, is_of_host, range_of};
 use super::local_store::StoreSize;
 use super::lookup::Lookup;
 use super::prefix_limit::{growth, lack_of_room};
 use super::table::Table;
 use super::timer::{Timer, TimerClock};
+
+/// The most stores whose deleted first keys a scan skips. Each change is compared with all of them.
+const EMPTIED_STORES_MAX: usize = 8;
 
 /// See the module's documentation.
 pub(crate) struct PartitionState {
@@ -60,6 +63,8 @@ struct Memory {
     /// For each clock, a key before which there is no timer. The changes keep the keys of timers that have fired, and a search
     /// from the beginning would pass all of them.
     timers_from: [Vec<u8>; TimerClock::ALL.len()],
+    /// The same for stores that the plugin scans from their beginning, as it does with a queue: these ranges have no entry.
+    emptied: Vec<Range<Vec<u8>>>,
     /// The next offsets of the stage's input.
     positions: BTreeMap<Arc<str>, i64>,
 }
@@ -170,7 +175,22 @@ impl PartitionState {
         range: Range<Vec<u8>>,
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
-        self.copy.scan(&self.lock().layers(&[changes]), range, each)
+        let mut memory = self.lock();
+        let known = memory.emptied.iter().position(|emptied| emptied.start == range.start);
+        let is_noted =
+            known.is_some() || (begins_store(&range.start) && memory.emptied.len() < EMPTIED_STORES_MAX);
+        // The changes of a call may still be discarded.
+        if !is_noted || changes.range(&range.start..&range.end).next().is_some() {
+            return self.copy.scan(&memory.layers(&[changes]), range, each);
+        }
+        let start = known.map_or_else(|| range.start.clone(), |at| memory.emptied.swap_remove(at).end);
+        let mut first = None;
+        self.copy.scan(&memory.layers(&[]), start.clone()..range.end.clone(), &mut |key, entry| {
+            first.get_or_insert_with(|| key.to_vec());
+            each(key, entry)
+        })?;
+        memory.emptied.push(range.start..first.unwrap_or(range.end).max(start));
+        Ok(())
     }
 
     /// Adds the changes of a batch to those of the next unit. `event_time` is the event time after it, if that has moved.
@@ -186,6 +206,16 @@ impl PartitionState {
                 }
             }
             memory.formats.extend(format_of(key));
+        }
+        for emptied in &mut memory.emptied {
+            for (key, _) in changes.iter().filter(|(_, value)| value.is_some()) {
+                // The first byte decides for most keys of other stores.
+                if key.first() == emptied.start.first()
+                    && (&emptied.start[..]..&emptied.end[..]).contains(&key)
+                {
+                    key.clone_into(&mut emptied.end);
+                }
+            }
         }
         memory.gathered.extend(changes);
         let event_time = event_time.max(memory.event_time);

@@ -268,6 +268,39 @@ async fn a_scan_merges_all_layers() {
     assert_eq!(fixture.begin().scan("s", b"", None, 5000).unwrap().len(), 1000 - 3 + 1);
 }
 
+/// Keys come and go at the beginning of a store, in all layers, and in calls that fail.
+#[tokio::test]
+async fn scans_from_the_beginning_find_what_a_map_has() {
+    let (fixture, mut model, mut seed) = (Fixture::new().await, BTreeMap::new(), 1_u64);
+    let mut below = |count: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 33) % count
+    };
+    for round in 0..3000 {
+        let (mut call, mut seen) = (fixture.begin(), model.clone());
+        for _ in 0..below(4) {
+            let end = [None, Some(below(10).to_string().into_bytes())][below(2) as usize].clone();
+            let found = call.scan("s", b"", end.as_deref(), 3).unwrap();
+            let expected = seen.iter().filter(|(key, _)| end.as_ref().is_none_or(|end| *key < end)).take(3);
+            assert!(found.iter().map(|(key, entry)| (key, &entry.bytes)).eq(expected), "round {round}");
+            let key = below(12).to_string().into_bytes();
+            let value = (below(3) == 0).then(|| round.to_string().into_bytes());
+            seen.remove(&key);
+            seen.extend(value.clone().map(|value| (key.clone(), value)));
+            call.write("s", 0, vec![(key, value, None)]).unwrap();
+        }
+        if below(4) > 0 {
+            call.end().apply(Some(5));
+            model = seen;
+        }
+        match below(8) {
+            0 => fixture.state().committed().save().unwrap(),
+            1 | 2 => fixture.commit(),
+            _ => {}
+        }
+    }
+}
+
 /// Each round looks new keys up in vain, so that the store gets a filter, outgrows it, and gets another one.
 #[tokio::test]
 async fn a_filter_of_keys_hides_no_value() {
