@@ -67,6 +67,8 @@ pub struct InputRecord {
     pub timestamp: i64,
     pub offset_delta: i32,
     pub(crate) body: Span,
+    /// False saves the search for a header.
+    pub(crate) may_have_headers: bool,
 }
 
 /// The decisions of earlier plugins in the chain about a record.
@@ -196,7 +198,13 @@ impl InputBatch {
                 kept_from = kept_from.min(start);
                 let body = Span::new(end - record.body.as_bytes().len() - kept_from, end - kept_from);
                 let timestamp = batch.timestamp_of(&record);
-                self.records.push(InputRecord { timestamp, offset_delta: record.offset_delta, body });
+                let may_have_headers = record.headers.len() > 0;
+                self.records.push(InputRecord {
+                    timestamp,
+                    offset_delta: record.offset_delta,
+                    body,
+                    may_have_headers,
+                });
             }
             start = end;
         }
@@ -232,8 +240,10 @@ impl InputBatch {
         record.body.of(&self.section)
     }
 
+    #[inline]
     pub(crate) fn fields(&self, record: &InputRecord) -> RecordBody<'_> {
-        RecordBody::parse(self.body(record)).expect("records are checked when the batch is opened")
+        // Records are checked when the batch is opened.
+        RecordBody::trusted(self.body(record))
     }
 
     pub fn offset(&self, record: &InputRecord) -> i64 {

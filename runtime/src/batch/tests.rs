@@ -28,7 +28,7 @@ pub(crate) fn sample(count: usize) -> InputBatch {
 }
 
 fn keys(batch: &InputBatch) -> Vec<String> {
-    let key = |record| batch.fields(record).fields().0.map(|key| String::from_utf8(key.to_vec()).unwrap());
+    let key = |record| batch.fields(record).key().map(|key| String::from_utf8(key.to_vec()).unwrap());
     batch.records.iter().filter_map(key).collect()
 }
 

@@ -125,7 +125,7 @@ impl OutputQueue {
     fn partition(&self, topic: usize, body: &[u8]) -> i32 {
         let partitions = self.topics[topic].partitions;
         let body = RecordBody::parse(body).expect("it was checked before");
-        match body.fields().0 {
+        match body.key() {
             Some(key) => partition_of_key(key, partitions),
             None => self.turn % partitions,
         }

@@ -482,7 +482,12 @@ pub(super) fn next_input(input: &InputBatch, out: &Transformed) -> InputBatch {
         let timestamp = output.timestamp.unwrap_or(record.timestamp);
         put_record(&mut section, timestamp.wrapping_sub(input.base_timestamp), record.offset_delta, body);
         let body = Span::new(section.len() - body.len(), section.len());
-        records.push(InputRecord { timestamp, offset_delta: record.offset_delta, body });
+        records.push(InputRecord {
+            timestamp,
+            offset_delta: record.offset_delta,
+            body,
+            may_have_headers: true,
+        });
         let before = lineage(input, output.index);
         lineages.push(Lineage {
             origin: before.origin,

@@ -151,7 +151,7 @@ impl KeyCheck {
         if self.keys_from == KeysFrom::Host || timers_of(input).is_some() || is_resized() {
             return Ok(());
         }
-        let keys = || input.records.iter().filter_map(|record| input.fields(record).fields().0);
+        let keys = || input.records.iter().filter_map(|record| input.fields(record).key());
         if !self.uses_keys.load(Ordering::Relaxed) && !call.changes_any(keys()) {
             return Ok(());
         }
@@ -213,8 +213,8 @@ impl KeyCheck {
         }
         let mut replaced = self.replaced_keys.lock().await;
         for (record, lineage) in changed.records.iter().zip(&changed.lineage) {
-            let old = read.fields(&read.records[lineage.origin as usize]).fields().0;
-            let Some(key) = changed.fields(record).fields().0.filter(|key| Some(*key) != old) else {
+            let old = read.fields(&read.records[lineage.origin as usize]).key();
+            let Some(key) = changed.fields(record).key().filter(|key| Some(*key) != old) else {
                 continue;
             };
             if replaced.len() >= KEYS_MAX {

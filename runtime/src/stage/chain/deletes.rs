@@ -66,7 +66,7 @@ impl Deleter {
             }
             let mut bodies =
                 own.iter().filter_map(|output| RecordBody::parse(output.body?.of(&out.payload)).ok());
-            self.has_changed_keys |= bodies.clone().any(|body| body.fields().0 != key);
+            self.has_changed_keys |= bodies.clone().any(|body| body.key() != key);
             let mark =
                 headers.find(|header| header.key == CHANGE_HEADER.as_bytes()).and_then(|header| header.value);
             if self.deletes == Deletes::Refused {

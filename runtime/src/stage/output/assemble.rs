@@ -125,7 +125,7 @@ impl Assembler {
             return Err(Refusal::Timestamp { topic: Arc::clone(name), timestamp });
         }
         let body = parsed(body);
-        if rules.needs_keys && body.fields().0.is_none() {
+        if rules.needs_keys && body.key().is_none() {
             return Err(Refusal::NoKey(Arc::clone(name)));
         }
         if self.shares(topic, body) || self.alone(topic, timestamp, body).is_some() {
@@ -187,7 +187,7 @@ impl Assembler {
             self.append(topic, partition, record.timestamp, &body);
             return partition;
         }
-        let is_for_all = placing.broadcasts && parsed(record.body).fields().0.is_none();
+        let is_for_all = placing.broadcasts && parsed(record.body).key().is_none();
         for partition in
             if is_for_all { 0..self.topics[topic].topic.partitions } else { partition..partition + 1 }
         {
@@ -211,7 +211,7 @@ impl Assembler {
         let partition = match record.partition.filter(|_| !is_repartitioned) {
             Some(partition) => partition,
             None if stays => input.partition,
-            None => match body.fields().0 {
+            None => match body.key() {
                 Some(key) => placing.partitioner.partition(key, *partitions),
                 None => input.partition % partitions,
             },
@@ -304,8 +304,10 @@ fn finished(batch: BatchBuilder) -> Bytes {
     batch.finish().expect("a batch with records can be finished").into()
 }
 
+/// Bodies are checked when they enter.
 fn parsed(body: &[u8]) -> RecordBody<'_> {
-    RecordBody::parse(body).expect("bodies are checked when they enter")
+    debug_assert!(RecordBody::parse(body).is_ok());
+    RecordBody::trusted(body)
 }
 
 /// Returns how many uncompressed bytes fit the topic's limit in any codec.
@@ -315,5 +317,5 @@ fn bytes_max_of(topic: &OutputTopic) -> usize {
 }
 
 fn key_changed(input: &InputBatch, record: &ChainRecord<'_>, body: RecordBody<'_>) -> bool {
-    record.changed && body.fields().0 != input.fields(&input.records[record.origin as usize]).fields().0
+    record.changed && body.key() != input.fields(&input.records[record.origin as usize]).key()
 }

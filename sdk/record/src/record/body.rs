@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::headers::{Header, Headers};
-use super::parse::{RecordFault, parse_body};
+use super::parse::{RecordFault, parse_body, take_nullable_bytes};
 use crate::varint::{clamped_i32, put_varint, varint_bytes};
 
 /// Key, value and headers, encoded and well-formed: all bytes of a record from its key's length on.
@@ -22,7 +22,10 @@ impl<'a> RecordBody<'a> {
         Ok(Self { bytes })
     }
 
-    pub(super) fn trusted(bytes: &'a [u8]) -> Self {
+    /// Returns bytes that have passed [`Self::parse`] before as a body. With others, its methods panic.
+    #[must_use]
+    #[inline]
+    pub fn trusted(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
@@ -30,6 +33,13 @@ impl<'a> RecordBody<'a> {
     #[must_use]
     pub fn as_bytes(&self) -> &'a [u8] {
         self.bytes
+    }
+
+    /// Returns the key, without reading the rest.
+    #[must_use]
+    #[inline]
+    pub fn key(&self) -> Option<&'a [u8]> {
+        take_nullable_bytes(&mut { self.bytes }).expect("a body is checked before it is one")
     }
 
     /// Returns key, value and headers.
