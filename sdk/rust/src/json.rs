@@ -113,7 +113,7 @@ impl<'a> JsonObject<'a> {
     pub fn get(&self, name: &str) -> Option<&str> {
         let added = self.added.iter().find(|(added, _)| added == name);
         added.map(|(_, json)| json.as_str()).or_else(|| {
-            let field = self.fields.iter().rev().find(|field| field.name == name)?;
+            let field = self.fields.iter().rev().find(|field| field.is_named(name))?;
             match &field.change {
                 Change::None => Some(&self.text[field.value.clone()]),
                 Change::Set(json) => Some(json),
@@ -166,7 +166,7 @@ impl<'a> JsonObject<'a> {
 
     /// Sets all fields with this name. Otherwise a value that must be hidden could remain in a duplicate.
     fn put(&mut self, name: &str, json: String) {
-        let is_there = self.fields.iter().any(|field| field.name == name && field.is_kept());
+        let is_there = self.fields.iter().any(|field| field.is_named(name) && field.is_kept());
         if is_there {
             self.change(name, Change::Set(json));
         } else {
@@ -176,7 +176,7 @@ impl<'a> JsonObject<'a> {
     }
 
     fn change(&mut self, name: &str, change: Change) {
-        let mut named = self.fields.iter_mut().filter(|field| field.name == name && field.is_kept());
+        let mut named = self.fields.iter_mut().filter(|field| field.is_named(name) && field.is_kept());
         if let Some(first) = named.next() {
             named.for_each(|field| field.change = change.clone());
             first.change = change;
@@ -185,6 +185,11 @@ impl<'a> JsonObject<'a> {
 }
 
 impl Field<'_> {
+    #[inline(always)]
+    fn is_named(&self, name: &str) -> bool {
+        fields::is_equal(self.name.as_bytes(), name.as_bytes())
+    }
+
     fn is_kept(&self) -> bool {
         !matches!(self.change, Change::Remove)
     }

@@ -145,7 +145,11 @@ impl<'a> Record<'a> {
 
     /// Returns the last header with this key, which is the valid one.
     #[must_use]
+    #[inline]
     pub fn header(&self, key: &str) -> Option<Header<'a>> {
+        if self.headers.len() == 0 {
+            return None;
+        }
         self.headers().filter(|header| header.key == key.as_bytes()).last()
     }
 

@@ -173,7 +173,7 @@ impl Node {
 
 /// Compares two names. Most of those with the same length differ in the first byte, which spares a call of `memcmp`.
 #[inline(always)]
-fn is_equal(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn is_equal(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.first() == other.first() && one == other
 }
 
