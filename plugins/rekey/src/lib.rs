@@ -130,8 +130,10 @@ impl Transform for Rekey {
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let topic = record.topic();
-        let mut output =
-            HOST_HEADERS.iter().fold(out.record(&record), |output, name| output.remove_header(name));
+        let mut output = out.record(&record);
+        if record.headers().len() > 0 {
+            output = HOST_HEADERS.iter().fold(output, |output, name| output.remove_header(name));
+        }
         let key =
             match (&self.identity, self.keys.iter().find(|(of, _)| of.as_ref().is_none_or(|of| of == topic)))
             {
@@ -162,7 +164,11 @@ impl Transform for Rekey {
                         output = output.null_value().header(CHANGE_HEADER, "t");
                         None
                     }
-                    key => key?.map(String::into_bytes),
+                    Ok(Some(Cow::Borrowed(key))) => {
+                        output = output.key(key);
+                        None
+                    }
+                    key => key?.map(Cow::into_owned).map(String::into_bytes),
                 },
                 (None, None) => {
                     return Err(Error::stop(format!(
@@ -216,16 +222,30 @@ impl Key {
     }
 
     /// Returns the new key of a record; none if the record keeps its own.
-    fn of(&self, record: &Record<'_>) -> Result<Option<String>> {
-        if matches!(self.parts[..], [Part::OwnKey]) {
-            return Ok(None);
-        }
-        let found = self.fields.find(record.value()).map_err(|error| self.with_hint(error.reason()))?;
+    fn of<'r>(&self, record: &Record<'r>) -> Result<Option<Cow<'r, str>>> {
+        let not_json = |error: Error| self.with_hint(error.reason());
+        let (mut one, several);
+        let found: &[Option<&str>] = match self.parts[..] {
+            [Part::OwnKey] => return Ok(None),
+            // The usual key needs no allocation.
+            [Part::Field { .. }] => {
+                one = [None];
+                self.fields.find_into(record.value(), &mut one).map_err(not_json)?;
+                &one
+            }
+            _ => {
+                several = self.fields.find(record.value()).map_err(not_json)?;
+                &several
+            }
+        };
         Ok(Some(match &self.parts[..] {
-            [part] => text_of(&self.json_of(part, record, &found)?)?.into_owned(),
+            [part] => match self.json_of(part, record, found)? {
+                Cow::Borrowed(json) => text_of(json)?,
+                Cow::Owned(json) => text_of(&json)?.into_owned().into(),
+            },
             parts => {
-                let value = |part| Ok(canonical(&self.json_of(part, record, &found)?)?.into_owned());
-                format!("[{}]", parts.iter().map(value).collect::<Result<Vec<_>>>()?.join(","))
+                let value = |part| Ok(canonical(&self.json_of(part, record, found)?)?.into_owned());
+                format!("[{}]", parts.iter().map(value).collect::<Result<Vec<_>>>()?.join(",")).into()
             }
         }))
     }
