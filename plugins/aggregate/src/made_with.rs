@@ -22,6 +22,8 @@ pub(crate) struct MadeWith {
     store: State<Rc<Settings>>,
     /// The store of totals if there is a window, and otherwise that of windows.
     unused: State<Bytes>,
+    /// The settings that an earlier record has found to fit, and the number of its call.
+    checked: Option<(u64, Rc<Settings>)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -43,7 +45,7 @@ impl MadeWith {
         unused: State<Bytes>,
     ) -> Result<Self> {
         let present = Settings { by, has_window, has_held_back: emit == Emit::Close, forms: None };
-        Ok(Self { present, store: State::open_format(SETTINGS, Format::new(FORMAT))?, unused })
+        Ok(Self { present, store: State::open_format(SETTINGS, Format::new(FORMAT))?, unused, checked: None })
     }
 
     /// Returns true if the partition has had events.
@@ -53,6 +55,12 @@ impl MadeWith {
 
     /// Notes a group of events. Returns false if all groups have its form, which saves the search for its twin.
     pub(crate) fn may_have_twin(&mut self, group: &Ambiguous<'_>, totals: &State<Totals>) -> Result<bool> {
+        if let Some(forms) =
+            self.checked().and_then(|checked| checked.forms).filter(|forms| forms[usize::from(group.is_text)])
+        {
+            return Ok(forms[usize::from(!group.is_text)]);
+        }
+        self.checked = None;
         let Some(stored) = self.store.get(SETTINGS)? else { return Ok(true) };
         let has_any = |first: char, end: char| {
             let mut groups =
@@ -70,14 +78,25 @@ impl MadeWith {
         Ok(forms[usize::from(!group.is_text)])
     }
 
+    fn checked(&self) -> Option<&Settings> {
+        self.checked
+            .as_ref()
+            .filter(|(call, _)| *call == self.store.call_number())
+            .map(|(_, settings)| &**settings)
+    }
+
     /// Stops the stage if its state can't go on with the present settings. Returns true if `emit` is or was `close`.
     pub(crate) fn check(&mut self, table: &Table) -> Result<bool> {
+        if let Some(checked) = self.checked() {
+            return Ok(checked.has_held_back);
+        }
         let present = &self.present;
         let other_window = || changed(if present.has_window { "no `window`" } else { "a `window`" });
         match self.store.get(SETTINGS)? {
             Some(stored) if stored.by != present.by => return Err(changed("another `by`")),
             Some(stored) if stored.has_window != present.has_window => return Err(other_window()),
             Some(stored) if stored.has_held_back || !present.has_held_back => {
+                self.checked = Some((self.store.call_number(), Rc::clone(&stored)));
                 return Ok(stored.has_held_back);
             }
             None if table.is_used()? => return Err(changed("`read: table`")),
