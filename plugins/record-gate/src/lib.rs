@@ -38,6 +38,7 @@ const RELEASED_BYTES_MAX: usize = 4 << 20;
 
 /// Sums of such a time and a few configured times fit a timestamp.
 const TIME_MAX: i64 = i64::MAX / 4;
+const TIME_DIGITS: usize = 19;
 
 /// Decides which records of a group pass.
 pub trait Rule {
@@ -123,6 +124,8 @@ pub struct Gate<R: Rule> {
     memory: Memory<R::Entry>,
     waiting: Waiting,
     timers: Timers,
+    /// The number of a call, and the earliest time of the records that have begun to wait in it.
+    earliest: Option<(u64, i64)>,
     has_warned: bool,
 }
 
@@ -142,6 +145,7 @@ impl<R: Rule> Gate<R> {
             memory: Memory::open()?,
             waiting: Waiting::open()?,
             timers: Timers::open()?,
+            earliest: None,
             has_warned: false,
         })
     }
@@ -168,7 +172,16 @@ impl<R: Rule> Gate<R> {
         }
         if self.settings.grace_ms.is_some() && at >= self.waits_from()? {
             self.waiting.add(record, &group)?;
-            return self.wake_after(at);
+            // The release of a record sets the timer of the next one, so only the earliest of a batch needs one now. With a grace,
+            // a flush needs the last timer, too.
+            let call = self.waiting.call_number();
+            if self.settings.grace_ms != Some(0)
+                || self.earliest.is_none_or(|(of, earliest)| of != call || at < earliest)
+            {
+                self.wake_after(at)?;
+                self.earliest = Some((call, at));
+            }
+            return Ok(());
         }
         let (passes, is_news) = self.judge(&group, at, record.value())?;
         if is_news {
@@ -237,7 +250,6 @@ impl<R: Rule> Gate<R> {
         }
         match next {
             Some(at) if at < waits_from => return self.timers.set(Clock::Event, WORK, 0),
-            // Its own timer is too early if the grace has grown.
             Some(at) => self.wake_after(at)?,
             None => {}
         }
@@ -276,6 +288,17 @@ impl<R: Rule> Gate<R> {
     fn wake_after(&mut self, at: i64) -> Result<()> {
         self.timers.set(Clock::Event, WAKE, at + self.settings.grace_ms.unwrap_or(0) + 1)
     }
+}
+
+/// Returns the beginning of a key that sorts by this time: its digits and a blank. It has room for so many more bytes.
+fn key_at(time: i64, more_bytes: usize) -> Vec<u8> {
+    let mut key = Vec::with_capacity(TIME_DIGITS + 1 + more_bytes);
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(time);
+    key.resize(TIME_DIGITS.saturating_sub(digits.len()), b'0');
+    key.extend_from_slice(digits.as_bytes());
+    key.push(b' ');
+    key
 }
 
 /// Describes a gate with these options.

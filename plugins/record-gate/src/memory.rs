@@ -7,6 +7,8 @@ use millstream_sdk::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::{TIME_DIGITS, key_at};
+
 /// The name of a store, and its only key.
 const PROGRESS: &str = "progress";
 
@@ -32,7 +34,11 @@ impl Slot {
     }
 
     fn key(self, group: &[u8]) -> Vec<u8> {
-        [format!("{:019} {} ", self.expiry(), self.size).as_bytes(), group].concat()
+        let mut key = key_at(self.expiry(), TIME_DIGITS + 1 + group.len());
+        key.extend_from_slice(itoa::Buffer::new().format(self.size).as_bytes());
+        key.push(b' ');
+        key.extend_from_slice(group);
+        key
     }
 }
 

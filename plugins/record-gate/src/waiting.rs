@@ -8,19 +8,21 @@ use millstream_sdk::description::WAITING_STORE;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 
+use crate::{TIME_DIGITS, key_at};
+
 /// Most bytes of a record that waits. An entry of a store has up to 1,000,000.
 const RECORD_BYTES_MAX: usize = 999_000;
 
 /// Room for the group, the key and the headers of most records.
 const OTHER_BYTES: usize = 128;
 
-const TIME_DIGITS: usize = 19;
+const NUMBER_DIGITS: usize = 16;
 
 /// Stands for null in the place of a part's length.
 const NULL: u32 = u32::MAX;
 
 /// Begins the number of an arrival. It sorts behind the hashes.
-const NUMBERED: char = '~';
+const NUMBERED: u8 = b'~';
 /// The number of numbered records that wait, and that of the last arrival.
 const COUNT: &str = "count";
 const LAST: &str = "last";
@@ -44,6 +46,10 @@ impl Waiting {
         Ok(Self { held: State::open("held")?, numbers: State::open(WAITING_STORE)? })
     }
 
+    pub(crate) fn call_number(&self) -> u64 {
+        self.held.call_number()
+    }
+
     pub fn add(&mut self, record: &Record<'_>, group: &[u8]) -> Result<()> {
         let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
         let mut parts = Vec::with_capacity(record.value().map_or(0, <[u8]>::len) + OTHER_BYTES);
@@ -61,7 +67,13 @@ impl Waiting {
         }
         self.numbers.update(COUNT, |count| count.unwrap_or(0) + 1)?;
         let (at, number) = (record.timestamp(), self.numbers.update(LAST, |last| last.unwrap_or(0) + 1)?);
-        let key = format!("{at:0TIME_DIGITS$} {NUMBERED}{number:016x}").into_bytes();
+        let mut key = key_at(at, 1 + NUMBER_DIGITS);
+        key.push(NUMBERED);
+        key.extend(
+            (0..NUMBER_DIGITS)
+                .rev()
+                .map(|digit| b"0123456789abcdef"[((number >> (4 * digit)) & 15) as usize]),
+        );
         self.put(Held { key, at, copies: 1, parts })
     }
 
@@ -70,7 +82,7 @@ impl Waiting {
         if held.copies > 0 {
             return self.held.put(held.key, Bytes([&held.copies.to_be_bytes()[..], &held.parts].concat()));
         }
-        if held.key.contains(&(NUMBERED as u8))
+        if held.key.contains(&NUMBERED)
             && self.numbers.update(COUNT, |count| count.unwrap_or(0).saturating_sub(1))? == 0
         {
             self.numbers.delete(COUNT)?;

@@ -81,7 +81,7 @@ struct Limit {
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Passed {
     count: u64,
-    /// The time and the hash of the latest one.
+    /// The time of the latest one. Release 0.3 stores a hash behind it.
     latest: (i64, u64),
 }
 
@@ -94,7 +94,7 @@ impl Rule for Limit {
         if count >= self.records.get() {
             return Ok(if record.at < latest.0 { Verdict::Overtaken } else { Verdict::Fails });
         }
-        let passed = Passed { count: count + 1, latest: latest.max((record.at, record.hash())) };
+        let passed = Passed { count: count + 1, latest: latest.max((record.at, 0)) };
         memory.put(window, record.group, passed, window.start + window.size)?;
         Ok(Verdict::Passes)
     }
