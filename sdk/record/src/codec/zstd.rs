@@ -45,10 +45,10 @@ pub(super) fn decompress(input: &[u8], out: &mut Output<'_>) -> Result<(), Decom
 pub(super) fn compress(input: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> io::Result<()> {
     let mut context = zstd_safe::CCtx::try_create().ok_or(io::ErrorKind::OutOfMemory)?;
     context.set_parameter(CParameter::CompressionLevel(level.unwrap_or(LEVEL))).map_err(compress_error)?;
-    let at = out.len();
-    out.resize(at + zstd_safe::compress_bound(input.len()), 0);
-    let written = context.compress2(&mut out[at..], input).map_err(compress_error)?;
-    out.truncate(at + written);
+    // The output is far smaller than its bound, so a copy costs less than filling that room with zeros.
+    let mut compressed = Vec::with_capacity(zstd_safe::compress_bound(input.len()));
+    context.compress2(&mut compressed, input).map_err(compress_error)?;
+    out.extend_from_slice(&compressed);
     Ok(())
 }
 
