@@ -78,12 +78,17 @@ impl Assignment {
         *self.states.lock() = partitions.into_iter().collect();
     }
 
+    /// Returns the partitions whose timers the worker fires.
     pub(super) fn partitions(&self) -> Vec<i32> {
-        self.states.lock().iter().copied().collect()
+        self.states.lock().iter().copied().filter(|partition| !self.is_revoked(*partition)).collect()
     }
 
     pub(super) fn contains(&self, partition: i32) -> bool {
-        self.states.lock().contains(&partition)
+        self.states.lock().contains(&partition) && !self.is_revoked(partition)
+    }
+
+    fn is_revoked(&self, number: i32) -> bool {
+        self.revoked.lock().iter().any(|revoked| revoked.partition == number)
     }
 }
 
