@@ -369,7 +369,9 @@ impl StageStates {
         let count = |partition| {
             let mut lookup = Lookup::new(vec![&key], usize::MAX);
             self.of(partition)?.committed().look_up(&mut lookup, vec![0]).ok()?;
-            serde_json::from_slice(&lookup.into_values()?.pop()??.bytes).ok()
+            let entry =
+                lookup.into_values()?.pop()?.filter(|entry| entry.is_alive(self.copies.clock.wall_ms()))?;
+            serde_json::from_slice(&entry.bytes).ok()
         };
         self.numbers().into_iter().filter_map(count).fold(0, u64::saturating_add)
     }
