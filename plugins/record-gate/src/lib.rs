@@ -172,12 +172,9 @@ impl<R: Rule> Gate<R> {
         }
         if self.settings.grace_ms.is_some() && at >= self.waits_from()? {
             self.waiting.add(record, &group)?;
-            // The release of a record sets the timer of the next one, so only the earliest of a batch needs one now. With a grace,
-            // a flush needs the last timer, too.
+            // The release of a record sets the timer of the next one, so only the earliest of a batch needs one now.
             let call = self.waiting.call_number();
-            if self.settings.grace_ms != Some(0)
-                || self.earliest.is_none_or(|(of, earliest)| of != call || at < earliest)
-            {
+            if self.earliest.is_none_or(|(of, earliest)| of != call || at < earliest) {
                 self.wake_after(at)?;
                 self.earliest = Some((call, at));
             }
@@ -250,7 +247,11 @@ impl<R: Rule> Gate<R> {
         }
         match next {
             Some(at) if at < waits_from => return self.timers.set(Clock::Event, WORK, 0),
-            Some(at) => self.wake_after(at)?,
+            Some(at) => {
+                self.wake_after(at)?;
+                // A flush goes on to the last timer.
+                self.wake_after(self.waiting.latest()?.unwrap_or(at))?;
+            }
             None => {}
         }
         if self.memory.forget(self.remembers_from()?)? {

@@ -26,6 +26,8 @@ const NUMBERED: u8 = b'~';
 /// The number of numbered records that wait, and that of the last arrival.
 const COUNT: &str = "count";
 const LAST: &str = "last";
+/// The latest time of the numbered records.
+const LATEST: &str = "latest";
 
 pub struct Waiting {
     held: State<Bytes>,
@@ -50,6 +52,10 @@ impl Waiting {
         self.held.call_number()
     }
 
+    pub(crate) fn latest(&self) -> Result<Option<i64>> {
+        Ok(self.numbers.get(LATEST)?.map(u64::cast_signed))
+    }
+
     pub fn add(&mut self, record: &Record<'_>, group: &[u8]) -> Result<()> {
         let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
         let mut parts = Vec::with_capacity(record.value().map_or(0, <[u8]>::len) + OTHER_BYTES);
@@ -67,6 +73,7 @@ impl Waiting {
         }
         self.numbers.update(COUNT, |count| count.unwrap_or(0) + 1)?;
         let (at, number) = (record.timestamp(), self.numbers.update(LAST, |last| last.unwrap_or(0) + 1)?);
+        self.numbers.update(LATEST, |latest| latest.unwrap_or(0).max(at.unsigned_abs()))?;
         let mut key = key_at(at, 1 + NUMBER_DIGITS);
         key.push(NUMBERED);
         key.extend(
@@ -87,6 +94,7 @@ impl Waiting {
         {
             self.numbers.delete(COUNT)?;
             self.numbers.delete(LAST)?;
+            self.numbers.delete(LATEST)?;
         }
         self.held.delete(held.key)
     }
