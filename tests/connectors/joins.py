@@ -120,6 +120,19 @@ def test_dedupe_keeps_the_order_of_each_key_and_shows_what_waits(node: Node, _: 
     assert sorted(ids, key=lambda number: number % 200) == sorted(range(800), key=lambda number: number % 200)
 
 
+def test_a_flush_releases_all_that_waits_after_a_reset_has_skipped_records(node: Node, _: Postgres) -> None:
+    stage = builtin("dedupe", within="1h", grace="1m") | {"from": "held", "to": "freed", "idle": "never"}
+    node.apply({"pipeline": "held", "topics": {"held": kept(1), "freed": kept(1)}, "stages": {"s": stage}})
+    produce(node, "held", [(at, {"at": at}) for at in range(100)])
+    eventually(lambda: "100 record(s) wait" in node.run("status"), "all of them wait")
+    node.run("pipeline", "pause", "held")
+    produce(node, "held", [("skipped", {"at": 100})])
+    node.run("pipeline", "reset", "held", "--to", "end", "--force")
+    node.run("pipeline", "resume", "held")
+    node.run("pipeline", "flush", "held")
+    assert values(node, "freed") == [{"at": at} for at in range(100)]
+
+
 def test_each_payment_gets_the_rate_of_its_time(node: Node, _: Postgres) -> None:
     chance = random.Random(1)
     rates = [{"of": chance.randrange(5), "at": at} for at in range(100, 3000, 20)]
@@ -205,6 +218,7 @@ def main() -> None:
     tests = [
         test_a_join_its_totals_and_top_rows_follow_captured_tables,
         test_dedupe_keeps_the_order_of_each_key_and_shows_what_waits,
+        test_a_flush_releases_all_that_waits_after_a_reset_has_skipped_records,
         test_each_payment_gets_the_rate_of_its_time,
         test_envelopes_delete_and_truncate_behind_a_projection,
         test_large_results_and_a_rejected_one_cost_no_other_result,
