@@ -1,7 +1,7 @@
 //! Finds the forms of a table's keys. Change data capture writes the key 7 as `{"id":7}`.
 
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Decimal, Result, json_members, json_text, prelude::State};
+use millstream_sdk::{Decimal, Result, json_members, prelude::State};
 
 /// Most keys that are read to find the forms. Each leaves one more range to check.
 const SAMPLES_MAX: usize = 16;
@@ -115,9 +115,9 @@ pub(crate) struct FieldKey {
 
 impl FieldKey {
     pub(crate) fn new(json: String) -> Result<Self> {
-        let plain = match json_text(&json)? {
-            Some(text) => text.into_owned(),
-            None => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
+        let plain = match json.starts_with('"') {
+            true => serde_json::from_str(&json)?,
+            false => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
         };
         Ok(Self { plain, json })
     }

@@ -148,7 +148,7 @@ impl Enrich {
 
     /// Tries the other spellings of a field's value.
     fn get_field(&self, field: &FieldKey) -> Result<Option<Bytes>> {
-        let is_unusual_number = !field.json.starts_with('"') && field.json != field.plain;
+        let is_unusual_number = field.json != field.plain && !field.json.starts_with('"');
         let as_written = is_unusual_number.then(|| self.table.get(field.json.as_str()));
         let others = self.forms.known.iter().map(|form| form.get(&self.table, field));
         as_written.into_iter().chain(others).find_map(Result::transpose).transpose()
