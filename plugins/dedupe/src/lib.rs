@@ -10,9 +10,10 @@
 use millstream_sdk::description::Description;
 use millstream_sdk::prelude::*;
 use record_gate::{Candidate, Failing, Gate, Late, Memory, Order, Rule, Settings, Slot, Verdict, span_ms};
-use record_identity::{By, Missing};
+use record_identity::{By, Missing, first_bits, sha256};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use xxhash_rust::xxh64::xxh64;
 
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
@@ -81,12 +82,17 @@ struct Within {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Passed {
     at: i64,
+    /// The XXH64 of its value. Release 0.3 has stored the beginning of the SHA-256.
     hash: u64,
     /// The time of its latest duplicate.
     last: i64,
 }
 
 impl Passed {
+    fn has_value(self, value: &[u8]) -> bool {
+        self.hash == xxh64(value, 0) || self.hash == first_bits(&sha256([value]))
+    }
+
     fn store(self, memory: &mut Memory<Self>, group: &[u8], size: i64) -> Result<()> {
         memory.put(Slot::at(self.at, size), group, self, self.at + size)
     }
@@ -96,9 +102,9 @@ impl Rule for Within {
     type Entry = Passed;
 
     fn judge(&self, memory: &mut Memory<Passed>, record: &Candidate<'_>) -> Result<Verdict> {
-        let &Candidate { group, at, .. } = record;
+        let &Candidate { group, at, value } = record;
         let Some((passed, size)) = self.nearby(memory, record)? else {
-            Passed { at, hash: record.hash(), last: at }.store(memory, group, self.ms)?;
+            Passed { at, hash: xxh64(value, 0), last: at }.store(memory, group, self.ms)?;
             return Ok(Verdict::Passes);
         };
         if at >= passed.at {
@@ -107,7 +113,7 @@ impl Rule for Within {
             }
             return Ok(Verdict::Fails);
         }
-        if record.hash() != passed.hash || passed.last - at >= self.ms.min(size) {
+        if !passed.has_value(value) || passed.last - at >= self.ms.min(size) {
             return Ok(Verdict::Overtaken);
         }
         // The same value has passed in its place, so the answer is right if the time counts from this record.

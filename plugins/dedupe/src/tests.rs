@@ -2,7 +2,7 @@
 
 use millstream_sdk::testing::{Emitted, Harness, Input};
 
-use super::Dedupe;
+use super::{Dedupe, Passed};
 
 fn harness(config: &str) -> Harness<Dedupe> {
     Harness::new(config).unwrap()
@@ -80,6 +80,12 @@ fn without_a_wait_a_record_is_late_only_if_the_order_has_changed_the_answer() {
     assert_eq!(late(&[(50, "a"), (0, "a"), (100, "b")]), (vec![50, 100], 0));
     assert_eq!(late(&[(50, "a"), (100, "b"), (0, "a")]), (vec![50], 1));
     assert_eq!(late(&[(50, "a"), (0, "b")]), (vec![50], 1));
+}
+
+#[test]
+fn an_entry_of_release_0_3_still_recognises_its_value() {
+    let entry: Passed = serde_json::from_str(r#"{"at":50,"hash":14598278634844962250,"last":50}"#).unwrap();
+    assert!(entry.has_value(b"a") && !entry.has_value(b"b"));
 }
 
 #[test]

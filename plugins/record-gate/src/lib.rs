@@ -17,7 +17,7 @@ pub use memory::{Memory, Slot};
 use millstream_sdk::description::{Description, Groups, Growth, Waits};
 use millstream_sdk::prelude::*;
 use millstream_sdk::window::configured_time;
-use record_identity::{Identity, Missing, first_bits, hex, sha256};
+use record_identity::{Identity, Missing, hex, sha256};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -55,14 +55,8 @@ pub trait Rule {
 pub struct Candidate<'a> {
     pub group: &'a [u8],
     pub at: i64,
-    value: Option<&'a [u8]>,
-}
-
-impl Candidate<'_> {
-    /// Returns the beginning of the hash of its value.
-    pub fn hash(&self) -> u64 {
-        first_bits(&sha256(self.value))
-    }
+    /// It is empty if the value is null.
+    pub value: &'a [u8],
 }
 
 /// Chooses between the order of records and several tasks.
@@ -201,7 +195,7 @@ impl<R: Rule> Gate<R> {
         if group.is_empty() {
             return Ok((true, false));
         }
-        let candidate = Candidate { group, at, value };
+        let candidate = Candidate { group, at, value: value.unwrap_or_default() };
         self.memory.begin()?;
         let passes = match self.rule.judge(&mut self.memory, &candidate)? {
             Verdict::Passes if self.memory.has_forgotten(at) => {

@@ -66,18 +66,26 @@ pub struct Memory<E> {
     stored_progress: State<Progress>,
     /// The progress of the current record's partition.
     progress: Progress,
+    /// The number of the call that has read `progress`.
+    read_in: Option<u64>,
     has_changed: bool,
 }
 
 impl<E: Serialize + DeserializeOwned + Clone + 'static> Memory<E> {
     pub(crate) fn open() -> Result<Self> {
         let (entries, stored_progress) = (State::open("passed")?, State::open(PROGRESS)?);
-        Ok(Self { entries, stored_progress, progress: Progress::default(), has_changed: false })
+        Ok(Self {
+            entries,
+            stored_progress,
+            progress: Progress::default(),
+            read_in: None,
+            has_changed: false,
+        })
     }
 
     /// Returns the sizes of the slots that have entries.
-    pub fn sizes(&self) -> Vec<i64> {
-        self.progress.latest.iter().map(|slot| slot.size).collect()
+    pub fn sizes(&self) -> impl Iterator<Item = i64> {
+        self.progress.latest.iter().map(|slot| slot.size)
     }
 
     pub fn get(&self, slot: Slot, group: &[u8]) -> Result<Option<E>> {
@@ -107,7 +115,12 @@ impl<E: Serialize + DeserializeOwned + Clone + 'static> Memory<E> {
 
     /// Begins the work for a record.
     pub(crate) fn begin(&mut self) -> Result<()> {
-        (self.progress, self.has_changed) = (self.stored_progress.get(PROGRESS)?.unwrap_or_default(), false);
+        let call = Some(self.stored_progress.call_number());
+        // Another call may have another partition, and the change of a rejected record is rolled back.
+        if self.read_in != call || self.has_changed {
+            self.progress = self.stored_progress.get(PROGRESS)?.unwrap_or_default();
+            (self.read_in, self.has_changed) = (call, false);
+        }
         Ok(())
     }
 

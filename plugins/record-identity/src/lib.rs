@@ -90,7 +90,10 @@ impl Identity {
                 Part::Field(number, expected) => {
                     expected.note(found[*number].is_some());
                     let json = found[*number].filter(|json| *json != "null").map(canonical).transpose()?;
-                    json.map(|json| json.into_owned().into_bytes().into())
+                    json.map(|json| match json {
+                        Cow::Borrowed(json) => json.as_bytes().into(),
+                        Cow::Owned(json) => json.into_bytes().into(),
+                    })
                 }
             };
             match (bytes, self.missing) {
