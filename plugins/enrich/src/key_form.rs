@@ -1,7 +1,7 @@
 //! Finds the forms of a table's keys. Change data capture writes the key 7 as `{"id":7}`.
 
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Decimal, Result, json_members, prelude::State};
+use millstream_sdk::{Decimal, Result, json_members, json_text, prelude::State};
 
 /// Most keys that are read to find the forms. Each leaves one more range to check.
 const SAMPLES_MAX: usize = 16;
@@ -114,12 +114,21 @@ pub(crate) struct FieldKey {
 }
 
 impl FieldKey {
+    /// Reads a value of a document that is valid JSON.
     pub(crate) fn new(json: String) -> Result<Self> {
-        let plain = match json.starts_with('"') {
-            true => serde_json::from_str(&json)?,
-            false => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
+        let plain = match json_text(&json)? {
+            Some(text) => text.into_owned(),
+            None => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
         };
         Ok(Self { plain, json })
+    }
+
+    /// Reads a record's own key, which can be any text.
+    pub(crate) fn of_own_key(json: String) -> Result<Self> {
+        match json.starts_with('"') {
+            true => Ok(Self { plain: serde_json::from_str(&json)?, json }),
+            false => Self::new(json),
+        }
     }
 
     /// Returns the ways to write it in JSON. As in plain keys, 7 and "7" are the same.

@@ -148,7 +148,7 @@ impl Enrich {
 
     /// Tries the other spellings of a field's value.
     fn get_field(&self, field: &FieldKey) -> Result<Option<Bytes>> {
-        let is_unusual_number = field.json != field.plain && !field.json.starts_with('"');
+        let is_unusual_number = !field.json.starts_with('"') && field.json != field.plain;
         let as_written = is_unusual_number.then(|| self.table.get(field.json.as_str()));
         let others = self.forms.known.iter().map(|form| form.get(&self.table, field));
         as_written.into_iter().chain(others).find_map(Result::transpose).transpose()
@@ -171,7 +171,7 @@ impl Enrich {
         }
         let Some(KeyForm { name, sample, .. }) = KeyForm::of(key) else { return Ok(None) };
         let json = if is_json { sample } else { serde_json::to_string(key)? };
-        let Ok(field) = FieldKey::new(json) else { return Ok(None) };
+        let Ok(field) = FieldKey::of_own_key(json) else { return Ok(None) };
         let plain = name.is_none().then(|| self.table.get(field.plain.as_str()));
         let others = forms.filter(|form| form.name == name).map(|form| form.get(&self.table, &field));
         plain.into_iter().chain(others).find_map(Result::transpose).transpose()
