@@ -22,6 +22,7 @@ from subjects import (
     swaps,
     tenfold,
     tls,
+    transforms,
 )
 
 BENCHMARKS = (
@@ -46,6 +47,7 @@ BENCHMARKS = (
     console.BENCHMARK,
     *tenfold.BENCHMARKS,
     state.COUNTS,
+    transforms.BENCHMARK,
     delay.LATENCY,
     delay.HOOKS,
     tls.BENCHMARK,
