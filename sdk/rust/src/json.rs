@@ -209,21 +209,26 @@ impl JsonObject<'_> {
             (Some(first), Some(last)) => (first.place.start, last.place.end),
             _ => text.find('{').map_or((0, 0), |at| (at + 1, at + 1)),
         };
-        // The fields before the first change are copied at once.
-        let unchanged = fields.iter().take_while(|field| matches!(field.change, Change::None)).count();
-        f.write_str(&text[..fields[..unchanged].last().map_or(start, |last| last.place.end)])?;
-        let mut is_first = unchanged == 0;
-        for (at, field) in fields.iter().enumerate().skip(unchanged).filter(|(_, field)| field.is_kept()) {
+        // The text between two changes is copied at once.
+        let (mut copied, mut is_first) = (0..start, true);
+        for (at, field) in fields.iter().enumerate().filter(|(_, field)| field.is_kept()) {
             let from =
                 if std::mem::take(&mut is_first) { field.place.start } else { fields[at - 1].place.end };
-            match &field.change {
-                Change::Set(json) => {
-                    f.write_str(&text[from..field.value.start])?;
-                    f.write_str(json)?;
-                }
-                Change::None | Change::Remove => f.write_str(&text[from..field.value.end])?,
+            if from != copied.end {
+                f.write_str(&text[copied.clone()])?;
+                copied.start = from;
+            }
+            copied.end = field.value.end;
+            if let Change::Set(json) = &field.change {
+                f.write_str(&text[copied.start..field.value.start])?;
+                f.write_str(json)?;
+                copied.start = copied.end;
             }
         }
+        if added.is_empty() && copied.end == end {
+            return f.write_str(&text[copied.start..]);
+        }
+        f.write_str(&text[copied])?;
         for (name, json) in added {
             if !std::mem::take(&mut is_first) {
                 f.write_str(",")?;
