@@ -60,6 +60,7 @@ mod value;
 
 pub use entries::Entries;
 pub use format::Format;
+pub use instance::Upcoming;
 pub use key::Key;
 pub use store::State;
 pub use timers::{Clock, Timer, Timers};

@@ -165,19 +165,37 @@ impl Call {
     }
 }
 
+/// A record of the present batch: see [`State::prefetch`](super::State::prefetch).
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Upcoming<'a> {
+    /// The record's key.
+    pub key: Option<&'a [u8]>,
+    /// The record's value.
+    pub value: Option<&'a [u8]>,
+    /// The record's time, in milliseconds since the Unix epoch.
+    pub timestamp: i64,
+}
+
 impl Records {
-    /// Returns the keys of the records from `position` on, with their times. These count from any point.
-    pub(super) fn keys(&self, position: usize) -> Box<dyn Iterator<Item = (Option<&[u8]>, i64)> + '_> {
+    /// Returns the records from `position` on. Their times count from any point.
+    pub(super) fn upcoming(&self, position: usize) -> Box<dyn Iterator<Item = Upcoming<'_>> + '_> {
         match self {
             Self::None => Box::new(std::iter::empty()),
             Self::Packed(records) => {
-                let records = RecordIter::new(records.get(position..).unwrap_or_default());
-                Box::new(records.map_while(Result::ok).map(|record| (record.key, record.timestamp_delta)))
+                let records =
+                    RecordIter::new(records.get(position..).unwrap_or_default()).map_while(Result::ok);
+                Box::new(records.map(|of| Upcoming {
+                    key: of.key,
+                    value: of.value,
+                    timestamp: of.timestamp_delta,
+                }))
             }
-            Self::Typed(messages) => {
-                let messages = messages.get(position..).unwrap_or_default();
-                Box::new(messages.iter().map(|message| (message.key.as_deref(), message.timestamp)))
-            }
+            Self::Typed(messages) => Box::new(messages.iter().skip(position).map(|of| Upcoming {
+                key: of.key.as_deref(),
+                value: of.value.as_deref(),
+                timestamp: of.timestamp,
+            })),
         }
     }
 }

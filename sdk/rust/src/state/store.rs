@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::cache::{Cache, Cached, Lifetime};
-use super::instance::{Call, Part};
+use super::instance::{Call, Part, Upcoming};
 use super::key::{required, shown};
 use super::{Entries, Format, Key, Value, host};
-use crate::{Error, Result};
+use crate::{Error, Record, Result};
 
 /// The number of keys that are read together while the size of the values is unknown.
 const KEYS_FIRST: usize = 100;
@@ -20,11 +20,18 @@ const READ_BYTES: u64 = 4 << 20;
 /// About the most bytes that are written together. The host ends a call that passes much more at once.
 const WRITE_BYTES: usize = 4 << 20;
 
+/// A call to the host takes about as long as the search for a field in so many bytes.
+const CALL_BYTES: isize = 600;
+/// A second look at a record costs about so much, besides its value.
+const RECORD_BYTES: usize = 100;
+/// Limits how long earlier records decide whether values are prefetched.
+const GAIN_MAX: isize = 1 << 20;
+
 /// Values by key: see [the module](super).
 ///
 /// A value is read from the host when it is first used, together with those for the keys of the other records in the
 /// batch. All changes are passed on at the end of the batch. So it is fast to use [`Record::key`](crate::Record::key)
-/// as the key.
+/// as the key. For other keys, see [`prefetch`](Self::prefetch).
 ///
 /// A value that can't be read as a `T` stops the stage. If you change `T`, see [`Format`].
 pub struct State<T> {
@@ -38,6 +45,8 @@ pub(super) struct Store<T> {
     pub(super) cache: RefCell<Cache<T>>,
     /// The number of keys that may be read together, by the size of the values so far.
     keys_max: Cell<usize>,
+    /// The work that prefetching would have saved lately, in the unit of `CALL_BYTES`.
+    gain: Cell<isize>,
 }
 
 impl<T: Value> State<T> {
@@ -56,6 +65,7 @@ impl<T: Value> State<T> {
             call,
             cache: RefCell::default(),
             keys_max: Cell::new(KEYS_FIRST),
+            gain: Cell::new(0),
         })?;
         Ok(Self { store })
     }
@@ -65,6 +75,36 @@ impl<T: Value> State<T> {
         let mut cache = self.store.cache.borrow_mut();
         let slot = self.store.read(&mut cache, required(&key)?)?;
         Ok(self.store.decoded(&mut cache, slot, &key)?.clone())
+    }
+
+    /// Reads the values that the next records will use, in one call to the host. Call it for each record. `keys_of` gets
+    /// this record and those behind it, and passes on their keys in this store.
+    ///
+    /// It changes only the speed. While keys repeat often or records are large, it does nothing.
+    ///
+    /// ```
+    /// use millstream_sdk::prelude::*;
+    ///
+    /// #[transform]
+    /// fn count_words(record: Record, out: &mut Output, counts: &mut State<u64>) -> Result<()> {
+    ///     counts.prefetch(&record, |next, read| next.value.into_iter().for_each(read))?;
+    ///     let count = counts.update(record.value(), |count| count.unwrap_or(0) + 1)?;
+    ///     out.record(&record).json(&count).emit()
+    /// }
+    /// # let mut harness = millstream_sdk::testing::Harness::<count_words>::new("null").unwrap();
+    /// # harness.run(["a", "b"]).unwrap();
+    /// # let outputs = harness.run(["c", "b", "c", "b"]).unwrap().outputs;
+    /// # assert_eq!(Vec::from_iter(outputs.iter().map(|output| output.text())), ["1", "2", "2", "3"]);
+    /// ```
+    pub fn prefetch(
+        &self,
+        record: &Record<'_>,
+        keys_of: impl FnMut(Upcoming<'_>, &mut dyn FnMut(&[u8])),
+    ) -> Result<()> {
+        let cost = RECORD_BYTES + record.value().map_or(0, <[u8]>::len);
+        let gain = self.store.gain.get().saturating_sub_unsigned(cost).max(-GAIN_MAX);
+        self.store.gain.set(gain);
+        if gain > 0 { self.store.read_ahead(record.key(), record.timestamp(), keys_of) } else { Ok(()) }
     }
 
     /// Sets the value of a key.
@@ -194,36 +234,11 @@ impl<T: Value> State<T> {
         time: i64,
         mut keys_of: impl FnMut(&[u8], i64, &mut dyn FnMut(&[u8])),
     ) -> Result<()> {
-        let store = &self.store;
-        let record = store.call.record()?;
-        let mut cache = store.cache.borrow_mut();
-        if record < cache.read_until {
-            return Ok(());
-        }
-        let (records, position) = store.call.rest();
-        let mut rest = records.keys(position).peekable();
-        let Some(&(_, first_time)) = rest.peek().filter(|(first, _)| *first == Some(key)) else {
-            cache.read_until = u64::MAX;
-            return Ok(());
-        };
-        let first = cache.keys().len();
-        cache.read_until = record;
-        for (key, other_time) in rest {
-            if cache.keys().len() - first >= store.keys_max.get() {
-                break;
+        self.store.read_ahead(Some(key), time, |next, read| {
+            if let Some(key) = next.key {
+                keys_of(key, next.timestamp, read);
             }
-            cache.read_until += 1;
-            let Some(key) = key else { continue };
-            keys_of(key, time.saturating_add(other_time.saturating_sub(first_time)), &mut |key| {
-                cache.reserve(key);
-            });
-        }
-        let slots = first..cache.keys().len();
-        match store.load(&mut cache, slots) {
-            // Each record reads its values alone then, and only the one with the invalid key is rejected.
-            Err(Error::Reject(_)) => Ok(()),
-            loaded => loaded,
-        }
+        })
     }
 
     /// Returns the entries with keys from `start` on.
@@ -268,7 +283,7 @@ impl<T: Value> Store<T> {
     fn read_first(&self, cache: &mut Cache<T>, slot: usize, key: &[u8]) -> Result<()> {
         self.call.record()?;
         let (records, position) = self.call.rest();
-        let mut rest = records.keys(position).map(|(key, _)| key);
+        let mut rest = records.upcoming(position).map(|next| next.key);
         if slot + 1 == cache.keys().len() && rest.next() == Some(Some(key)) {
             for key in rest.flatten() {
                 if cache.keys().len() - slot >= self.keys_max.get() {
@@ -285,6 +300,39 @@ impl<T: Value> Store<T> {
         self.load(cache, slot..slot + 1)
     }
 
+    /// Reads the values of the keys that `keys_of` passes on, if `key` is that of the current record, whose time is `time`.
+    fn read_ahead(
+        &self,
+        key: Option<&[u8]>,
+        time: i64,
+        mut keys_of: impl FnMut(Upcoming<'_>, &mut dyn FnMut(&[u8])),
+    ) -> Result<()> {
+        let record = self.call.record()?;
+        if record < self.cache.borrow().read_until {
+            return Ok(());
+        }
+        self.cache.borrow_mut().read_until = u64::MAX;
+        let (records, position) = self.call.rest();
+        let mut rest = records.upcoming(position).peekable();
+        let Some(&current) = rest.peek().filter(|current| current.key == key) else { return Ok(()) };
+        // `keys_of` may read this store, so the cache is not borrowed meanwhile.
+        let end = || self.cache.borrow().keys().len();
+        let (first, mut read_until) = (end(), record);
+        for next in rest.take_while(|_| end() - first < self.keys_max.get()) {
+            read_until += 1;
+            let timestamp = time.saturating_add(next.timestamp.saturating_sub(current.timestamp));
+            keys_of(Upcoming { timestamp, ..next }, &mut |key| _ = self.cache.borrow_mut().reserve(key));
+        }
+        let slots = first..end();
+        let mut cache = self.cache.borrow_mut();
+        cache.read_until = read_until;
+        match self.load(&mut cache, slots) {
+            // Each record reads its values alone then, and only the one with the invalid key is rejected.
+            Err(Error::Reject(_)) => Ok(()),
+            loaded => loaded,
+        }
+    }
+
     /// Asks the host for the values of some slots.
     fn load(&self, cache: &mut Cache<T>, slots: Range<usize>) -> Result<()> {
         let keys = &cache.keys()[slots.clone()];
@@ -297,6 +345,8 @@ impl<T: Value> Store<T> {
         }
         let bytes: usize = values.iter().flatten().map(|value| value.bytes.len()).sum();
         self.adapt(keys.len(), bytes);
+        let saved = CALL_BYTES.saturating_mul(keys.len().cast_signed());
+        self.gain.set(self.gain.get().saturating_add(saved).min(GAIN_MAX));
         self.call.cached(bytes + keys.iter().map(Vec::len).sum::<usize>());
         for (slot, value) in slots.zip(values) {
             *cache.value(slot) = value.map_or(Cached::Decoded(None), Cached::Encoded);
