@@ -101,6 +101,8 @@ impl Passed {
 impl Rule for Within {
     type Entry = Passed;
 
+    const SLOTS: &[i64] = &[-1, 0, 1];
+
     fn judge(&self, memory: &mut Memory<Passed>, record: &Candidate<'_>) -> Result<Verdict> {
         let &Candidate { group, at, value } = record;
         let Some((passed, size)) = self.nearby(memory, record)? else {
@@ -131,7 +133,7 @@ impl Within {
     /// Returns the earliest record of the group that has passed near this one's time, and the size of its slot. After a
     /// change of `within`, the records that have passed before it count with the shorter time.
     fn nearby(&self, memory: &Memory<Passed>, record: &Candidate<'_>) -> Result<Option<(Passed, i64)>> {
-        for step in [-1, 0, 1] {
+        for step in Self::SLOTS {
             for size in memory.sizes() {
                 let passed = memory.get(Slot::at(record.at + step * size, size), record.group)?;
                 if let Some(passed) =

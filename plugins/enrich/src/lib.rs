@@ -19,7 +19,7 @@ use key_form::{FieldKey, KeyForm, KeyForms};
 use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Expected, FieldPath, JsonObject, check_json_nesting};
+use millstream_sdk::{Expected, FieldPath, JsonFields, JsonObject, check_json_nesting, json_text};
 use serde::Deserialize;
 
 /// The pipeline's `config:`.
@@ -58,6 +58,8 @@ struct Enrich {
     /// True if the table's first key is an object. Unknown until a key is missing in a table that has others.
     has_objects: Option<bool>,
     forms: KeyForms,
+    /// Finds the field `by` in later records.
+    by: Option<JsonFields>,
     /// The call in which `forms` was updated. The table can change between two calls.
     updated_in: Option<u64>,
     envelopes: Envelopes,
@@ -84,7 +86,10 @@ impl Transform for Enrich {
         let key = config.by.as_deref().map_or_else(|| Expected::named("a key"), Expected::field);
         let fitting_key =
             Expected::named(format!("a JSON object as its key, like the keys of table {:?}", config.table));
+        let mut fields = JsonFields::default();
+        let by = config.by.as_deref().is_some_and(|by| fields.add(by).is_ok()).then_some(fields);
         Ok(Self {
+            by,
             config,
             table,
             key,
@@ -98,6 +103,7 @@ impl Transform for Enrich {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.prefetch(&record)?;
         if record.value().is_none() {
             out.keep(&record);
             return Ok(());
@@ -126,6 +132,20 @@ impl Transform for Enrich {
 }
 
 impl Enrich {
+    /// Reads the rows of the next records together, if their keys are texts or digits.
+    fn prefetch(&self, record: &Record<'_>) -> Result<()> {
+        let Some(by) = &self.by else { return Ok(()) };
+        self.table.prefetch(record, |next, read| {
+            let mut found = [None];
+            let (Ok(()), [Some(json)]) = (by.find_into(next.value, &mut found), found) else { return };
+            match json_text(json) {
+                Ok(Some(text)) => read(text.as_bytes()),
+                _ if json.bytes().all(|byte| byte.is_ascii_digit()) => read(json.as_bytes()),
+                _ => {}
+            }
+        })
+    }
+
     /// Returns the value of a key. If the table's keys are objects with one field, `field` can be its value.
     fn look_up(&mut self, key: &[u8], field: Option<&FieldKey>) -> Result<Option<Bytes>> {
         if let Some(value) = self.table.get(key)? {

@@ -40,10 +40,16 @@ const RELEASED_BYTES_MAX: usize = 4 << 20;
 const TIME_MAX: i64 = i64::MAX / 4;
 const TIME_DIGITS: usize = 19;
 
+/// Room for a usual group.
+const GROUP_BYTES: usize = 64;
+
 /// Decides which records of a group pass.
 pub trait Rule {
     /// The value that is remembered for a group and a span of time.
     type Entry: Serialize + DeserializeOwned + Clone + 'static;
+
+    /// The slots that `judge` reads, counted from that of the record.
+    const SLOTS: &[i64];
 
     fn judge(&self, memory: &mut Memory<Self::Entry>, record: &Candidate<'_>) -> Result<Verdict>;
 
@@ -150,12 +156,15 @@ impl<R: Rule> Gate<R> {
             Some(_) => return self.timers.set(Clock::Event, WORK, 0),
             None => {}
         }
-        // A record without a group passes, but does not overtake the others.
-        let group = self
-            .identity
-            .of(record)?
-            .map(|of| [self.group_prefix.as_bytes(), &of].concat())
-            .unwrap_or_default();
+        if self.settings.grace_ms.is_none() {
+            self.prefetch(record)?;
+        }
+        let mut group = Vec::with_capacity(GROUP_BYTES);
+        group.extend_from_slice(self.group_prefix.as_bytes());
+        if !self.identity.append(record, &mut group)? {
+            // A record without a group passes, but does not overtake the others.
+            group.clear();
+        }
         let at = record.timestamp();
         if group.is_empty() && !(0..=TIME_MAX).contains(&at) {
             out.keep(record);
@@ -188,6 +197,14 @@ impl<R: Rule> Gate<R> {
             Failing::To(topic) => out.record(record).topic(topic.as_str()).emit()?,
         }
         Ok(())
+    }
+
+    fn prefetch(&mut self, record: &Record<'_>) -> Result<()> {
+        self.memory.begin()?;
+        self.memory.prefetch(record, R::SLOTS, |next, group| {
+            group.extend_from_slice(self.group_prefix.as_bytes());
+            (0..=TIME_MAX).contains(&next.timestamp) && self.identity.foresee(next, group)
+        })
     }
 
     /// Returns true if a record passes, and true if it begins a new span of time, so that older ones may expire.

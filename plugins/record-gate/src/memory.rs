@@ -3,7 +3,10 @@
 //! Event time can lag far behind the records, so a group can have very many entries, and a record reads only those near its
 //! time. A key begins with the time at which the entry expires, so the expired ones are the first of the store.
 
+use std::cell::RefCell;
+
 use millstream_sdk::prelude::*;
+use millstream_sdk::state::Upcoming;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -32,11 +35,24 @@ impl Slot {
     fn expiry(self) -> i64 {
         self.start + 3 * self.size
     }
+}
 
-    fn key(self, group: &[u8]) -> Vec<u8> {
-        let mut key = key_at(self.expiry(), TIME_DIGITS + 1 + group.len());
-        key.extend_from_slice(itoa::Buffer::new().format(self.size).as_bytes());
-        key.push(b' ');
+/// The last key of each of three recent slots, with the length of its part before the group.
+#[derive(Default)]
+struct Keys([(Option<Slot>, usize, Vec<u8>); 3]);
+
+impl Keys {
+    fn of(&mut self, slot: Slot, group: &[u8]) -> &[u8] {
+        let at = self.0.iter().position(|(of, ..)| *of == Some(slot)).unwrap_or_else(|| {
+            let mut key = key_at(slot.expiry(), TIME_DIGITS + 1 + group.len());
+            key.extend_from_slice(itoa::Buffer::new().format(slot.size).as_bytes());
+            key.push(b' ');
+            self.0.rotate_right(1);
+            self.0[0] = (Some(slot), key.len(), key);
+            0
+        });
+        let (_, before_group, key) = &mut self.0[at];
+        key.truncate(*before_group);
         key.extend_from_slice(group);
         key
     }
@@ -63,6 +79,7 @@ struct Progress {
 /// See the module's documentation.
 pub struct Memory<E> {
     entries: State<Stored<E>>,
+    keys: RefCell<Keys>,
     stored_progress: State<Progress>,
     /// The progress of the current record's partition.
     progress: Progress,
@@ -76,6 +93,7 @@ impl<E: Serialize + DeserializeOwned + Clone + 'static> Memory<E> {
         let (entries, stored_progress) = (State::open("passed")?, State::open(PROGRESS)?);
         Ok(Self {
             entries,
+            keys: RefCell::default(),
             stored_progress,
             progress: Progress::default(),
             read_in: None,
@@ -92,7 +110,31 @@ impl<E: Serialize + DeserializeOwned + Clone + 'static> Memory<E> {
         if slot.start < 0 || !self.has_reached(slot) {
             return Ok(None);
         }
-        Ok(self.entries.get(slot.key(group))?.map(|stored| stored.entry))
+        Ok(self.entries.get(self.keys.borrow_mut().of(slot, group))?.map(|stored| stored.entry))
+    }
+
+    /// Reads the entries of the next records together, in the slots that are `steps` away from theirs. `group_of` writes
+    /// a record's group, or returns false.
+    pub(crate) fn prefetch(
+        &self,
+        record: &Record<'_>,
+        steps: &[i64],
+        group_of: impl Fn(Upcoming<'_>, &mut Vec<u8>) -> bool,
+    ) -> Result<()> {
+        let mut group = Vec::new();
+        self.entries.prefetch(record, |next, read| {
+            group.clear();
+            if !group_of(next, &mut group) {
+                return;
+            }
+            for size in self.sizes() {
+                let slots = steps.iter().map(|step| Slot::at(next.timestamp + step * size, size));
+                // The batch itself reaches the slots up to the record's own.
+                for slot in slots.filter(|slot| slot.start <= next.timestamp || self.has_reached(*slot)) {
+                    read(self.keys.borrow_mut().of(slot, &group));
+                }
+            }
+        })
     }
 
     /// Sets an entry, which matters for records before the time `until`.
@@ -102,11 +144,11 @@ impl<E: Serialize + DeserializeOwned + Clone + 'static> Memory<E> {
             self.progress.latest.push(slot);
             self.has_changed = true;
         }
-        self.entries.put(slot.key(group), Stored { until, entry })
+        self.entries.put(self.keys.get_mut().of(slot, group), Stored { until, entry })
     }
 
     pub fn delete(&mut self, slot: Slot, group: &[u8]) -> Result<()> {
-        self.entries.delete(slot.key(group))
+        self.entries.delete(self.keys.get_mut().of(slot, group))
     }
 
     fn has_reached(&self, slot: Slot) -> bool {

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 pub use canonical::canonical;
 use millstream_sdk::ConfigSchema;
+use millstream_sdk::state::Upcoming;
 use millstream_sdk::{Error, Expected, JsonFields, Record, Result, check_json_nesting};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -81,14 +82,43 @@ impl Identity {
 
     /// Returns the identity of a record, or `None` if it lacks a part and is to be kept.
     pub fn of(&self, record: &Record<'_>) -> Result<Option<Vec<u8>>> {
-        let found = self.fields.find(record.value())?;
         let mut identity = Vec::new();
+        Ok(self.append(record, &mut identity)?.then_some(identity))
+    }
+
+    /// Appends the identity of a record. Returns false if it has none.
+    pub fn append(&self, record: &Record<'_>, identity: &mut Vec<u8>) -> Result<bool> {
+        self.write(record.key(), record.value(), identity, Expected::note)
+    }
+
+    /// Does the same for a record whose turn has not come, and reports nothing about it.
+    pub fn foresee(&self, record: Upcoming<'_>, identity: &mut Vec<u8>) -> bool {
+        self.write(record.key, record.value, identity, |_, _| {}).unwrap_or(false)
+    }
+
+    fn write(
+        &self,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        identity: &mut Vec<u8>,
+        note: fn(&Expected, bool),
+    ) -> Result<bool> {
+        let (mut one, several);
+        let found: &[Option<&str>] = if let [(_, Part::Field(..))] = self.parts[..] {
+            one = [None];
+            self.fields.find_into(value, &mut one)?;
+            &one
+        } else {
+            several = self.fields.find(value)?;
+            &several
+        };
+        let start = identity.len();
         for (path, part) in &self.parts {
             let bytes = match part {
-                Part::Key => record.key().map(Cow::from),
-                Part::Value => record.value().map(whole_value),
+                Part::Key => key.map(Cow::from),
+                Part::Value => value.map(whole_value),
                 Part::Field(number, expected) => {
-                    expected.note(found[*number].is_some());
+                    note(expected, found[*number].is_some());
                     let json = found[*number].filter(|json| *json != "null").map(canonical).transpose()?;
                     json.map(|json| match json {
                         Cow::Borrowed(json) => json.as_bytes().into(),
@@ -102,14 +132,15 @@ impl Identity {
                     identity.extend(format!("{}:", bytes.len()).bytes().chain(bytes.iter().copied()))
                 }
                 (None, Missing::Group) => identity.extend(b"\0null"),
-                (None, Missing::Keep) => return Ok(None),
+                (None, Missing::Keep) => return Ok(false),
                 (None, Missing::Reject) => return Err(lacks(path, part)),
             }
         }
-        if identity.len() > BYTES_MAX {
-            identity = format!("#{}", hex(&sha256([&identity[..]]))).into_bytes();
+        if identity.len() - start > BYTES_MAX {
+            let whole = identity.split_off(start);
+            identity.extend(format!("#{}", hex(&sha256([&whole[..]]))).bytes());
         }
-        Ok(Some(identity))
+        Ok(true)
     }
 }
 

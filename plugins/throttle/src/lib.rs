@@ -88,6 +88,8 @@ struct Passed {
 impl Rule for Limit {
     type Entry = Passed;
 
+    const SLOTS: &[i64] = &[0];
+
     fn judge(&self, memory: &mut Memory<Passed>, record: &Candidate<'_>) -> Result<Verdict> {
         let window = Slot::at(record.at, self.per_ms);
         let Passed { count, latest } = memory.get(window, record.group)?.unwrap_or_default();
