@@ -121,6 +121,9 @@ impl<E: Serialize + DeserializeOwned + Clone + 'static> Memory<E> {
         steps: &[i64],
         group_of: impl Fn(Upcoming<'_>, &mut Vec<u8>) -> bool,
     ) -> Result<()> {
+        if self.progress.latest.is_empty() {
+            return Ok(());
+        }
         let mut group = Vec::new();
         self.entries.prefetch(record, |next, read| {
             group.clear();

@@ -20,6 +20,9 @@ const READ_BYTES: u64 = 4 << 20;
 /// About the most bytes that are written together. The host ends a call that passes much more at once.
 const WRITE_BYTES: usize = 4 << 20;
 
+/// About the most keys that are prefetched together. They share the cost of a call, and fit the memory even if small values
+/// are followed by large ones.
+const PREFETCHED_KEYS: usize = 32;
 /// A call to the host takes about as long as the search for a field in so many bytes.
 const CALL_BYTES: isize = 600;
 /// A second look at a record costs about so much, besides its value.
@@ -80,7 +83,8 @@ impl<T: Value> State<T> {
     /// Reads the values that the next records will use, in one call to the host. Call it for each record. `keys_of` gets
     /// this record and those behind it, and passes on their keys in this store.
     ///
-    /// It changes only the speed. While keys repeat often or records are large, it does nothing.
+    /// While keys repeat often or records are large, it does nothing. Pass on only keys that will be used: in a
+    /// `partitioned` table, a key of another partition stops the stage.
     ///
     /// ```
     /// use millstream_sdk::prelude::*;
@@ -104,7 +108,11 @@ impl<T: Value> State<T> {
         let cost = RECORD_BYTES + record.value().map_or(0, <[u8]>::len);
         let gain = self.store.gain.get().saturating_sub_unsigned(cost).max(-GAIN_MAX);
         self.store.gain.set(gain);
-        if gain > 0 { self.store.read_ahead(record.key(), record.timestamp(), keys_of) } else { Ok(()) }
+        if gain > 0 {
+            self.store.read_ahead(record.key(), record.timestamp(), PREFETCHED_KEYS, keys_of)
+        } else {
+            Ok(())
+        }
     }
 
     /// Sets the value of a key.
@@ -234,7 +242,7 @@ impl<T: Value> State<T> {
         time: i64,
         mut keys_of: impl FnMut(&[u8], i64, &mut dyn FnMut(&[u8])),
     ) -> Result<()> {
-        self.store.read_ahead(Some(key), time, |next, read| {
+        self.store.read_ahead(Some(key), time, usize::MAX, |next, read| {
             if let Some(key) = next.key {
                 keys_of(key, next.timestamp, read);
             }
@@ -305,6 +313,7 @@ impl<T: Value> Store<T> {
         &self,
         key: Option<&[u8]>,
         time: i64,
+        keys_max: usize,
         mut keys_of: impl FnMut(Upcoming<'_>, &mut dyn FnMut(&[u8])),
     ) -> Result<()> {
         let record = self.call.record()?;
@@ -318,7 +327,7 @@ impl<T: Value> Store<T> {
         // `keys_of` may read this store, so the cache is not borrowed meanwhile.
         let end = || self.cache.borrow().keys().len();
         let (first, mut read_until) = (end(), record);
-        for next in rest.take_while(|_| end() - first < self.keys_max.get()) {
+        for next in rest.take_while(|_| end() - first < keys_max.min(self.keys_max.get())) {
             read_until += 1;
             let timestamp = time.saturating_add(next.timestamp.saturating_sub(current.timestamp));
             keys_of(Upcoming { timestamp, ..next }, &mut |key| _ = self.cache.borrow_mut().reserve(key));

@@ -76,6 +76,35 @@ fn a_batch_reads_and_writes_once() {
     }
 }
 
+/// Counts by value and second, and tells how many records it has seen ahead.
+#[transform]
+fn count_values(record: Record, out: &mut Output, counts: &mut State<u64>) -> Result<()> {
+    let key = |value: Option<&[u8]>, time: i64| format!("{value:?} {}", time / 1000);
+    let mut seen = 0;
+    counts.prefetch(&record, |next, read| {
+        seen += 1;
+        read(key(next.value, next.timestamp).as_bytes());
+    })?;
+    metrics::counter("seen_ahead", seen)?;
+    let counted = counts.update(key(record.value(), record.timestamp()), |before| before.unwrap_or(0) + 1)?;
+    out.record(&record).json(&counted).emit()
+}
+
+#[test]
+fn other_keys_are_prefetched_unless_they_repeat() {
+    for mut harness in [Harness::<count_values>::new("null").unwrap(), Harness::typed("null").unwrap()] {
+        let batch =
+            |keys: i64| (0..2000).map(move |at| Input::value((at % keys).to_string()).timestamp(5000 + at));
+        harness.run(batch(500)).unwrap();
+        harness.state_calls();
+        let expected = Vec::from_iter((0..2000).map(|at| (3 + at % 1000 / 500).to_string()));
+        assert_eq!(values(&harness.run(batch(500)).unwrap()), expected);
+        assert_eq!(harness.state_calls(), (32, 1), "for 1,000 keys");
+        let seen = [(); 8].map(|()| harness.run(batch(3)).map(|_| harness.counter("seen_ahead")).unwrap());
+        assert_eq!(seen[6], seen[7]);
+    }
+}
+
 #[transform]
 fn grow(record: Record, _: &mut Output, texts: &mut State<String>) -> Result<()> {
     texts.update(record.key(), |text| text.unwrap_or_else(|| "x".repeat(100_000)) + "y").map(drop)
