@@ -102,11 +102,12 @@ impl Transform for Mask {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        // The guessed header line of a CSV file may be a row of data.
-        let mut output = out.record(&record).remove_header(millstream_csv::HEADER);
         let mut object = record.value().map(|_| record.json_object()).transpose()?;
-        let key = record.key().filter(|_| self.record_key.is_none()).map(String::from_utf8_lossy);
-        if key.is_some()
+        let key = record.key().filter(|_| self.record_key.is_none());
+        // The lossy conversion is slower, even for valid text.
+        let key =
+            key.map(|key| str::from_utf8(key).map_or_else(|_| String::from_utf8_lossy(key), Into::into));
+        if key.as_ref().is_some_and(|key| key.trim_ascii_end().ends_with('}'))
             && let Some(column) =
                 self.fields.iter().find_map(|(field, ..)| field.in_key(&record, object.as_ref()))
         {
@@ -121,6 +122,11 @@ impl Transform for Mask {
         let mut removes_key = self.record_key == Some(RecordKey::Remove);
         for (field, .., copies) in self.fields.iter_mut().filter(|_| key.is_some()) {
             removes_key |= copies.must_remove(&record, &field.path, object.as_ref(), "remove or keep")?;
+        }
+        let mut output = out.record(&record);
+        if record.headers().len() > 0 {
+            // The guessed header line of a CSV file may be a row of data.
+            output = output.remove_header(millstream_csv::HEADER);
         }
         if removes_key {
             output = output.null_key();
@@ -142,15 +148,18 @@ impl Mask {
             let mut is_found = false;
             let changed = object.change_path(&field.path, |object, name| {
                 is_found = true;
+                let json = object.get(name).unwrap_or_default();
                 if let Some(key) = key {
-                    copies.note(key, &field.path, object.get(name).unwrap_or_default());
+                    copies.note(key, &field.path, json);
                 }
-                change.apply(object, name)
+                change.apply(json == UNCHANGED, object, name)
             });
             expected.note(is_found);
             changed?;
             if let Some(twin) = field.twin(object) {
-                object.change_path(twin, |object, name| change.apply(object, name))?;
+                object.change_path(twin, |object, name| {
+                    change.apply(object.get(name) == Some(UNCHANGED), object, name)
+                })?;
             }
         }
         Ok(())
@@ -158,14 +167,14 @@ impl Mask {
 }
 
 impl Change {
-    fn apply(self, object: &mut JsonObject<'_>, name: &str) -> Result<()> {
+    fn apply(self, is_unchanged: bool, object: &mut JsonObject<'_>, name: &str) -> Result<()> {
         match self {
             Self::Remove => {
                 object.remove(name);
                 Ok(())
             }
             // It is set, because an earlier field with the same name may have a real value.
-            _ if object.get(name) == Some(UNCHANGED) => object.set_json(name, UNCHANGED),
+            _ if is_unchanged => object.set_json(name, UNCHANGED),
             Self::Hide => object.set_json(name, r#""***""#),
             Self::Round(places) => round(object, name, places),
         }
