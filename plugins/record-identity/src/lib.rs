@@ -86,6 +86,11 @@ impl Identity {
         Ok(self.append(record, &mut identity)?.then_some(identity))
     }
 
+    /// False if it needs the whole value in its one spelling, which is too much work to do twice.
+    pub fn is_cheap(&self) -> bool {
+        !self.parts.iter().any(|(_, part)| matches!(part, Part::Value))
+    }
+
     /// Appends the identity of a record. Returns false if it has none.
     pub fn append(&self, record: &Record<'_>, identity: &mut Vec<u8>) -> Result<bool> {
         self.write(record.key(), record.value(), identity, Expected::note)
