@@ -65,9 +65,9 @@ def job(plugin: str, config: str, output: Output, lab: Lab) -> Job:
 
 
 METHOD = f"""
-One stage reads {RECORDS:,} events with {KEYS:,} keys, and every fifth event is a duplicate. All look-ups of `enrich`
-miss, so it also tries the other forms of a key. `dedupe` and `throttle` keep the order of each key, for which one task
-judges all records. **Check:** the outputs are those that Python computes.
+One stage reads {RECORDS:,} events, and every fifth is a duplicate. All look-ups of `enrich` miss, and no group
+reaches the limit of `throttle`. `dedupe` and `throttle` keep the order of each key, for which one task judges all
+records. **Check:** the outputs are those that Python computes, in any order.
 """
 
 BENCHMARK = Benchmark(
