@@ -121,7 +121,12 @@ impl Fetcher {
         hold_back(self.positions.iter_mut(), is_read, now);
         let due = self.positions.iter().filter(|position| position.is_due(now));
         let due: Vec<TopicPartition> = due.map(|position| position.partition.clone()).collect();
-        let leaders = self.cluster.leaders(&due).await?;
+        // A request in flight may be looking up the same leaders, and this look-up waits for that one.
+        let leaders = tokio::select! {
+            biased;
+            leaders = self.cluster.leaders(&due) => leaders?,
+            never = drive(&mut self.requests) => match never {},
+        };
         let leaders: HashMap<TopicPartition, _> = due.into_iter().zip(leaders).collect();
         for position in &mut self.positions {
             match leaders.get(&position.partition) {

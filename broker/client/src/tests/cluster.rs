@@ -194,3 +194,35 @@ async fn offsets_of_only_some_partitions_are_an_error() {
     let offsets = offsets_at(&cluster, &partitions, TIMESTAMP_LATEST).await.unwrap();
     assert_eq!(partitions.map(|of| offsets[&of]), [0, 3]);
 }
+
+/// Symptom: a stage read nothing more, without an error. Cause: a slow fetch checked its leader under a lock, and was not
+/// polled while the fetcher waited for that lock. Fix: the fetcher polls its requests while it looks up leaders.
+#[tokio::test(start_paused = true)]
+async fn reading_continues_while_a_slow_fetch_checks_its_leader() {
+    let broker = FakeBroker::with_topics(&[("in", 2)]);
+    broker.lead("in", 1, 1);
+    broker.take_down(1, Gone::Silent);
+    let port = open(&broker);
+    assigned(&port).await;
+    tokio::time::sleep(MOMENT).await;
+    (0..100).for_each(|_| broker.fail(ApiKey::Metadata, Fault::Slow(MOMENT)));
+    for place in 0..100 {
+        tokio::time::sleep(MOMENT / 3).await;
+        let begun = Instant::now();
+        broker.append("in", 0, &batch(1));
+        assert_eq!(positions(&fetched(&port).await), [(0, place)]);
+        assert!(begun.elapsed() <= 2 * MOMENT, "{:?}", begun.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_look_up_of_leaders_that_nobody_polls_stops_no_other() {
+    let broker = FakeBroker::with_topics(&[("in", 1)]);
+    let cluster = Cluster::new(Arc::new(broker.clone()), "test", "User:test");
+    let partitions = [TopicPartition { topic: "in".into(), partition: 0 }];
+    broker.fail(ApiKey::Metadata, Fault::Slow(SILENCE));
+    let mut first = Box::pin(cluster.leaders(&partitions));
+    assert!(tokio::time::timeout(MOMENT, &mut first).await.is_err());
+    let second = tokio::time::timeout(SILENCE, cluster.leaders(&partitions)).await;
+    assert_eq!(second.unwrap().unwrap(), [Ok(0)]);
+}
