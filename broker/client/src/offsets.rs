@@ -87,7 +87,7 @@ impl GroupClient {
         })
     }
 
-    async fn fetch_offsets(
+    pub(super) async fn fetch_offsets(
         &self,
         ids: &TopicIds,
         partitions: &[TopicPartition],

@@ -26,10 +26,12 @@ use super::error::ClientError;
 use super::eviction::Eviction;
 use super::member::{Fetched, Member};
 use super::membership::GroupClient;
+use super::offsets::NotedOffsets;
 use super::ownership::{Owned, Ownership};
 use super::producer::{Producer, Transaction};
 use super::scan::last_value;
 use super::seeks::Seeks;
+use super::topic_ids::TopicIds;
 use super::topics::{partition_counts, topic_rules};
 use super::transport::Connector;
 use crate::LOG_TARGET;
@@ -311,6 +313,25 @@ impl ClientPort {
         Ok(topics.iter().map(describe).collect())
     }
 
+    /// Returns the group's committed offsets. A lagging broker may not know the topic of an owned partition. That must not
+    /// look like a partition without an offset, whose stage deletes its state and begins again.
+    async fn fetch_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        require_stable: bool,
+    ) -> Result<NotedOffsets, PortError> {
+        let owned = self.reported();
+        let is_owned = |of| owned.as_ref().is_some_and(|owned| owned.membership.partitions.contains(of));
+        let fetch = || async {
+            let ids = TopicIds::find(&self.group.cluster, partitions).await?;
+            match partitions.iter().find(|of| !ids.exists(&of.topic) && is_owned(of)) {
+                Some(of) => Ok(Err(PortError::Unavailable(format!("topic {} does not exist", of.topic)))),
+                None => self.group.fetch_offsets(&ids, partitions, require_stable).await.map(Ok),
+            }
+        };
+        retry(RETRY_TIMEOUT, fetch).await.map_err(|error| error.to_port_error())?
+    }
+
     /// Commits offsets, at once or with a transaction. Returns false if a transaction has nothing to commit, because
     /// the topics of all offsets are deleted.
     async fn commit_offsets(
@@ -380,17 +401,15 @@ impl StagePort for ClientPort {
     }
 
     async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        let found = retry(RETRY_TIMEOUT, || self.group.committed(partitions)).await;
-        let found = found.map_err(|error| error.to_port_error())?;
-        Ok(partitions.iter().map(|partition| found.get(partition).copied()).collect())
+        let found = self.fetch_offsets(partitions, true).await?;
+        Ok(partitions.iter().map(|partition| found.get(partition).map(|(offset, _)| *offset)).collect())
     }
 
     async fn last_commits(
         &self,
         partitions: &[TopicPartition],
     ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
-        let found = retry(RETRY_TIMEOUT, || self.group.last_committed(partitions)).await;
-        let found = found.map_err(|error| error.to_port_error())?;
+        let found = self.fetch_offsets(partitions, false).await?;
         let commit = |of: &TopicPartition| {
             let (next_offset, metadata) = found.get(of)?;
             let (topic, metadata) = (Arc::clone(&of.topic), metadata.as_str().into());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millstream_port::{Commit, PortError, StagePort, TopicPartition};
 use millstream_record::RecordBatch;
-use millstream_wire::ApiKey;
+use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
 use super::fake_broker::{FakeBroker, Fault, Gone};
@@ -225,4 +225,17 @@ async fn a_look_up_of_leaders_that_nobody_polls_stops_no_other() {
     assert!(tokio::time::timeout(MOMENT, &mut first).await.is_err());
     let second = tokio::time::timeout(SILENCE, cluster.leaders(&partitions)).await;
     assert_eq!(second.unwrap().unwrap(), [Ok(0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_lacks_a_topic_hides_no_offset_of_an_owned_partition() {
+    let broker = FakeBroker::with_topics(&[("in", 1)]);
+    let port = open(&broker);
+    assigned(&port).await;
+    port.commit(Commit { offsets: vec![offset(0, 7)], ..Commit::default() }).await.unwrap();
+    tokio::time::sleep(MOMENT).await;
+    let partitions = ["in", "other"].map(|topic| TopicPartition { topic: topic.into(), partition: 0 });
+    broker.fail(ApiKey::Metadata, Fault::Code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    assert!(matches!(port.committed(&partitions).await, Err(PortError::Unavailable(_))));
+    assert_eq!(port.committed(&partitions).await.unwrap(), [Some(7), None]);
 }

@@ -132,7 +132,7 @@ impl State {
         let code = if is_misdirected { ErrorCode::NOT_COORDINATOR } else { code };
         match request {
             AnyRequest::ApiVersions(_) => self.api_versions(id, code).into(),
-            AnyRequest::Metadata(request) => self.metadata(&request).into(),
+            AnyRequest::Metadata(request) => self.metadata(&request, code).into(),
             AnyRequest::DescribeConfigs(request) => self.describe_configs(&request, code).into(),
             AnyRequest::FindCoordinator(_) => {
                 let node_id = self.coordinator;
@@ -187,11 +187,11 @@ impl State {
         ApiVersionsResponse { error_code, api_keys: offers.collect(), ..Default::default() }
     }
 
-    fn metadata(&self, request: &MetadataRequest<'_>) -> MetadataResponse<'static> {
+    fn metadata(&self, request: &MetadataRequest<'_>, code: ErrorCode) -> MetadataResponse<'static> {
         let asked = request.topics.as_ref().unwrap();
         let topics = asked.iter().map(|topic| {
             let name = topic.name.clone().unwrap().into_owned();
-            let logs = self.topics.get(&name);
+            let logs = self.topics.get(&name).filter(|_| code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
             let error_code = logs.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |_| ErrorCode::NONE);
             let partition = |partition_index| MetadataResponsePartition {
                 partition_index,
