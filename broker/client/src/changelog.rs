@@ -247,11 +247,17 @@ impl Reader {
     }
 
     async fn read(&mut self, from: i64) -> Result<ChangelogPart, StateError> {
-        let (mut fetcher, at) = match self.fetching.take() {
+        self.try_read(from).await.inspect_err(|_| self.fetching = None)
+    }
+
+    /// The fetch outlives a read that is interrupted, because on a slow link each read may be.
+    async fn try_read(&mut self, from: i64) -> Result<ChangelogPart, StateError> {
+        let fetching = match self.fetching.take() {
             Some(fetching) => fetching,
             None => (self.fetcher(from).await?, from),
         };
-        if at != from {
+        let (fetcher, at) = self.fetching.insert(fetching);
+        if std::mem::replace(at, from) != from {
             fetcher.seek(&self.partition, SeekTo::Offset(from));
         }
         let part = match timeout(READ_WAIT_MAX, fetcher.next()).await {
@@ -261,7 +267,9 @@ impl Reader {
                 ChangelogPart::empty(from)
             }
         };
-        self.fetching = Some((fetcher, part.next_offset));
+        if let Some((_, at)) = &mut self.fetching {
+            *at = part.next_offset;
+        }
         Ok(part)
     }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_port::{Commit, PortError, StagePort, TopicPartition};
+use millstream_port::{Changelog, Changelogs, Commit, PortError, StagePort, TopicPartition};
 use millstream_record::RecordBatch;
 use millstream_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::fake_broker::{FakeBroker, Fault, Gone};
 use super::port::{assigned, batch, fetched, offset, open, output, positions, write};
 use crate::config::HEARTBEAT_INTERVAL;
-use crate::{Cluster, TIMESTAMP_LATEST, offsets_at};
+use crate::{Cluster, ClusterChangelogs, TIMESTAMP_LATEST, offsets_at};
 
 /// How long a failover may take in addition to the election, if the old broker returns an error.
 const MOMENT: Duration = Duration::from_millis(150);
@@ -238,4 +238,29 @@ async fn a_broker_that_lacks_a_topic_hides_no_offset_of_an_owned_partition() {
     broker.fail(ApiKey::Metadata, Fault::Code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
     assert!(matches!(port.committed(&partitions).await, Err(PortError::Unavailable(_))));
     assert_eq!(port.committed(&partitions).await.unwrap(), [Some(7), None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_table_is_read_while_its_bounds_are_asked_for() {
+    let broker = FakeBroker::with_topics(&[("names", 1)]);
+    broker.append("names", 0, &batch(3));
+    (0..20).for_each(|_| broker.fail(ApiKey::Fetch, Fault::Slow(SILENCE)));
+    let changelogs = ClusterChangelogs::new(Arc::new(broker), Default::default(), Default::default());
+    let of = Changelog {
+        pipeline: "p".into(),
+        stage: "s@names".into(),
+        topic: "names".into(),
+        partition: 0,
+        reads_as: "User:test".into(),
+        is_strict: false,
+    };
+    let mut next_offset = 0;
+    for _ in 0..20 {
+        let interrupt = async {
+            tokio::time::sleep(MOMENT).await;
+            changelogs.bounds(&of).await.unwrap();
+        };
+        next_offset = tokio::join!(changelogs.read(&of, next_offset), interrupt).0.unwrap().next_offset;
+    }
+    assert_eq!(next_offset, 3);
 }
