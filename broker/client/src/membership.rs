@@ -22,6 +22,7 @@ use super::consumer_protocol::{
     PROTOCOL_TYPE, RANGE, decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
 use super::error::{ClientError, check};
+use super::groups::MemberDescription;
 use super::range_assignor::{self, Subscriber};
 use super::replica_assignor;
 use super::topic_ids::TopicIds;
@@ -85,18 +86,28 @@ impl GroupClient {
 
     /// True if a consumer with this client id is a member of the group.
     pub fn has_member<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<bool, ClientError>> {
-        Box::pin(async move {
-            let (key, name) = (ApiKey::DescribeGroups, &self.config.group_id);
-            let coordinator = self.cluster.find_coordinator(&Coordinated::Group(name.clone())).await?;
-            let described =
-                self.cluster.describe_groups(coordinator, std::slice::from_ref(name)).await?.pop();
-            let group =
-                described.ok_or_else(|| ClientError::Incomplete { key, missing: "the group".to_owned() })?;
-            match group.refusal {
-                Some(code) => Err(ClientError::Refused { key, code }),
-                None => Ok(group.members.iter().any(|member| member.client_id == client_id)),
-            }
+        Box::pin(async move { Ok(self.members().await?.iter().any(|member| member.client_id == client_id)) })
+    }
+
+    /// True if the coordinator confirms that each of these assignments has a member.
+    async fn has_assignments(&self, assignments: &[(String, Bytes)]) -> bool {
+        let members = self.members().await.unwrap_or_default();
+        // Other static members may get new ids at this moment.
+        assignments.iter().all(|(_, assignment)| {
+            decode_assignment(assignment).is_ok_and(|share| members.iter().any(|of| of.assignment == share))
         })
+    }
+
+    async fn members(&self) -> Result<Vec<MemberDescription>, ClientError> {
+        let (key, name) = (ApiKey::DescribeGroups, &self.config.group_id);
+        let coordinator = self.cluster.find_coordinator(&Coordinated::Group(name.clone())).await?;
+        let described = self.cluster.describe_groups(coordinator, std::slice::from_ref(name)).await?.pop();
+        let group =
+            described.ok_or_else(|| ClientError::Incomplete { key, missing: "the group".to_owned() })?;
+        match group.refusal {
+            Some(code) => Err(ClientError::Refused { key, code }),
+            None => Ok(group.members),
+        }
     }
 
     /// Joins the group, as the member with this id or as a new one, and returns the assignment. Sets `member_id` as
@@ -108,11 +119,12 @@ impl GroupClient {
             if joined.is_leader { self.share(&joined).await? } else { (Vec::new(), None) };
         let own = assignments.iter().find(|(member_id, _)| *member_id == joined.member_id);
         let own = own.map(|(_, assignment)| assignment.clone()).unwrap_or_default();
-        let assignments = if joined.skip_assignment { Vec::new() } else { assignments };
-        let assignment = self.sync_group(&joined, assignments).await?;
+        let sent = if joined.skip_assignment { Vec::new() } else { assignments.clone() };
+        let assignment = self.sync_group(&joined, sent).await?;
         // The group keeps the assignment from before its leader left. If topics have changed since, clearing the
         // counts causes a rebalance.
-        let has_changed = joined.skip_assignment && assignment != own;
+        let has_changed =
+            joined.skip_assignment && (assignment != own || !self.has_assignments(&assignments).await);
         if let Some(assigned) = assigned_topics.as_mut().filter(|_| has_changed) {
             assigned.counts.clear();
         }

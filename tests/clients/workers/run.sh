@@ -237,7 +237,29 @@ PROPERTIES
   finish
 }
 
-has_letters() { [ "$(read_topic replays.dead | wc -l)" -eq 3000 ]; }
+has_count() { [ "$(read_topic "$1" | wc -l)" -eq "$2" ]; }
+
+has_tasks() { [ "$("$millstream" group describe -b "$plain" --json "$2" 2> /dev/null | python3 -c '
+import json, sys
+print(sum(bool(member["assignment"]) for member in json.loads(sys.stdin.read() or "{}").get("members", [])))')" -eq "$1" ]; }
+
+# The new partition belongs to the second task. With four stages, the first task almost surely leads one of the groups.
+test_a_restarted_worker_reads_partitions_that_were_added() {
+  begin grown grown.out
+  local stage run=("$work/grown.yaml" --bootstrap "$plain" --data-dir "$work/grown")
+  printf 'pipeline: grown\nstages:\n' > "$work/grown.yaml"
+  "$millstream" topic create -b "$plain" -p 3 grown.in
+  for stage in 1 2 3 4; do
+    echo "  s$stage: {from: grown.in, to: grown.out, plugin: builtin:jq, config: {program: .}, parallelism: 2}"
+  done >> "$work/grown.yaml"
+  start_run "${run[@]}"
+  for stage in 1 2 3 4; do eventually has_tasks 2 "grown.s$stage"; done
+  kill -9 "${workers[0]}"
+  "$millstream" topic alter -b "$plain" --admin "$(admin_of 0)" grown.in --partitions 4
+  start_run "${run[@]}"
+  echo '{}' | kcat -P -b "$plain" -t grown.in -p 3
+  eventually has_count grown.out 4
+}
 
 test_replays_at_once_send_each_letter_once() {
   local replays=()
@@ -249,7 +271,7 @@ stages:
 YAML
   seq -f 'broken %g' 3000 | "$millstream" produce -b "$plain" -t replays.in
   start_run "$work/replays.yaml" --bootstrap "$plain"
-  eventually has_letters
+  eventually has_count replays.dead 3000
   for _ in 1 2 3 4; do
     "$millstream" dlq replay -b "$plain" replays.dead --to replays.again &
     replays+=($!)
