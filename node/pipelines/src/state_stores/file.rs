@@ -62,7 +62,7 @@ impl Header {
             return Err(format!("it has format {}, not {FORMAT_VERSION}", self.format));
         }
         if self.copy_of.topic_id != wanted.topic_id {
-            return Err("the changelog was created again".to_owned());
+            return Err("the changelog was created again, or another release wrote the file".to_owned());
         }
         match self.copy_of.partition == wanted.partition {
             true => Ok(()),
