@@ -26,6 +26,7 @@ pub use self::first_contact::ContactError;
 use super::connection::{CallError, CallLimits, Connection, REQUEST_TIMEOUT};
 use super::error::ClientError;
 use super::transport::{Connector, Target, TransportError};
+use super::turn::Turn;
 
 /// How long a broker may be silent before the client checks whether another broker has replaced it. A broker that is
 /// down can't report it.
@@ -72,8 +73,8 @@ pub struct Cluster {
     principal: String,
     connections: Mutex<HashMap<Route, Arc<Connection>>>,
     known: Mutex<Known>,
-    /// Locked during a request for leaders, because several callers may need the same ones.
-    fetching_leaders: tokio::sync::Mutex<()>,
+    /// Held during a request for leaders, because several callers may need the same ones.
+    fetching_leaders: Turn,
 }
 
 /// The cached ids of leaders and coordinators.
@@ -94,7 +95,7 @@ impl Cluster {
             principal: principal.to_owned(),
             connections: Mutex::default(),
             known: Mutex::default(),
-            fetching_leaders: tokio::sync::Mutex::default(),
+            fetching_leaders: Turn::default(),
         }
     }
 

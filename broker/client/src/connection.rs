@@ -1,5 +1,6 @@
 //! Sends typed requests and parses their answers, at a version that both sides support.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
@@ -9,9 +10,9 @@ use millstream_wire::{
     Api, ApiKey, DecodeError, EncodeError, ErrorCode, Message, Reader, Request, decode_response_header,
     encode_request,
 };
-use tokio::sync::OnceCell;
 
 use super::transport::{Transport, TransportError};
+use super::turn::Turn;
 use super::versions::{OfferedVersions, TransactionProtocol, VersionError};
 
 /// How long an answer may take, in addition to the time for which the request lets the broker wait.
@@ -71,7 +72,8 @@ pub(crate) struct Connection {
     transport: Box<dyn Transport>,
     client_id: String,
     correlation_id: AtomicI32,
-    versions: OnceCell<OfferedVersions>,
+    versions: OnceLock<OfferedVersions>,
+    negotiating: Turn,
 }
 
 impl Connection {
@@ -80,7 +82,8 @@ impl Connection {
             transport,
             client_id: client_id.to_owned(),
             correlation_id: AtomicI32::new(0),
-            versions: OnceCell::new(),
+            versions: OnceLock::new(),
+            negotiating: Turn::default(),
         }
     }
 
@@ -103,10 +106,14 @@ impl Connection {
     }
 
     pub(crate) async fn versions(&self) -> Result<&OfferedVersions, CallError> {
-        // Another call may have begun to ask, and its caller may not poll it while it waits for this one.
-        let (key, timeout) = (ApiKey::ApiVersions, REQUEST_TIMEOUT);
-        let offered = tokio::time::timeout(timeout, self.versions.get_or_try_init(|| self.negotiate())).await;
-        offered.map_err(|_| CallError::Timeout { key, timeout })?
+        if let Some(offered) = self.versions.get() {
+            return Ok(offered);
+        }
+        let _turn = self.negotiating.wait().await;
+        match self.versions.get() {
+            Some(offered) => Ok(offered),
+            None => self.negotiate().await.map(|offered| self.versions.get_or_init(|| offered)),
+        }
     }
 
     async fn negotiate(&self) -> Result<OfferedVersions, CallError> {

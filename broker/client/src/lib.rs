@@ -70,6 +70,7 @@ mod topics;
 mod transaction_offsets;
 mod transactional_ids;
 mod transport;
+mod turn;
 mod versions;
 
 pub use self::backoff::retry;

@@ -28,8 +28,7 @@ impl Cluster {
     ) -> Result<Vec<Result<i32, ErrorCode>>, ClientError> {
         let mut found = HashMap::new();
         if !self.topics_without_leaders(partitions).is_empty() {
-            // The lock only saves requests. The future that holds it may not be polled until this one has ended.
-            let _fetching = tokio::time::timeout(SILENCE_MAX, self.fetching_leaders.lock()).await;
+            let _turn = self.fetching_leaders.wait().await;
             // Another caller may have fetched them in the meantime.
             let topics = self.topics_without_leaders(partitions);
             if !topics.is_empty() {

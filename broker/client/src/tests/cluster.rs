@@ -217,14 +217,16 @@ async fn reading_continues_while_a_slow_fetch_checks_its_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_look_up_of_leaders_that_nobody_polls_stops_no_other() {
-    let broker = FakeBroker::with_topics(&[("in", 1)]);
-    let cluster = Cluster::new(Arc::new(broker.clone()), "test", "User:test");
-    let partitions = [TopicPartition { topic: "in".into(), partition: 0 }];
-    broker.fail(ApiKey::Metadata, Fault::Slow(SILENCE));
-    let mut first = Box::pin(cluster.leaders(&partitions));
-    assert!(tokio::time::timeout(MOMENT, &mut first).await.is_err());
-    let second = tokio::time::timeout(SILENCE, cluster.leaders(&partitions)).await;
-    assert_eq!(second.unwrap().unwrap(), [Ok(0)]);
+    for slow in [ApiKey::ApiVersions, ApiKey::Metadata] {
+        let broker = FakeBroker::with_topics(&[("in", 1)]);
+        let cluster = Cluster::new(Arc::new(broker.clone()), "test", "User:test");
+        let partitions = [TopicPartition { topic: "in".into(), partition: 0 }];
+        broker.fail(slow, Fault::Slow(SILENCE));
+        let mut first = Box::pin(cluster.leaders(&partitions));
+        assert!(tokio::time::timeout(MOMENT, &mut first).await.is_err());
+        let second = tokio::time::timeout(2 * SILENCE, cluster.leaders(&partitions)).await;
+        assert_eq!(second.unwrap().unwrap(), [Ok(0)]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
