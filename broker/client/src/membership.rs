@@ -91,7 +91,11 @@ impl GroupClient {
 
     /// True if the coordinator confirms that each of these assignments has a member.
     async fn has_assignments(&self, assignments: &[(String, Bytes)]) -> bool {
-        let members = self.members().await.unwrap_or_default();
+        let members = self.members().await.unwrap_or_else(|error| {
+            let group_id = &self.config.group_id;
+            tracing::info!(target: LOG_TARGET, group_id, %error, "can't check the group's assignment: it will rebalance");
+            Vec::new()
+        });
         // Other static members may get new ids at this moment.
         assignments.iter().all(|(_, assignment)| {
             decode_assignment(assignment).is_ok_and(|share| members.iter().any(|of| of.assignment == share))
