@@ -136,6 +136,8 @@ impl Enrich {
     fn prefetch(&self, record: &Record<'_>) -> Result<()> {
         let Some(by) = &self.by else { return Ok(()) };
         self.table.prefetch(record, |next, read| {
+            // An array is rejected without a look-up, and its key may belong to another partition.
+            let Some([b'{', ..]) = next.value else { return };
             let mut found = [None];
             let (Ok(()), [Some(json)]) = (by.find_into(next.value, &mut found), found) else { return };
             match json_text(json) {
