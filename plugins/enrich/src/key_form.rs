@@ -1,5 +1,7 @@
 //! Finds the forms of a table's keys. Change data capture writes the key 7 as `{"id":7}`.
 
+use std::borrow::Cow;
+
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Decimal, Result, json_members, json_text, prelude::State};
 
@@ -39,7 +41,7 @@ impl KeyForm {
     }
 
     /// Looks a key up in this form. The caller has tried its plain text.
-    pub(crate) fn get(&self, table: &State<Bytes>, key: &FieldKey) -> Result<Option<Bytes>> {
+    pub(crate) fn get(&self, table: &State<Bytes>, key: &FieldKey<'_>) -> Result<Option<Bytes>> {
         let Self { before, behind, .. } = self;
         let quote = if self.sample.starts_with('"') { "\"" } else { "" };
         if !before.is_empty() || !quote.is_empty() {
@@ -107,40 +109,40 @@ impl KeyForms {
 
 /// The value of the field `by`.
 #[derive(Debug)]
-pub(crate) struct FieldKey {
+pub(crate) struct FieldKey<'a> {
     /// Text as it is, and a number in its shortest form, as builtin:rekey writes it.
-    pub(crate) plain: String,
-    pub(crate) json: String,
+    pub(crate) plain: Cow<'a, str>,
+    pub(crate) json: &'a str,
 }
 
-impl FieldKey {
+impl<'a> FieldKey<'a> {
     /// Reads a value of a document that is valid JSON.
-    pub(crate) fn new(json: String) -> Result<Self> {
-        let plain = match json_text(&json)? {
-            Some(text) => text.into_owned(),
-            None => Decimal::parse(&json).map_or_else(|| json.clone(), |number| number.to_string()),
+    pub(crate) fn new(json: &'a str) -> Result<Self> {
+        let plain = match json_text(json)? {
+            Some(text) => text,
+            None => Decimal::parse(json).map_or(json.into(), |number| number.to_string().into()),
         };
         Ok(Self { plain, json })
     }
 
     /// Reads a record's own key, which can be any text.
-    pub(crate) fn of_own_key(json: String) -> Result<Self> {
+    pub(crate) fn of_own_key(json: &'a str) -> Result<Self> {
         match json.starts_with('"') {
-            true => Ok(Self { plain: serde_json::from_str(&json)?, json }),
+            true => Ok(Self { plain: serde_json::from_str(json)?, json }),
             false => Self::new(json),
         }
     }
 
     /// Returns the ways to write it in JSON. As in plain keys, 7 and "7" are the same.
     fn spellings(&self) -> Vec<String> {
-        let quoted = serde_json::Value::from(self.plain.as_str()).to_string();
+        let quoted = serde_json::Value::from(&*self.plain).to_string();
         let escape = |unit| match u8::try_from(unit) {
             Ok(byte @ ..128) => char::from(byte).to_string(),
             _ => format!("\\u{unit:04x}"),
         };
         let escaped = (!quoted.is_ascii()).then(|| quoted.encode_utf16().map(escape).collect());
-        let mut values = vec![self.json.clone(), quoted];
-        values.extend(escaped.or_else(|| Decimal::parse(&self.plain).map(|_| self.plain.clone())));
+        let mut values = vec![self.json.to_owned(), quoted];
+        values.extend(escaped.or_else(|| Decimal::parse(&self.plain).map(|_| self.plain.to_string())));
         values.sort_by_key(|value| *value != self.json);
         values.dedup();
         values

@@ -109,8 +109,15 @@ impl Transform for Enrich {
             return Ok(());
         }
         let mut object = record.json_object()?;
+        let nested;
         let (by, own) = match &self.config.by {
-            Some(path) => (key_in(&mut object, path)?, None),
+            Some(name) if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') => {
+                (key_of(object.get(name), name)?, None)
+            }
+            Some(path) => {
+                nested = nested_field(&mut object, path)?;
+                (key_of(nested.as_deref(), path)?, None)
+            }
             None => (None, record.key()),
         };
         let key = by.as_ref().map(|by| by.plain.as_bytes()).or(own);
@@ -149,7 +156,7 @@ impl Enrich {
     }
 
     /// Returns the value of a key. If the table's keys are objects with one field, `field` can be its value.
-    fn look_up(&mut self, key: &[u8], field: Option<&FieldKey>) -> Result<Option<Bytes>> {
+    fn look_up(&mut self, key: &[u8], field: Option<&FieldKey<'_>>) -> Result<Option<Bytes>> {
         if let Some(value) = self.table.get(key)? {
             self.fitting_key.note(true);
             return Ok(Some(value));
@@ -169,9 +176,9 @@ impl Enrich {
     }
 
     /// Tries the other spellings of a field's value.
-    fn get_field(&self, field: &FieldKey) -> Result<Option<Bytes>> {
+    fn get_field(&self, field: &FieldKey<'_>) -> Result<Option<Bytes>> {
         let is_unusual_number = !field.json.starts_with('"') && field.json != field.plain;
-        let as_written = is_unusual_number.then(|| self.table.get(field.json.as_str()));
+        let as_written = is_unusual_number.then(|| self.table.get(field.json));
         let others = self.forms.known.iter().map(|form| form.get(&self.table, field));
         as_written.into_iter().chain(others).find_map(Result::transpose).transpose()
     }
@@ -193,8 +200,8 @@ impl Enrich {
         }
         let Some(KeyForm { name, sample, .. }) = KeyForm::of(key) else { return Ok(None) };
         let json = if is_json { sample } else { serde_json::to_string(key)? };
-        let Ok(field) = FieldKey::of_own_key(json) else { return Ok(None) };
-        let plain = name.is_none().then(|| self.table.get(field.plain.as_str()));
+        let Ok(field) = FieldKey::of_own_key(&json) else { return Ok(None) };
+        let plain = name.is_none().then(|| self.table.get(&*field.plain));
         let others = forms.filter(|form| form.name == name).map(|form| form.get(&self.table, &field));
         plain.into_iter().chain(others).find_map(Result::transpose).transpose()
     }
@@ -216,8 +223,7 @@ impl Enrich {
     }
 }
 
-/// Returns the key that a field has.
-fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<FieldKey>> {
+fn nested_field(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String>> {
     let mut found = None;
     let mut count = 0;
     object.change_path(path, |object, name| {
@@ -231,7 +237,12 @@ fn key_in(object: &mut JsonObject<'_>, path: &str) -> Result<Option<FieldKey>> {
     {
         found = path.all(object.to_string().as_bytes())?.first().map(|json| (*json).to_owned());
     }
-    let Some(json) = found.filter(|json| json != "null") else { return Ok(None) };
+    Ok(found)
+}
+
+/// Returns the key that a field has.
+fn key_of<'a>(field: Option<&'a str>, path: &str) -> Result<Option<FieldKey<'a>>> {
+    let Some(json) = field.filter(|json| *json != "null") else { return Ok(None) };
     if json.starts_with(['{', '[']) {
         return Err(Error::reject(format!("{path} is neither text nor a number, so it can't be a key")));
     }
