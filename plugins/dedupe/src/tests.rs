@@ -140,3 +140,21 @@ fn waiting_records_follow_a_change_of_the_grace() {
     let released = [50, 51].map(|time| after.advance_event_time(time).unwrap().outputs.len());
     assert_eq!(released, [0, 1]);
 }
+
+#[test]
+fn prefetched_values_keep_their_identities_among_null_and_large_ones() {
+    let mut harness = harness(r#"{"within":"1h","grace":"none","by":"$value","missing":"keep"}"#);
+    let id_at = |time: i64| (time % 50 != 49).then_some(time * time % 401);
+    let record = |time| match id_at(time) {
+        Some(id) => {
+            let blanks = " ".repeat(if time % 70 == 69 { 5000 } else { 0 });
+            at(time, &format!(r#"{{"id":{blanks}{id}}}"#))
+        }
+        None => Input::null().timestamp(time),
+    };
+    let mut seen = std::collections::HashSet::new();
+    for batch in [0..10, 10..150, 150..500] {
+        let first = batch.clone().filter(|time| id_at(*time).is_none_or(|id| seen.insert(id)));
+        assert_eq!(passed(&mut harness, batch.map(record)), Vec::from_iter(first));
+    }
+}

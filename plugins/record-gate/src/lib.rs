@@ -156,7 +156,7 @@ impl<R: Rule> Gate<R> {
             Some(_) => return self.timers.set(Clock::Event, WORK, 0),
             None => {}
         }
-        if self.settings.grace_ms.is_none() && self.identity.is_cheap() {
+        if self.settings.grace_ms.is_none() {
             self.prefetch(record)?;
         }
         let mut group = Vec::with_capacity(GROUP_BYTES);

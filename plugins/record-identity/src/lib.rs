@@ -4,6 +4,8 @@
 mod canonical;
 
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::VecDeque;
 
 pub use canonical::canonical;
 use millstream_sdk::ConfigSchema;
@@ -15,6 +17,9 @@ use sha2::{Digest as _, Sha256};
 
 /// A longer identity is replaced by its hash, so that it is a short key.
 const BYTES_MAX: usize = 200;
+/// Most values that are kept until their turn, and the most bytes of each.
+const FORESEEN_MAX: usize = 256;
+const FORESEEN_BYTES_MAX: usize = 4096;
 
 /// One field or several. `$key` is the record's key, and `$value` its whole value.
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
@@ -54,6 +59,8 @@ pub struct Identity {
     fields: JsonFields,
     parts: Vec<(String, Part)>,
     missing: Missing,
+    /// With `$value` alone: the values of the next records, and their identities.
+    foreseen: RefCell<VecDeque<(Vec<u8>, Vec<u8>)>>,
 }
 
 enum Part {
@@ -77,7 +84,7 @@ impl Identity {
             };
             parts.push((path, part));
         }
-        Ok(Self { fields, parts, missing })
+        Ok(Self { fields, parts, missing, foreseen: RefCell::default() })
     }
 
     /// Returns the identity of a record, or `None` if it lacks a part and is to be kept.
@@ -86,19 +93,32 @@ impl Identity {
         Ok(self.append(record, &mut identity)?.then_some(identity))
     }
 
-    /// False if it needs the whole value in its one spelling, which is too much work to do twice.
-    pub fn is_cheap(&self) -> bool {
-        !self.parts.iter().any(|(_, part)| matches!(part, Part::Value))
-    }
-
     /// Appends the identity of a record. Returns false if it has none.
     pub fn append(&self, record: &Record<'_>, identity: &mut Vec<u8>) -> Result<bool> {
+        while let Some((value, foreseen)) = self.foreseen.borrow_mut().pop_front() {
+            if record.value() == Some(&value) {
+                identity.extend(foreseen);
+                return Ok(true);
+            }
+        }
         self.write(record.key(), record.value(), identity, Expected::note)
     }
 
-    /// Does the same for a record whose turn has not come, and reports nothing about it.
+    /// Does the same for a record whose turn has not come, and reports nothing about it. Returns false, too, if that would
+    /// double much work.
     pub fn foresee(&self, record: Upcoming<'_>, identity: &mut Vec<u8>) -> bool {
-        self.write(record.key, record.value, identity, |_, _| {}).unwrap_or(false)
+        let start = identity.len();
+        let mut write = || self.write(record.key, record.value, identity, |_, _| {}).unwrap_or(false);
+        if !self.parts.iter().any(|(_, part)| matches!(part, Part::Value)) {
+            return write();
+        }
+        let mut foreseen = self.foreseen.borrow_mut();
+        let is_kept = |value: &&[u8]| {
+            self.parts.len() == 1 && value.len() <= FORESEEN_BYTES_MAX && foreseen.len() < FORESEEN_MAX
+        };
+        let Some(value) = record.value.filter(is_kept).filter(|_| write()) else { return false };
+        foreseen.push_back((value.to_vec(), identity[start..].to_vec()));
+        true
     }
 
     fn write(
@@ -164,8 +184,12 @@ fn lacks(path: &str, part: &Part) -> Error {
 /// Returns JSON in its one spelling, and anything else as it is.
 fn whole_value(value: &[u8]) -> Cow<'_, [u8]> {
     let value = value.strip_prefix(b"\xef\xbb\xbf").unwrap_or(value);
-    let json = check_json_nesting(value).ok().and_then(|()| serde_json::from_slice::<&RawValue>(value).ok());
-    let text = json.and_then(|json| canonical(json.get()).ok());
+    let json = check_json_nesting(value).ok().and_then(|()| match value {
+        // `canonical` checks an object itself.
+        [b'{', ..] => str::from_utf8(value).ok(),
+        _ => serde_json::from_slice(value).ok().map(RawValue::get),
+    });
+    let text = json.and_then(|json| canonical(json).ok());
     text.map_or(value.into(), |text| text.into_owned().into_bytes().into())
 }
 
