@@ -95,6 +95,18 @@ impl Node {
         &mut self.inner[at].1
     }
 
+    #[inline(always)]
+    fn named(&self, name: &[u8]) -> Option<&Self> {
+        self.inner.iter().find(|(other, _)| is_equal(other.as_bytes(), name)).map(|(_, node)| node)
+    }
+
+    /// Takes a name in quotes, which may have escapes.
+    #[cold]
+    #[inline(never)]
+    fn named_unusually(&self, quoted: &str) -> Option<&Self> {
+        self.named(scan::unquoted(quoted).as_bytes())
+    }
+
     /// Finds the fields in the value at a position, and returns its end. Returns `None` for invalid JSON.
     #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
     fn scan<'j>(
@@ -110,17 +122,11 @@ impl Node {
         let end = match json.get(at)? {
             _ if self.inner.is_empty() => scan::value_end(json, at, level)?,
             b'{' => scan::object_end(json, at, |name, at| {
-                let unescaped;
-                let name = if name.is_plain {
-                    json.get(name.place.start + 1..name.place.end - 1)?
-                } else {
-                    unescaped = name.text(json)?;
-                    unescaped.as_bytes()
+                let node = match name.is_plain {
+                    true => self.named(json.get(name.place.start + 1..name.place.end - 1)?),
+                    false => self.named_unusually(str::from_utf8(json.get(name.place)?).ok()?),
                 };
-                let Some((_, node)) = self.inner.iter().find(|(other, _)| is_equal(other.as_bytes(), name))
-                else {
-                    return scan::value_end(json, at, level + 1);
-                };
+                let Some(node) = node else { return scan::value_end(json, at, level + 1) };
                 if !node.inner.is_empty() {
                     // The name may have occurred before.
                     node.doubt(true, found);
