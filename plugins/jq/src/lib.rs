@@ -69,7 +69,7 @@ impl Transform for Jq {
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         if record.value().is_some() {
-            return self.run(&record, Some(record.text()?), out);
+            return self.run(&record, out);
         }
         match self.config.tombstones {
             None if self.program.moves_records => Err(Error::reject(
@@ -79,14 +79,14 @@ impl Transform for Jq {
             None | Some(Tombstones::Keep) => out.record(&record).emit(),
             Some(Tombstones::Drop) => Ok(()),
             Some(Tombstones::Reject) => Err(Error::reject("the record is a tombstone")),
-            Some(Tombstones::Run) => self.run(&record, None, out),
+            Some(Tombstones::Run) => self.run(&record, out),
         }
     }
 }
 
 impl Jq {
     /// Runs the program on the text of a record. A tombstone has none.
-    fn run(&mut self, record: &Record<'_>, text: Option<&str>, out: &mut Output<'_>) -> Result<()> {
+    fn run(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let Config { raw_input, raw_output, steps_max, .. } = self.config;
         let needs_array = !raw_input && self.program.array_use != ArrayUse::None && is_element(record);
         if needs_array && self.program.array_use == ArrayUse::Whole {
@@ -101,9 +101,7 @@ impl Jq {
         for variable in &self.variables {
             self.values.push(variable.value(record)?);
         }
-        let without_mark = text.and_then(|text| text.strip_prefix('\u{feff}'));
-        if let (Some(selection), Some(json), None, false) =
-            (&self.program.selection, text, without_mark, raw_input)
+        if let (Some(selection), Some(json), false) = (&self.program.selection, record.value(), raw_input)
             && let Some(is_kept) = selection.decide(json, &self.values)
             && limits::failure().is_none()
         {
@@ -112,6 +110,8 @@ impl Jq {
             }
             return Ok(());
         }
+        let text = record.value().map(|_| record.text()).transpose()?;
+        let without_mark = text.and_then(|text| text.strip_prefix('\u{feff}'));
         let input = match without_mark.or(text) {
             Some(json) if !raw_input => {
                 Value::parse(json).map_err(|reason| match reason.contains("not JSON") {

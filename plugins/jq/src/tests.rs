@@ -46,7 +46,7 @@ fn a_record_that_is_not_changed_keeps_its_bytes() {
 fn simple_selects_do_not_need_the_interpreter() {
     let decide = |program: &str| {
         let selection = crate::Program::compile(program, &["$min"]).unwrap().selection;
-        selection?.decide(r#"{"a": {"b": [5]}, "s": "xy"}"#, &[5.0.into()])
+        selection?.decide(br#"{"a": {"b": [5]}, "s": "xy"}"#, &[5.0.into()])
     };
     assert_eq!(decide(r#"select(.a.b[0] >= $min and (.s | test("^x"))) | select(has("a"))"#), Some(true));
     assert_eq!(decide(r#"select((.s | IN("a", "b")) or .c.d != null)"#), Some(false));

@@ -71,14 +71,26 @@ impl Selection {
     }
 
     /// Returns true if the program passes the record on, and false if it drops it.
-    pub(crate) fn decide(&self, json: &str, variables: &[Value]) -> Option<bool> {
-        if !json.trim_ascii_start().starts_with('{') {
+    pub(crate) fn decide(&self, json: &[u8], variables: &[Value]) -> Option<bool> {
+        if !json.trim_ascii_start().starts_with(b"{") || !is_utf8(json) {
             return None;
         }
         let fields = &mut [None; FIELDS_MAX][..self.count];
-        self.fields.find_into(Some(json.as_bytes()), fields).ok()?;
+        self.fields.find_into(Some(json), fields).ok()?;
         Some(Scope { fields, variables }.evaluate(&self.condition, &Value::Null)?.is_true())
     }
+}
+
+/// Checks ASCII in large blocks, because each round of a loop also checks the plugin's time limit.
+#[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+fn is_utf8(bytes: &[u8]) -> bool {
+    let is_ascii = |block: &[u8; 64]| {
+        block.as_chunks().0.iter().fold(0, |all, word| all | u64::from_le_bytes(*word))
+            & 0x8080_8080_8080_8080
+            == 0
+    };
+    (bytes.last_chunk().is_some_and(is_ascii) && bytes.as_chunks().0.iter().all(is_ascii))
+        || str::from_utf8(bytes).is_ok()
 }
 
 impl Builder<'_> {
@@ -219,5 +231,20 @@ impl Scope<'_> {
                 results.find(|result| *result != Some(false)).unwrap_or(Some(false))?.into()
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_byte_that_is_not_utf8_is_found_at_each_place() {
+        for length in 0..200 {
+            assert!(super::is_utf8(format!("{:length$}é", "").as_bytes()));
+            for at in 0..length {
+                let mut bytes = vec![b'a'; length];
+                bytes[at] = 0x80;
+                assert!(!super::is_utf8(&bytes), "{at} of {length}");
+            }
+        }
     }
 }
