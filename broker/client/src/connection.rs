@@ -95,7 +95,8 @@ impl Connection {
         request: &R,
         read: impl FnOnce(<R::Api as Api>::Response<'_>, &Bytes) -> O,
     ) -> Result<O, CallError> {
-        let version = self.versions().await?.choose(R::API_KEY)?.min(protocol.version_max(R::API_KEY));
+        let version =
+            self.versions_for(R::API_KEY).await?.choose(R::API_KEY)?.min(protocol.version_max(R::API_KEY));
         self.call_at(version, timeout, request, read).await
     }
 
@@ -106,10 +107,18 @@ impl Connection {
     }
 
     pub(crate) async fn versions(&self) -> Result<&OfferedVersions, CallError> {
+        self.versions_for(ApiKey::ApiVersions).await
+    }
+
+    async fn versions_for(&self, key: ApiKey) -> Result<&OfferedVersions, CallError> {
         if let Some(offered) = self.versions.get() {
             return Ok(offered);
         }
-        let _turn = self.negotiating.wait().await;
+        let _turn = match key {
+            // A batch must not overtake an earlier one. Only one writer uses this connection, and polls all its calls.
+            ApiKey::Produce => self.negotiating.wait_up_to(REQUEST_TIMEOUT).await,
+            _ => self.negotiating.wait().await,
+        };
         match self.versions.get() {
             Some(offered) => Ok(offered),
             None => self.negotiate().await.map(|offered| self.versions.get_or_init(|| offered)),

@@ -13,6 +13,10 @@ pub(crate) struct Turn(Mutex<()>);
 impl Turn {
     /// Waits for earlier callers. Later ones wait until the result is dropped.
     pub(crate) async fn wait(&self) -> Option<MutexGuard<'_, ()>> {
-        tokio::time::timeout(WAIT_MAX, self.0.lock()).await.ok()
+        self.wait_up_to(WAIT_MAX).await
+    }
+
+    pub(crate) async fn wait_up_to(&self, time: Duration) -> Option<MutexGuard<'_, ()>> {
+        tokio::time::timeout(time, self.0.lock()).await.ok()
     }
 }

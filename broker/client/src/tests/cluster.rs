@@ -266,3 +266,17 @@ async fn a_slow_table_is_read_while_its_bounds_are_asked_for() {
     }
     assert_eq!(next_offset, 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn batches_keep_their_order_on_a_slow_new_connection() {
+    let broker = FakeBroker::with_topics(&[("in", 1), ("out", 1)]);
+    let port = open(&broker);
+    port.commit(write(vec![output(0, 1)])).await.unwrap();
+    tokio::time::sleep(SILENCE).await;
+    broker.lead("out", 0, 1);
+    broker.fail(ApiKey::ApiVersions, Fault::Slow(2 * SILENCE));
+    port.commit(write(vec![output(0, 2), output(0, 3)])).await.unwrap();
+    assert_eq!(records(&broker), [1, 2, 3]);
+    let sent = broker.requests(ApiKey::Produce);
+    assert!(sent.iter().all(|sent| sent.contains(" 1/")), "the producer stays the same: {sent:?}");
+}
