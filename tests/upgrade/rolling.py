@@ -3,10 +3,10 @@
 
     python3 tests/upgrade/rolling.py OLD_BINARY [NEW_BINARY] [--rate 300]
 
-It needs confluent-kafka. OLD_BINARY is a release at cluster level 1. The brokers run on free ports of this machine,
+It needs confluent-kafka. OLD_BINARY is release 0.2 or a later one. The brokers run on free ports of this machine,
 over empty directories. A producer writes all the time, and a stage with `by` counts its records by shop and window.
 
-The old release loses records behind a `by` unless `grace` covers the time that a partition lags. So `grace` is longer
+Release 0.2 loses records behind a `by` unless `grace` covers the time that a partition lags. So `grace` is longer
 than the whole run, and later records close the windows at the end.
 """
 
@@ -101,7 +101,8 @@ class Broker:
         return self.run("apply", path)
 
     def level(self):
-        return json.loads(self.run("cluster", "status", "--json").stdout)["level"]
+        """Release 0.2 reports no level."""
+        return json.loads(self.run("cluster", "status", "--json").stdout).get("level", {"current": 1})
 
 
 class Load(threading.Thread):
@@ -174,16 +175,19 @@ def upgrade(brokers, old, new, rate):
     load.start()
     until("the old release has two windows", lambda: len({start for _, start in list(load.expected)}) > 1)
 
-    one.restart(new, CLUSTER_LEVEL_MAX="1")
-    assert one.level() == {"current": 1, "supported": LEVEL, "older_brokers": [2, 3], "deferring_brokers": [1]}
-    refused = one.apply(PIPELINE + "    idle: 1m\n")
-    assert refused.returncode == 1 and "needs cluster level 2" in refused.stderr, refused.stderr
-    assert "stays at its older release" in succeed(one.apply(PIPELINE))
+    level = one.level()["current"]
+    one.restart(new, CLUSTER_LEVEL_MAX=str(level))
+    assert one.level() == {"current": level, "supported": LEVEL, "older_brokers": [2, 3], "deferring_brokers": [1]}
+    setting, needed = ("idle: 1m", 2) if level == 1 else ("read: events", 4)
+    refused = one.apply(f"{PIPELINE}    {setting}\n")
+    assert refused.returncode == 1 and f"cluster level {needed}" in refused.stderr, refused.stderr
+    # Brokers of 0.3 can run the new aggregate.
+    assert ("stays at its older release" in succeed(one.apply(PIPELINE))) == (level == 1)
 
     # While the level is deferred, a broker can go back.
     for broker, binary in [(two, new), (three, new), (two, old), (two, new)]:
         broker.restart(binary)
-    assert two.level() == {"current": 1, "supported": LEVEL, "older_brokers": [], "deferring_brokers": [1]}
+    assert two.level() == {"current": level, "supported": LEVEL, "older_brokers": [], "deferring_brokers": [1]}
 
     one.restart(new)
     until("the level is raised", lambda: three.level()["current"] == LEVEL)
@@ -192,7 +196,7 @@ def upgrade(brokers, old, new, rate):
     two.launch(old)
     assert two.process.wait(PATIENCE_SECONDS) != 0
     with open(two.log) as log:
-        assert "supports only level 1" in log.read(), "the old release is not told why it is refused"
+        assert f"supports only level {level}" in log.read(), "the old release is not told why it is refused"
     two.restart(new)
 
     load.end()
