@@ -178,9 +178,9 @@ def upgrade(brokers, old, new, rate):
     level = one.level()["current"]
     one.restart(new, CLUSTER_LEVEL_MAX=str(level))
     assert one.level() == {"current": level, "supported": LEVEL, "older_brokers": [2, 3], "deferring_brokers": [1]}
-    setting, needed = ("idle: 1m", 2) if level == 1 else ("read: events", 4)
+    setting, reason = ("idle: 1m", "needs cluster level 2") if level == 1 else ("read: events", "need cluster level 4")
     refused = one.apply(f"{PIPELINE}    {setting}\n")
-    assert refused.returncode == 1 and f"cluster level {needed}" in refused.stderr, refused.stderr
+    assert refused.returncode == 1 and reason in refused.stderr, refused.stderr
     # Brokers of 0.3 can run the new aggregate.
     assert ("stays at its older release" in succeed(one.apply(PIPELINE))) == (level == 1)
 
