@@ -59,8 +59,14 @@ pub struct Identity {
     fields: JsonFields,
     parts: Vec<(String, Part)>,
     missing: Missing,
-    /// With `$value` alone: the values of the next records, and their identities.
-    foreseen: RefCell<VecDeque<(Vec<u8>, Vec<u8>)>>,
+    /// With `$value`: the next records.
+    foreseen: RefCell<VecDeque<Foreseen>>,
+}
+
+struct Foreseen {
+    key: Option<Vec<u8>>,
+    value: Vec<u8>,
+    identity: Vec<u8>,
 }
 
 enum Part {
@@ -95,9 +101,9 @@ impl Identity {
 
     /// Appends the identity of a record. Returns false if it has none.
     pub fn append(&self, record: &Record<'_>, identity: &mut Vec<u8>) -> Result<bool> {
-        while let Some((value, foreseen)) = self.foreseen.borrow_mut().pop_front() {
-            if record.value() == Some(&value) {
-                identity.extend(foreseen);
+        while let Some(foreseen) = self.foreseen.borrow_mut().pop_front() {
+            if record.value() == Some(&foreseen.value) && record.key() == foreseen.key.as_deref() {
+                identity.extend(foreseen.identity);
                 return Ok(true);
             }
         }
@@ -113,11 +119,18 @@ impl Identity {
             return write();
         }
         let mut foreseen = self.foreseen.borrow_mut();
+        let has_fields = self.parts.iter().any(|(_, part)| matches!(part, Part::Field(..)));
         let is_kept = |value: &&[u8]| {
-            self.parts.len() == 1 && value.len() <= FORESEEN_BYTES_MAX && foreseen.len() < FORESEEN_MAX
+            !has_fields
+                && record.key.unwrap_or_default().len() + value.len() <= FORESEEN_BYTES_MAX
+                && foreseen.len() < FORESEEN_MAX
         };
         let Some(value) = record.value.filter(is_kept).filter(|_| write()) else { return false };
-        foreseen.push_back((value.to_vec(), identity[start..].to_vec()));
+        foreseen.push_back(Foreseen {
+            key: record.key.map(Vec::from),
+            value: value.to_vec(),
+            identity: identity[start..].to_vec(),
+        });
         true
     }
 
