@@ -18,6 +18,7 @@ mod level;
 mod load;
 mod look_ups;
 mod node;
+mod order;
 mod passwords;
 mod plan;
 mod problem;

@@ -64,6 +64,30 @@ def test_the_last_record_wins_among_equal_timestamps(node: Node, _: Postgres) ->
     equal(expected, last_results(node, pipeline_of("last", [last]), changes))
 
 
+def test_equal_timestamps_keep_their_order_behind_stages_that_spread_them(node: Node, _: Postgres) -> None:
+    ends = builtin("aggregate", by="shop", values={"first": {"first": "id"}, "last": {"last": "id"}})
+    rekey = builtin("rekey", by="id")
+    split = builtin("jq", program=".id += (0, 1000)")
+    dedupe = builtin("dedupe", by="id", within="1h", order="any")
+    orders = [(key, {"id": key, "shop": key % 20, "at": 0}) for key in range(200)]
+    for name, kind, chains, last in [
+        ("moved", "events", [[rekey], [split], [rekey]], 1180),
+        ("waited", "events", [[dedupe, split], [rekey]], 1180),
+        ("widened", "table", [[]], 180),
+    ]:
+        pipeline = pipeline_of(name, *chains, [ends])
+        pipeline["topics"][f"{name}.in"] = kept(1) | {"kind": kind}
+        expected = {str(shop): {"shop": shop, "first": shop, "last": last + shop} for shop in range(20)}
+        equal(expected, last_results(node, pipeline, orders))
+
+
+def test_apply_warns_of_an_order_that_another_pipeline_loses(node: Node, _: Postgres) -> None:
+    node.apply(pipeline_of("spread", [builtin("rekey", by="id")]))
+    pipeline = pipeline_of("behind", [builtin("aggregate", by=[], values={"id": {"last": "id"}})])
+    pipeline["stages"]["s0"]["from"] = "spread.out"
+    assert "lost their order" in node.run("apply", "--json", node.write(pipeline))
+
+
 def test_look_ups_wait_for_the_file_of_their_table(node: Node, _: Postgres) -> None:
     path = node.directory / "files/names.jsonl"
     path.write_text("".join(json.dumps({"id": key}) + "\n" for key in reversed(range(5000))))
@@ -99,9 +123,11 @@ def main() -> None:
         test_totals_of_a_compacted_topic_are_those_of_its_present_rows,
         test_a_file_counts_all_records_of_a_new_key_together,
         test_the_last_record_wins_among_equal_timestamps,
+        test_equal_timestamps_keep_their_order_behind_stages_that_spread_them,
         test_look_ups_wait_for_the_file_of_their_table,
         test_paths_and_numbers_mean_the_same_in_each_plugin,
     ]
+    of_node = [test_apply_warns_of_an_order_that_another_pipeline_loses]
     # Their own scripts run these on a node.
     borrowed = [
         changing_rows.test_a_filtered_copy_and_its_totals_equal_their_queries,
@@ -119,7 +145,7 @@ def main() -> None:
             node.settings["plugin.files.dirs"] = str(node.directory / "files")
             node.secret("postgres", server.PASSWORD)
             with node:
-                run_tests(tests if name == "node" else tests + borrowed, node, server)
+                run_tests(tests + (of_node if name == "node" else borrowed), node, server)
 
 
 if __name__ == "__main__":

@@ -50,6 +50,7 @@ class Draft:
         self.has_ties_between_keys = self.happens(0.5)
         self.has_known_times = True
         self.has_input_order = True
+        self.has_input_records = True
         self.stage_has_state = False
         self.output = self.input("input", self.kind)
         self.begin_stage()
@@ -95,7 +96,7 @@ class Draft:
         topics = {"a": stage["from"], "b": other}
         stage["from"] = list(topics.values())
         self.add_with_state(builtin("join", topics=topics, **config))
-        self.has_input_order = False
+        self.has_input_order = self.has_input_records = False
 
     def wait_for_time(self) -> None:
         """A busy machine must not make an input idle."""
@@ -117,11 +118,16 @@ class Draft:
     def writes_table(self) -> None:
         self.kind = "table"
         self.has_known_times = False
-        self.has_input_order = False
+        self.has_input_order = self.has_input_records = False
 
     def has_order(self, by: list[str]) -> bool:
         """Returns true if `t, n` is the only right order within a group. Ties between partitions have none."""
         return self.has_input_order and (by == ["k"] or not self.has_ties_between_keys)
+
+    def has_origin_order(self) -> bool:
+        """Returns true if records with equal times come from one partition of the input, wherever they are now."""
+        is_whole = self.topics[f"{self.name}.input"]["partitions"] == 1
+        return self.has_input_records and (is_whole or not self.has_ties_between_keys)
 
 
 def filter_rows(draft: Draft) -> None:
@@ -190,7 +196,7 @@ def access_log(draft: Draft) -> None:
     if draft.happens(0.5):
         draft.add_with_state(builtin("access-log-errors"))
         draft.select("rows WHERE g = 404", k=f"'404 /' || {key_of(['h'])}", x="row_number() OVER (PARTITION BY h)")
-        draft.has_known_times = False
+        draft.has_known_times = draft.has_input_records = False
     draft.add(jq("{g: .status, h: (.path[1:] | fromjson), x: (.count // .bytes)}"))
 
 
@@ -219,6 +225,7 @@ def rekey(draft: Draft) -> None:
 def regroup(draft: Draft) -> None:
     draft.add_with_state(builtin("regroup", groups=["g"]))
     draft.select(k=key_of(["g"]))
+    draft.has_input_records = False
     draft.changes_keys()
 
 
@@ -251,7 +258,7 @@ def aggregate(draft: Draft, by: list[str], **window: Any) -> None:
         ({"average": "x"}, "CAST(coalesce(avg(x), 0) * 16 AS int)", "(. // 0) * 16 | trunc + 0"),
         ({"top": 2, "of": "x"}, one.format("GROUP BY x ORDER BY count(*) DESC, x"), ".[0].value"),
     ]
-    if draft.has_order(by):
+    if draft.has_order(by) or draft.has_origin_order():
         functions += 2 * [({"first": "x"}, one.format("ORDER BY t, n"), "")]
         functions += 2 * [({"last": "x"}, one.format("ORDER BY t DESC, n DESC"), "")]
     chosen = {column: draft.chance.choice(functions) for column in "ghx" if column not in by}
@@ -281,7 +288,7 @@ def windows(draft: Draft) -> None:
     emit = "change" if draft.happens(0.1) else "close"
     aggregate(draft, draft.chance.choice(GROUPS), window=window, emit=emit)
     draft.kind = "updates" if emit == "change" else "events"
-    draft.has_input_order = False
+    draft.has_input_order = draft.has_input_records = False
     draft.has_known_times &= "session" not in window
 
 
@@ -309,6 +316,7 @@ def pass_first(draft: Draft, plugin: Row, by: list[str], span: str, limit: int) 
         program = " | ".join(f".{column} = 1" for column in lost)
         draft.add(jq(program if by == ["k"] else f"{program} | emit({{key: (.g | tojson)}})"))
         draft.select(k=key_of(by[:1]), **lost)
+    draft.has_input_records &= draft.has_order(by)
     draft.has_input_order = draft.has_order(by) and (order == "key" or by == ["k"])
 
 

@@ -38,6 +38,7 @@ fn description(config: Config) -> Result<Description> {
             (Emit::Change, None) => Kind::Table,
         }),
         keeps_time: true,
+        needs_order: values.values().any(|value| matches!(value, Function::Edge(..))),
         grows_with: Some(if window.is_some() { Growth::Windows } else { Growth::Groups }),
         waits: Waits::ForTime,
         delay_ms: window.map_or(0, |window| window.grace.as_millis().try_into().unwrap_or(u64::MAX)),

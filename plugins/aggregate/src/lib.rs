@@ -28,6 +28,7 @@ mod histogram;
 mod json;
 mod made_with;
 mod members;
+mod moment;
 mod number;
 mod summary;
 mod table;
@@ -47,6 +48,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
 use millstream_sdk::{Expected, JsonFields};
+use moment::Moment;
 use summary::Summary;
 use table::{Outcome, Table};
 use table_rows::{WORK, changed};
@@ -186,7 +188,7 @@ impl Transform for Aggregate {
         }
         let found = self.find(&record)?;
         let key = self.groups.key_of(&record, &found)?;
-        let reading = self.summary.read(record.timestamp(), &found)?;
+        let reading = self.summary.read(Moment::of(&record), &found)?;
         let is_written = has_held_back && self.emit == Emit::Change;
         let mut failure = None;
         let add = |totals| {

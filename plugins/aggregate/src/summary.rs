@@ -14,6 +14,7 @@ use crate::config::{Function, Nulls};
 use crate::histogram::{self, Histogram};
 use crate::json::Json;
 use crate::members::{FEW, Members, Sets};
+use crate::moment::Moment;
 use crate::number::Number;
 use crate::totals::{Amount, Kind, Sum, Total, Totals};
 
@@ -44,7 +45,7 @@ pub(crate) struct Summary {
 
 /// The parts of a record that are added to totals.
 pub(crate) struct Reading<'r> {
-    at: i64,
+    at: Moment,
     /// By the numbers of the fields.
     found: &'r [Option<&'r str>],
     numbers: Vec<Option<Number>>,
@@ -138,7 +139,7 @@ impl Summary {
     }
 
     /// Reads the fields of a record with this time.
-    pub(crate) fn read<'r>(&self, at: i64, found: &'r [Option<&'r str>]) -> Result<Reading<'r>> {
+    pub(crate) fn read<'r>(&self, at: Moment, found: &'r [Option<&'r str>]) -> Result<Reading<'r>> {
         self.unused.borrow_mut().clear();
         let (numbers, mut values) = (self.numbers(found)?, Vec::new());
         for (place, measure) in self.measures.iter().enumerate() {
@@ -245,9 +246,11 @@ impl Summary {
             match (&mut total.amount, number) {
                 (Amount::Members(members), _) => measure.add_member(members, value(), numbers, sets)?,
                 (first @ Amount::First(_), _) => {
-                    first.merge(Amount::First(value().map(|value| (*at, value))))
+                    first.merge(Amount::First(value().map(|value| (at.clone(), value))))
                 }
-                (last @ Amount::Last(_), _) => last.merge(Amount::Last(value().map(|value| (*at, value)))),
+                (last @ Amount::Last(_), _) => {
+                    last.merge(Amount::Last(value().map(|value| (at.clone(), value))))
+                }
                 (Amount::Count(count), _) => {
                     let is_there = |field: usize| found[field].is_some_and(|json| json != "null");
                     *count += u64::from(measure.field.is_none_or(is_there));

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use table_rows::{MadeWith, Truncates, begin_work, check_same_table, check_whole, origin_of};
 
 use crate::config::GroupBy;
+use crate::moment::Moment;
 use crate::summary::Summary;
 use crate::summary::ranks::{Group, Ranks, Step};
 use crate::totals::Totals;
@@ -30,7 +31,7 @@ pub(crate) struct Table {
 struct Row {
     /// `None` if it is the row's key.
     group: Option<String>,
-    at: i64,
+    at: Moment,
     offset: i64,
     #[serde(default)]
     origin: Origin,
@@ -86,7 +87,7 @@ impl Table {
         old.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
         let new = group.map(|group| Row {
             group: (group != key).then(|| String::from_utf8_lossy(group).into_owned()),
-            at: record.timestamp(),
+            at: Moment::of(record),
             offset: record.offset(),
             origin,
             is_odd: old.as_ref().is_some_and(|old| !old.is_odd),
@@ -137,8 +138,12 @@ impl Table {
         }
         let name = row.group.as_ref().map_or(key, String::as_bytes);
         let step = Step { group: name, row: key, offset: row.offset, is_odd: row.is_odd, is_added };
-        let group =
-            self.ranks.count(summary, self.groups.get(name)?, &summary.read(row.at, &found)?, &step)?;
+        let group = self.ranks.count(
+            summary,
+            self.groups.get(name)?,
+            &summary.read(row.at.clone(), &found)?,
+            &step,
+        )?;
         self.made_with.count(!is_added || group.rows > 1, group.rows > 0)?;
         let totals = (group.rows > 0).then(|| group.totals.clone());
         if totals.is_some() {

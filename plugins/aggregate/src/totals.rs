@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::histogram::Histogram;
 use crate::json::Json;
 use crate::members::Members;
+use crate::moment::Moment;
 use crate::number::Number;
 
 /// The name of [`Totals::is_written`] in the store.
@@ -58,9 +59,9 @@ pub(crate) enum Amount {
     Max(Option<Number>),
     Histogram(Histogram),
     Members(Box<Members>),
-    /// The time and the value of the earliest record. Among equal times, this is the one that was read first.
-    First(Option<(i64, Json)>),
-    Last(Option<(i64, Json)>),
+    /// The moment and the value of the earliest record. Among equal moments, this is the one that was read first.
+    First(Option<(Moment, Json)>),
+    Last(Option<(Moment, Json)>),
     /// It was not kept for all records. The store does not have it.
     Unknown,
 }
@@ -136,10 +137,10 @@ impl Amount {
             (Self::Histogram(histogram), Self::Histogram(other)) => histogram.merge(other),
             (Self::Members(members), Self::Members(other)) => members.joined.push(*other),
             (Self::First(first), Self::First(other)) => {
-                *first = first.take().into_iter().chain(other).min_by_key(|(at, _)| *at)
+                *first = first.take().into_iter().chain(other).min_by(|one, other| one.0.cmp(&other.0))
             }
             (Self::Last(last), Self::Last(other)) => {
-                *last = last.take().into_iter().chain(other).max_by_key(|(at, _)| *at)
+                *last = last.take().into_iter().chain(other).max_by(|one, other| one.0.cmp(&other.0))
             }
             (amount, _) => *amount = Self::Unknown,
         }

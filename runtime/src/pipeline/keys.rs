@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use millstream_description::{Groups, Keys, Kind, Takes};
 
-use super::plan::writes;
+use super::order::{numbers_of, readers};
 use super::spec::{PipelineSpec, Repartition, StageDefinition};
 use crate::stage::{Deletes, KeyUse};
 use crate::state::CopiedRows;
@@ -19,6 +19,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     let mut keys = KeyUse { is_always_hashed: stage.reading.is_regrouped, is_compacted, ..KeyUse::default() };
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
     keys.is_planned = spec.plan.is_some();
+    keys.numbers = numbers_of(spec, stage);
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {
         let plugin = &used.step.description;
         *deletes = used.step.deletes;
@@ -46,11 +47,9 @@ fn feeds_copy<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition, seen: &mut 
     if part.runner.is_some() {
         return part.descriptions().any(|sink| sink.takes != Takes::Any);
     }
-    let mut readers =
-        spec.stages.iter().filter(|reader| reader.from.iter().any(|(topic, _)| writes(part, topic)));
     !part.reading.is_regrouped
         && seen.insert(&part.name)
-        && readers.any(|reader| feeds_copy(spec, reader, seen))
+        && readers(spec, part).any(|reader| feeds_copy(spec, reader, seen))
 }
 
 /// Returns the records of a part's input that pass no state, and then replace rows in a sink.
@@ -63,12 +62,10 @@ fn copied_rows<'a>(
     if has_state || !seen.insert(&part.name) {
         return None;
     }
-    let readers =
-        spec.stages.iter().filter(|reader| reader.from.iter().any(|(topic, _)| writes(part, topic)));
     match (part.reading.stated, part.runner.and(part.descriptions().next()).map(|sink| sink.takes)) {
         (Some(Kind::Events), _) => None,
         (Some(_), Some(_)) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
         (_, Some(Takes::MarkedRows)) => Some(CopiedRows::Captured),
-        _ => readers.filter_map(|reader| copied_rows(spec, reader, seen)).max(),
+        _ => readers(spec, part).filter_map(|reader| copied_rows(spec, reader, seen)).max(),
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod crash_lines;
 mod deletes;
+mod numbers;
 mod promises;
 mod stamps;
 

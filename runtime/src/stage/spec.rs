@@ -165,6 +165,18 @@ pub struct KeyUse {
     pub feeds_copy: bool,
     /// The records of its input that must reach a sink in the order of their keys.
     pub copied_rows: Option<CopiedRows>,
+    pub numbers: Numbers,
+}
+
+/// The handling of [`ORDER_HEADER`](millstream_description::ORDER_HEADER) in the outputs of a stage.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Numbers {
+    #[default]
+    Ignored,
+    /// They get it if the stage can spread a partition's records.
+    Added,
+    /// They are results of a state, so the order of its records is not theirs.
+    Removed,
 }
 
 /// The handling of the rows of a table that a plugin drops.

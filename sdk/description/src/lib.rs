@@ -21,6 +21,8 @@ pub const RANK_HEADER: &str = "millstream.rank";
 pub const TABLE_HEADER: &str = "millstream.table";
 /// Marks the tombstone that the host writes for a row that a plugin has dropped.
 pub const DROPPED_HEADER: &str = "millstream.dropped";
+/// For [`Description::needs_order`]: bytes that sort as the records did in the partition of their origin.
+pub const ORDER_HEADER: &str = "millstream.order";
 /// The JSON that stands for a large value that an UPDATE has left alone.
 pub const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 /// Marks a captured row whose large values are unknown, because its delete follows.
@@ -70,6 +72,9 @@ pub struct Description {
     /// With [`Groups::Equal`]: true if the records of a key must stay in one partition, too, and so in their order.
     #[serde(skip_serializing_if = "is_default")]
     pub keeps_order: bool,
+    /// True if the order of a group's records matters. Earlier stages that can lose it then write [`ORDER_HEADER`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub needs_order: bool,
     /// True for a source that ends or sets [`CAUGHT_UP_GAUGE`] when it has written all that existed at its start. Look-ups
     /// in its records wait for that.
     #[serde(skip_serializing_if = "is_default")]

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Measure, Reading, Summary};
 use crate::json::Json;
 use crate::members::Members;
+use crate::moment::Moment;
 use crate::number::Number;
 use crate::totals::{Amount, Kind, Sum, Totals};
 
@@ -39,7 +40,7 @@ pub(crate) struct Step<'a> {
 /// Each key begins with the hash of a group and a total.
 pub(crate) struct Ranks {
     numbers: State<Number>,
-    times: State<(i64, Json)>,
+    times: State<(Moment, Json)>,
     leaders: State<(Json, Number)>,
     /// The rows and the weight of each different value.
     members: State<(u64, Number)>,
@@ -144,8 +145,8 @@ impl Ranks {
                     step.rank(&mut self.numbers, measure, (number.order(), number), best)?;
                 }
                 (Amount::First(best) | Amount::Last(best), _, Some(value)) => {
-                    let order = [&[1][..], &(reading.at ^ i64::MIN).to_be_bytes()].concat();
-                    step.rank(&mut self.times, measure, (order, (reading.at, value.clone())), best)?;
+                    let order = reading.at.order();
+                    step.rank(&mut self.times, measure, (order, (reading.at.clone(), value.clone())), best)?;
                 }
                 (Amount::Histogram(histogram), Some(number), _) => {
                     if step.is_added {
@@ -162,7 +163,7 @@ impl Ranks {
                 }
                 _ => {}
             }
-            let timed = value.map(|value| (reading.at, value));
+            let timed = value.map(|value| (reading.at.clone(), value));
             match measure.kind {
                 Kind::Min if step.is_added => total.amount.merge(Amount::Min(number)),
                 Kind::Max if step.is_added => total.amount.merge(Amount::Max(number)),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millstream_sdk::description::ROW_HEADER;
+use millstream_sdk::description::{ORDER_HEADER, ROW_HEADER};
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Output, Record, Result, State};
 
@@ -50,6 +50,7 @@ fn all_values_equal_those_of_the_present_rows_as_events() {
                 let group = ["0", "1", r#""1""#][below(3)];
                 let value = format!(r#"{{"g":{},"v":{},"w":{}{x}}}"#, group, values[below(9)], below(3));
                 let new = (below(4) > 0).then(|| record(below(3).try_into().unwrap(), &key, &value));
+                let new = new.map(|new| new.header(ORDER_HEADER, ["", "1", "1.0", "1.1", "2"][below(5)]));
                 batch.push(row(new.clone().unwrap_or(Input::null().key(&key))));
                 rows.extend(new.map(|new| (key, new)));
             }

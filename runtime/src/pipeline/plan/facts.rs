@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::diagnostics::block_on;
 use super::super::load::{Loader, PluginSource, load_plugins};
+use super::super::order::{numbers_of, passes_records, readers};
 use super::super::problem::{Place, Problem, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::validate::{Needs, World, resolve};
@@ -22,7 +23,7 @@ use crate::environment::Environment;
 use crate::loader::PluginEngine;
 use crate::plugin::{Capabilities, Plugin};
 use crate::runner;
-use crate::stage::{Deletes, StagePlugin, StageSpec};
+use crate::stage::{Deletes, Numbers, StagePlugin, StageSpec};
 
 /// Returns a setting of a topic.
 pub(super) type TopicConfig<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
@@ -87,6 +88,7 @@ pub fn make_plan(
     check_moved_inputs(spec, &plan, world, &mut problems);
     check_earlier_drops(spec, &plan, world, &mut problems);
     check_other_readers(spec, &plan, world, &mut problems);
+    check_lost_order(spec, &plan, world, &mut problems);
     Planned { plan, problems: problems.into_sorted(), plugins }
 }
 
@@ -247,6 +249,38 @@ fn check_other_readers(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, prob
     }
 }
 
+/// Warns if another pipeline gives new keys to records whose order matters here. It does not number them for this one.
+fn check_lost_order(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, problems: &mut Problems) {
+    let mut plugins = plan.facts.descriptions.values().flatten();
+    let Some(Ok(spec)) = plugins.any(|of| of.needs_order).then(|| spec.with_plan(plan)) else { return };
+    for other in world.others.iter().filter(|other| other.name != spec.name) {
+        let is_spread = |writer| {
+            lineage(other, writer).into_iter().take_while(|part| passes_records(part)).any(|part| {
+                part.descriptions().any(Description::changes_keys)
+                    && numbers_of(other, part) != Numbers::Added
+            })
+        };
+        for writer in
+            other.stages.iter().filter(|of| numbers_of(&spec, of) == Numbers::Added && is_spread(of))
+        {
+            let mut inputs = readers(&spec, writer).flat_map(|reader| &reader.from);
+            if let Some((topic, place)) = inputs.find(|(topic, _)| writes(writer, topic)) {
+                let message = format!(
+                    "records with equal times may have lost their order, because another pipeline repartitions them for {topic}"
+                );
+                let remedy =
+                    "put both stages into one file, unless each group is in one partition of that topic";
+                problems.warning(*place, message, Some(remedy.to_owned()));
+            }
+        }
+    }
+}
+
+/// Counts the stages that number their records.
+fn numbering(spec: &PipelineSpec) -> usize {
+    spec.stages.iter().filter(|part| numbers_of(spec, part) == Numbers::Added).count()
+}
+
 fn continues(part: &StageDefinition, old: &StageDefinition) -> bool {
     part.name == old.name || part.was.as_ref().is_some_and(|was| was.stage == old.name)
 }
@@ -265,7 +299,7 @@ pub(in super::super) async fn check_description(
     let planned = &used.step.description;
     let refusal =
         |what: &str, remedy| Err((format!("this version of plugin {:?} {what}", used.name), remedy));
-    let actual = match (&spec.plan, used.step.index) {
+    let mut actual = match (&spec.plan, used.step.index) {
         (None, Some(_)) => {
             let config = serde_json::from_str(&plugin.config).unwrap_or_default();
             super::release_0_3::description(super::super::builtin_of(used, &spec.plugins).0, &config)
@@ -299,6 +333,11 @@ pub(in super::super) async fn check_description(
             return refusal("treats tables in another way than the one that was applied", APPLY);
         }
         let split = spec.with_plan(&Plan { facts, ..Plan::clone(plan) });
+        if split.as_ref().is_ok_and(|split| numbering(split) > numbering(spec)) {
+            let warning =
+                "earlier stages may reorder records with equal times: apply the file with this version";
+            actual.warning.get_or_insert_with(|| warning.to_owned());
+        }
         if split.is_ok_and(|split| split.stages.len() > spec.stages.len()) {
             return refusal(
                 "changes keys before a plugin that groups by them, so its stage needs a shuffle",

@@ -135,6 +135,12 @@ impl Assembler {
         Err(Refusal::TooLarge { topic: Arc::clone(name), bytes, max })
     }
 
+    /// True if the records of one partition can reach several. Those of a shuffle can do so behind it.
+    pub(in crate::stage) fn spreads(&self, stays_with: Option<i32>) -> bool {
+        let spreads = |partitions| partitions > 1 && stays_with != Some(partitions);
+        self.topics.iter().any(|open| open.is_repartitioned || spreads(open.topic.partitions))
+    }
+
     /// Returns the largest body that a topic takes in any codec, even if it is incompressible.
     pub(in crate::stage) fn body_bytes_max(&self, topic: usize) -> usize {
         self.topics[topic].bytes_max.saturating_sub(OVERHEAD_BYTES_MAX)
@@ -305,7 +311,7 @@ fn finished(batch: BatchBuilder) -> Bytes {
 }
 
 /// Bodies are checked when they enter.
-fn parsed(body: &[u8]) -> RecordBody<'_> {
+pub(in crate::stage) fn parsed(body: &[u8]) -> RecordBody<'_> {
     debug_assert!(RecordBody::parse(body).is_ok());
     RecordBody::trusted(body)
 }

@@ -13,18 +13,13 @@ use crate::stage::observe::tap::{TapFate, TappedBatch};
 use crate::stage::output::assemble::Placing;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::encoding::Original;
-use crate::stage::spec::{Deletes, KeyUse, OnError};
+use crate::stage::spec::{Deletes, KeyUse, Numbers, OnError};
 use crate::stage::status::StageFailure;
 
 impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
     /// records.
     pub(super) fn append(&mut self, input: &InputBatch) -> Result<usize, Box<StageFailure>> {
-        let now_ms = self.shared.clock.wall_ms();
-        let output = self.chains.of(input.partition).output(input);
-        let refused = self.unit.assembler.check(&output, now_ms);
-        let rejections = Rejection::first_of_each([output.rejected, &refused].concat());
-        let letters = self.apply_on_error(input, &rejections, now_ms)?;
         let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {
@@ -32,6 +27,12 @@ impl BatchProcessor {
             partitioner,
             broadcasts,
         };
+        self.number_outputs(input, placing);
+        let now_ms = self.shared.clock.wall_ms();
+        let output = self.chains.of(input.partition).output(input);
+        let refused = self.unit.assembler.check(&output, now_ms);
+        let rejections = Rejection::first_of_each([output.rejected, &refused].concat());
+        let letters = self.apply_on_error(input, &rejections, now_ms)?;
         if self.shared.taps.is_open() {
             let batch = TappedBatch {
                 input,
@@ -71,6 +72,17 @@ impl BatchProcessor {
             self.shared.set_last_rejection(&last.reason);
         }
         Ok(rejections.len())
+    }
+
+    fn number_outputs(&mut self, input: &InputBatch, placing: Placing) {
+        let chain = self.chains.of_mut(input.partition);
+        let spreads =
+            || self.unit.assembler.spreads(placing.stays_with.filter(|_| !chain.may_move_records()));
+        match self.shared.spec.keys.numbers {
+            Numbers::Added if spreads() || chain.has_numbers(input) => chain.number(input, true),
+            Numbers::Removed if chain.has_numbers(input) => chain.number(input, false),
+            _ => {}
+        }
     }
 
     /// Rejects a batch that can't be opened, as if a plugin had rejected its records. Otherwise it would block its
