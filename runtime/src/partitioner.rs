@@ -33,7 +33,7 @@ impl Partitioner {
     }
 }
 
-fn fnv1a(data: &[u8]) -> u32 {
+pub(crate) fn fnv1a(data: &[u8]) -> u32 {
     data.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 

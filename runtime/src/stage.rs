@@ -37,6 +37,7 @@ pub use ports::memory;
 pub use rejection::headers as dead_letter_headers;
 
 pub use deployment::{Canary, RolledBack};
+pub use millstream_description::ORDER_HEADER;
 pub use millstream_port::{
     AnyFactory, AnyPort, Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError,
     PortFactory, PortRequest, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,

@@ -245,12 +245,8 @@ impl Summary {
             let value = || values[place].clone();
             match (&mut total.amount, number) {
                 (Amount::Members(members), _) => measure.add_member(members, value(), numbers, sets)?,
-                (first @ Amount::First(_), _) => {
-                    first.merge(Amount::First(value().map(|value| (at.clone(), value))))
-                }
-                (last @ Amount::Last(_), _) => {
-                    last.merge(Amount::Last(value().map(|value| (at.clone(), value))))
-                }
+                (Amount::First(first), _) => offer(first, at, value(), Moment::lower),
+                (Amount::Last(last), _) => offer(last, at, value(), Moment::raise),
                 (Amount::Count(count), _) => {
                     let is_there = |field: usize| found[field].is_some_and(|json| json != "null");
                     *count += u64::from(measure.field.is_none_or(is_there));
@@ -413,6 +409,23 @@ impl Measure {
             write!(json, r#"{}{{"value":{},"{name}":{weight}}}"#, if at == 0 { "" } else { "," }, value.0)?;
         }
         json.write_str("]")
+    }
+}
+
+/// Replaces the first or the last value, if a record has one and `wins`.
+fn offer(
+    best: &mut Option<(Moment, Json)>,
+    at: &Moment,
+    value: Option<Json>,
+    wins: fn(&mut Moment, &Moment) -> bool,
+) {
+    let Some(value) = value else { return };
+    let Some((moment, best)) = best else {
+        *best = Some((at.clone(), value));
+        return;
+    };
+    if wins(moment, at) {
+        *best = value;
     }
 }
 

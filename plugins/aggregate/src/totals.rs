@@ -19,6 +19,8 @@ use crate::number::Number;
 
 /// The name of [`Totals::is_written`] in the store.
 const WRITTEN: &str = "written";
+/// The name of the [`Moment::numbers`] of the total before. After a rollback, release 0.3 takes it as an unused total.
+const NUMBERS: &str = "last.numbers";
 
 /// The running results of a group in a window.
 #[derive(Clone, Debug)]
@@ -177,7 +179,13 @@ impl Serialize for Totals {
                 Amount::Min(number) | Amount::Max(number) => map.serialize_entry(name, number)?,
                 Amount::Histogram(histogram) => map.serialize_entry(name, &format_args!("{histogram}"))?,
                 Amount::Members(members) => map.serialize_entry(name, members)?,
-                Amount::First(edge) | Amount::Last(edge) => map.serialize_entry(name, edge)?,
+                Amount::First(edge) | Amount::Last(edge) => {
+                    map.serialize_entry(name, &edge.as_ref().map(|(moment, value)| (moment.at, value)))?;
+                    if let Some((moment, _)) = edge.as_ref().filter(|(moment, _)| !moment.numbers.is_empty())
+                    {
+                        map.serialize_entry(NUMBERS, moment)?;
+                    }
+                }
                 Amount::Unknown => {}
             }
         }
@@ -223,6 +231,15 @@ impl<'de> Visitor<'de> for TotalsVisitor {
                 }
                 Some(Kind::Distinct | Kind::Top) => Amount::Members(map.next_value()?),
                 Some(Kind::First) => Amount::First(map.next_value()?),
+                Some(Kind::Last) if *name == *NUMBERS => {
+                    match all.last_mut().map(|total: &mut Total| &mut total.amount) {
+                        Some(Amount::First(Some(edge)) | Amount::Last(Some(edge))) => {
+                            edge.0 = map.next_value()?
+                        }
+                        _ => return Err(Error::custom("numbers follow no first or last value")),
+                    }
+                    continue;
+                }
                 Some(Kind::Last) => Amount::Last(map.next_value()?),
                 None if *name == *WRITTEN => {
                     is_written = map.next_value()?;

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use millstream_runtime::runtime::StoredRecord;
-use millstream_runtime::stage::dead_letter_headers::PREFIX;
 use serde_json::Value;
 
 use super::records::{Binary, Record, Time};
@@ -142,7 +141,7 @@ fn differences(expected: &Record, stored: &StoredRecord) -> Vec<String> {
                 None => found.push(format!("header {key} is missing")),
             }
         }
-        let surplus = actual.keys().filter(|key| !headers.contains_key(**key) && !key.starts_with(PREFIX));
+        let surplus = actual.keys().filter(|key| !headers.contains_key(**key) && !yaml::is_of_host(key));
         found.extend(surplus.map(|key| format!("header {key} is not expected")));
     }
     if let Some(Time(ms)) = expected.timestamp.filter(|Time(ms)| *ms != record.timestamp) {

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_runtime::pipeline::yaml_options;
 use millstream_runtime::runtime::StoredRecord;
+use millstream_runtime::stage::ORDER_HEADER;
 use millstream_runtime::stage::dead_letter_headers::{PREFIX, REASON};
 use millstream_runtime::trial::TrialRecord;
 use serde_json::Value;
@@ -16,6 +17,11 @@ use crate::cli::plugin::test::records::is_same;
 /// A number with more digits in a row may change when it is read.
 const DIGITS_MAX: usize = 19;
 
+/// True for a header that a case need not expect.
+pub(super) fn is_of_host(header: &str) -> bool {
+    header.starts_with(PREFIX) || header == ORDER_HEADER
+}
+
 /// Writes an actual record. It has its timestamp and its partition only if one of the `expected` records has that field.
 pub(super) fn actual(stored: &StoredRecord, expected: &[Record]) -> String {
     let TrialRecord { timestamp, key, value, headers } = &stored.record;
@@ -25,7 +31,7 @@ pub(super) fn actual(stored: &StoredRecord, expected: &[Record]) -> String {
     }
     fields.push(field("value", value.as_deref(), json_or_text));
     let mut own = std::collections::BTreeMap::new();
-    own.extend(headers.iter().filter(|(key, _)| !key.starts_with(PREFIX)).map(|(key, value)| (key, value)));
+    own.extend(headers.iter().filter(|(key, _)| !is_of_host(key)).map(|(key, value)| (key, value)));
     // A case has no form for a header that is not text.
     let header = |(key, value): (&String, &Option<Vec<u8>>)| match value {
         Some(value) => Some(format!("{}: {}", text(key), text(str::from_utf8(value).ok()?))),

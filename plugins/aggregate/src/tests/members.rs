@@ -106,3 +106,23 @@ fn first_and_last_can_take_a_record_without_a_value() {
         check_value(&format!(r#"{{"{end}":"x","nulls":"keep"}}"#), &records, "null");
     }
 }
+
+#[test]
+fn equal_times_go_by_number_within_an_origin_and_else_by_arrival() {
+    const CONFIG: &str = r#"{"values":{"f":{"first":"x"},"l":{"last":"x"}}}"#;
+    let mut harness = harness(CONFIG);
+    let steps = [
+        ("b 5", 0, 0),
+        ("b 4", 1, 0),
+        ("a 1", 1, 2),
+        ("b 3", 3, 2),
+        ("", 3, 4),
+        ("a 0", 3, 4),
+        ("b 5", 3, 6),
+    ];
+    for (x, (number, first, last)) in steps.into_iter().enumerate() {
+        let input = record(0, "k", &format!(r#"{{"x":{x}}}"#)).header("millstream.order", number);
+        check(&mut harness, [input], &[&format!(r#"k {{"f":{first},"l":{last}}}"#)]);
+        harness = harness.upgrade::<Aggregate>(CONFIG).unwrap();
+    }
+}

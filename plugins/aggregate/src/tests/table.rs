@@ -50,7 +50,8 @@ fn all_values_equal_those_of_the_present_rows_as_events() {
                 let group = ["0", "1", r#""1""#][below(3)];
                 let value = format!(r#"{{"g":{},"v":{},"w":{}{x}}}"#, group, values[below(9)], below(3));
                 let new = (below(4) > 0).then(|| record(below(3).try_into().unwrap(), &key, &value));
-                let new = new.map(|new| new.header(ORDER_HEADER, ["", "1", "1.0", "1.1", "2"][below(5)]));
+                let numbers = if seed % 2 == 0 { [""; 4] } else { ["a 1", "a 1.0", "a 1.1", "a 2"] };
+                let new = new.map(|new| new.header(ORDER_HEADER, numbers[below(4)]));
                 batch.push(row(new.clone().unwrap_or(Input::null().key(&key))));
                 rows.extend(new.map(|new| (key, new)));
             }

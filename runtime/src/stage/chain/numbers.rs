@@ -6,6 +6,7 @@ use millstream_record::Header;
 use super::{Chain, Link, next_input};
 use crate::batch::{InputBatch, put_body};
 use crate::outputs::{OutputRecord, Transformed};
+use crate::partitioner::fnv1a;
 use crate::stage::output::assemble::parsed;
 
 const NAME: &[u8] = ORDER_HEADER.as_bytes();
@@ -17,18 +18,20 @@ impl Chain {
         self.links.iter().any(moves)
     }
 
-    /// True if an output of the last batch has a number.
+    /// True if a record or an output of the last batch has a number.
     pub(in crate::stage) fn has_numbers(&self, input: &InputBatch) -> bool {
-        self.output(input).records().any(|record| number_in(record.body).is_some())
+        input.records.iter().any(|record| record.may_have_headers && number_in(input.body(record)).is_some())
+            || self.output(input).records().any(|record| number_in(record.body).is_some())
     }
 
     /// Adds or removes the numbers in the outputs of the last batch. A number is that of the output's record, or else its
-    /// offset. If the record can have several outputs, the place among them follows.
+    /// partition and offset. If the record can have several outputs, the place among them follows.
     pub(in crate::stage) fn number(&mut self, input: &InputBatch, is_added: bool) {
         let (output, has_timers) = (self.output(input), self.has_timers());
         let mut counts = vec![0_u32; input.len()];
         output.records().for_each(|record| counts[record.origin as usize] += 1);
         let (mut out, mut number) = (Transformed::default(), Vec::new());
+        let partition = format!("{:08x}{:x} ", fnv1a(input.topic.as_bytes()), input.partition);
         let (mut previous, mut place) = (Vec::new(), 0);
         for (index, record) in (0..).zip(output.records()) {
             let origin = &input.records[record.origin as usize];
@@ -37,7 +40,10 @@ impl Chain {
             match number_in(if has_timers { record.body } else { input.body(origin) }) {
                 Some(earlier) => number.extend(earlier),
                 None if has_timers => {}
-                None => write_hex(input.offset(origin).cast_unsigned(), 12, &mut number),
+                None => {
+                    number.extend(partition.as_bytes());
+                    write_hex(input.offset(origin).cast_unsigned(), 12, &mut number);
+                }
             }
             let has_number = is_added && !number.is_empty();
             if has_timers || counts[record.origin as usize] > 1 {

@@ -76,8 +76,10 @@ impl BatchProcessor {
 
     fn number_outputs(&mut self, input: &InputBatch, placing: Placing) {
         let chain = self.chains.of_mut(input.partition);
-        let spreads =
-            || self.unit.assembler.spreads(placing.stays_with.filter(|_| !chain.may_move_records()));
+        let spreads = || {
+            self.shared.spec.to.len() > 1
+                || self.unit.assembler.spreads(placing.stays_with.filter(|_| !chain.may_move_records()))
+        };
         match self.shared.spec.keys.numbers {
             Numbers::Added if spreads() || chain.has_numbers(input) => chain.number(input, true),
             Numbers::Removed if chain.has_numbers(input) => chain.number(input, false),
