@@ -15,6 +15,8 @@ use crate::value::Value;
 
 /// Most fields of a condition, with the objects that they lie in.
 const FIELDS_MAX: usize = 48;
+/// Most conditions have no more fields, so less memory is cleared for each record.
+const FEW_FIELDS: usize = 4;
 
 pub(crate) struct Selection {
     condition: Expression,
@@ -75,7 +77,9 @@ impl Selection {
         if !json.trim_ascii_start().starts_with(b"{") || !is_utf8(json) {
             return None;
         }
-        let fields = &mut [None; FIELDS_MAX][..self.count];
+        let fields: &mut [_] =
+            if self.count <= FEW_FIELDS { &mut [None; FEW_FIELDS] } else { &mut [None; FIELDS_MAX] };
+        let fields = &mut fields[..self.count];
         self.fields.find_into(Some(json), fields).ok()?;
         Some(Scope { fields, variables }.evaluate(&self.condition, &Value::Null)?.is_true())
     }
