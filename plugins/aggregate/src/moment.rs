@@ -1,5 +1,7 @@
 //! The order of records for `first` and `last`: by time, then by number if they have one origin, and else by arrival.
 
+use std::rc::Rc;
+
 use millstream_sdk::Record;
 use millstream_sdk::description::ORDER_HEADER;
 use serde::{Deserialize, Serialize};
@@ -15,7 +17,7 @@ const NUMBERS_BYTES_MAX: usize = 1024;
 pub(crate) struct Moment {
     pub(crate) at: i64,
     /// A record's [`ORDER_HEADER`]. For `last` of events, the greatest one of each origin at this time, with commas.
-    pub(crate) numbers: String,
+    pub(crate) numbers: Option<Rc<[u8]>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -26,22 +28,15 @@ enum Stored {
 }
 
 impl Moment {
-    pub(crate) fn at(at: i64) -> Self {
-        Self { at, numbers: String::new() }
-    }
-
     pub(crate) fn of(record: &Record<'_>) -> Self {
-        let is_number =
-            |number: &&[u8]| number.iter().all(|byte| byte.is_ascii_hexdigit() || b" .".contains(byte));
         let number =
             record.header(ORDER_HEADER).and_then(|header| header.value?.chunks(NUMBER_BYTES_MAX).next());
-        let numbers = number.filter(is_number).map(|number| String::from_utf8_lossy(number).into_owned());
-        Self { at: record.timestamp(), numbers: numbers.unwrap_or_default() }
+        Self { at: record.timestamp(), numbers: number.map(Rc::from) }
     }
 
     /// Takes the event that arrives next. Returns true if that is the first one.
     pub(crate) fn lower(&mut self, next: &Self) -> bool {
-        let is_first = *next < *self && (next.at < self.at || origin(&next.numbers) == origin(&self.numbers));
+        let is_first = *next < *self && (next.at < self.at || origin(next.bytes()) == origin(self.bytes()));
         if is_first {
             self.clone_from(next);
         }
@@ -54,47 +49,60 @@ impl Moment {
             self.clone_from(next);
             return true;
         }
-        if next.at < self.at || next.numbers.is_empty() {
+        let Some(own) = origin(next.bytes()).filter(|_| next.at == self.at) else {
             return next.at == self.at;
-        }
-        let mut start = 0;
-        for known in self.numbers.split(',') {
-            if origin(known) == origin(&next.numbers) {
-                let is_last = *known <= *next.numbers;
-                if is_last {
-                    self.numbers.replace_range(start..start + known.len(), &next.numbers);
-                }
-                return is_last;
+        };
+        let mut numbers = Vec::with_capacity(self.bytes().len() + next.bytes().len() + 1);
+        numbers.extend(next.bytes());
+        let mut bytes_max = NUMBERS_BYTES_MAX;
+        for known in self.bytes().split(|byte| *byte == b',') {
+            if !known.starts_with(own) {
+                numbers.push(b',');
+                numbers.extend(known);
+            } else if known > next.bytes() {
+                return false;
+            } else {
+                // A known origin has room for a longer number.
+                bytes_max = 8 * NUMBERS_BYTES_MAX;
             }
-            start += known.len() + 1;
         }
-        if start < NUMBERS_BYTES_MAX {
-            self.numbers.extend([",", &next.numbers]);
+        let fits = numbers.len() <= bytes_max;
+        if fits {
+            self.numbers = Some(numbers.into());
         }
-        start < NUMBERS_BYTES_MAX
+        fits
+    }
+
+    fn bytes(&self) -> &[u8] {
+        self.numbers.as_deref().unwrap_or_default()
     }
 
     /// Returns bytes that sort as the moments do, if a zero follows them.
     pub(crate) fn order(&self) -> Vec<u8> {
-        [&[1][..], &(self.at ^ i64::MIN).to_be_bytes(), self.numbers.as_bytes()].concat()
+        [&[1][..], &(self.at ^ i64::MIN).to_be_bytes(), self.bytes()].concat()
     }
 }
 
-fn origin(number: &str) -> Option<&str> {
-    Some(number.split_once(' ')?.0)
+fn origin(number: &[u8]) -> Option<&[u8]> {
+    Some(&number[..=number.iter().position(|byte| *byte == b' ')?])
+}
+
+/// Each byte is one character, so that any header is read as it was written.
+impl From<Moment> for Stored {
+    fn from(Moment { at, numbers }: Moment) -> Self {
+        numbers.map_or(Self::Time(at), |bytes| {
+            Self::Numbered(at, bytes.iter().copied().map(char::from).collect())
+        })
+    }
 }
 
 impl From<Stored> for Moment {
     fn from(stored: Stored) -> Self {
         match stored {
-            Stored::Time(at) => Self::at(at),
-            Stored::Numbered(at, numbers) => Self { at, numbers },
+            Stored::Time(at) => Self { at, numbers: None },
+            Stored::Numbered(at, text) => {
+                Self { at, numbers: Some(text.chars().flat_map(u8::try_from).collect()) }
+            }
         }
-    }
-}
-
-impl From<Moment> for Stored {
-    fn from(Moment { at, numbers }: Moment) -> Self {
-        if numbers.is_empty() { Self::Time(at) } else { Self::Numbered(at, numbers) }
     }
 }

@@ -310,8 +310,9 @@ impl Summary {
     /// Returns the totals in the order of the measures, and leaves out the others. The total of a measure that is newer
     /// than the totals has missed records, and so is unknown.
     fn conform(&self, totals: Totals) -> Totals {
-        let names = totals.all.iter().map(|total| &total.name);
-        if names.eq(self.measures.iter().map(|measure| &measure.name)) {
+        let is_same =
+            |(total, of): (&Total, &Measure)| Rc::ptr_eq(&total.name, &of.name) || total.name == of.name;
+        if totals.all.len() == self.measures.len() && totals.all.iter().zip(&self.measures).all(is_same) {
             return totals;
         }
         let total = |Measure { name, old_name, .. }: &Measure| {

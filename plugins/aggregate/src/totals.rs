@@ -181,8 +181,7 @@ impl Serialize for Totals {
                 Amount::Members(members) => map.serialize_entry(name, members)?,
                 Amount::First(edge) | Amount::Last(edge) => {
                     map.serialize_entry(name, &edge.as_ref().map(|(moment, value)| (moment.at, value)))?;
-                    if let Some((moment, _)) = edge.as_ref().filter(|(moment, _)| !moment.numbers.is_empty())
-                    {
+                    if let Some((moment, _)) = edge.as_ref().filter(|(moment, _)| moment.numbers.is_some()) {
                         map.serialize_entry(NUMBERS, moment)?;
                     }
                 }

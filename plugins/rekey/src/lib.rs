@@ -131,7 +131,8 @@ impl Transform for Rekey {
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let topic = record.topic();
         let mut output = out.record(&record);
-        if record.headers().len() > 0 {
+        let is_of_host = |key| HOST_HEADERS.iter().any(|name| name.as_bytes() == key);
+        if record.headers().len() > 0 && record.headers().any(|header| is_of_host(header.key)) {
             output = HOST_HEADERS.iter().fold(output, |output, name| output.remove_header(name));
         }
         let key =

@@ -10,6 +10,8 @@ use crate::partitioner::fnv1a;
 use crate::stage::output::assemble::parsed;
 
 const NAME: &[u8] = ORDER_HEADER.as_bytes();
+/// Most headers fit into so many bytes.
+const USUAL_BYTES: usize = 48;
 
 impl Chain {
     /// True if a plugin may send an output to another partition than that of its record.
@@ -29,15 +31,22 @@ impl Chain {
     pub(in crate::stage) fn number(&mut self, input: &InputBatch, is_added: bool) {
         let (output, has_timers) = (self.output(input), self.has_timers());
         let mut counts = vec![0_u32; input.len()];
-        output.records().for_each(|record| counts[record.origin as usize] += 1);
+        let mut bytes = 0;
+        for record in output.records() {
+            counts[record.origin as usize] += 1;
+            bytes += record.body.len() + USUAL_BYTES;
+        }
         let (mut out, mut number) = (Transformed::default(), Vec::new());
+        out.payload.reserve(bytes);
+        out.outputs.reserve(input.len());
         let partition = format!("{:08x}{:x} ", fnv1a(input.topic.as_bytes()), input.partition);
         let (mut previous, mut place) = (Vec::new(), 0);
         for (index, record) in (0..).zip(output.records()) {
             let origin = &input.records[record.origin as usize];
             number.clear();
             // A record that has waited is not the one of its call.
-            match number_in(if has_timers { record.body } else { input.body(origin) }) {
+            let own = || origin.may_have_headers.then(|| input.body(origin));
+            match has_timers.then_some(record.body).or_else(own).and_then(number_in) {
                 Some(earlier) => number.extend(earlier),
                 None if has_timers => {}
                 None => {
