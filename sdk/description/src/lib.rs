@@ -22,7 +22,7 @@ pub const TABLE_HEADER: &str = "millstream.table";
 /// Marks the tombstone that the host writes for a row that a plugin has dropped.
 pub const DROPPED_HEADER: &str = "millstream.dropped";
 /// For [`Description::needs_order`]: `ORIGIN PLACE`. The places of one origin sort, as bytes, in the order of their records.
-pub const ORDER_HEADER: &str = "millstream.order";
+pub const ORDER_HEADER: &str = "__order";
 /// The JSON that stands for a large value that an UPDATE has left alone.
 pub const UNCHANGED: &str = r#""__debezium_unavailable_value""#;
 /// Marks a captured row whose large values are unknown, because its delete follows.

@@ -121,7 +121,7 @@ fn equal_times_go_by_number_within_an_origin_and_else_by_arrival() {
         ("b 5", 3, 6),
     ];
     for (x, (number, first, last)) in steps.into_iter().enumerate() {
-        let input = record(0, "k", &format!(r#"{{"x":{x}}}"#)).header("millstream.order", number);
+        let input = record(0, "k", &format!(r#"{{"x":{x}}}"#)).header("__order", number);
         check(&mut harness, [input], &[&format!(r#"k {{"f":{first},"l":{last}}}"#)]);
         harness = harness.upgrade::<Aggregate>(CONFIG).unwrap();
     }

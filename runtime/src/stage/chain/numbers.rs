@@ -11,7 +11,7 @@ use crate::stage::output::assemble::parsed;
 
 const NAME: &[u8] = ORDER_HEADER.as_bytes();
 /// Most headers fit into so many bytes.
-const USUAL_BYTES: usize = 48;
+const USUAL_BYTES: usize = 24;
 
 impl Chain {
     /// True if a plugin may send an output to another partition than that of its record.
@@ -39,7 +39,8 @@ impl Chain {
         let (mut out, mut number) = (Transformed::default(), Vec::new());
         out.payload.reserve(bytes);
         out.outputs.reserve(input.len());
-        let partition = format!("{:08x}{:x} ", fnv1a(input.topic.as_bytes()), input.partition);
+        // If two topics have the same hash, each still keeps its order.
+        let partition = format!("{:02x}{:x} ", fnv1a(input.topic.as_bytes()) % 256, input.partition);
         let (mut previous, mut place) = (Vec::new(), 0);
         for (index, record) in (0..).zip(output.records()) {
             let origin = &input.records[record.origin as usize];
@@ -51,7 +52,7 @@ impl Chain {
                 None if has_timers => {}
                 None => {
                     number.extend(partition.as_bytes());
-                    write_hex(input.offset(origin).cast_unsigned(), 12, &mut number);
+                    write_hex(input.offset(origin).cast_unsigned(), &mut number);
                 }
             }
             let has_number = is_added && !number.is_empty();
@@ -59,7 +60,7 @@ impl Chain {
                 place = if number == previous { place + 1 } else { 0 };
                 previous.clone_from(&number);
                 number.push(b'.');
-                write_hex(place, 6, &mut number);
+                write_hex(place, &mut number);
             }
             // The headers of a shuffle must stay the last ones.
             let first = has_number.then_some(Header { key: NAME, value: Some(&number) });
@@ -81,6 +82,9 @@ fn number_in(body: &[u8]) -> Option<&[u8]> {
     parsed(body).fields().2.last_of(NAME)?.value
 }
 
-fn write_hex(value: u64, digits: u32, text: &mut Vec<u8>) {
+/// Begins with a letter for the number of digits, so that the texts sort as the values do.
+fn write_hex(value: u64, text: &mut Vec<u8>) {
+    let digits = (u64::BITS - value.leading_zeros()).div_ceil(4);
+    text.push(b"ABCDEFGHIJKLMNOPQ"[digits as usize]);
     text.extend((0..digits).rev().map(|digit| b"0123456789abcdef"[(value >> (4 * digit)) as usize & 15]));
 }
