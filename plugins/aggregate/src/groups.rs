@@ -169,7 +169,7 @@ fn put_canonical(key: &mut String, value: Option<&str>, path: &str) -> Result<()
         [b'{' | b'[', ..] => {
             return Err(format!("{path} is an array or an object, which can't be a group").into());
         }
-        [b'"', ..] if json.contains('\\') => put_first(key, json, usize::MAX, path)?,
+        [b'"', ..] if find_byte(json.as_bytes(), *b"\\").is_some() => put_first(key, json, usize::MAX, path)?,
         [b'-', ..] => key.push_str(&canonical(json)?),
         [b'0'..=b'9', rest @ ..] if !rest.iter().all(u8::is_ascii_digit) => key.push_str(&canonical(json)?),
         _ => key.push_str(json),

@@ -63,13 +63,16 @@ const SESSIONS_TOGETHER: usize = 8;
 /// The format of the stores. Format 0 had totals as one text, and no settings.
 const FORMAT: u32 = 1;
 
+/// So many fields of a record need no allocation.
+const FEW_FIELDS: usize = 4;
+
 const WINDOWS: &str = "windows";
 const TOTALS: &str = "totals";
 
 struct Aggregate {
     fields: JsonFields,
     /// All fields, by their numbers.
-    expected: BTreeMap<usize, Expected>,
+    expected: Vec<Expected>,
     groups: Groups,
     /// The value of [`KEY_FIELDS_HEADER`].
     key_names: Option<String>,
@@ -147,7 +150,7 @@ impl Transform for Aggregate {
         let sets = Sets::open()?;
         Ok(Self {
             fields,
-            expected,
+            expected: expected.into_values().collect(),
             key_names: groups.names().filter(|_| matches!(memory, Memory::Always(_))),
             groups,
             summary,
@@ -186,9 +189,14 @@ impl Transform for Aggregate {
                  `changes: count` to count each change as a record",
             ));
         }
-        let found = self.find(&record)?;
-        let key = self.groups.key_of(&record, &found)?;
-        let reading = self.summary.read(Moment::of(&record), &found)?;
+        let (few, mut many) = (&mut [None; FEW_FIELDS], Vec::new());
+        let found = few.get_mut(..self.expected.len()).unwrap_or_else(|| {
+            many.resize(self.expected.len(), None);
+            &mut many
+        });
+        self.find(&record, found)?;
+        let key = self.groups.key_of(&record, found)?;
+        let reading = self.summary.read(Moment::of(&record), found)?;
         let is_written = has_held_back && self.emit == Emit::Change;
         let mut failure = None;
         let add = |totals| {
@@ -229,12 +237,12 @@ impl Transform for Aggregate {
 
 impl Aggregate {
     #[inline]
-    fn find<'r>(&self, record: &Record<'r>) -> Result<Vec<Option<&'r str>>> {
-        let found = self.fields.find(record.value())?;
-        for (field, expected) in &self.expected {
-            expected.note(found[*field].is_some());
+    fn find<'r>(&self, record: &Record<'r>, found: &mut [Option<&'r str>]) -> Result<()> {
+        self.fields.find_into(record.value(), found)?;
+        for (json, expected) in found.iter().zip(&self.expected) {
+            expected.note(json.is_some());
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Returns true if a record updates or deletes a captured row.
@@ -254,7 +262,8 @@ impl Aggregate {
         if self.made_with.is_used()? {
             return Err(changed("`read: events`"));
         }
-        let found = record.value().map(|_| self.find(record)).transpose()?;
+        let mut found = record.value().map(|_| vec![None; self.expected.len()]);
+        found.iter_mut().try_for_each(|found| self.find(record, found))?;
         let group = found.as_ref().map(|found| self.groups.key_of(record, found)).transpose()?;
         let outcomes =
             self.table.replace(record, group.as_deref(), &found.unwrap_or_default(), &self.summary)?;

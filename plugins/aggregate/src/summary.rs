@@ -48,6 +48,7 @@ pub(crate) struct Reading<'r> {
     at: Moment,
     /// By the numbers of the fields.
     found: &'r [Option<&'r str>],
+    /// It is empty if no field must have a number.
     numbers: Vec<Option<Number>>,
     /// By the places of the measures. It is empty if none of them keeps values.
     values: Vec<Option<Json>>,
@@ -157,6 +158,9 @@ impl Summary {
             }
             let json = measure.field.and_then(|field| found[field]).filter(|json| *json != "null");
             let json = json.or((measure.nulls == Nulls::Keep).then_some("null"));
+            if values.is_empty() {
+                values = Vec::with_capacity(self.measures.len());
+            }
             values.resize(place, None);
             values.push(json.map(|json| self.value(measure, json)).transpose()?);
         }
@@ -181,6 +185,9 @@ impl Summary {
 
     /// Parses the numbers among the fields. A field that needs one, and has something else than null, is an error.
     fn numbers(&self, found: &[Option<&str>]) -> Result<Vec<Option<Number>>> {
+        if self.numeric.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut numbers = vec![None; found.len()];
         for (field, path) in &self.numeric {
             let Some(json) = found[*field].filter(|json| *json != "null") else { continue };
@@ -209,7 +216,7 @@ impl Summary {
     pub(crate) fn merge(&self, totals: Totals, other: Totals) -> Totals {
         let (mut totals, other) = (self.conform(totals), self.conform(other));
         let before = [totals.sets(), other.sets()].concat();
-        for (total, other) in Rc::make_mut(&mut totals.all).iter_mut().zip(Rc::unwrap_or_clone(other.all)) {
+        for (total, other) in Rc::make_mut(&mut totals.all).iter_mut().zip(other.all.iter().cloned()) {
             total.amount.merge(other.amount);
         }
         self.note_unused(before, &totals);
@@ -241,7 +248,9 @@ impl Summary {
         for (place, (total, measure)) in
             Rc::make_mut(&mut totals.all).iter_mut().zip(&self.measures).enumerate()
         {
-            let number = measure.field.and_then(|field| numbers[field]);
+            // Then `conform` need not compare the texts.
+            total.name = Rc::clone(&measure.name);
+            let number = measure.field.and_then(|field| *numbers.get(field)?);
             let value = || values[place].clone();
             match (&mut total.amount, number) {
                 (Amount::Members(members), _) => measure.add_member(members, value(), numbers, sets)?,
@@ -309,18 +318,24 @@ impl Summary {
 
     /// Returns the totals in the order of the measures, and leaves out the others. The total of a measure that is newer
     /// than the totals has missed records, and so is unknown.
+    #[inline]
     fn conform(&self, totals: Totals) -> Totals {
         let is_same =
             |(total, of): (&Total, &Measure)| Rc::ptr_eq(&total.name, &of.name) || total.name == of.name;
         if totals.all.len() == self.measures.len() && totals.all.iter().zip(&self.measures).all(is_same) {
             return totals;
         }
+        self.rearrange(&totals)
+    }
+
+    #[cold]
+    fn rearrange(&self, totals: &Totals) -> Totals {
         let total = |Measure { name, old_name, .. }: &Measure| {
             let present = totals.all.iter().find(|total| total.name == *name || *total.name == **old_name);
             let amount = present.map_or(Amount::Unknown, |total| total.amount.clone());
             Total { name: Rc::clone(name), amount }
         };
-        let conformed = Totals { all: Rc::new(self.measures.iter().map(total).collect()), ..totals };
+        let conformed = Totals { all: self.measures.iter().map(total).collect(), ..*totals };
         self.note_unused(totals.sets(), &conformed);
         conformed
     }

@@ -26,7 +26,7 @@ const NUMBERS: &str = "last.numbers";
 #[derive(Clone, Debug)]
 pub(crate) struct Totals {
     /// The SDK clones totals for each record, in case that it is rejected. So clones share memory until one changes.
-    pub(crate) all: Rc<Vec<Total>>,
+    pub(crate) all: Rc<[Total]>,
     /// True if the last change was written, after `emit` has changed from `close` to `change`.
     pub(crate) is_written: bool,
 }
@@ -76,8 +76,8 @@ pub(crate) struct Sum {
 }
 
 impl Totals {
-    pub(crate) fn new(all: Vec<Total>) -> Self {
-        Self { all: Rc::new(all), is_written: false }
+    pub(crate) fn new(all: Rc<[Total]>) -> Self {
+        Self { all, is_written: false }
     }
 
     /// Returns the numbers of the sets that have their members.
@@ -248,7 +248,7 @@ impl<'de> Visitor<'de> for TotalsVisitor {
             };
             all.push(Total { name: name.into(), amount });
         }
-        Ok(Totals { all: Rc::new(all), is_written })
+        Ok(Totals { all: all.into(), is_written })
     }
 }
 

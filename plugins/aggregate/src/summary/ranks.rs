@@ -123,7 +123,7 @@ impl Ranks {
             Rc::make_mut(&mut totals.all).iter_mut().zip(&summary.measures).enumerate()
         {
             let json = measure.field.and_then(|field| reading.found[field]);
-            let number = measure.field.and_then(|field| reading.numbers[field]);
+            let number = measure.field.and_then(|field| *reading.numbers.get(field)?);
             let value = reading.values.get(place).cloned().flatten();
             match (&mut total.amount, number, &value) {
                 (Amount::Count(count), ..)
