@@ -147,10 +147,15 @@ impl<'a> Record<'a> {
     #[must_use]
     #[inline]
     pub fn header(&self, key: &str) -> Option<Header<'a>> {
-        if self.headers.len() == 0 {
-            return None;
+        if self.headers.len() == 0 { None } else { self.last_header(key.as_bytes()) }
+    }
+
+    #[inline(never)]
+    fn last_header(&self, key: &[u8]) -> Option<Header<'a>> {
+        match &self.headers.0 {
+            Source::Packed(headers) => headers.last_of(key),
+            Source::Typed(_) => self.headers().filter(|header| header.key == key).last(),
         }
-        self.headers().filter(|header| header.key == key.as_bytes()).last()
     }
 
     /// Returns the value. Fails if it is null.
@@ -190,6 +195,7 @@ impl<'a> Headers<'a> {
 impl<'a> Iterator for Headers<'a> {
     type Item = Header<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Header<'a>> {
         match &mut self.0 {
             Source::Packed(headers) => headers.next(),

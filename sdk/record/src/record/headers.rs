@@ -65,7 +65,7 @@ impl<'a> Iterator for Headers<'a> {
 impl ExactSizeIterator for Headers<'_> {}
 impl FusedIterator for Headers<'_> {}
 
-#[inline]
+#[inline(always)]
 pub(super) fn take_header<'a>(rest: &mut &'a [u8]) -> Result<Header<'a>, RecordFault> {
     let key_length = take_varint(rest)?;
     let key = take_bytes(rest, key_length)?;

@@ -160,6 +160,16 @@ impl<'o, 'r> RecordBuilder<'o, 'r> {
         }
         let key = self.key.bytes(self.input.key, self.scratch);
         let value = self.value.bytes(self.input.value, self.scratch);
+        // Most outputs add no header, and these forms take much less time.
+        if let (Sink::Packed(packed), []) = (&mut *self.sink, &self.headers_added[..]) {
+            let out = packed.head(&route, BODY);
+            if self.headers_cleared || self.input.headers().len() == 0 {
+                put_body(out, NewBody::new(key, value, std::iter::empty()));
+            } else {
+                put_body(out, NewBody::new(key, value, self.input.headers()));
+            }
+            return Ok(());
+        }
         let kept = self.input.headers().take(if self.headers_cleared { 0 } else { usize::MAX });
         let added = self.headers_added.iter().map(|(key, value)| (key.as_bytes(), value.as_ref()));
         let headers =
