@@ -12,6 +12,8 @@ use crate::stage::output::assemble::parsed;
 const NAME: &[u8] = ORDER_HEADER.as_bytes();
 /// Most headers fit into so many bytes.
 const USUAL_BYTES: usize = 24;
+/// A longer header is cut: a producer can write it, and each output of its record gets a copy.
+const NUMBER_BYTES_MAX: usize = 96;
 
 impl Chain {
     /// True if a plugin may send an output to another partition than that of its record.
@@ -79,7 +81,7 @@ impl Chain {
 }
 
 fn number_in(body: &[u8]) -> Option<&[u8]> {
-    parsed(body).fields().2.last_of(NAME)?.value
+    parsed(body).fields().2.last_of(NAME)?.value?.chunks(NUMBER_BYTES_MAX).next()
 }
 
 /// Begins with a letter for the number of digits, so that the texts sort as the values do.
