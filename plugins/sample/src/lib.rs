@@ -10,6 +10,7 @@
 use std::collections::HashSet;
 
 use millstream_sdk::description::Description;
+use millstream_sdk::description::ORDER_HEADER;
 use millstream_sdk::prelude::*;
 use record_identity::{By, Identity, Missing, first_bits, sha256};
 use serde::Deserialize;
@@ -112,7 +113,8 @@ impl Unit {
             }
             Self::Offset => Ok(Some(hash(format!("{} {}", record.partition(), record.offset()).as_bytes()))),
             Self::Record(seen, count) => {
-                let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
+                let own = record.headers().filter(|header| header.key != ORDER_HEADER.as_bytes());
+                let headers = own.flat_map(|header| [Some(header.key), header.value]);
                 let parts = [record.key(), record.value()].into_iter().chain(headers);
                 let parts = parts.flat_map(|part| [part.unwrap_or_default(), b"\0"]);
                 let hash = first_bits(&sha256([seed.as_bytes()].into_iter().chain(parts)));
