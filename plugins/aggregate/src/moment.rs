@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// A longer header is cut.
 const NUMBER_BYTES_MAX: usize = 96;
-/// Most bytes of the numbers of a moment. Then a record of yet another origin loses, which is right, too.
-const NUMBERS_BYTES_MAX: usize = 1024;
+/// Most origins of a moment. All records of further ones lose, which is right, too: origins have no order among them.
+const ORIGINS_MAX: usize = 32;
 
 /// Rows of a table are sorted by the fields alone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,19 +54,17 @@ impl Moment {
         };
         let mut numbers = Vec::with_capacity(self.bytes().len() + next.bytes().len() + 1);
         numbers.extend(next.bytes());
-        let mut bytes_max = NUMBERS_BYTES_MAX;
+        let mut others = 0;
         for known in self.bytes().split(|byte| *byte == b',') {
             if !known.starts_with(own) {
                 numbers.push(b',');
                 numbers.extend(known);
+                others += 1;
             } else if known > next.bytes() {
                 return false;
-            } else {
-                // A known origin has room for a longer number.
-                bytes_max = 8 * NUMBERS_BYTES_MAX;
             }
         }
-        let fits = numbers.len() <= bytes_max;
+        let fits = others < ORIGINS_MAX;
         if fits {
             self.numbers = Some(numbers.into());
         }

@@ -126,3 +126,15 @@ fn equal_times_go_by_number_within_an_origin_and_else_by_arrival() {
         harness = harness.upgrade::<Aggregate>(CONFIG).unwrap();
     }
 }
+
+#[test]
+fn the_last_of_very_many_origins_is_the_last_of_its_own() {
+    let mut harness = harness(r#"{"values": {"l": {"last": "x"}}}"#);
+    for origin in 0..200 {
+        for (x, place) in [(2, "B1.B1.B1.B1"), (1, "A")] {
+            let input =
+                record(0, "k", &format!(r#"{{"x":{x}}}"#)).header("__order", format!("{origin} {place}"));
+            check(&mut harness, [input], &[r#"k {"l":2}"#]);
+        }
+    }
+}
