@@ -48,8 +48,8 @@ pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use spec::{
-    Deletes, KeyUse, Numbers, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec, StagePlugin,
-    StageSpec, TOPICS_MAX, plugin_principal,
+    Deletes, KeyUse, Numbering, Numbers, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec,
+    StagePlugin, StageSpec, TOPICS_MAX, plugin_principal,
 };
 pub use status::{StageEvent, StageFailure, StageState, StageStatus};
 pub use task::grown_input::GrownInput;

@@ -17,6 +17,9 @@ from platforms import Cluster, Workers
 from plugin_files import PluginFiles
 from servers import Postgres
 
+ENDS = {"first": {"first": "id"}, "last": {"last": "id"}}
+ENDS_BY_SHOP = builtin("aggregate", by="shop", values=ENDS)
+
 
 def pipeline_of(name: str, *chains: list[Row]) -> Row:
     """Returns a pipeline from NAME.in to NAME.out, with a stage for each chain."""
@@ -65,7 +68,6 @@ def test_the_last_record_wins_among_equal_timestamps(node: Node, _: Postgres) ->
 
 
 def test_equal_timestamps_keep_their_order_behind_stages_that_spread_them(node: Node, _: Postgres) -> None:
-    ends = builtin("aggregate", by="shop", values={"first": {"first": "id"}, "last": {"last": "id"}})
     rekey = builtin("rekey", by="id")
     split = builtin("jq", program=".id += (0, 1000)")
     dedupe = builtin("dedupe", by="id", within="1h", order="any")
@@ -75,17 +77,68 @@ def test_equal_timestamps_keep_their_order_behind_stages_that_spread_them(node: 
         ("waited", "events", [[dedupe, split], [rekey]], 1180),
         ("widened", "table", [[]], 180),
     ]:
-        pipeline = pipeline_of(name, *chains, [ends])
+        pipeline = pipeline_of(name, *chains, [ENDS_BY_SHOP])
         pipeline["topics"][f"{name}.in"] = kept(1) | {"kind": kind}
         expected = {str(shop): {"shop": shop, "first": shop, "last": last + shop} for shop in range(20)}
         equal(expected, last_results(node, pipeline, orders))
 
 
+def check_ends(node: Node, pipeline: Row) -> None:
+    """Checks the first and last orders of 21 shops. Each order has its shop as its key, and the same time."""
+    orders = [(key % 21, {"id": key, "shop": key % 21, "at": 0}) for key in range(210)]
+    found = {key: (of["first"], of["last"]) for key, of in last_results(node, pipeline, orders).items()}
+    equal({str(shop): (shop, 189 + shop) for shop in range(21)}, found)
+
+
+def test_equal_timestamps_keep_their_order_through_branches_that_meet(node: Node, _: Postgres) -> None:
+    for name, ends in [("met", ENDS_BY_SHOP), ("keyed", builtin("aggregate", values=ENDS))]:
+        pipeline = pipeline_of(name, [builtin("jq", program="select(.id % 2 == 0)")], [ends])
+        odd = builtin("jq", program="select(.id % 2 == 1)")
+        pipeline["stages"]["odd"] = pipeline["stages"]["s0"] | {"plugins": [odd]}
+        check_ends(node, pipeline)
+
+
+def test_equal_timestamps_keep_their_order_if_a_plugin_removes_headers(node: Node, _: Postgres) -> None:
+    away, back = builtin("rekey", by="id"), builtin("rekey", by="shop")
+    bare, ends = builtin("jq", program="emit({headers: null})"), builtin("aggregate", values=ENDS)
+    check_ends(node, pipeline_of("bare", [away], [bare, back], [ends]))
+    check_ends(node, pipeline_of("stripped", [away], [back], [bare, ends]))
+
+
+def test_equal_timestamps_keep_their_order_behind_a_join_that_spreads_them(node: Node, _: Postgres) -> None:
+    spread = builtin("jq", program="emit({value: .order, key: .order.id})")
+    for name, mode in [("versions", {"as_of": "shop"}), ("pairs", {"within": "1h"}), ("warned", {"within": "1h"})]:
+        topics = {"order": f"{name}.in", "shop": f"{name}.shops"}
+        join = builtin("join", topics=topics, **mode)
+        pipeline = pipeline_of(name, *([[join], [spread]] if name == "pairs" else [[join, spread]]), [ENDS_BY_SHOP])
+        pipeline["topics"][f"{name}.shops"] = kept(3)
+        pipeline["stages"]["s0"] |= {"from": list(topics.values()), "idle": "never"}
+        if name != "warned":
+            node.apply(pipeline)
+            produce(node, f"{name}.shops", [(shop, {"at": 0}) for shop in range(21)])
+            check_ends(node, pipeline)
+        equal(name == "warned", "lost their order" in node.run("validate", "--json", node.write(pipeline)))
+
+
+def test_the_header_of_the_order_does_not_change_a_sample(node: Node, _: Postgres) -> None:
+    chains = [[builtin("rekey", by="id")], [builtin("sample", share=0.5)]]
+    orders = [(key, {"id": key, "shop": 0}) for key in range(200)]
+    last_results(node, pipeline_of("numbered", *chains, [ENDS_BY_SHOP]), orders)
+    equal(set(last_results(node, pipeline_of("plain", *chains), orders)), set(dict(node.records("numbered.2"))))
+
+
 def test_apply_warns_of_an_order_that_another_pipeline_loses(node: Node, _: Postgres) -> None:
-    node.apply(pipeline_of("spread", [builtin("rekey", by="id")]))
-    pipeline = pipeline_of("behind", [builtin("aggregate", by=[], values={"id": {"last": "id"}})])
-    pipeline["stages"]["s0"]["from"] = "spread.out"
-    assert "lost their order" in node.run("apply", "--json", node.write(pipeline))
+    for name, chain, partitions, warns in [
+        ("spread", [builtin("rekey", by="id")], 3, True),
+        ("wider", [], 1, True),
+        ("copied", [], 3, False),
+    ]:
+        before, behind = pipeline_of(name, chain), pipeline_of(f"{name}-reader", [ENDS_BY_SHOP])
+        before["topics"][f"{name}.in"] = kept(partitions)
+        behind["stages"]["s0"]["from"] = f"{name}.out"
+        node.apply(before)
+        for pipeline in behind, before:
+            equal(warns, "lost their order" in node.run("apply", "--json", node.write(pipeline)))
 
 
 def test_look_ups_wait_for_the_file_of_their_table(node: Node, _: Postgres) -> None:
@@ -124,10 +177,16 @@ def main() -> None:
         test_a_file_counts_all_records_of_a_new_key_together,
         test_the_last_record_wins_among_equal_timestamps,
         test_equal_timestamps_keep_their_order_behind_stages_that_spread_them,
+        test_equal_timestamps_keep_their_order_through_branches_that_meet,
+        test_equal_timestamps_keep_their_order_if_a_plugin_removes_headers,
+        test_equal_timestamps_keep_their_order_behind_a_join_that_spreads_them,
         test_look_ups_wait_for_the_file_of_their_table,
         test_paths_and_numbers_mean_the_same_in_each_plugin,
     ]
-    of_node = [test_apply_warns_of_an_order_that_another_pipeline_loses]
+    of_node = [
+        test_the_header_of_the_order_does_not_change_a_sample,
+        test_apply_warns_of_an_order_that_another_pipeline_loses,
+    ]
     # Their own scripts run these on a node.
     borrowed = [
         changing_rows.test_a_filtered_copy_and_its_totals_equal_their_queries,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use millstream_description::{Groups, Keys, Kind, Takes};
 
-use super::order::{numbers_of, readers};
+use super::order::{numbering_of, readers};
 use super::spec::{PipelineSpec, Repartition, StageDefinition};
 use crate::stage::{Deletes, KeyUse};
 use crate::state::CopiedRows;
@@ -19,7 +19,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     let mut keys = KeyUse { is_always_hashed: stage.reading.is_regrouped, is_compacted, ..KeyUse::default() };
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
     keys.is_planned = spec.plan.is_some();
-    keys.numbers = numbers_of(spec, stage);
+    keys.numbering = numbering_of(spec, stage);
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {
         let plugin = &used.step.description;
         *deletes = used.step.deletes;

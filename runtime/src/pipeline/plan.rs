@@ -9,6 +9,7 @@
 
 mod edge;
 mod facts;
+mod lost_order;
 mod optional_state;
 mod outdated;
 mod planner;

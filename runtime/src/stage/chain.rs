@@ -19,7 +19,7 @@ use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
 use super::rejection::Rejection;
 use super::rejection::undecoded::with_remedy;
-use super::spec::{OnError, StagePlugin};
+use super::spec::{Numbering, OnError, StagePlugin};
 use super::status::StageShared;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span};
 use crate::clock::SharedClock;
@@ -44,6 +44,7 @@ pub(crate) struct Chain {
     /// A row that one of so many first plugins rejects is deleted.
     deleting_plugins: usize,
     feeds_copy: bool,
+    numbering: Numbering,
     /// The input of the last plugin that was called; none if that is the stage's own input.
     derived: Option<InputBatch>,
     /// The index of the last plugin that was called; none if `derived` or the input is the result.
@@ -162,6 +163,7 @@ impl Chain {
             rejected: Vec::new(),
             deleting_plugins: if spec.on_error == OnError::Stop { 0 } else { spec.keys.deleting_plugins },
             feeds_copy: spec.keys.feeds_copy,
+            numbering: spec.keys.numbering,
             derived: None,
             last: None,
             field: spec.time.field.clone(),
@@ -322,6 +324,7 @@ impl Chain {
         }
         let has_timers = self.has_timers();
         if has_timers {
+            self.number_waiting(input);
             self.note_passed(input);
         }
         self.call(input, timed..count).await?;
@@ -368,8 +371,7 @@ impl Chain {
                 if let Err(error) = link.instance.check_formats(&state.formats()) {
                     return Err((index, PluginError::Stop(error.to_string())));
                 }
-                let now_ms = self.clock.wall_ms();
-                let call = StateCall::begin(state, current, &link.config.limits, now_ms);
+                let call = StateCall::begin(state, current, &link.config.limits, self.clock.wall_ms());
                 link.instance
                     .begin_state(call.noting(self.key_check.iter().flat_map(|check| check.tables())));
             }
@@ -404,6 +406,7 @@ impl Chain {
             }
             link.record.add(link.out.outputs.len() as u64);
             link.deleter.complete(current, &mut link.out).map_err(stop)?;
+            numbers::keep(self.numbering, index, current, &mut link.out);
             for rejected in &link.out.rejected {
                 let origin = lineage(current, rejected.index).origin;
                 let record = current.fields(&current.records[rejected.index as usize]);

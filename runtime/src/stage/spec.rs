@@ -165,18 +165,39 @@ pub struct KeyUse {
     pub feeds_copy: bool,
     /// The records of its input that must reach a sink in the order of their keys.
     pub copied_rows: Option<CopiedRows>,
-    pub numbers: Numbers,
+    pub numbering: Numbering,
 }
 
-/// The handling of [`ORDER_HEADER`](millstream_description::ORDER_HEADER) in the outputs of a stage.
+/// The handling of [`ORDER_HEADER`](millstream_description::ORDER_HEADER) in a stage.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Numbering {
+    pub numbers: Numbers,
+    /// A bit for each plugin that can't remove the header.
+    pub keeping_plugins: u64,
+    /// A bit for each output topic behind which no plugin needs it.
+    pub other_topics: u64,
+}
+
+/// The numbers of a stage's outputs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Numbers {
     #[default]
     Ignored,
-    /// They get it if the stage can spread a partition's records.
-    Added,
-    /// They are results of a state, so the order of its records is not theirs.
+    /// They have none.
     Removed,
+    /// They have those of their records.
+    Kept,
+    /// They get one if the stage can spread a partition's records.
+    Added,
+    /// They always get one, because other records of their partition take another way.
+    Forked,
+}
+
+impl Numbering {
+    /// True if the stage numbers the records that it passes on.
+    pub fn adds(&self) -> bool {
+        matches!(self.numbers, Numbers::Added | Numbers::Forked)
+    }
 }
 
 /// The handling of the rows of a table that a plugin drops.

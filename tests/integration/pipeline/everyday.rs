@@ -55,9 +55,9 @@ fn ids(node: &Node, topic: &str) -> Vec<i64> {
         let id = value["id"].as_i64().expect("an id");
         assert_eq!(record.key(), Some(id.to_string().as_bytes()));
         assert_eq!(record.timestamp().to_millis(), Some(MARCH + (id - 1) * 1000));
-        // `last` needs the order of the origin. No header of a shuffle is left.
-        let headers = record.headers().expect("the record is numbered");
-        assert_eq!((headers.count(), headers.get(0).key), (1, "__order"));
+        // Only `last` needs the order of the origin. No header of a shuffle is left.
+        let headers = record.headers().map(|headers| (headers.count(), headers.get(0).key));
+        assert_eq!(headers, (topic == "unique").then_some((1, "__order")));
         ids.push(id);
     });
     ids.sort_unstable();

@@ -8,11 +8,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::diagnostics::block_on;
 use super::super::load::{Loader, PluginSource, load_plugins};
-use super::super::order::{numbers_of, passes_records, readers};
+use super::super::order::numbering_of;
 use super::super::problem::{Place, Problem, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::validate::{Needs, World, resolve};
 use super::edge::{Edge, may_drop};
+use super::lost_order::check_lost_order;
 use super::optional_state::remove_impossible_state;
 use super::outdated::{missing_deletes, outdated_stages};
 use super::planner::{decide, kinds, writes};
@@ -23,7 +24,7 @@ use crate::environment::Environment;
 use crate::loader::PluginEngine;
 use crate::plugin::{Capabilities, Plugin};
 use crate::runner;
-use crate::stage::{Deletes, Numbers, StagePlugin, StageSpec};
+use crate::stage::{Deletes, StagePlugin, StageSpec};
 
 /// Returns a setting of a topic.
 pub(super) type TopicConfig<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
@@ -188,7 +189,7 @@ fn outputs_in(other: &PipelineSpec, topic: &str) -> Vec<Edge> {
 }
 
 /// Returns a part, a writer of its input, a writer of that one's, and so on.
-fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> Vec<&'a StageDefinition> {
+pub(super) fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> Vec<&'a StageDefinition> {
     let writer = |of: &&'a StageDefinition| {
         spec.stages.iter().find(|before| of.from.iter().any(|(topic, _)| writes(before, topic)))
     };
@@ -249,36 +250,9 @@ fn check_other_readers(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, prob
     }
 }
 
-/// Warns if another pipeline gives new keys to records whose order matters here. It does not number them for this one.
-fn check_lost_order(spec: &PipelineSpec, plan: &Plan, world: &World<'_>, problems: &mut Problems) {
-    let mut plugins = plan.facts.descriptions.values().flatten();
-    let Some(Ok(spec)) = plugins.any(|of| of.needs_order).then(|| spec.with_plan(plan)) else { return };
-    for other in world.others.iter().filter(|other| other.name != spec.name) {
-        let is_spread = |writer| {
-            lineage(other, writer).into_iter().take_while(|part| passes_records(part)).any(|part| {
-                part.descriptions().any(Description::changes_keys)
-                    && numbers_of(other, part) != Numbers::Added
-            })
-        };
-        for writer in
-            other.stages.iter().filter(|of| numbers_of(&spec, of) == Numbers::Added && is_spread(of))
-        {
-            let mut inputs = readers(&spec, writer).flat_map(|reader| &reader.from);
-            if let Some((topic, place)) = inputs.find(|(topic, _)| writes(writer, topic)) {
-                let message = format!(
-                    "records with equal times may have lost their order, because another pipeline repartitions them for {topic}"
-                );
-                let remedy =
-                    "put both stages into one file, unless each group is in one partition of that topic";
-                problems.warning(*place, message, Some(remedy.to_owned()));
-            }
-        }
-    }
-}
-
 /// Counts the stages that number their records.
 fn numbering(spec: &PipelineSpec) -> usize {
-    spec.stages.iter().filter(|part| numbers_of(spec, part) == Numbers::Added).count()
+    spec.stages.iter().filter(|part| numbering_of(spec, part).adds()).count()
 }
 
 fn continues(part: &StageDefinition, old: &StageDefinition) -> bool {

@@ -4,10 +4,11 @@ use millstream_description::{Keys, ORDER_HEADER};
 use millstream_record::Header;
 
 use super::{Chain, Link, next_input};
-use crate::batch::{InputBatch, put_body};
+use crate::batch::{InputBatch, Span, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::partitioner::fnv1a;
 use crate::stage::output::assemble::parsed;
+use crate::stage::spec::{Numbering, Numbers};
 
 const NAME: &[u8] = ORDER_HEADER.as_bytes();
 /// Most headers fit into so many bytes.
@@ -15,23 +16,48 @@ const USUAL_BYTES: usize = 24;
 /// A longer header is cut: a producer can write it, and each output of its record gets a copy.
 const NUMBER_BYTES_MAX: usize = 96;
 
+/// The numbers that outputs get.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Nothing,
+    /// The one that they have.
+    Header,
+    /// Without one, the partition and offset of their record.
+    HeaderOrOffset,
+}
+
 impl Chain {
-    /// True if a plugin may send an output to another partition than that of its record.
-    pub(in crate::stage) fn may_move_records(&self) -> bool {
+    /// Adds or removes the numbers in the outputs of the last batch. `spreads` is told whether a plugin may move records,
+    /// and returns true if those of one partition can reach several.
+    pub(in crate::stage) fn number_outputs(&mut self, input: &InputBatch, spreads: impl Fn(bool) -> bool) {
         let moves = |link: &Link| !link.plugin.has_description() || link.description.keys != Keys::Kept;
-        self.links.iter().any(moves)
+        let Numbering { numbers, other_topics, .. } = self.numbering;
+        let spreads = || numbers == Numbers::Forked || spreads(self.links.iter().any(moves));
+        let source = match numbers {
+            Numbers::Ignored => return,
+            Numbers::Kept if other_topics == 0 => return,
+            // A record that has waited is not the one of its call.
+            Numbers::Added | Numbers::Forked if !self.has_timers() && spreads() => Source::HeaderOrOffset,
+            _ if self.output(input).records().all(|record| number_in(record.body).is_none()) => return,
+            Numbers::Removed => Source::Nothing,
+            Numbers::Kept | Numbers::Added | Numbers::Forked => Source::Header,
+        };
+        self.number(input, source, other_topics);
     }
 
-    /// True if a record or an output of the last batch has a number.
-    pub(in crate::stage) fn has_numbers(&self, input: &InputBatch) -> bool {
-        input.records.iter().any(|record| record.may_have_headers && number_in(input.body(record)).is_some())
-            || self.output(input).records().any(|record| number_in(record.body).is_some())
+    /// Numbers the records that reach a plugin with timers, which may write them in a later call.
+    pub(super) fn number_waiting(&mut self, input: &InputBatch) {
+        if self.numbering.adds()
+            && self.timers_ms.is_none()
+            && self.output(input).records().any(|record| number_in(record.body).is_none())
+        {
+            self.number(input, Source::HeaderOrOffset, 0);
+        }
     }
 
-    /// Adds or removes the numbers in the outputs of the last batch. A number is that of the output's record, or else its
-    /// partition and offset. If the record can have several outputs, the place among them follows.
-    pub(in crate::stage) fn number(&mut self, input: &InputBatch, is_added: bool) {
-        let (output, has_timers) = (self.output(input), self.has_timers());
+    /// If a record can have several outputs, the place among them follows its number.
+    fn number(&mut self, input: &InputBatch, source: Source, other_topics: u64) {
+        let (output, may_have_waited) = (self.output(input), source == Source::Header && self.has_timers());
         let mut counts = vec![0_u32; input.len()];
         let mut bytes = 0;
         for record in output.records() {
@@ -47,28 +73,21 @@ impl Chain {
         for (index, record) in (0..).zip(output.records()) {
             let origin = &input.records[record.origin as usize];
             number.clear();
-            // A record that has waited is not the one of its call.
-            let own = || origin.may_have_headers.then(|| input.body(origin));
-            match has_timers.then_some(record.body).or_else(own).and_then(number_in) {
-                Some(earlier) => number.extend(earlier),
-                None if has_timers => {}
-                None => {
-                    number.extend(partition.as_bytes());
-                    write_hex(input.offset(origin).cast_unsigned(), &mut number);
-                }
+            let may_have = source != Source::Nothing && (origin.may_have_headers || may_have_waited);
+            if let Some(earlier) = may_have.then_some(record.body).and_then(number_in) {
+                number.extend(earlier);
+            } else if source == Source::HeaderOrOffset {
+                number.extend(partition.as_bytes());
+                write_hex(input.offset(origin).cast_unsigned(), &mut number);
             }
-            let has_number = is_added && !number.is_empty();
-            if has_timers || counts[record.origin as usize] > 1 {
+            let has_number = !number.is_empty() && other_topics >> record.topic & 1 == 0;
+            if may_have_waited || counts[record.origin as usize] > 1 {
                 place = if number == previous { place + 1 } else { 0 };
                 previous.clone_from(&number);
                 number.push(b'.');
                 write_hex(place, &mut number);
             }
-            // The headers of a shuffle must stay the last ones.
-            let first = has_number.then_some(Header { key: NAME, value: Some(&number) });
-            let (key, value, headers) = parsed(record.body).fields();
-            let headers = first.into_iter().chain(headers.filter(|header| header.key != NAME));
-            let body = Some(put_body(&mut out.payload, key, value, headers));
+            let body = Some(put_numbered(&mut out.payload, record.body, has_number.then_some(&number)));
             let copy = OutputRecord { index, ..OutputRecord::default() };
             out.outputs
                 .push(OutputRecord { body, ..output.last.map_or(copy, |last| last.outputs[index as usize]) });
@@ -78,6 +97,30 @@ impl Chain {
             None => self.derived = Some(next_input(output.input, &out)),
         }
     }
+}
+
+/// Gives the outputs of a plugin the numbers that it has removed.
+pub(super) fn keep(numbering: Numbering, plugin: usize, input: &InputBatch, out: &mut Transformed) {
+    if numbering.keeping_plugins >> plugin & 1 == 0 {
+        return;
+    }
+    for output in &mut out.outputs {
+        let record = &input.records[output.index as usize];
+        if let Some(body) = output.body.filter(|_| record.may_have_headers).map(|span| span.of(&out.payload))
+            && number_in(body).is_none()
+            && let Some(number) = number_in(input.body(record))
+        {
+            let body = body.to_vec();
+            output.body = Some(put_numbered(&mut out.payload, &body, Some(number)));
+        }
+    }
+}
+
+/// The number is the first header, because those of a shuffle must stay the last ones.
+fn put_numbered(payload: &mut Vec<u8>, body: &[u8], number: Option<&[u8]>) -> Span {
+    let (key, value, headers) = parsed(body).fields();
+    let first = number.map(|number| Header { key: NAME, value: Some(number) });
+    put_body(payload, key, value, first.into_iter().chain(headers.filter(|header| header.key != NAME)))
 }
 
 fn number_in(body: &[u8]) -> Option<&[u8]> {

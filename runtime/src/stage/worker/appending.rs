@@ -13,7 +13,7 @@ use crate::stage::observe::tap::{TapFate, TappedBatch};
 use crate::stage::output::assemble::Placing;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::encoding::Original;
-use crate::stage::spec::{Deletes, KeyUse, Numbers, OnError};
+use crate::stage::spec::{Deletes, KeyUse, OnError};
 use crate::stage::status::StageFailure;
 
 impl BatchProcessor {
@@ -27,7 +27,9 @@ impl BatchProcessor {
             partitioner,
             broadcasts,
         };
-        self.number_outputs(input, placing);
+        self.chains.of_mut(input.partition).number_outputs(input, |may_move| {
+            self.unit.assembler.spreads(placing.stays_with.filter(|_| !may_move))
+        });
         let now_ms = self.shared.clock.wall_ms();
         let output = self.chains.of(input.partition).output(input);
         let refused = self.unit.assembler.check(&output, now_ms);
@@ -72,19 +74,6 @@ impl BatchProcessor {
             self.shared.set_last_rejection(&last.reason);
         }
         Ok(rejections.len())
-    }
-
-    fn number_outputs(&mut self, input: &InputBatch, placing: Placing) {
-        let chain = self.chains.of_mut(input.partition);
-        let spreads = || {
-            self.shared.spec.to.len() > 1
-                || self.unit.assembler.spreads(placing.stays_with.filter(|_| !chain.may_move_records()))
-        };
-        match self.shared.spec.keys.numbers {
-            Numbers::Added if spreads() || chain.has_numbers(input) => chain.number(input, true),
-            Numbers::Removed if chain.has_numbers(input) => chain.number(input, false),
-            _ => {}
-        }
     }
 
     /// Rejects a batch that can't be opened, as if a plugin had rejected its records. Otherwise it would block its
