@@ -113,8 +113,8 @@ def test_equal_timestamps_keep_their_order_behind_a_join_that_spreads_them(node:
         pipeline = pipeline_of(name, *([[join], [spread]] if name == "pairs" else [[join, spread]]), [ENDS_BY_SHOP])
         pipeline["topics"][f"{name}.shops"] = kept(3)
         pipeline["stages"]["s0"] |= {"from": list(topics.values()), "idle": "never"}
+        node.apply(pipeline)
         if name != "warned":
-            node.apply(pipeline)
             produce(node, f"{name}.shops", [(shop, {"at": 0}) for shop in range(21)])
             check_ends(node, pipeline)
         equal(name == "warned", "lost their order" in node.run("validate", "--json", node.write(pipeline)))
