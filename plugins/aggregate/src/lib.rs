@@ -168,7 +168,12 @@ impl Transform for Aggregate {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        if matches!(self.memory, Memory::Always(_)) && record.header(ROW_HEADER).is_some() {
+        let at = Moment::of(&record);
+        let has_other_headers = record.headers().len() > usize::from(at.numbers.is_some());
+        if has_other_headers
+            && matches!(self.memory, Memory::Always(_))
+            && record.header(ROW_HEADER).is_some()
+        {
             return self.replace_row(&record, out);
         }
         if matches!(self.memory, Memory::Always(_)) && record.timer().is_some() && record.key() == Some(WORK)
@@ -182,7 +187,7 @@ impl Transform for Aggregate {
             Some(Clock::Wall) => return self.sets.delete_some(),
             None => {}
         }
-        if self.changes == Changes::Stop && self.is_change(&record) {
+        if self.changes == Changes::Stop && self.is_change(&record, has_other_headers) {
             return Err(Error::stop(
                 "the record updates or deletes a row of a captured table, but the stage reads events, so its totals would \
                  not be those of the table: add `read: table` to a stage without a window, and reset it; or set \
@@ -196,7 +201,7 @@ impl Transform for Aggregate {
         });
         self.find(&record, found)?;
         let key = self.groups.key_of(&record, found)?;
-        let reading = self.summary.read(Moment::of(&record), found)?;
+        let reading = self.summary.read(at, found)?;
         let is_written = has_held_back && self.emit == Emit::Change;
         let mut failure = None;
         let add = |totals| {
@@ -246,8 +251,8 @@ impl Aggregate {
     }
 
     /// Returns true if a record updates or deletes a captured row.
-    fn is_change(&self, record: &Record<'_>) -> bool {
-        if let Some(header) = record.header(CHANGE_HEADER) {
+    fn is_change(&self, record: &Record<'_>, has_headers: bool) -> bool {
+        if has_headers && let Some(header) = record.header(CHANGE_HEADER) {
             return header.value != Some(b"c");
         }
         let value =
