@@ -451,6 +451,7 @@ impl ChainOutput<'_> {
         })
     }
 
+    #[inline(always)]
     fn record<'b>(&'b self, output: &OutputRecord, payload: &'b [u8]) -> ChainRecord<'b> {
         let input = &self.input.records[output.index as usize];
         let lineage = lineage(self.input, output.index);

@@ -97,6 +97,13 @@ impl BatchBuilder {
         }
     }
 
+    /// Makes room for so many bytes, which spares the copies of a buffer that grows.
+    #[must_use]
+    pub fn expecting(mut self, bytes: usize) -> Self {
+        self.batch.reserve(bytes.min(self.bytes_max));
+        self
+    }
+
     /// Sets the offset of the first record. The default is 0.
     #[must_use]
     pub fn base_offset(mut self, base_offset: i64) -> Self {
@@ -195,6 +202,7 @@ impl BatchBuilder {
     }
 
     /// Appends a record whose key, value and headers are copied as they are, unless the batch is full.
+    #[inline]
     pub fn append_body(&mut self, timestamp: i64, body: RecordBody<'_>) -> Result<(), AppendError> {
         self.append_body_at(self.next_offset_delta, timestamp, body)
     }
@@ -263,6 +271,7 @@ impl BatchBuilder {
     }
 
     /// Writes the fields before a record's body, if there is room for both.
+    #[inline]
     fn put_record_head(
         &mut self,
         offset_delta: i32,
