@@ -50,10 +50,10 @@ pub struct Record<'a> {
 
 /// The remaining headers of a record, in their order. A key may occur more than once.
 #[derive(Clone, Debug)]
-pub struct Headers<'a>(Source<'a>);
+pub struct Headers<'a>(pub(crate) Source<'a>);
 
 #[derive(Clone, Debug)]
-enum Source<'a> {
+pub(crate) enum Source<'a> {
     Packed(millstream_record::Headers<'a>),
     Typed(std::slice::Iter<'a, (String, Option<Vec<u8>>)>),
 }

@@ -59,6 +59,8 @@ pub struct NewBody<'a, H> {
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
     headers: H,
+    /// More headers, which follow those.
+    encoded: &'a [u8],
     headers_count: i32,
     /// The size of the encoded body.
     pub bytes: usize,
@@ -76,7 +78,8 @@ impl<'a, 'h, H: Iterator<Item = Header<'h>> + Clone> NewBody<'a, H> {
             bytes = bytes.saturating_add(nullable_bytes(header.value));
         }
         let headers_count = clamped_i32(headers_count);
-        Self { key, value, headers, headers_count, bytes: bytes.saturating_add(varint_bytes(headers_count)) }
+        bytes = bytes.saturating_add(varint_bytes(headers_count));
+        Self { key, value, headers, encoded: &[], headers_count, bytes }
     }
 
     /// Appends the encoded body, which must have less than 2 GiB.
@@ -89,6 +92,19 @@ impl<'a, 'h, H: Iterator<Item = Header<'h>> + Clone> NewBody<'a, H> {
             put_nullable(out, Some(header.key));
             put_nullable(out, header.value);
         }
+        out.extend_from_slice(self.encoded);
+    }
+}
+
+impl<'a> NewBody<'a, core::iter::Empty<Header<'a>>> {
+    /// Takes the headers of another record in one piece, which is faster.
+    #[inline]
+    #[must_use]
+    pub fn keeping(key: Option<&'a [u8]>, value: Option<&'a [u8]>, headers: &crate::Headers<'a>) -> Self {
+        let (encoded, headers_count) = (headers.as_bytes(), clamped_i32(headers.len()));
+        let bare = Self::new(key, value, core::iter::empty());
+        let more = encoded.len() + varint_bytes(headers_count) - varint_bytes(0);
+        Self { encoded, headers_count, bytes: bare.bytes.saturating_add(more), ..bare }
     }
 }
 

@@ -38,6 +38,12 @@ impl<'a> Headers<'a> {
         Self { rest, count }
     }
 
+    /// Returns the remaining headers as they are encoded, without their count.
+    #[must_use]
+    pub fn as_bytes(&self) -> &'a [u8] {
+        self.rest
+    }
+
     /// Returns the last header with this key, which is the valid one.
     #[must_use]
     pub fn last_of(&self, key: &[u8]) -> Option<Header<'a>> {

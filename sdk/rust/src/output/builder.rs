@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::packed::{BODY, put_body};
 use super::{Route, Sink, TypedBody, TypedOutput};
+use crate::record::Source;
 use crate::{Error, Payload, Record, Result};
 
 /// Kafka's limit on the name of a topic.
@@ -161,12 +162,14 @@ impl<'o, 'r> RecordBuilder<'o, 'r> {
         let key = self.key.bytes(self.input.key, self.scratch);
         let value = self.value.bytes(self.input.value, self.scratch);
         // Most outputs add no header, and these forms take much less time.
-        if let (Sink::Packed(packed), []) = (&mut *self.sink, &self.headers_added[..]) {
+        if let (Sink::Packed(packed), []) = (&mut *self.sink, &self.headers_added[..])
+            && let Source::Packed(headers) = self.input.headers().0
+        {
             let out = packed.head(&route, BODY);
-            if self.headers_cleared || self.input.headers().len() == 0 {
+            if self.headers_cleared || headers.len() == 0 {
                 put_body(out, NewBody::new(key, value, std::iter::empty()));
             } else {
-                put_body(out, NewBody::new(key, value, self.input.headers()));
+                put_body(out, NewBody::keeping(key, value, &headers));
             }
             return Ok(());
         }
