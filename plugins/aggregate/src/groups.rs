@@ -11,9 +11,6 @@ use serde_json::value::RawValue;
 
 use crate::config::GroupBy;
 
-/// Room for most keys.
-const KEY_BYTES: usize = 128;
-
 /// The value by which records are grouped.
 #[derive(Debug)]
 pub(crate) enum Groups {
@@ -70,29 +67,34 @@ impl Groups {
     }
 
     /// Returns the key of the group's state.
-    pub(crate) fn key_of<'r>(&self, record: &Record<'r>, found: &[Option<&str>]) -> Result<Cow<'r, [u8]>> {
+    pub(crate) fn key_of<'r>(
+        &self,
+        record: &Record<'r>,
+        found: &[Option<&str>],
+        key: &'r mut String,
+    ) -> Result<&'r [u8]> {
         let fields = match self {
             Self::Key => {
                 let reason = "its key is null: write records with a key, or name fields in `by`";
-                return Ok(record.key().ok_or(reason)?.into());
+                return Ok(record.key().ok_or(reason)?);
             }
             Self::Fields(fields) => fields,
         };
-        let mut key = String::with_capacity(KEY_BYTES);
+        key.clear();
         for GroupField { path, field, first, start } in fields {
             key.push_str(start);
             match (first, found[*field]) {
                 (Some(first), Some(json)) if json.starts_with('"') => {
-                    put_first(&mut key, json, first.get(), path)?;
+                    put_first(key, json, first.get(), path)?;
                 }
-                (_, json) => put_canonical(&mut key, json, path)?,
+                (_, json) => put_canonical(key, json, path)?,
             }
         }
         if fields.is_empty() {
             key.push('{');
         }
         key.push('}');
-        Ok(key.into_bytes().into())
+        Ok(key.as_bytes())
     }
 
     /// Returns `None` for a group that can't have a twin.

@@ -89,6 +89,8 @@ struct Aggregate {
     bounds: Bounds,
     /// Memory that each output uses again.
     json: String,
+    /// The buffer for the key of a group.
+    key: String,
 }
 
 /// The bounds of the last window that was written, and their JSON. Most outputs have those of the one before.
@@ -164,20 +166,18 @@ impl Transform for Aggregate {
             changes,
             bounds: Bounds::default(),
             json: String::new(),
+            key: String::new(),
         })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let at = Moment::of(&record);
+        let is_running = matches!(self.memory, Memory::Always(_));
         let has_other_headers = record.headers().len() > usize::from(at.numbers.is_some());
-        if has_other_headers
-            && matches!(self.memory, Memory::Always(_))
-            && record.header(ROW_HEADER).is_some()
-        {
+        if has_other_headers && is_running && record.header(ROW_HEADER).is_some() {
             return self.replace_row(&record, out);
         }
-        if matches!(self.memory, Memory::Always(_)) && record.timer().is_some() && record.key() == Some(WORK)
-        {
+        if is_running && record.timer().is_some() && record.key() == Some(WORK) {
             let (at, outcomes) = self.table.truncate(&self.summary)?;
             return self.put_groups(&record, at, &outcomes, out);
         }
@@ -200,7 +200,8 @@ impl Transform for Aggregate {
             &mut many
         });
         self.find(&record, found)?;
-        let key = self.groups.key_of(&record, found)?;
+        let mut buffer = std::mem::take(&mut self.key);
+        let key = self.groups.key_of(&record, found, &mut buffer)?;
         let reading = self.summary.read(at, found)?;
         let is_written = has_held_back && self.emit == Emit::Change;
         let mut failure = None;
@@ -213,27 +214,29 @@ impl Transform for Aggregate {
         };
         match &mut self.memory {
             Memory::Windows(windows) => {
-                let updated = windows.update(&*key, record.timestamp(), add)?;
+                let updated = windows.update(key, record.timestamp(), add)?;
                 if self.emit == Emit::Change {
                     for window in updated {
-                        self.put_window(&record, &key, window, out)?;
+                        self.put_window(&record, key, window, out)?;
                     }
                 }
             }
             Memory::Always(all) => {
-                let totals = all.update(&*key, add)?;
-                let twin = match self.groups.ambiguous(&key) {
+                let totals = all.update(key, add)?;
+                let twin = match self.groups.ambiguous(key) {
                     Some(group) if self.made_with.may_have_twin(&group, all)? => all.get(group.twin())?,
                     _ => None,
                 };
                 match twin {
                     Some(_) => {
-                        self.put_twins((&record, record.timestamp()), &key, [Some(totals), twin], out)?
+                        self.put_twins((&record, record.timestamp()), key, [Some(totals), twin], out)?
                     }
-                    None => self.put_row((&record, record.timestamp()), &key, None, Some(totals), out)?,
+                    None => self.put_row((&record, record.timestamp()), key, None, Some(totals), out)?,
                 }
             }
         }
+        self.key = buffer;
+        self.summary.reuse(reading);
         // An error discards the record's outputs and changes.
         failure.map_or(Ok(()), Err)?;
         self.summary.take_unused().into_iter().try_for_each(|set| self.sets.discard(set))
@@ -269,9 +272,9 @@ impl Aggregate {
         }
         let mut found = record.value().map(|_| vec![None; self.expected.len()]);
         found.iter_mut().try_for_each(|found| self.find(record, found))?;
-        let group = found.as_ref().map(|found| self.groups.key_of(record, found)).transpose()?;
-        let outcomes =
-            self.table.replace(record, group.as_deref(), &found.unwrap_or_default(), &self.summary)?;
+        let group =
+            found.as_ref().map(|found| self.groups.key_of(record, found, &mut self.key)).transpose()?;
+        let outcomes = self.table.replace(record, group, &found.unwrap_or_default(), &self.summary)?;
         self.put_groups(record, record.timestamp(), &outcomes, out)
     }
 

@@ -41,6 +41,7 @@ pub(crate) struct Summary {
     shown_bytes_max: usize,
     /// The sets of the totals that the current record has made useless.
     unused: RefCell<Vec<u64>>,
+    spare: RefCell<Vec<Option<Json>>>,
 }
 
 /// The parts of a record that are added to totals.
@@ -142,7 +143,7 @@ impl Summary {
     /// Reads the fields of a record with this time.
     pub(crate) fn read<'r>(&self, at: Moment, found: &'r [Option<&'r str>]) -> Result<Reading<'r>> {
         self.unused.borrow_mut().clear();
-        let (numbers, mut values) = (self.numbers(found)?, Vec::new());
+        let (numbers, mut values) = (self.numbers(found)?, self.spare.take());
         for (place, measure) in self.measures.iter().enumerate() {
             if measure.shown == 0 && measure.kind != Kind::Distinct {
                 continue;
@@ -158,13 +159,16 @@ impl Summary {
             }
             let json = measure.field.and_then(|field| found[field]).filter(|json| *json != "null");
             let json = json.or((measure.nulls == Nulls::Keep).then_some("null"));
-            if values.is_empty() {
-                values = Vec::with_capacity(self.measures.len());
-            }
             values.resize(place, None);
             values.push(json.map(|json| self.value(measure, json)).transpose()?);
         }
         Ok(Reading { at, found, numbers, values })
+    }
+
+    /// Keeps the buffer of a reading for the next one.
+    pub(crate) fn reuse(&self, mut reading: Reading<'_>) {
+        reading.values.clear();
+        self.spare.replace(reading.values);
     }
 
     fn value(&self, measure: &Measure, json: &str) -> Result<Json> {
