@@ -271,7 +271,7 @@ impl BatchBuilder {
     }
 
     /// Writes the fields before a record's body, if there is room for both.
-    #[inline]
+    #[inline(always)]
     fn put_record_head(
         &mut self,
         offset_delta: i32,

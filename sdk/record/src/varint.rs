@@ -30,7 +30,8 @@ pub fn take_varint(input: &mut &[u8]) -> Result<i32, VarintError> {
         return Ok(unzigzag(value));
     }
     // The fifth byte has room for four bits of the 32.
-    let value = take_unsigned::<VARINT_BYTES_MAX>(input, 0x0f)?;
+    let (value, rest) = split_unsigned::<VARINT_BYTES_MAX>(input, 0x0f)?;
+    *input = rest;
     #[expect(clippy::cast_possible_truncation, reason = "the fifth byte's limit leaves 32 bits")]
     Ok(unzigzag(value as u32))
 }
@@ -42,7 +43,8 @@ pub fn take_varlong(input: &mut &[u8]) -> Result<i64, VarintError> {
         return Ok(i64::from(unzigzag(value)));
     }
     // The tenth byte has room for one bit of the 64.
-    let value = take_unsigned::<VARLONG_BYTES_MAX>(input, 0x01)?;
+    let (value, rest) = split_unsigned::<VARLONG_BYTES_MAX>(input, 0x01)?;
+    *input = rest;
     Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
 }
 
@@ -86,24 +88,33 @@ fn take_short(input: &mut &[u8]) -> Option<u32> {
     }
 }
 
+/// Returns the rest by value, so that the caller can keep its input in registers.
 #[inline(never)]
-fn take_unsigned<const BYTES_MAX: usize>(input: &mut &[u8], last_byte_max: u8) -> Result<u64, VarintError> {
+fn split_unsigned<const BYTES_MAX: usize>(input: &[u8], last_max: u8) -> Result<(u64, &[u8]), VarintError> {
     let mut value = 0;
     for (at, &byte) in input.iter().take(BYTES_MAX).enumerate() {
-        if at + 1 == BYTES_MAX && byte > last_byte_max {
+        if at + 1 == BYTES_MAX && byte > last_max {
             return Err(VarintError::TooLong);
         }
         value |= u64::from(byte & 0x7f) << (7 * at);
         if byte & 0x80 == 0 {
-            *input = &input[at + 1..];
-            return Ok(value);
+            return Ok((value, &input[at + 1..]));
         }
     }
     Err(VarintError::Truncated)
 }
 
-#[inline]
-fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
+#[inline(always)]
+fn put_unsigned(out: &mut Vec<u8>, value: u64) {
+    let [low, ..] = value.to_le_bytes();
+    match value {
+        ..0x80 => out.push(low),
+        0x80..0x4000 => out.extend_from_slice(&[low | 0x80, (value >> 7).to_le_bytes()[0]]),
+        _ => put_long(out, value),
+    }
+}
+
+fn put_long(out: &mut Vec<u8>, mut value: u64) {
     while value > 0x7f {
         out.push(value.to_le_bytes()[0] | 0x80);
         value >>= 7;
@@ -111,9 +122,11 @@ fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
     out.push(value.to_le_bytes()[0]);
 }
 
+#[inline]
 fn unsigned_bytes(value: u64) -> usize {
     let bits = 64 - (value | 1).leading_zeros() as usize;
-    bits.div_ceil(7)
+    // Up to 64 bits, this equals a division by 7 that rounds up.
+    bits * 9 / 64 + 1
 }
 
 fn zigzag(value: i32) -> u32 {

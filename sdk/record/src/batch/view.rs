@@ -228,12 +228,14 @@ impl<'a> RecordBatch<'a> {
 
     /// Returns the offset of one of this batch's records.
     #[must_use]
+    #[inline]
     pub fn offset_of(&self, record: &Record<'_>) -> i64 {
         self.base_offset().saturating_add(i64::from(record.offset_delta))
     }
 
     /// Returns the timestamp of one of this batch's records.
     #[must_use]
+    #[inline]
     pub fn timestamp_of(&self, record: &Record<'_>) -> i64 {
         match self.timestamp_type() {
             // This wraps, as the subtraction in the builder does, so the result is right for any two timestamps.

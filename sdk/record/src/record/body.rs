@@ -68,7 +68,7 @@ pub struct NewBody<'a, H> {
 
 impl<'a, 'h, H: Iterator<Item = Header<'h>> + Clone> NewBody<'a, H> {
     /// Measures the fields.
-    #[inline]
+    #[inline(always)]
     pub fn new(key: Option<&'a [u8]>, value: Option<&'a [u8]>, headers: H) -> Self {
         let mut headers_count = 0;
         let mut bytes = nullable_bytes(key).saturating_add(nullable_bytes(value));
