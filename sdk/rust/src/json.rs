@@ -187,7 +187,7 @@ impl<'a> JsonObject<'a> {
 impl Field<'_> {
     #[inline(always)]
     fn is_named(&self, name: &str) -> bool {
-        fields::is_equal(self.name.as_bytes(), name.as_bytes())
+        millstream_value::search::is_equal(self.name.as_bytes(), name.as_bytes())
     }
 
     fn is_kept(&self) -> bool {

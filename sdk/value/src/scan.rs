@@ -187,9 +187,29 @@ fn number_end(json: &[u8], mut at: usize) -> Option<usize> {
 /// Skips at least one digit.
 #[inline(always)]
 fn digits_end(json: &[u8], start: usize) -> Option<usize> {
+    const ONES: u64 = u64::MAX / 255;
     let mut at = start;
+    if let Some(bytes) = json.get(at..)?.first_chunk() {
+        // Sets bit 7 of the first byte that is no digit, and of none before it.
+        let values = u64::from_le_bytes(*bytes) ^ (ONES * u64::from(b'0'));
+        at += ((values.wrapping_add(ONES * (0x80 - 10)) | values) & (ONES * 0x80)).trailing_zeros() as usize
+            / 8;
+    }
     while json.get(at).is_some_and(u8::is_ascii_digit) {
         at += 1;
     }
     (at > start).then_some(at)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn digits_end_at_each_other_byte_at_each_place() {
+        for (at, byte) in (0..12).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+            let mut json = *b"909876543210";
+            json[at] = byte;
+            let expect = if byte.is_ascii_digit() { json.len() } else { at };
+            assert_eq!(super::digits_end(&json, 0), (expect > 0).then_some(expect), "{json:?}");
+        }
+    }
 }

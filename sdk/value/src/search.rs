@@ -48,11 +48,32 @@ pub fn first<const N: usize, const KIND: u8>(bytes: &[u8], wanted: [u8; N]) -> O
     None
 }
 
+/// Compares several bytes at a time. The `memcmp` of WebAssembly is a call, and takes one at a time.
+#[inline(always)]
+#[must_use]
+pub fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    match one.len() {
+        length if length != other.len() => false,
+        0 => true,
+        length @ 1..4 => one[0] == other[0] && (length == 1 || one.last_chunk::<2>() == other.last_chunk()),
+        4..8 => one.first_chunk::<4>() == other.first_chunk() && one.last_chunk::<4>() == other.last_chunk(),
+        _ => {
+            one.last_chunk::<8>() == other.last_chunk()
+                && one.as_chunks::<8>().0.iter().eq(other.as_chunks().0)
+        }
+    }
+}
+
 /// Searches less than a block.
 #[inline(always)]
 fn first_of_few<const N: usize, const KIND: u8>(bytes: &[u8], wanted: [u8; N]) -> Option<usize> {
     let Some(back) = bytes.len().checked_sub(HALF) else {
-        return bytes.iter().position(|byte| is_match::<N, KIND>(*byte, wanted));
+        let (Some(front), Some(back)) = (bytes.first_chunk(), bytes.last_chunk()) else {
+            return bytes.iter().position(|byte| is_match::<N, KIND>(*byte, wanted));
+        };
+        let both = u64::from(u32::from_le_bytes(*front)) | u64::from(u32::from_le_bytes(*back)) << 32;
+        let found = first_in_block::<N, KIND>(both, both, wanted)?;
+        return Some(if found < HALF / 2 { found } else { bytes.len() + found - HALF });
     };
     let found = first_in_block::<N, KIND>(word(bytes)?, word(&bytes[back..])?, wanted)?;
     Some(if found < HALF { found } else { back + found - HALF })
@@ -118,6 +139,19 @@ fn first_in_block<const N: usize, const KIND: u8>(front: u64, back: u64, wanted:
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_difference_is_found_at_each_place_of_each_length() {
+        for length in 0..3 * BLOCK {
+            let bytes = vec![b'a'; length];
+            assert!(is_equal(&bytes, &bytes.clone()) && !is_equal(&bytes, &vec![b'a'; length + 1]));
+            for at in 0..length {
+                let mut other = bytes.clone();
+                other[at] = b'b';
+                assert!(!is_equal(&bytes, &other), "{at} of {length}");
+            }
+        }
+    }
 
     #[test]
     fn no_byte_changes_the_result_for_its_neighbour() {

@@ -2,6 +2,9 @@
 //!
 //! That pass finds direct fields. If one is missing and its path may lead elsewhere, its [`FieldPath`] searches again.
 
+use std::ops::Range;
+
+use millstream_value::search::is_equal;
 use millstream_value::{FieldPath, scan};
 
 use crate::Result;
@@ -130,6 +133,9 @@ impl Node {
                 if !node.inner.is_empty() {
                     // The name may have occurred before.
                     node.doubt(true, found);
+                } else if node.detours.is_empty() {
+                    // This spares most fields a call.
+                    return node.note(json, at..scan::value_end(json, at, level + 1)?, found);
                 }
                 node.scan(json, at, level + 1, found)
             })?,
@@ -139,10 +145,16 @@ impl Node {
             }
             _ => scan::value_end(json, at, level)?,
         };
+        self.note(json, at..end, found)
+    }
+
+    /// Notes a value if a path ends here, and returns its end.
+    #[inline(always)]
+    fn note<'j>(&self, json: &'j [u8], place: Range<usize>, found: &mut [Option<&'j str>]) -> Option<usize> {
         if let Some(field) = self.field {
-            found[field] = Some(str::from_utf8(json.get(at..end)?).ok()?);
+            found[field] = Some(str::from_utf8(json.get(place.clone())?).ok()?);
         }
-        Some(end)
+        Some(place.end)
     }
 
     #[inline(never)]
@@ -175,12 +187,6 @@ impl Node {
             }
         }
     }
-}
-
-/// Compares two names. Most of those with the same length differ in the first byte, which spares a call of `memcmp`.
-#[inline(always)]
-pub(super) fn is_equal(one: &[u8], other: &[u8]) -> bool {
-    one.len() == other.len() && one.first() == other.first() && one == other
 }
 
 #[cfg(test)]

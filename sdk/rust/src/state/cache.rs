@@ -6,6 +6,7 @@ use std::mem;
 use foldhash::SharedSeed;
 use foldhash::fast::FoldHasher;
 use hashbrown::HashTable;
+use millstream_value::search::is_equal;
 
 use super::host;
 
@@ -65,19 +66,6 @@ fn hash(seed: &SharedSeed, key: &[u8]) -> u64 {
     let mut hasher = FoldHasher::with_seed(0, seed);
     hasher.write(key);
     hasher.finish()
-}
-
-/// Compares keys eight bytes at a time. The `memcmp` of WebAssembly takes one at a time.
-#[inline]
-fn is_equal(one: &[u8], other: &[u8]) -> bool {
-    match (one.last_chunk::<8>(), other.last_chunk::<8>()) {
-        _ if one.len() != other.len() => false,
-        (Some(end), Some(other_end)) => {
-            let mut words = one.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0);
-            end == other_end && words.all(|(word, other_word)| word == other_word)
-        }
-        _ => one == other,
-    }
 }
 
 impl<T> Cache<T> {
