@@ -99,7 +99,7 @@ impl<T: Transform> Held<T> {
 
     /// Processes one record, which has this position in the batch. If it is rejected, its outputs are discarded, and
     /// its changes of state are rolled back.
-    #[inline]
+    #[inline(always)]
     fn step(
         &mut self,
         position: usize,

@@ -86,6 +86,7 @@ impl Packed {
     }
 
     /// Begins an output. If `body` is `BODY`, the caller appends a body to the returned bytes.
+    #[inline(always)]
     pub(super) fn head(&mut self, route: &Route<'_>, body: u8) -> &mut Vec<u8> {
         self.end_run();
         self.flags_and_index(body | route.flags(), route.index.cast_signed());
@@ -141,6 +142,7 @@ impl Route<'_> {
     }
 }
 
+#[inline(always)]
 pub(crate) fn put_body<'h>(out: &mut Vec<u8>, body: NewBody<'_, impl Iterator<Item = Header<'h>> + Clone>) {
     out.reserve(body.bytes + varint_bytes(i32::MAX));
     put_varint(out, length(body.bytes));

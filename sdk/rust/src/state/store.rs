@@ -288,6 +288,7 @@ impl<T: Value> Store<T> {
 
     /// Reads the value of a key. If it is the current record's, also reads those for the keys of the records behind it:
     /// they are about to be used.
+    #[inline(never)]
     fn read_first(&self, cache: &mut Cache<T>, slot: usize, key: &[u8]) -> Result<()> {
         self.call.record()?;
         let (records, position) = self.call.rest();
