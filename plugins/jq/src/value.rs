@@ -137,6 +137,7 @@ impl Value {
         matches!(self, Self::Null)
     }
 
+    #[inline(always)]
     pub(crate) fn as_number(&self) -> Option<f64> {
         match self {
             Self::Number(number) => Some(*number),

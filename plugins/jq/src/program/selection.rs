@@ -197,6 +197,15 @@ impl Scope<'_> {
         self.fields[number].is_none_or(|json| matches!(json.as_bytes(), [b'{' | b'n', ..]))
     }
 
+    /// Evaluates a number without a call.
+    #[inline(always)]
+    fn operand(&self, expression: &Expression, input: &Value) -> Option<Value> {
+        match expression {
+            Expression::Constant(Value::Number(number)) => Some(Value::Number(*number)),
+            _ => self.evaluate(expression, input),
+        }
+    }
+
     fn evaluate(&self, expression: &Expression, input: &Value) -> Option<Value> {
         Some(match expression {
             Expression::Constant(value) => value.clone(),
@@ -211,7 +220,7 @@ impl Scope<'_> {
             },
             Expression::Binary(left, operation, right) => {
                 let left = self.evaluate(left, input)?;
-                let right = |input: &Value| self.evaluate(right, input);
+                let right = |input: &Value| self.operand(right, input);
                 match operation {
                     Operation::Pipe => right(&left)?,
                     Operation::Index => left.get(&right(input)?).ok()?,

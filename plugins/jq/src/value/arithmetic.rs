@@ -122,6 +122,7 @@ fn are_exact(one: &Value, other: &Value) -> bool {
     mode::is_exact() && [one, other].iter().all(|value| matches!(value, Value::Number(_) | Value::Digits(_)))
 }
 
+#[inline(always)]
 fn numbers(one: &Value, other: &Value, problem: &str) -> Result<(f64, f64)> {
     one.as_number().zip(other.as_number()).ok_or_else(|| one.error_with(other, problem))
 }
