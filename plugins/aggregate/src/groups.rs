@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::{JsonFields, find_byte};
+use millstream_value::search::is_equal;
 use record_identity::canonical;
 use serde_json::value::RawValue;
 
@@ -131,10 +132,13 @@ impl Groups {
         let Self::Fields(fields) = self else { return Some(key.into()) };
         let key = std::str::from_utf8(key).ok()?;
         if let [only] = &fields[..]
-            && let Some(value) = plain(key.strip_prefix(only.start.as_str())?.strip_suffix('}')?)
+            && let Some((start, [json_of_value @ .., b'}'])) =
+                key.as_bytes().split_at_checked(only.start.len())
+            && is_equal(start, only.start.as_bytes())
+            && let Some(value) = plain(json_of_value)
         {
             json.push_str(&key[1..key.len() - 1]);
-            return Some(value.as_bytes().into());
+            return Some(value.into());
         }
         let mut rest = key;
         let mut values = Vec::new();
@@ -157,10 +161,10 @@ impl Groups {
 }
 
 /// Returns a number of digits, or a text without escapes and without its quotes. Most groups are one of these.
-fn plain(json: &str) -> Option<&str> {
-    match json.strip_prefix('"') {
-        Some(text) => text.strip_suffix('"').filter(|text| find_byte(text.as_bytes(), *b"\"\\").is_none()),
-        None => (!json.is_empty() && json.bytes().all(|byte| byte.is_ascii_digit())).then_some(json),
+fn plain(json: &[u8]) -> Option<&[u8]> {
+    match json {
+        [b'"', text @ .., b'"'] => find_byte(text, *b"\"\\").is_none().then_some(text),
+        _ => (!json.is_empty() && json.iter().all(u8::is_ascii_digit)).then_some(json),
     }
 }
 

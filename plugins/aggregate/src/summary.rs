@@ -159,7 +159,7 @@ impl Summary {
             }
             let json = measure.field.and_then(|field| found[field]).filter(|json| *json != "null");
             let json = json.or((measure.nulls == Nulls::Keep).then_some("null"));
-            values.resize(place, None);
+            values.resize_with(place, || None);
             values.push(json.map(|json| self.value(measure, json)).transpose()?);
         }
         Ok(Reading { at, found, numbers, values })
@@ -239,6 +239,7 @@ impl Summary {
     }
 
     /// Returns the totals of a group, which may be new, so that a record can be added.
+    #[inline(always)]
     pub(crate) fn open(&self, totals: Option<Totals>) -> Totals {
         match totals {
             Some(totals) => self.conform(totals),
@@ -322,7 +323,7 @@ impl Summary {
 
     /// Returns the totals in the order of the measures, and leaves out the others. The total of a measure that is newer
     /// than the totals has missed records, and so is unknown.
-    #[inline]
+    #[inline(always)]
     fn conform(&self, totals: Totals) -> Totals {
         let is_same =
             |(total, of): (&Total, &Measure)| Rc::ptr_eq(&total.name, &of.name) || total.name == of.name;
@@ -406,6 +407,7 @@ impl Measure {
         Total { name: Rc::clone(&self.name), amount }
     }
 
+    #[inline(never)]
     fn add_member(
         &self,
         members: &mut Members,
@@ -422,6 +424,7 @@ impl Measure {
         value.map_or(Ok(()), |value| members.add(&value, weight, self.shown, sets))
     }
 
+    #[inline(never)]
     fn write_top(&self, members: &Members, json: &mut String) -> std::fmt::Result {
         let name = if self.weight.is_some() { "sum" } else { "count" };
         json.push('[');
@@ -450,6 +453,7 @@ fn offer(
 }
 
 /// Returns an estimate with few digits. It lies between the least and the greatest number, which are exact.
+#[inline(never)]
 fn percentile(percent: f64, histogram: &Amount, min: &Amount, max: &Amount) -> Option<Number> {
     let (Amount::Histogram(histogram), Amount::Min(min), Amount::Max(max)) = (histogram, min, max) else {
         return None;
