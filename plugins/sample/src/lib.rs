@@ -9,8 +9,7 @@
 
 use std::collections::HashSet;
 
-use millstream_sdk::description::Description;
-use millstream_sdk::description::ORDER_HEADER;
+use millstream_sdk::description::{Description, ORDER_HEADER};
 use millstream_sdk::prelude::*;
 use record_identity::{By, Identity, Missing, first_bits, sha256};
 use serde::Deserialize;
