@@ -156,6 +156,12 @@ impl InputBatch {
         Ok(if opened.records.is_empty() { None } else { Some(opened) })
     }
 
+    /// Returns false if no header's name contains the text. That is much faster than reading the headers.
+    pub(crate) fn may_have_header(&self, text: &str) -> bool {
+        self.records.iter().any(|record| record.may_have_headers)
+            && memchr::memmem::find(&self.section, text.as_bytes()).is_some()
+    }
+
     /// Returns the topic that plugins see.
     pub(crate) fn source_topic(&self) -> &str {
         self.source.as_ref().map_or(&self.topic, |source| &source.topic)
@@ -282,6 +288,7 @@ pub(crate) fn put_body<'h>(
     Span::new(start, payload.len())
 }
 
+#[inline(always)]
 fn put_bytes(payload: &mut Vec<u8>, bytes: Option<&[u8]>) {
     payload.reserve(varint_bytes(i32::MAX) + bytes.map_or(0, <[u8]>::len));
     put_varint(payload, bytes.map_or(-1, |bytes| length(bytes.len())));

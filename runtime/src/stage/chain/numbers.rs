@@ -120,6 +120,9 @@ pub(super) fn keep(numbering: Numbering, plugin: usize, input: &InputBatch, out:
 fn put_numbered(payload: &mut Vec<u8>, body: &[u8], number: Option<&[u8]>) -> Span {
     let (key, value, headers) = parsed(body).fields();
     let first = number.map(|number| Header { key: NAME, value: Some(number) });
+    if headers.len() == 0 {
+        return put_body(payload, key, value, first.into_iter());
+    }
     put_body(payload, key, value, first.into_iter().chain(headers.filter(|header| header.key != NAME)))
 }
 

@@ -31,18 +31,15 @@ pub fn repartition_topic(pipeline: &str, stage: &str) -> String {
 /// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`], and its key headers to the
 /// keys. Other batches stay as they are.
 pub(crate) fn with_source(input: InputBatch) -> InputBatch {
-    if !input.topic.starts_with(REPARTITION_PREFIX) {
+    // The names of both headers begin like those of the topics.
+    if !input.topic.starts_with(REPARTITION_PREFIX) || !input.may_have_header(REPARTITION_PREFIX) {
         return input;
     }
     let (mut out, mut places, mut topic) = (Transformed::default(), Vec::new(), None);
     // After a change of the stage, a batch can have records with and without these headers.
     let is_own =
         |header: Header<'_>| [SOURCE_HEADER, KEY_HEADER].iter().any(|name| header.key == name.as_bytes());
-    if !input
-        .records
-        .iter()
-        .any(|record| record.may_have_headers && input.fields(record).fields().2.last().is_some_and(is_own))
-    {
+    if !input.records.iter().any(|record| input.fields(record).fields().2.last().is_some_and(is_own)) {
         return input;
     }
     for (index, record) in (0..).zip(&input.records) {
@@ -75,9 +72,9 @@ fn source_in(headers: Headers<'_>) -> Option<(&str, i32, i64)> {
 /// Removes the header with which a producer could pass its record off as one from the shuffle of a table.
 pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
     let is_mark = |header: &Header<'_>| header.key == ROW_HEADER.as_bytes();
-    if !input.records.iter().any(|record| {
-        record.may_have_headers && input.fields(record).fields().2.any(|header| is_mark(&header))
-    }) {
+    if !input.may_have_header(ROW_HEADER)
+        || !input.records.iter().any(|record| input.fields(record).fields().2.any(|header| is_mark(&header)))
+    {
         return input;
     }
     let mut out = Transformed::default();
