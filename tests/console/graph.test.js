@@ -62,6 +62,25 @@ stages:
   sum: {from: sales.good, plugin: builtin:aggregate, config: {by: [shop], values: {total: {sum: n}}}, to: sales.sums}
 `;
 
+test('the graph shows kinds, shuffles and the growth of state inside their nodes', async (t) => {
+  await apply(SHOP);
+  const page = await openConsole(t, node, '#/pipelines/shop');
+  const notesOf = (name) => nodeOf(page, name).locator('.node-note').allTextContents();
+  await nodeOf(page, /^stage sum, running/).waitFor();
+  assert.deepEqual((await notesOf(/^stage sum/)).slice(0, 3), [
+    'aggregate',
+    'Shuffled by shop',
+    'State grows with groups',
+  ]);
+  assert.match((await notesOf(/^Topic sales.sums/))[0], /^table · /);
+  const overflowing = await page.locator('.node-note').evaluateAll((all) => {
+    const right = (element) => element.getBoundingClientRect().right;
+    const isOutside = (note) => right(note) > right(note.parentNode.querySelector('.node-body'));
+    return all.filter(isOutside).map((note) => note.textContent);
+  });
+  assert.deepEqual(overflowing, []);
+});
+
 test('the panel pairs records, and shows the log, the state and the usage', async (t) => {
   await apply(SHOP);
   const page = await openConsole(t, node, '#/pipelines/shop');

@@ -3,7 +3,7 @@ import { Button } from '../../ui.js';
 import { useWidth } from '../../ui/chart.js';
 import { html, useEffect, useMemo, useState } from '../../vendor/preact.js';
 import { Edges } from './edges.js';
-import { layOut } from './layout.js';
+import { layOut, planOf } from './layout.js';
 import { Minimap } from './minimap.js';
 import { PartNode, TopicNode } from './nodes.js';
 import { MARGIN, READABLE, useViewport } from './viewport.js';
@@ -52,7 +52,7 @@ export function Canvas(props) {
   const [element, width] = useWidth();
   const isVertical = width < HORIZONTAL_MIN;
   const { nodes, edges } = props.graph;
-  const shape = JSON.stringify([isVertical, nodes.map((node) => [node.kind, node.name]), edges]);
+  const shape = JSON.stringify([isVertical, nodes.map((of) => [of.kind, of.name, of.records, planOf(of)]), edges]);
   const layout = useMemo(() => width > 0 && layOut(props.graph, props.parts, isVertical), [shape, width > 0]);
   return html`<div class="card graph" ref=${element}>
     ${layout && html`<${Drawing} key=${shape} layout=${layout} width=${width} ...${props} />`}

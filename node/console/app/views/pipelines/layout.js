@@ -8,6 +8,7 @@ import { Graph, layout } from '../../vendor/dagre.js';
 
 const BALANCED_MAX = 30;
 const CARD_HEIGHT = 104;
+export const LINE_HEIGHT = 15;
 const TOPIC_HEIGHT = 46;
 export const TOPIC_TEXT_LEFT = 34;
 /** The edges of tables and of dead letters meet a card this far from its middle. */
@@ -40,12 +41,21 @@ export function fit(text, font, width) {
   return shown;
 }
 
+/** Returns the lines about a part's shuffle and state. @param {Api<'GraphNode'>} node */
+export const planOf = ({ by, state_grows_with: things }) =>
+  [by ? `Shuffled by ${by}` : '', things ? `State grows with ${things}` : ''].filter(Boolean);
+
 /** @param {Api<'GraphNode'>} node @param {boolean} showsRate */
-function sizeOf({ kind, name }, showsRate) {
+function sizeOf(node, showsRate) {
   const within = (/** @type {number} */ least, /** @type {number} */ margins) =>
-    Math.min(Math.max(Math.ceil(widthOf(name, '600 13px')) + margins, least), 220);
-  if (kind !== 'topic') return { width: within(kind === 'source' ? 156 : 176, 74), height: CARD_HEIGHT };
-  return { width: within(showsRate ? 156 : 120, TOPIC_TEXT_LEFT + 14), height: TOPIC_HEIGHT };
+    Math.ceil(Math.min(Math.max(widthOf(node.name, '600 13px') + margins, least), 220));
+  if (node.kind === 'topic') {
+    const records = node.records ? widthOf(`${node.records} · `, '11px') : 0;
+    return { width: within((showsRate ? 156 : 120) + records, TOPIC_TEXT_LEFT + 14), height: TOPIC_HEIGHT };
+  }
+  const lines = planOf(node).map((line) => widthOf(line, '11px') + 24);
+  const width = within(Math.max(node.kind === 'source' ? 156 : 176, ...lines), 74);
+  return { width, height: CARD_HEIGHT + lines.length * LINE_HEIGHT };
 }
 
 /** @param {Api<'Graph'>} graph @param {{showsRate: boolean}[]} parts @param {boolean} isVertical @returns {Layout} */

@@ -5,7 +5,7 @@ import { Icon } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
 import { useWasmDrop } from '../editor/upload.js';
 import { toneOf } from './health.js';
-import { fit, TOPIC_TEXT_LEFT, widthOf } from './layout.js';
+import { fit, LINE_HEIGHT, planOf, TOPIC_TEXT_LEFT, widthOf } from './layout.js';
 
 /** @typedef {import('./parts.js').Part} Part */
 /** @typedef {import('./layout.js').Box} Box */
@@ -80,8 +80,8 @@ export function PartNode({ part, box, pipeline, isSelected, link, onFiles }) {
   const column = (width - 2 * PADDING + 4) / figures.length;
   const eventTime = part.eventTime !== null && shortTime(part.eventTime);
   const plugins = (part.plugins ?? []).join(' › ') || 'copies';
-  const planned = [part.by && `by ${part.by}`, part.state_grows_with && `state grows with ${part.state_grows_with}`];
-  const note = [part.kind !== 'stage' && part.kind, plugins, ...planned].filter(Boolean).join(' · ');
+  const planned = planOf(part);
+  const note = [part.kind !== 'stage' && part.kind, plugins].filter(Boolean).join(' · ');
   const flag = drop.isOver ? 'Drop to deploy' : (part.holdup?.label ?? (state === 'running' ? '' : part.state));
   const tone = drop.isOver ? 'accent' : (part.holdup?.tone ?? toneOf(state));
   const spoken = [`${part.kind} ${part.name}`, part.holdup?.verb ?? state, ...figures.map(([a, b]) => `${a} ${b}`)];
@@ -92,7 +92,7 @@ export function PartNode({ part, box, pipeline, isSelected, link, onFiles }) {
     ...${link}
     ...${drop.props}
   >
-    <title>${[...spoken, eventTime && `event time ${dateTime(part.eventTime)}`, note].filter(Boolean).join(', ')}</title>
+    <title>${[...spoken, eventTime && `event time ${dateTime(part.eventTime)}`, note, ...planned].filter(Boolean).join(', ')}</title>
     <g transform=${cornerOf(box)}>
       <rect class="node-halo" x="-4" y="-4" width=${width + 8} height=${height + 8} rx="14" />
       <rect class="node-body" width=${width} height=${height} rx="10" />
@@ -101,11 +101,15 @@ export function PartNode({ part, box, pipeline, isSelected, link, onFiles }) {
       <text class="node-name" x="48" y="25">${fit(part.name, '600 13px', width - 70)}</text>
       <text class="node-note" x="48" y="40">${fit(note, '11px', width - 56)}</text>
       <circle class="node-state ${part.hasWarnings ? 'tone-warning' : ''}" cx=${width - 14} cy="20.5" r="3.5" />
-      <path class="node-rule" d="M0.5 53.5H${width - 0.5}" />
+      ${planned.map(
+        (line, at) =>
+          html`<text class="node-note" x=${PADDING} y=${59 + at * LINE_HEIGHT}>${fit(line, '11px', width - 2 * PADDING)}</text>`,
+      )}
+      <path class="node-rule" d="M0.5 ${height - 50.5}H${width - 0.5}" />
       ${figures.map(
         ([label, value, tone], at) =>
-          html`<text class="node-note" x=${PADDING + at * column} y="72">${label}</text>
-            <text class="node-figure ${tone ? `tone-${tone}` : ''}" x=${PADDING + at * column} y="91">${value}</text>`,
+          html`<text class="node-note" x=${PADDING + at * column} y=${height - 32}>${label}</text>
+            <text class="node-figure ${tone ? `tone-${tone}` : ''}" x=${PADDING + at * column} y=${height - 13}>${value}</text>`,
       )}
       ${flag && html`<${Tag} class="flag" x=${width / 2} y=${-2} text=${flag.replace(/^./, (first) => first.toUpperCase())} />`}
       ${eventTime && html`<${Tag} class="clock" x=${width / 2} y=${height + 4} text="Event time ${eventTime}" />`}
