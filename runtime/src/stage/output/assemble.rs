@@ -17,8 +17,6 @@ use crate::state::{MOVED_HEADER, is_truncate};
 
 /// The size at which a batch is closed, even if its topic would take more.
 const BATCH_BYTES_MAX: usize = 1024 * 1024 - 4096;
-/// Most bytes that the open batches of a topic allocate in advance.
-const EXPECTED_BYTES_MAX: usize = 8 << 20;
 /// Bytes for a batch's header, the varints of a record, and the overhead of a codec in a short batch.
 const OVERHEAD_BYTES_MAX: usize = 128;
 /// The share of a topic's limit that is reserved for codecs, which make incompressible bytes longer: 1 / 256.
@@ -54,8 +52,6 @@ struct Open {
     topic: OutputTopic,
     /// The size at which a batch of several records is closed, uncompressed.
     bytes_max: usize,
-    /// Room for a new batch: a little more than the last one has needed.
-    expected_bytes: usize,
     /// True if even a record whose key was not changed leaves its partition: its producer may have another partitioner.
     is_repartitioned: bool,
     /// The input whose records are in the open batches of a repartition topic.
@@ -71,7 +67,6 @@ impl Assembler {
             Open {
                 topic: topic.clone(),
                 bytes_max,
-                expected_bytes: 0,
                 is_repartitioned: topic.name.starts_with(REPARTITION_PREFIX),
                 input: None,
                 batches: (0..partitions).map(|_| None).collect(),
@@ -240,12 +235,11 @@ impl Assembler {
             self.bytes += batch.len();
             return self.put_finished(topic, partition, 1, batch);
         }
-        for _ in 0..2 {
+        // A batch that follows a full one gets all its room at once.
+        for room in [0, BATCH_BYTES_MAX] {
             let at = usize::try_from(partition).expect("partitions are checked before");
             let open = &mut self.topics[topic];
-            let empty = || {
-                BatchBuilder::new(open.bytes_max).expecting(open.expected_bytes).compression(self.compression)
-            };
+            let empty = || BatchBuilder::new(open.bytes_max).expecting(room).compression(self.compression);
             let batch = open.batches[at].get_or_insert_with(empty);
             let before = batch.size_in_bytes();
             match batch.append_body(timestamp, body) {
@@ -276,8 +270,6 @@ impl Assembler {
         let at = usize::try_from(partition).expect("partitions are checked before");
         let open = &mut self.topics[topic];
         if let Some(mut batch) = open.batches[at].take().filter(|batch| !batch.is_empty()) {
-            open.expected_bytes =
-                (batch.size_in_bytes() / 4 * 5).min(EXPECTED_BYTES_MAX / open.batches.len());
             if open.is_repartitioned
                 && self.compression == Compression::None
                 && batch.size_in_bytes() >= REPARTITION_COMPRESSED_BYTES_MIN
