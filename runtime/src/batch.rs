@@ -156,7 +156,7 @@ impl InputBatch {
         Ok(if opened.records.is_empty() { None } else { Some(opened) })
     }
 
-    /// Returns false if no header's name contains the text. That is much faster than reading the headers.
+    /// Returns false only if no header's name contains the text. That is much faster than reading the headers.
     pub(crate) fn may_have_header(&self, text: &str) -> bool {
         self.records.iter().any(|record| record.may_have_headers)
             && memchr::memmem::find(&self.section, text.as_bytes()).is_some()

@@ -22,8 +22,7 @@ pub(super) fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbe
         true if forks(spec, part, &ways) => Numbers::Forked,
         true if is_gathered_later(spec, part) => Numbers::Added,
         true if is_read => Numbers::Kept,
-        false if is_read => Numbers::Removed,
-        _ if !needs_order(part) && part.from.iter().any(|(topic, _)| is_numbered(topic)) => Numbers::Removed,
+        _ if is_read || part.from.iter().any(|(topic, _)| is_numbered(topic)) => Numbers::Removed,
         _ => Numbers::Ignored,
     };
     let keeping = match part.descriptions().position(|plugin| plugin.needs_order) {

@@ -38,6 +38,7 @@ impl Chain {
             Numbers::Kept if other_topics == 0 => return,
             // A record that has waited is not the one of its call.
             Numbers::Added | Numbers::Forked if !self.has_timers() && spreads() => Source::HeaderOrOffset,
+            _ if self.output(input).last.is_some_and(is_new_without_numbers) => return,
             _ if self.output(input).records().all(|record| number_in(record.body).is_none()) => return,
             Numbers::Removed => Source::Nothing,
             Numbers::Kept | Numbers::Added | Numbers::Forked => Source::Header,
@@ -114,6 +115,12 @@ pub(super) fn keep(numbering: Numbering, plugin: usize, input: &InputBatch, out:
             output.body = Some(put_numbered(&mut out.payload, &body, Some(number)));
         }
     }
+}
+
+/// True if a plugin has written all its outputs anew, and none can have a number.
+fn is_new_without_numbers(out: &Transformed) -> bool {
+    out.outputs.iter().all(|output| output.body.is_some())
+        && memchr::memmem::find(&out.payload, NAME).is_none()
 }
 
 /// The number is the first header, because those of a shuffle must stay the last ones.
