@@ -1,8 +1,8 @@
 //! Tests that batches are read as they were built, and that other bytes are refused without a panic.
 
 use millstream_record::{
-    AppendError, BatchBuilder, BatchError, Compression, DecompressError, Header, RecordBatch, RecordBody,
-    RecordIter, RecordsError, decompress, varint,
+    AppendError, BatchBuilder, BatchError, Compression, DecompressError, Header, NewBody, RecordBatch,
+    RecordBody, RecordIter, RecordsError, decompress, varint,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -219,5 +219,30 @@ proptest! {
             // A snappy stream has no end mark and may be cut between chunks, or lose an empty one.
             prop_assert!(refused || out[3..] == *whole, "{compression} at {cut}");
         }
+    }
+}
+
+#[test]
+fn a_varlong_has_its_shortest_encoding_at_each_power_of_two() {
+    for value in (0..63).flat_map(|bits| [(1_i64 << bits) - 1, 1 << bits]).flat_map(|value| [value, !value]) {
+        let mut out = Vec::new();
+        varint::put_varlong(&mut out, value);
+        assert_eq!(varint::take_varlong(&mut &out[..]), Ok(value));
+        assert_eq!(varint::varlong_bytes(value), out.len(), "{value}");
+        assert!(value == 0 || out.last() != Some(&0), "{value}");
+    }
+}
+
+#[test]
+fn a_body_that_keeps_its_headers_equals_a_new_one() {
+    for count in [0, 1, 63, 64] {
+        let (mut new, mut kept) = (Vec::new(), Vec::new());
+        let headers = std::iter::repeat_n(Header { key: b"k", value: None }, count);
+        NewBody::new(None, Some(b"v"), headers).write(&mut new);
+        let (key, value, headers) = RecordBody::parse(&new).unwrap().fields();
+        let body = NewBody::keeping(key, value, &headers);
+        assert_eq!(body.bytes, new.len());
+        body.write(&mut kept);
+        assert_eq!(kept, new);
     }
 }

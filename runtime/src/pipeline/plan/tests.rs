@@ -146,3 +146,15 @@ fn a_field_that_was_not_computed_is_not_read() {
         check(&format!("views: {{x: {{from: in, plugin: uncounted}}}}, stages: {{{reader}}}"), expected);
     }
 }
+
+#[test]
+fn branches_add_numbers_and_the_stage_that_needs_them_removes_them() {
+    use crate::stage::Numbers::{Forked, Removed};
+
+    let text = "{pipeline: p, stages: {a: {from: in, plugin: x, to: mid}, b: {from: in, plugin: x, to: mid}, \
+                c: {from: mid, plugin: y, to: out}}}";
+    let mut spec = parse("p.yaml", text).unwrap().unsplit();
+    spec.stages[2].plugins[0].step.description.needs_order = true;
+    let numbers = spec.stages.iter().map(|part| crate::pipeline::order::numbering_of(&spec, part).numbers);
+    assert_eq!(numbers.collect::<Vec<_>>(), [Forked, Forked, Removed]);
+}
