@@ -32,7 +32,7 @@ const cornerOf = (box) => `translate(${box.x - box.width / 2} ${box.y - box.heig
 export function TopicNode({ part, box, link }) {
   const isLetters = part.role === 'dead letters';
   const size = part.role === 'topic' && part.partitions ? count(part.partitions, 'partition') : part.role;
-  const parts = part.records ? `${part.records} · ${size}` : size;
+  const parts = part.records && part.records !== size ? `${part.records} · ${size}` : size;
   const room = box.width - TOPIC_TEXT_LEFT - 8;
   const details = part.showsRate && part.records_per_s ? `${parts} · ${rate(part.records_per_s)}` : parts;
   return html`<a
