@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from threading import Semaphore
 from typing import Any
 
 from captured import Row
@@ -33,6 +34,8 @@ SECRET = "the key of the pseudonyms"
 SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 SCHEMA = {"type": "record", "name": "Row", "fields": [{"name": name, "type": ["null", "long"]} for name in "ghx"]}
 COLUMNS = "k TEXT, t INT, n INT, g INT, h INT, x INT"
+# A node refuses a fifth export at a time.
+EXPORTS = Semaphore(4)
 
 
 def pseudonym(text: str | None) -> str | None:
@@ -40,7 +43,8 @@ def pseudonym(text: str | None) -> str | None:
 
 
 def export(node: Node, topic: str) -> list[Row]:
-    return [json.loads(line) for line in node.request("GET", f"topics/{topic}/export").splitlines()]
+    with EXPORTS:
+        return [json.loads(line) for line in node.request("GET", f"topics/{topic}/export").splitlines()]
 
 
 def sampled_values(node: Node) -> list[int]:
