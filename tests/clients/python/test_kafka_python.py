@@ -55,6 +55,8 @@ def consume():
             **settings(),
         )
         consumers.append(consumer)
+        # Without metadata, it joins its group twice, and loses the second assignment if a poll times out meanwhile.
+        assert consumer.partitions_for_topic(topic)
         return consumer
 
     yield start
