@@ -1,19 +1,23 @@
 //! Logs refused connections: for each address and reason, a line a minute with a count, and a line for each new detail,
 //! up to a limit.
 //!
-//! Each listener has its own [`Refusals`]. The first refusal of an address is logged at once. The listener must call
-//! [`Refusals::report`] regularly, which logs the refusals that came within a minute after a line.
+//! Each listener has its own [`Refusals`]. The first refusal of an address is logged at once.
+//! [`Refusals::accept`] logs the refusals that came within a minute after a line.
 
 use std::collections::HashMap;
 use std::collections::hash_map::{DefaultHasher, Entry};
 use std::fmt;
 use std::hash::{Hash as _, Hasher as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, Interval};
+use tokio_util::sync::CancellationToken;
 
+/// Pause after an accept error such as "too many open files", which would otherwise spin.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Time between two calls of [`Refusals::report`].
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Shortest time between two lines of one address and reason.
@@ -130,6 +134,27 @@ impl Refusals {
         Self { listener: listener.to_owned(), known: Mutex::default() }
     }
 
+    /// Returns the next connection, or `None` when `stop` fires. Meanwhile, reports the refusals at each tick.
+    pub(crate) async fn accept(
+        &self,
+        listener: &TcpListener,
+        reports: &mut Interval,
+        stop: &CancellationToken,
+    ) -> Option<(TcpStream, SocketAddr)> {
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return None,
+                _ = reports.tick() => self.report(),
+                accepted = listener.accept() => {
+                    let Err(error) = accepted else { return accepted.ok() };
+                    tracing::warn!(%error, "{} can't accept a connection", self.listener);
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+        }
+    }
+
     /// Counts a refused connection. Logs it unless the log has a line for its address, reason and detail from the last
     /// minute. `detail` may be empty.
     pub(crate) fn refused(&self, address: IpAddr, refusal: Refusal, detail: String) {
@@ -139,7 +164,7 @@ impl Refusals {
     }
 
     /// Logs the refusals that were counted since a line that is at least a minute old.
-    pub(crate) fn report(&self) {
+    fn report(&self) {
         self.due().iter().for_each(Line::log);
     }
 

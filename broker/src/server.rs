@@ -19,8 +19,6 @@ use crate::security::{Accepted, ListenerSecurity, Unsecured};
 
 /// Longest wait at a stop for requests that were read before it.
 const STOP_GRACE: Duration = Duration::from_secs(10);
-/// Pause after an accept error such as "too many open files", which would otherwise spin.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Longest pause between two reads inside a request frame.
 const FRAME_STALL: Duration = Duration::from_secs(30);
 /// One address may take this part of `max.connections` for clients that have not authenticated. Otherwise a stranger
@@ -45,24 +43,7 @@ pub(crate) async fn run(
         name => format!("the Kafka listener {name}"),
     }));
     let mut reports = tokio::time::interval(REPORT_INTERVAL);
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = shutdown.cancelled() => break,
-            _ = reports.tick() => {
-                refusals.report();
-                continue;
-            }
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "can't accept a connection");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-                continue;
-            }
-        };
+    while let Some((stream, address)) = refusals.accept(&listener, &mut reports, &shutdown).await {
         let places = match limits.enter(address.ip(), security.protocol != SecurityProtocol::Plaintext) {
             Ok(places) => places,
             Err(limit) => {

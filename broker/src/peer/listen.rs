@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -20,8 +19,6 @@ const CONNECTIONS_MAX: usize = 16 * 1024;
 /// Most connections of one address whose TLS handshake is not finished. Without a certificate, a client gets no
 /// further, so it can't take the places of the brokers.
 const HANDSHAKES_MAX: i32 = 1024;
-/// Pause after an accept error such as "too many open files", which would otherwise spin.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The response to a broker without TLS. It continues a sentence about this broker's address.
 const TLS_REQUIRED: &str = "it serves only brokers with TLS: set INTER_BROKER:SSL in listener.security.protocol.map, \
                             ssl.keystore.location and ssl.truststore.location";
@@ -41,24 +38,7 @@ pub(crate) async fn listen(
     let connections = TaskTracker::new();
     let refusals = Arc::new(Refusals::new("the inter-broker listener"));
     let mut reports = tokio::time::interval(REPORT_INTERVAL);
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = stop.cancelled() => break,
-            _ = reports.tick() => {
-                refusals.report();
-                continue;
-            }
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "can't accept a connection from a broker");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
-                continue;
-            }
-        };
+    while let Some((stream, address)) = refusals.accept(&listener, &mut reports, &stop).await {
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
             let limit = format!("{CONNECTIONS_MAX} are open");
             refusals.refused(address.ip(), Refusal::TooManyConnections, limit);
