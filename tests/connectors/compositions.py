@@ -141,6 +141,44 @@ def test_apply_warns_of_an_order_that_another_pipeline_loses(node: Node, _: Post
             equal(warns, "lost their order" in node.run("apply", "--json", node.write(pipeline)))
 
 
+def test_validate_warns_of_equal_timestamps_that_are_taken_as_they_arrive(node: Node, _: Postgres) -> None:
+    def warns(pipeline: Row) -> bool:
+        return "takes them as they arrive" in node.run("validate", "--json", node.write(pipeline))
+
+    away, back = builtin("rekey", by="id"), builtin("rekey", by="shop")
+    by_key, by_shop = builtin("dedupe", within="1h"), builtin("throttle", by="shop", limit=1, per="1h")
+    for chains, partitions, expected in [
+        ([[away], [by_shop]], 3, True),
+        ([[away], [back], [by_key]], 3, True),
+        ([[away, by_key], [by_shop]], 3, True),
+        ([[], [by_shop]], 1, True),
+        ([[], [by_key]], 1, False),
+        ([[], [by_shop]], 3, False),
+        ([[away, by_shop]], 3, False),
+        ([[back], [], [by_key], [by_key]], 3, False),
+        ([[by_shop], [by_shop]], 3, False),
+        ([[away], [builtin("dedupe", by="shop", within="1h", grace="none")]], 3, False),
+    ]:
+        pipeline = pipeline_of("tied", *chains)
+        pipeline["topics"]["tied.in"] = kept(partitions)
+        equal((chains, expected), (chains, warns(pipeline)))
+    branches = pipeline_of("tied", [], [by_key])
+    branches["stages"]["other"] = branches["stages"]["s0"]
+    assert warns(branches)
+    # Only the order of the versions changes the result of a join.
+    for versions in "ab":
+        topics = {"a": "tied.1", "b": "tied.other"}
+        pipeline = pipeline_of("tied", [away], [builtin("join", topics=topics, as_of=versions)])
+        pipeline["topics"]["tied.other"] = kept(3)
+        pipeline["stages"]["s1"] |= {"from": list(topics.values()), "by": "shop"}
+        equal(versions == "a", warns(pipeline))
+    # The versions of a join don't reach the stage behind it.
+    pipeline = pipeline_of("tied", [away], [builtin("join", topics=topics, as_of="a")], [by_shop])
+    pipeline["topics"]["tied.other"] = kept(3)
+    pipeline["stages"]["s1"] |= {"from": list(topics.values()), "by": "$key"}
+    assert not warns(pipeline)
+
+
 def test_look_ups_wait_for_the_file_of_their_table(node: Node, _: Postgres) -> None:
     path = node.directory / "files/names.jsonl"
     path.write_text("".join(json.dumps({"id": key}) + "\n" for key in reversed(range(5000))))
@@ -186,6 +224,7 @@ def main() -> None:
     of_node = [
         test_the_header_of_the_order_does_not_change_a_sample,
         test_apply_warns_of_an_order_that_another_pipeline_loses,
+        test_validate_warns_of_equal_timestamps_that_are_taken_as_they_arrive,
     ]
     # Their own scripts run these on a node.
     borrowed = [
