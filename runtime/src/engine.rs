@@ -14,6 +14,7 @@ mod compiler;
 mod config;
 mod contract;
 mod cores;
+mod data_files;
 mod memory;
 mod metrics;
 mod outline;
@@ -32,11 +33,12 @@ use wasmtime::component::Component;
 
 use crate::clock::SystemClock;
 use crate::grants::Capability;
-use crate::limits::INSTANCES_MAX;
+use crate::limits::{INSTANCES_MAX, PLUGIN_BYTES_MAX};
 
 pub use artifact::ArtifactError;
 pub use compiler::{ChildCompiler, CompileError, Compiler, InProcessCompiler, compile_in_child};
 pub use contract::{Contract, ContractError, PluginForm};
+pub use data_files::{DATA_FILE_SECTION, DataFilesError};
 pub use metrics::register as register_metrics;
 pub use outline::OutlineError;
 pub use redpanda::RedpandaError;
@@ -47,11 +49,13 @@ pub(crate) use config::compiling_engine;
 pub(crate) use config::{CORE_INSTANCES_MAX, MEMORIES_MAX, TABLES_MAX};
 pub(crate) use contract::{Export, Interface, TRANSFORM_BATCH_V0_1, TRANSFORM_V0_1};
 pub(crate) use cores::{Cores, HeldTime, Place};
+pub(crate) use data_files::{DataEntry, DataFiles};
 pub(crate) use memory::MemoryBudget;
 pub(crate) use redpanda::{ABI_VERSIONS, MEMORY, SCHEMA_REGISTRY, START, TRANSFORM, WASI};
 
 use artifact::Artifact;
 use cache::{Code, CompileCache};
+use data_files::Parts;
 use ticker::Ticker;
 
 /// Maximum number of compiled files in a shared cache.
@@ -106,6 +110,8 @@ pub enum LoadError {
     #[error(transparent)]
     Artifact(#[from] ArtifactError),
     #[error(transparent)]
+    DataFiles(#[from] DataFilesError),
+    #[error(transparent)]
     Outline(#[from] OutlineError),
     #[error(transparent)]
     Compile(#[from] CompileError),
@@ -133,6 +139,7 @@ pub struct Compiled {
     /// Hash of the file.
     pub(crate) sha256: [u8; 32],
     pub(crate) code: CompiledCode,
+    pub(crate) data_files: DataFiles,
 }
 
 /// Compiled code that satisfies the contract as far as names show. `needs` are the imports that must be granted.
@@ -190,6 +197,10 @@ impl<L: Link> Engine<L> {
 
     /// Checks whether `wasm` can be a plugin, as far as possible without compiling it.
     pub fn check(wasm: &[u8]) -> Result<(), LoadError> {
+        if wasm.len() > PLUGIN_BYTES_MAX {
+            return Err(ArtifactError::TooMuchData { size: wasm.len() }.into());
+        }
+        let wasm = Parts::of(wasm)?.code;
         match artifact::check(wasm)? {
             Artifact::Component => Ok(contract::check_outline(&outline::read(wasm)?)?),
             Artifact::CoreModule => redpanda::check_outline(&outline::read(wasm)?),
@@ -220,7 +231,13 @@ impl<L: Link> Engine<L> {
     ) -> Result<L::Plugin, LoadError> {
         Self::check(wasm)?;
         let (engine, linker) = self.start()?;
-        let code = match self.code(&engine, &sha256, wasm, stop)? {
+        let parts = Parts::of(wasm)?;
+        let mut code_sha256 = sha256;
+        if parts.code.len() < wasm.len() {
+            code_sha256 = cache::sha256(parts.code);
+            engine.cache.iter().for_each(|cache| cache.link(&sha256, &code_sha256));
+        }
+        let code = match self.code(&engine, &code_sha256, parts.code, stop)? {
             Code::Component(component) => checked(component)?,
             Code::Module(module) => CompiledCode::Redpanda(module),
         };
@@ -230,7 +247,7 @@ impl<L: Link> Engine<L> {
                 |error| ContractError::link(error).into()
             }
         };
-        linker.link(Compiled { engine, sha256, code }).map_err(mismatch)
+        linker.link(Compiled { engine, sha256, code, data_files: parts.data_files() }).map_err(mismatch)
     }
 
     /// Like [`Self::load_until`], but returns the same plugin for the same file as long as the plugin is in use. So its

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum size of a component. Interpreters of scripting languages take some tens of megabytes.
 pub const COMPONENT_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Maximum size of a plugin's file: the component together with its data files.
+pub const PLUGIN_BYTES_MAX: usize = 160 * 1024 * 1024;
 /// Maximum number of group members that one stage may have on one node.
 pub const PARALLELISM_MAX: u32 = 64;
 /// Maximum number of tasks in all stages of a node together. Each task is a thread and a group member.

@@ -31,8 +31,8 @@ impl Link for Linkers {
     }
 
     fn link(&self, compiled: Compiled) -> Result<Plugin> {
-        let Compiled { engine, sha256, code } = compiled;
-        match code {
+        let Compiled { engine, sha256, code, data_files } = compiled;
+        let mut plugin = match code {
             CompiledCode::Transform { component, export, needs } => {
                 Plugin::new(engine, sha256, export, needs, self.transforms.instantiate_pre(&component)?)
             }
@@ -42,7 +42,9 @@ impl Link for Linkers {
             CompiledCode::Redpanda(module) => {
                 Ok(Plugin::redpanda(engine, sha256, self.redpanda.link(&module)?))
             }
-        }
+        }?;
+        plugin.data_files = data_files.into();
+        Ok(plugin)
     }
 }
 

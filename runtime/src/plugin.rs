@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use wasmtime::component::InstancePre;
 
-use crate::engine::{Contract, EngineState, Export, Interface, PluginForm};
+use crate::engine::{Contract, DataFiles, EngineState, Export, Interface, PluginForm};
 use crate::grants::Capability;
 
 pub use capabilities::Capabilities;
@@ -80,6 +80,7 @@ pub struct Plugin {
     has_state: bool,
     pub(crate) has_timers: bool,
     reads_schemas: bool,
+    pub(crate) data_files: Arc<DataFiles>,
     pre: Pre,
 }
 
@@ -115,7 +116,16 @@ impl Plugin {
             }
             (_, Interface::Transform) => ComponentPre::Transform(bindings::TransformerPre::new(pre)?),
         };
-        Ok(Self { engine, sha256, needs, has_state, has_timers, reads_schemas, pre: Pre::Component(pre) })
+        Ok(Self {
+            engine,
+            sha256,
+            needs,
+            has_state,
+            has_timers,
+            reads_schemas,
+            data_files: Arc::default(),
+            pre: Pre::Component(pre),
+        })
     }
 
     /// Creates a producer or consumer plugin.
@@ -127,7 +137,16 @@ impl Plugin {
     ) -> wasmtime::Result<Self> {
         let reads_schemas = imports(&engine, &pre, SCHEMA_INTERFACES);
         let pre = Pre::Runner(bindings::RunnerPre::new(pre)?);
-        Ok(Self { engine, sha256, needs, has_state: false, has_timers: false, reads_schemas, pre })
+        Ok(Self {
+            engine,
+            sha256,
+            needs,
+            has_state: false,
+            has_timers: false,
+            reads_schemas,
+            data_files: Arc::default(),
+            pre,
+        })
     }
 
     pub(crate) fn redpanda(engine: Arc<EngineState>, sha256: [u8; 32], pre: RedpandaPre) -> Self {
@@ -138,6 +157,7 @@ impl Plugin {
             has_state: false,
             has_timers: false,
             reads_schemas: false,
+            data_files: Arc::default(),
             pre: Pre::Redpanda(pre),
         }
     }
@@ -226,6 +246,10 @@ impl Plugin {
     /// Returns the same code as a plugin that gets neither stores nor timers.
     pub(crate) fn without_state(&self) -> Self {
         Self { has_state: false, has_timers: false, ..self.clone() }
+    }
+
+    pub fn has_data_files(&self) -> bool {
+        !self.data_files.is_empty()
     }
 
     /// True if the plugin imports the schema registry.

@@ -13,7 +13,7 @@ use millstream_node::https;
 use millstream_oci::variables::{self, Variables};
 use millstream_oci::{Artifact, Client, Reference, RegistryError};
 use millstream_pipelines::regular_file;
-use millstream_runtime::limits::COMPONENT_BYTES_MAX;
+use millstream_runtime::limits::PLUGIN_BYTES_MAX;
 use millstream_runtime::pipeline::OCI;
 use parking_lot::Mutex;
 use tokio_rustls::rustls::pki_types::CertificateDer;
@@ -81,7 +81,7 @@ impl RegistryArgs {
             https::tls_config(trust.and_public(webpki_roots::TLS_SERVER_ROOTS), ExpectedName::Host, None)
         });
         let agent = Box::new(move |config| https::agent(config, (*tls).clone()));
-        Ok(Client { variables, plugin_bytes_max: COMPONENT_BYTES_MAX as u64, agent })
+        Ok(Client { variables, plugin_bytes_max: PLUGIN_BYTES_MAX as u64, agent })
     }
 }
 

@@ -36,6 +36,7 @@ mod check_queue;
 mod client_ids;
 mod cluster_queries;
 pub mod config_schema;
+pub mod data_files;
 pub mod dead_letters;
 mod declared_schemas;
 mod dependencies;

@@ -11,7 +11,7 @@ use axum::{Router, middleware};
 use millstream_api::openapi::{self, Description};
 use millstream_api::route::{self as api, Endpoint, Method};
 use millstream_broker::security::acl::Operation;
-use millstream_runtime::limits::COMPONENT_BYTES_MAX;
+use millstream_runtime::limits::PLUGIN_BYTES_MAX;
 use tokio::sync::Semaphore;
 
 use super::gate::{self, Gate};
@@ -163,8 +163,8 @@ const PRODUCE: Needs = Needs::Topic(Operation::Write);
 const RECORDS_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Enough for a pipeline file of one mebibyte with the overhead of JSON.
 const JSON_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Enough for two of the largest components in base64.
-const PLAN_BYTES_MAX: usize = 3 * COMPONENT_BYTES_MAX;
+/// Enough for the largest plugin in base64.
+const PLAN_BYTES_MAX: usize = PLUGIN_BYTES_MAX / 2 * 3;
 
 /// The permission that a request needs if the listener authenticates its clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -303,9 +303,7 @@ impl Routes {
                 Body::Unread => handler,
                 Body::Json => handler.route_layer(whole(JSON_BYTES_MAX)),
                 Body::Records => handler.route_layer(whole(RECORDS_BYTES_MAX)).route_layer(records.clone()),
-                Body::Component => {
-                    handler.route_layer(whole(COMPONENT_BYTES_MAX)).route_layer(uploads.clone())
-                }
+                Body::Component => handler.route_layer(whole(PLUGIN_BYTES_MAX)).route_layer(uploads.clone()),
                 Body::WithComponents => handler.route_layer(whole(PLAN_BYTES_MAX)).route_layer(plans.clone()),
             };
             let check = middleware::from_fn_with_state((Arc::clone(gate), route), gate::check);

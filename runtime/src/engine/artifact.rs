@@ -1,9 +1,10 @@
 //! Detects the type of a file from its first bytes, before anything parses the rest.
 
-use crate::limits::COMPONENT_BYTES_MAX;
+use crate::limits::{COMPONENT_BYTES_MAX, PLUGIN_BYTES_MAX};
 
 const WASM_MAGIC: [u8; 4] = *b"\0asm";
 const COMPONENT_VERSION: [u8; 4] = [0x0d, 0, 1, 0];
+pub(super) const COMPONENT_HEADER: &[u8] = b"\0asm\x0d\0\x01\0";
 const CORE_VERSION: [u8; 4] = [1, 0, 0, 0];
 
 /// The reason why a file cannot be a plugin.
@@ -11,8 +12,14 @@ const CORE_VERSION: [u8; 4] = [1, 0, 0, 0];
 pub enum ArtifactError {
     #[error("the file is empty")]
     Empty,
-    #[error("the file has {size} bytes, more than the {COMPONENT_BYTES_MAX} that a plugin may have")]
+    #[error(
+        "the file has {size} bytes, more than the {COMPONENT_BYTES_MAX} that a plugin may have without its data files"
+    )]
     TooLarge { size: usize },
+    #[error(
+        "the file has {size} bytes, more than the {PLUGIN_BYTES_MAX} that a plugin may have with its data files"
+    )]
+    TooMuchData { size: usize },
     #[error(
         "this is a core WebAssembly module, not a component, and not one of Redpanda's data transforms either: build it for wasm32-wasip2, or wrap it with `wasm-tools component new`"
     )]

@@ -73,10 +73,25 @@ impl CompileCache {
         }
     }
 
+    /// Notes that a plugin with data files uses the code of `component`, in the name of an empty file.
+    pub(super) fn link(&self, plugin: &[u8; 32], component: &[u8; 32]) {
+        let path = self.dir.join(format!("{}-{}.link", hex::encode(plugin), hex::encode(component)));
+        if let Err(error) = fs::create_dir_all(&self.dir).and_then(|()| fs::write(&path, "")) {
+            warn("write", &path, &error);
+        }
+    }
+
     /// Removes the code of all components except `components`, and unfinished files of a crash.
     pub(super) fn retain(&self, components: &BTreeSet<String>) {
         let Ok(entries) = fs::read_dir(&self.dir) else { return };
-        for entry in entries.flatten() {
+        let entries: Vec<_> = entries.flatten().collect();
+        let linked = entries.iter().filter_map(|entry| {
+            let name = entry.file_name();
+            let (plugin, component) = name.to_str()?.strip_suffix(".link")?.split_once('-')?;
+            components.contains(plugin).then(|| component.to_owned())
+        });
+        let components: BTreeSet<String> = linked.chain(components.iter().cloned()).collect();
+        for entry in entries {
             let name = entry.file_name();
             let component =
                 name.to_str().and_then(|name| name.split_once('-')).map(|(component, _)| component);
@@ -96,7 +111,7 @@ impl CompileCache {
             let Ok(modified) = fs::metadata(&path).and_then(|metadata| metadata.modified()) else { continue };
             match path.extension().and_then(OsStr::to_str) {
                 Some("cwasm") => aged.push((modified, path)),
-                Some("tmp") if modified.elapsed().is_ok_and(|age| age > WRITE_TIME_MAX) => {
+                Some("tmp" | "link") if modified.elapsed().is_ok_and(|age| age > WRITE_TIME_MAX) => {
                     let _ = fs::remove_file(path);
                 }
                 _ => {}

@@ -71,7 +71,7 @@ const TRANSFORMS: [(&str, Contract, Interface); 4] = [
 ];
 
 /// Imports of any plugin: Millstream's own interfaces, secrets if they are granted, and the parts of WASI that the
-/// standard libraries of languages need to start. The filesystem has no directories, and no sockets can be created.
+/// standard libraries of languages need to start. The filesystem has only data files, and no sockets can be created.
 const GRANTED: [&str; 13] = [
     "millstream:plugin/types@",
     "millstream:plugin/log@",

@@ -11,7 +11,7 @@ use super::problem::Problems;
 use super::spec::{BUILTIN, PipelineSpec, PluginSpec, PluginUse, unknown_builtin};
 use crate::engine::{CompileError, ContractError, LoadError};
 use crate::grants::Grants;
-use crate::limits::{COMPONENT_BYTES_MAX, PluginLimits};
+use crate::limits::{PLUGIN_BYTES_MAX, PluginLimits};
 use crate::loader::PluginEngine;
 use crate::plugin::Plugin;
 use crate::stage::StagePlugin;
@@ -49,8 +49,8 @@ impl PluginSource for DirPlugins {
     fn read(&self, file: &str) -> io::Result<Vec<u8>> {
         let path = self.dir.join(file);
         // The engine checks the size again. This check avoids reading a huge file.
-        if std::fs::metadata(&path)?.len() > COMPONENT_BYTES_MAX as u64 {
-            return Err(io::Error::other(format!("more than {COMPONENT_BYTES_MAX} bytes")));
+        if std::fs::metadata(&path)?.len() > PLUGIN_BYTES_MAX as u64 {
+            return Err(io::Error::other(format!("more than {PLUGIN_BYTES_MAX} bytes")));
         }
         std::fs::read(&path)
     }
@@ -266,6 +266,7 @@ fn load_remedy(error: &LoadError, wasm: &[u8]) -> Option<&'static str> {
             Some("build the plugin with the SDK, for wasm32-wasip2")
         }
         LoadError::Redpanda(_) => Some(MODULE),
+        LoadError::DataFiles(_) => Some("correct \"data\" in its plugin.toml, and build the plugin again"),
         LoadError::Compile(CompileError::GivenUp) => Some(GIVEN_UP),
         LoadError::Compile(CompileError::Process { .. }) => Some("see the node's log, and try again"),
         LoadError::Compile(_) => Some("make the plugin smaller: build it with --release"),

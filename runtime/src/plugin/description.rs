@@ -70,7 +70,7 @@ impl Plugin {
         let pre = self.instance_pre().filter(|_| self.runner().is_none()).ok_or("it is not a transform")?;
         let budget = config.limits.init_timeout();
         let mut place = self.engine.cores.place();
-        let mut store = store(&self.engine, config, Ticks::new(place.held(), budget));
+        let mut store = store(self, config, Ticks::new(place.held(), budget));
         match timed(budget, &mut place, pre.instantiate_async(&mut store)).await {
             Ok(instance) => Ok((store, instance, place)),
             Err(error) => Err(classify(&error, &mut store, budget).to_string()),

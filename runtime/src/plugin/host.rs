@@ -1,4 +1,4 @@
-//! The host side of an instance: the log, and WASI without files, network, environment or arguments.
+//! The host side of an instance: the log, and WASI without network, environment or arguments.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::store::StoreData;
 use super::ticks::Ticks;
 use super::v0_1;
 use super::wasi::WallClock;
-use crate::engine::{CORE_INSTANCES_MAX, MEMORIES_MAX, MemoryBudget, TABLES_MAX};
+use crate::engine::{CORE_INSTANCES_MAX, DataFiles, MEMORIES_MAX, MemoryBudget, TABLES_MAX};
 use crate::limits::PluginLimits;
 
 /// Maximum number of WASI resources (streams, pollables, headers) that an instance may hold at a time.
@@ -41,6 +41,7 @@ pub(crate) struct HostState {
     pub(crate) ticks: Ticks,
     pub(super) state: InstanceState,
     pub(crate) schemas: InstanceSchemas,
+    pub(super) data_files: Arc<DataFiles>,
 }
 
 impl HostState {
@@ -60,7 +61,19 @@ impl HostState {
         let mut table = ResourceTable::new();
         table.set_max_capacity(RESOURCES_MAX);
         let state = InstanceState::default();
-        Self { wasi, table, config: config.into(), capabilities, log, stderr, limiter, ticks, state, schemas }
+        Self {
+            wasi,
+            table,
+            config: config.into(),
+            capabilities,
+            log,
+            stderr,
+            limiter,
+            ticks,
+            state,
+            schemas,
+            data_files: Arc::default(),
+        }
     }
 
     pub(super) fn log_line(&self, level: LogLevel, message: &str) {

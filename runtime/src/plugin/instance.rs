@@ -84,7 +84,7 @@ impl Instance {
         let engine = Arc::clone(&plugin.engine);
         let mut place = engine.cores.place();
         let guest = match &plugin.pre {
-            Pre::Component(pre) => Guest::start_component(&engine, &mut place, pre, config).await?,
+            Pre::Component(pre) => Guest::start_component(plugin, &mut place, pre, config).await?,
             Pre::Runner(_) => return Err(StartError::Role),
             Pre::Redpanda(pre) => {
                 Guest::Redpanda(redpanda::Guest::start(&engine, &mut place, pre, config).await?)
@@ -173,7 +173,7 @@ impl Instance {
 
 impl Guest {
     async fn start_component(
-        engine: &EngineState,
+        plugin: &Plugin,
         place: &mut Place,
         pre: &ComponentPre,
         config: InstanceConfig,
@@ -181,7 +181,7 @@ impl Guest {
         let limits = config.limits.clone();
         let budget = limits.init_timeout();
         let ticks = Ticks::new(place.held(), budget);
-        let mut store = store(engine, config, ticks);
+        let mut store = store(plugin, config, ticks);
         let started = timed(budget, place, start(&mut store, pre)).await;
         match started {
             Ok((exports, Ok(()))) => {
@@ -232,18 +232,15 @@ async fn call_component(
     Ok(())
 }
 
-pub(super) fn store(engine: &EngineState, config: InstanceConfig, ticks: Ticks) -> Store<StoreData> {
+pub(super) fn store(plugin: &Plugin, config: InstanceConfig, ticks: Ticks) -> Store<StoreData> {
     let limits = config.limits.clone();
-    let state = HostState::new(&engine.memory, config, ticks);
-    limited_store(engine, StoreData::Transform(Box::new(state)), &limits)
+    let state = HostState::new(&plugin.engine.memory, config, ticks);
+    limited_store(plugin, StoreData::Transform(Box::new(state)), &limits)
 }
 
-pub(crate) fn limited_store(
-    engine: &EngineState,
-    data: StoreData,
-    limits: &PluginLimits,
-) -> Store<StoreData> {
-    let mut store = Store::new(&engine.engine, data);
+pub(crate) fn limited_store(plugin: &Plugin, mut data: StoreData, limits: &PluginLimits) -> Store<StoreData> {
+    data.host_mut().data_files = Arc::clone(&plugin.data_files);
+    let mut store = Store::new(&plugin.engine.engine, data);
     store.limiter(|data| &mut data.host_mut().limiter);
     store.epoch_deadline_callback(|context| context.data().host().ticks.tick());
     store.set_epoch_deadline(1);

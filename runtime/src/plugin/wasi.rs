@@ -1,7 +1,8 @@
 //! The part of WASI 0.2 that plugins can use: streams, polling, clocks, random bytes and the three standard streams.
-//! There are no files, no sockets, no environment variables and no arguments.
+//! Files are only the plugin's own data files. There are no sockets, no environment variables and no arguments.
 
 mod denied;
+mod files;
 mod io;
 
 use std::time::Duration;
@@ -47,6 +48,7 @@ pub(crate) fn link(linker: &mut Linker<StoreData>) -> Result<()> {
     cli::terminal_stdin::add_to_linker::<_, WasiCli>(linker, StoreData::cli)?;
     cli::terminal_stdout::add_to_linker::<_, WasiCli>(linker, StoreData::cli)?;
     cli::terminal_stderr::add_to_linker::<_, WasiCli>(linker, StoreData::cli)?;
+    files::link(linker)?;
     denied::link(linker)
 }
 

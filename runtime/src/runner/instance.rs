@@ -99,7 +99,7 @@ impl RunnerInstance {
             is_running: false,
             turn,
         };
-        let mut store = limited_store(&plugin.engine, StoreData::Runner(Box::new(state)), &limits);
+        let mut store = limited_store(plugin, StoreData::Runner(Box::new(state)), &limits);
         let budget = limits.init_timeout();
         let error = match within(budget, &mut place, instantiate(&mut store, pre, is_only_described)).await {
             Some(Ok((instance, exports, Ok(())))) => {

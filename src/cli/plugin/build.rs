@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::Args;
-use millstream_pipelines::config_schema;
+use millstream_pipelines::{config_schema, data_files};
 use millstream_runtime::limits::COMPONENT_BYTES_MAX;
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
@@ -41,6 +41,10 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
         run_command(&project, command)?;
     }
     let mut component = component(&project)?;
+    for path in &project.data {
+        data_files::add(&mut component, project.dir(), path)
+            .map_err(|error| Failure::plugin(&project.component, error))?;
+    }
     add_schema(&project, &mut component)?;
     let findings = Findings::of(&project.component, &component)?;
     write(&project.component, &component)?;

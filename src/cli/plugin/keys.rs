@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use millstream_api::plugins::plugin_hash;
 use millstream_pipelines::signature::{PrivateKey, is_key_name, signature_path};
-use millstream_runtime::limits::COMPONENT_BYTES_MAX;
+use millstream_runtime::limits::PLUGIN_BYTES_MAX;
 use serde_json::json;
 
 use super::registry::parse_tag;
@@ -73,8 +73,8 @@ pub(super) fn sign(args: &PluginSignArgs, output: &mut Output) -> Result<(), Fai
         return sign_in_registry(reference, &args.registry, &key, output);
     }
     let bytes = fs::read(&args.file).map_err(Failure::reading(&args.file))?;
-    if bytes.len() > COMPONENT_BYTES_MAX {
-        let reason = format!("it has more than {COMPONENT_BYTES_MAX} bytes: no node takes it");
+    if bytes.len() > PLUGIN_BYTES_MAX {
+        let reason = format!("it has more than {PLUGIN_BYTES_MAX} bytes: no node takes it");
         return Err(Failure::plugin(&args.file, reason));
     }
     let sha256 = plugin_hash(&bytes);

@@ -31,6 +31,9 @@ pub(super) struct Project {
     /// The world of the contract in [`CONTRACT`] that the module implements, if the module does not name it itself.
     world: Option<String>,
     pub(super) component: PathBuf,
+    /// The files and directories that the plugin can read while it runs.
+    #[serde(default)]
+    pub(super) data: Vec<PathBuf>,
     /// The pipeline that `millstream plugin deploy` applies.
     pipeline: Option<PathBuf>,
     /// Advice for each program on how to install it.

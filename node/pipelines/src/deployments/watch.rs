@@ -25,7 +25,7 @@ use std::time::Duration;
 use millstream_api::plugins::DeployRequest;
 use millstream_api::plugins::plugin_hash;
 use millstream_api::status::NotDeployed;
-use millstream_runtime::limits::COMPONENT_BYTES_MAX;
+use millstream_runtime::limits::PLUGIN_BYTES_MAX;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -194,7 +194,7 @@ impl Deployments {
         let uploads = Arc::clone(&self.pipelines.uploads);
         let stored = move || -> Result<String, PluginStoreError> {
             let fail = |path| move |source| PluginStoreError::Io { action: "read", path, source };
-            let bytes = regular_file::read(&path, COMPONENT_BYTES_MAX).map_err(fail(path.clone()))?;
+            let bytes = regular_file::read(&path, PLUGIN_BYTES_MAX).map_err(fail(path.clone()))?;
             let sha256 = plugin_hash(&bytes);
             let signature = read_beside(&path).map_err(fail(signature_path(&path)))?;
             uploads.put(&sha256, &bytes, signature.as_deref())?;

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use millstream_api::plugins::{StoredPlugin, plugin_hash};
 use millstream_runtime::engine::LoadError;
-use millstream_runtime::limits::COMPONENT_BYTES_MAX;
+use millstream_runtime::limits::PLUGIN_BYTES_MAX;
 use millstream_runtime::loader::PluginEngine;
 
 use crate::hex::{self, SHA256_DIGITS};
@@ -29,7 +29,7 @@ const PART_SUFFIX: &str = ".part";
 pub enum PluginStoreError {
     #[error("can't {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
-    #[error("the plugin has more than the {COMPONENT_BYTES_MAX} bytes that one may have")]
+    #[error("the plugin has more than the {PLUGIN_BYTES_MAX} bytes that one may have")]
     TooLarge,
     #[error(transparent)]
     NotAPlugin(#[from] LoadError),
@@ -80,7 +80,7 @@ impl PluginStore {
         signature: Option<&Signature>,
         now_ms: i64,
     ) -> Result<(), PluginStoreError> {
-        if bytes.len() > COMPONENT_BYTES_MAX {
+        if bytes.len() > PLUGIN_BYTES_MAX {
             return Err(PluginStoreError::TooLarge);
         }
         let path = self.path(sha256)?;

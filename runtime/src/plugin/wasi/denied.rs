@@ -1,12 +1,9 @@
-//! WASI's files and sockets, without any function. The standard libraries of most languages import them even if a
-//! plugin does not use them, so imports must succeed. But no directory is open, and no socket can be created. So no
-//! guest ever has a descriptor or a socket, and one function implements all of their methods.
+//! WASI's sockets, without any function. The standard libraries of most languages import them even if a plugin does not use
+//! them, so imports must succeed. But no socket can be created, and so one function implements all of their methods.
 
 use wasmtime::component::types::ComponentFunc;
 use wasmtime::component::{Linker, Resource, ResourceType, Val};
 use wasmtime::{Result, StoreContextMut, bail};
-use wasmtime_wasi::p2::bindings::filesystem::types::ErrorCode as FileError;
-use wasmtime_wasi::p2::bindings::io::error::Error as StreamError;
 use wasmtime_wasi::p2::bindings::sockets::network::ErrorCode as SocketError;
 
 use crate::plugin::store::StoreData;
@@ -20,41 +17,7 @@ struct Network;
 const NETWORK: &str = "wasi:sockets/network@0.2.12";
 
 /// Methods of resources that no guest can have.
-const METHODS: [(&str, &str, &[&str]); 7] = [
-    (
-        "wasi:filesystem/types@0.2.12",
-        "descriptor",
-        &[
-            "read-via-stream",
-            "write-via-stream",
-            "append-via-stream",
-            "advise",
-            "sync-data",
-            "get-flags",
-            "get-type",
-            "set-size",
-            "set-times",
-            "read",
-            "write",
-            "read-directory",
-            "sync",
-            "create-directory-at",
-            "stat",
-            "stat-at",
-            "set-times-at",
-            "link-at",
-            "open-at",
-            "readlink-at",
-            "remove-directory-at",
-            "rename-at",
-            "symlink-at",
-            "unlink-file-at",
-            "is-same-object",
-            "metadata-hash",
-            "metadata-hash-at",
-        ],
-    ),
-    ("wasi:filesystem/types@0.2.12", "directory-entry-stream", &["read-directory-entry"]),
+const METHODS: [(&str, &str, &[&str]); 5] = [
     ("wasi:sockets/ip-name-lookup@0.2.12", "resolve-address-stream", &["resolve-next-address", "subscribe"]),
     (
         "wasi:sockets/tcp@0.2.12",
@@ -132,15 +95,11 @@ pub(super) fn link(linker: &mut Linker<StoreData>) -> Result<()> {
     for (interface, function) in REFUSED {
         linker.instance(interface)?.func_new(function, refuse)?;
     }
-    // These two functions borrow a resource. Only a typed function returns the borrow to the guest.
+    // This function borrows a resource. Only a typed function returns the borrow to the guest.
     let mut lookups = linker.instance("wasi:sockets/ip-name-lookup@0.2.12")?;
     lookups.func_wrap("resolve-addresses", |_, _: (Resource<Network>, String)| {
         Ok((Err::<Resource<Absent>, _>(SocketError::PermanentResolverFailure),))
     })?;
-    let mut types = linker.instance("wasi:filesystem/types@0.2.12")?;
-    types.func_wrap("filesystem-error-code", |_, _: (Resource<StreamError>,)| Ok((None::<FileError>,)))?;
-    let mut preopens = linker.instance("wasi:filesystem/preopens@0.2.12")?;
-    preopens.func_new("get-directories", |_, _, _, results| answer(results, Val::List(Vec::new())))?;
     linker.instance(NETWORK)?.resource("network", ResourceType::host::<Network>(), |_, _| Ok(()))?;
     let mut networks = linker.instance("wasi:sockets/instance-network@0.2.12")?;
     networks.func_wrap("instance-network", |_, (): ()| Ok((Resource::<Network>::new_own(0),)))
@@ -148,7 +107,7 @@ pub(super) fn link(linker: &mut Linker<StoreData>) -> Result<()> {
 
 /// Is never called, because wasmtime checks a method's handle first.
 fn impossible(_: StoreContextMut<'_, StoreData>, _: ComponentFunc, _: &[Val], _: &mut [Val]) -> Result<()> {
-    bail!("plugins have no files and no sockets")
+    bail!("plugins have no sockets")
 }
 
 fn refuse(_: StoreContextMut<'_, StoreData>, _: ComponentFunc, _: &[Val], results: &mut [Val]) -> Result<()> {

@@ -26,6 +26,9 @@ fn runner(sink: &mut Sink, config: &Config) -> Result<()> {
     let (mut is_sought, mut gathered) = (false, Vec::new());
     loop {
         let messages = sink.poll(max, Duration::from_millis(wait))?;
+        if config.mode == "slow-above-8" && messages.len() > 8 {
+            compute(u64::MAX);
+        }
         for message in &messages {
             match &*config.mode {
                 "crash-on-poison" | "seek-away" | "hoard" if message.value() == b"poison" => panic!("poison"),
@@ -33,6 +36,10 @@ fn runner(sink: &mut Sink, config: &Config) -> Result<()> {
                 "reject" if message.value() == b"bad" => sink.reject(message, "it says so")?,
                 // The sink continues although the host refuses the rejection.
                 "reject-all" if message.value() == b"bad" => drop(sink.reject(message, "it says so")),
+                "unhurried" => {
+                    sink.send(Outgoing::new(message.value()))?;
+                    sink.sleep(Duration::from_millis(50))?;
+                }
                 "pause" => obey(sink, message)?,
                 // This takes longer than half a second on any machine.
                 "busy" => {

@@ -4,7 +4,7 @@ import { useSession } from '../../lib/session.js';
 import { Button } from '../../ui.js';
 import { html, useRef, useState } from '../../vendor/preact.js';
 
-const COMPONENT_BYTES_MAX = 32 * 1024 * 1024;
+const PLUGIN_BYTES_MAX = 160 * 1024 * 1024;
 const SIGNATURE_BYTES_MAX = 4096;
 
 /** @param {File} file */
@@ -17,8 +17,8 @@ export const isSignature = (file) => file.name.endsWith('.sig');
 export async function upload(files, signal) {
   const [component, ...others] = files.filter((file) => !isSignature(file));
   if (!component || others.length > 0) throw new Error('choose one .wasm file, and its .sig file if it is signed');
-  if (component.size > COMPONENT_BYTES_MAX)
-    throw new Error(`${component.name} is larger than the 32 MiB that a plugin may have`);
+  if (component.size > PLUGIN_BYTES_MAX)
+    throw new Error(`${component.name} is larger than the 160 MiB that a plugin may have`);
   const signature = files.find(isSignature);
   /** @type {Record<string, string>} */
   const headers = {};
