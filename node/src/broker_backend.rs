@@ -20,6 +20,8 @@ use millstream_pipelines::backend::{
 };
 use uuid::Uuid;
 
+use crate::plugin_pieces::{piece, pieces};
+
 pub(crate) struct BrokerBackend(pub(crate) Arc<RunningBroker>);
 
 /// Wraps an image of the metadata, without a copy.
@@ -290,10 +292,21 @@ impl Peers for BrokerBackend {
     }
 
     async fn fetch_file(&self, name: &str) -> Result<Vec<u8>, String> {
-        self.0.fetch_file(name).await
+        let mut packed = Vec::new();
+        for (name, start) in pieces(name) {
+            if packed.len() == start {
+                packed.append(&mut self.0.fetch_file(&name).await?);
+            }
+        }
+        Ok(packed)
     }
 
     async fn share_file(&self, name: &str, bytes: &[u8]) -> Vec<(BrokerId, String)> {
-        self.0.share_file(name, bytes).await
+        let mut failed = Vec::new();
+        for (name, start) in pieces(name) {
+            let Some(piece) = piece(bytes, start) else { break };
+            failed.extend(self.0.share_file(&name, piece).await);
+        }
+        failed
     }
 }

@@ -25,6 +25,7 @@ use super::broker_backend::snapshot_of;
 use super::codecs::query::Query;
 use super::fetch_url::fetch_url;
 use super::inline_hooks::{ingest_hook, view_hook};
+use super::plugin_pieces::{self, Arriving};
 use super::refusals::Refusals;
 
 const STARTING: &str = "this node is starting";
@@ -33,6 +34,7 @@ const STARTING: &str = "this node is starting";
 pub(super) struct NodeHooks {
     bindings: Bindings,
     plugins: Arc<Plugins>,
+    arriving: Arriving,
     refusals: Refusals,
     /// Set once the node runs.
     pub(super) queries: OnceLock<Weak<ClusterQueries>>,
@@ -48,6 +50,7 @@ impl NodeHooks {
         Self {
             bindings,
             plugins,
+            arriving: Arriving::default(),
             refusals,
             queries: OnceLock::new(),
             schemas: OnceLock::new(),
@@ -150,10 +153,13 @@ impl PeerRequests for NodeHooks {
     }
 
     fn read_file(&self, name: &str) -> Result<Vec<u8>, String> {
-        self.plugins.pack(name).map_err(|error| error.to_string())
+        let (sha256, start) = plugin_pieces::parse(name);
+        let packed = self.plugins.pack(sha256).map_err(|error| error.to_string())?;
+        Ok(plugin_pieces::piece(&packed, start).unwrap_or_default().to_vec())
     }
 
     fn keep_file(&self, name: &str, bytes: &[u8]) -> Result<(), String> {
-        self.plugins.unpack(name, bytes)
+        let (sha256, start) = plugin_pieces::parse(name);
+        self.arriving.add(sha256, start, bytes)?.map_or(Ok(()), |packed| self.plugins.unpack(sha256, &packed))
     }
 }

@@ -23,6 +23,7 @@ pub mod https;
 mod inline_hooks;
 mod metrics;
 mod open_files;
+mod plugin_pieces;
 mod ports;
 mod refusals;
 mod registry;
