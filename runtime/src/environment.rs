@@ -19,7 +19,7 @@ pub(crate) use directory::{Directory, DirectoryError, FileStatus};
 
 use self::directories::Directories;
 use crate::grants::{Access, Grants, TlsOptions};
-use crate::http::{HttpClient, TlsSetupError};
+use crate::http::{GivenAnswer, HttpClient, TlsSetupError};
 use crate::schemas::{SchemaSource, Schemas};
 
 /// See the module's documentation. Clones share their content.
@@ -32,6 +32,8 @@ pub struct Environment {
     /// Empty if the plugins run without a cluster.
     pub(crate) cluster_id: Arc<str>,
     pub(crate) schemas: Schemas,
+    /// Set in a test, whose calls reach no host.
+    pub(crate) given_answers: Option<Arc<[GivenAnswer]>>,
 }
 
 /// A problem with a granted resource.
@@ -56,6 +58,7 @@ impl Environment {
             http,
             cluster_id: "".into(),
             schemas: Schemas::default(),
+            given_answers: None,
         }
     }
 
@@ -83,6 +86,12 @@ impl Environment {
     #[must_use]
     pub fn with_http(self, http: HttpClient) -> Self {
         Self { http, ..self }
+    }
+
+    /// Answers all calls of plugins from this list.
+    #[must_use]
+    pub fn with_answers(self, answers: &[GivenAnswer]) -> Self {
+        Self { given_answers: Some(answers.into()), ..self }
     }
 
     /// Sets the schema registry that plugins read. By default, it is empty.

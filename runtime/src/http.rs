@@ -11,14 +11,16 @@
 //! Redirects are returned like any other response. To follow one, a plugin sends another request, which needs a
 //! grant.
 //!
-//! The TCP connections of plugins (`tcp`) share the steps from resolving to TLS.
+//! The TCP connections of plugins (`tcp`) and their concurrent calls (`calls`) share the steps from resolving to TLS.
 
 mod address;
 mod body;
+pub(crate) mod calls;
 mod channel_binding;
 mod connect;
 mod early_response;
 mod exchange;
+pub(crate) mod request;
 mod share;
 mod tcp;
 mod tls;
@@ -32,6 +34,7 @@ use millstream_auth::Trust;
 use tokio::sync::Semaphore;
 use wasmtime_wasi_http::{Error, RequestOptions};
 
+pub use calls::given::GivenAnswer;
 pub use tls::TrustError;
 
 use crate::limits::HTTP_REQUESTS_CEILING;
@@ -127,6 +130,7 @@ pub struct HttpClient {
     connections: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     shares: Shares,
+    pub(crate) callers: calls::Callers,
     resolver: Arc<dyn Resolve>,
 }
 
@@ -152,6 +156,7 @@ impl HttpClient {
             connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             shares: Shares::default(),
+            callers: calls::Callers::default(),
             resolver: Arc::new(SystemResolver),
         }
     }
@@ -181,6 +186,24 @@ pub(crate) struct Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self { error, line: None }
+    }
+}
+
+/// Returns the label under which a request is counted.
+pub(crate) fn outcome(sent: Result<http::StatusCode, &Failure>) -> &'static str {
+    match sent {
+        Ok(status) => match status.as_u16() {
+            ..300 => "2xx",
+            300..400 => "3xx",
+            400..500 => "4xx",
+            500.. => "5xx",
+        },
+        Err(failure) => match failure.error {
+            Error::HttpRequestDenied | Error::DestinationIpProhibited => "denied",
+            Error::ConnectionLimitReached => "limit",
+            Error::ConnectionTimeout | Error::ConnectionReadTimeout | Error::HttpResponseTimeout => "timeout",
+            _ => "error",
+        },
     }
 }
 

@@ -1,9 +1,14 @@
 //! Limits of a plugin. Each limit has a ceiling, so that a pipeline cannot request the whole machine.
 
+mod calls;
+
 use std::time::Duration;
 
 pub use millstream_api::limits::PrefixLimits;
 use serde::{Deserialize, Serialize};
+
+pub(crate) use self::calls::CALL_NUMBERS;
+pub use self::calls::CallSettings;
 
 /// Maximum size of a component. Interpreters of scripting languages take some tens of megabytes.
 pub const COMPONENT_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -89,6 +94,8 @@ pub struct PluginLimits {
     /// Maximum number of bytes in the state of a partition.
     #[serde(skip_serializing_if = "is_default_state_bytes")]
     pub state_bytes_max: u64,
+    #[serde(skip_serializing_if = "CallSettings::is_default")]
+    pub calls: CallSettings,
 }
 
 impl Default for PluginLimits {
@@ -106,6 +113,7 @@ impl Default for PluginLimits {
             http_requests_max: 16,
             state_keys_max: STATE_KEYS_MAX,
             state_bytes_max: STATE_BYTES_MAX,
+            calls: CallSettings::default(),
         }
     }
 }
@@ -147,6 +155,9 @@ impl PluginLimits {
         let lines = self.log_lines_per_second_max.into();
         check("log_lines_per_second_max", lines, 1, LOG_LINES_PER_SECOND_CEILING.into())?;
         check("http_requests_max", self.http_requests_max.into(), 1, HTTP_REQUESTS_CEILING.into())?;
+        for ((name, min, max, _), value) in CALL_NUMBERS.into_iter().zip(self.calls.numbers()) {
+            check(name, value.into(), min.into(), max.into())?;
+        }
         check("state_keys_max", self.state_keys_max, 1, STATE_CEILING)?;
         check("state_bytes_max", self.state_bytes_max, 1, STATE_CEILING)
     }

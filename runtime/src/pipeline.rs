@@ -11,6 +11,7 @@ mod diagnostics;
 mod fields;
 mod flow;
 mod granted_paths;
+mod idle_grants;
 mod implied;
 mod invisible;
 mod keys;

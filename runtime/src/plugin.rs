@@ -10,6 +10,7 @@
 
 pub(crate) mod bindings;
 mod call;
+mod calls;
 mod capabilities;
 mod cpu_share;
 mod description;
@@ -23,6 +24,7 @@ mod log_buffer;
 mod metrics;
 mod prefixes;
 mod redpanda;
+mod references;
 mod schemas;
 mod state;
 mod stdio;
@@ -60,6 +62,7 @@ pub(crate) use log::GuardedLog;
 pub(crate) use metrics::{Labels, PluginMetricFamilies, PluginMetrics};
 pub(crate) use prefixes::{PipelinePrefixes, Prefixes};
 pub(crate) use redpanda::{RedpandaLinker, RedpandaPre};
+pub(crate) use references::References;
 pub(crate) use schemas::{INTERFACES as SCHEMA_INTERFACES, add_to_linker as link_schemas};
 pub(crate) use state::INTERFACES as STATE_INTERFACES;
 pub(crate) use store::{RunnerData, StoreData};
@@ -179,6 +182,7 @@ impl Plugin {
     /// Returns the version of the contract that the plugin was built against, or `None` for a Redpanda module.
     pub fn contract(&self) -> Option<Contract> {
         match &self.pre {
+            _ if self.makes_calls() => Some(Contract::V0_6),
             Pre::Runner(_) if self.knows_copies() => Some(Contract::V0_6),
             Pre::Runner(_)
                 if self.runner_imports(|name| name.ends_with("@0.5.0")) || self.has_diagnostics() =>
@@ -246,6 +250,11 @@ impl Plugin {
     /// Returns the same code as a plugin that gets neither stores nor timers.
     pub(crate) fn without_state(&self) -> Self {
         Self { has_state: false, has_timers: false, ..self.clone() }
+    }
+
+    /// True if the plugin imports the interface for concurrent HTTP calls.
+    pub fn makes_calls(&self) -> bool {
+        self.instance_pre().is_some_and(|pre| imports(&self.engine, pre, calls::INTERFACES))
     }
 
     pub fn has_data_files(&self) -> bool {

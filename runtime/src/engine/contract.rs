@@ -45,7 +45,7 @@ pub enum Contract {
     /// Has the exports of version 0.2, and schemas, TCP or the functions for connectors.
     #[serde(rename = "0.5")]
     V0_5,
-    /// Has the exports of version 0.2, and that for copies of tables.
+    /// Has the exports of version 0.2, and calls or the export for copies of tables.
     #[serde(rename = "0.6")]
     V0_6,
 }
@@ -72,13 +72,14 @@ const TRANSFORMS: [(&str, Contract, Interface); 4] = [
 
 /// Imports of any plugin: Millstream's own interfaces, secrets if they are granted, and the parts of WASI that the
 /// standard libraries of languages need to start. The filesystem has only data files, and no sockets can be created.
-const GRANTED: [&str; 13] = [
+const GRANTED: [&str; 14] = [
     "millstream:plugin/types@",
     "millstream:plugin/log@",
     "millstream:plugin/config@",
     "millstream:plugin/metrics@",
     "millstream:plugin/secrets@",
     "millstream:schemas/",
+    "millstream:calls/",
     STATE,
     "wasi:cli/",
     "wasi:clocks/",

@@ -171,6 +171,16 @@ impl HostGrant {
 }
 
 impl Origin {
+    /// Returns the origin of an HTTP request.
+    pub(crate) fn of(uri: &::http::Uri) -> Option<Self> {
+        let scheme = match uri.scheme_str()? {
+            "http" => Scheme::Http,
+            "https" => Scheme::Https,
+            _ => return None,
+        };
+        Self::new(scheme, uri.authority()?.as_str())
+    }
+
     /// Returns `None` if `authority` is not a host that could be granted.
     pub(crate) fn new(scheme: Scheme, authority: &str) -> Option<Self> {
         let (host, port) = split_port(authority)?;

@@ -53,10 +53,10 @@ impl HttpClient {
         }
     }
 
-    async fn encrypt(
+    pub(super) async fn encrypt(
         &self,
         origin: &Origin,
-        tcp: KeepsResponse<TcpStream>,
+        tcp: impl Stream + 'static,
     ) -> Result<Box<dyn Stream>, Failure> {
         let name = server_name(origin).ok_or(Error::HttpRequestUriInvalid)?;
         match self.tls.usual.connect(name, tcp).await {

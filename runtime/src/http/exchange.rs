@@ -84,6 +84,8 @@ impl HttpClient {
         let requester = Requester { share, _slot: Arc::clone(&slot) };
         let held = requester.clone();
         let limits = self.limits.lowered(options);
+        // Each connection is used for one request.
+        request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         to_origin(&mut request, &origin)?;
         let mut watch = watch(stop, limits.total);
         let exchange = async {
@@ -153,7 +155,7 @@ impl HttpClient {
 }
 
 /// Converts the request to the form that servers expect: only the path in the request line, and the host in a header.
-fn to_origin(request: &mut Request<WasiBody>, origin: &Origin) -> Result<(), Error> {
+pub(super) fn to_origin<B>(request: &mut Request<B>, origin: &Origin) -> Result<(), Error> {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     // A URI with only a query has no path.
     let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
@@ -163,8 +165,6 @@ fn to_origin(request: &mut Request<WasiBody>, origin: &Origin) -> Result<(), Err
     *request.uri_mut() = path.parse::<Uri>().map_err(|_| Error::HttpRequestUriInvalid)?;
     request.headers_mut().insert(header::HOST, host);
     request.headers_mut().entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
-    // Each connection is used for one request.
-    request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     let headers = request.headers().iter();
     let size: usize = headers.map(|(name, value)| name.as_str().len() + value.len() + 4).sum();
     if size + path.len() > HEAD_BYTES_MAX {

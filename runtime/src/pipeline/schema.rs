@@ -6,7 +6,7 @@ use super::spec::{
     BUDGET_MS_MAX, COMPATIBILITY_LEVELS, GROUP_BYTES_MAX, INGEST_BUDGET_MS, RETRIES_MAX,
     RETRY_BACKOFF_MS_MAX, STANDBY_MAX, VIEW_BUDGET_MS,
 };
-use crate::limits::{HTTP_REQUESTS_CEILING, PARALLELISM_MAX, PluginLimits};
+use crate::limits::{CALL_NUMBERS, CallSettings, HTTP_REQUESTS_CEILING, PARALLELISM_MAX, PluginLimits};
 use crate::schemas::SchemaFormat;
 use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
 use crate::time::IDLE;
@@ -123,6 +123,7 @@ fn plugin() -> Value {
                 "file": { "type": "string", "description": COMPONENT },
                 "config": { "description": "Default configuration for the parts of the pipeline that use the plugin" },
                 "limits": { "$ref": "#/$defs/limits" },
+                "calls": calls(),
                 "grants": { "$ref": "#/$defs/grants" },
             },
         },
@@ -179,6 +180,23 @@ fn runner(required: &[&str]) -> Value {
     runner
 }
 
+fn calls() -> Value {
+    let mut properties = json!({
+        "proxy": { "type": "string", "description": "The URL of an HTTP proxy, which must be granted" },
+        "proxy_secret": { "type": "string", "description": "The granted secret that has USER:PASSWORD for the proxy" },
+    });
+    for ((name, min, max, description), default) in
+        CALL_NUMBERS.into_iter().zip(CallSettings::default().numbers())
+    {
+        properties[name] = json!({ "type": "integer", "minimum": min, "maximum": max, "default": default, "description": description });
+        if name.ends_with("_ms") {
+            properties[name]["type"] = json!(["integer", "string"]);
+            properties[name]["pattern"] = json!(TIME);
+        }
+    }
+    json!({ "type": ["object", "null"], "additionalProperties": false, "properties": properties })
+}
+
 fn limits() -> Value {
     let PluginLimits {
         memory_bytes_max,
@@ -193,6 +211,7 @@ fn limits() -> Value {
         http_requests_max,
         state_keys_max,
         state_bytes_max,
+        calls: _,
     } = PluginLimits::default();
     json!({
         "type": ["object", "null"],

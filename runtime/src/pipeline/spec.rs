@@ -2,6 +2,7 @@
 //! `validate`.
 
 mod builtin;
+mod calls;
 mod chain;
 mod inlines;
 mod names;
@@ -335,8 +336,12 @@ fn plugin(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Opt
     let file =
         file.and_then(|node| Some((string(node, &format!("the file of {what}"), problems)?, node.place)));
     let config = fields.take("config").map_or(serde_json::Value::Null, Node::to_json);
-    let limits = fields.take("limits").map(|node| limits(node, &what, problems)).unwrap_or_default();
+    let mut limits = fields.take("limits").map(|node| limits(node, &what, problems)).unwrap_or_default();
     let grants = fields.take("grants").map(|node| runners::grants(node, &what, problems)).unwrap_or_default();
+    limits.calls = fields
+        .take("calls")
+        .and_then(|node| calls::settings(node, &grants, &what, problems))
+        .unwrap_or_default();
     fields.finish(problems);
     let (file, file_place) = file?;
     Some(PluginSpec { config, limits, grants, ..PluginSpec::new(name, place, &file, file_place) })
@@ -366,6 +371,7 @@ fn limits(node: &Node, what: &str, problems: &mut Problems) -> PluginLimits {
         http_requests_max: narrow(take("http_requests_max", limits.http_requests_max.into())),
         state_keys_max: take("state_keys_max", limits.state_keys_max),
         state_bytes_max: take("state_bytes_max", limits.state_bytes_max),
+        calls: limits.calls,
     };
     fields.finish(problems);
     if let Err(error) = limits.validate() {

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Pipeline;
 use super::config_place::locate;
+use super::idle_grants::check_effects;
 use super::keys::{SLOW_RECORDS_MAX, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::look_ups::check_look_up;
@@ -137,6 +138,9 @@ fn check_grants(
             Some(loaded) => loaded.versions().map(|version| &version.grants).collect(),
             None => vec![&plugin.grants],
         };
+        if let Some(loaded) = loaded.get(plugin.name.as_str()) {
+            check_effects(spec, plugin, &loaded.active, problems);
+        }
         let mut found: Vec<GrantProblem> = Vec::new();
         for problem in granted.into_iter().flat_map(|grants| environment.check(grants)) {
             // A canary often has the same problems as the active version.

@@ -48,3 +48,13 @@ mod run {
 pub(crate) use run::exports::millstream::plugin::run::RunError;
 pub(crate) use run::millstream::plugin as imports;
 pub(crate) use run::{Runner, RunnerPre};
+
+mod caller {
+    wasmtime::component::bindgen!({
+        path: "../sdk/wit/0.6/calls",
+        world: "caller",
+        imports: { default: async | trappable },
+    });
+}
+
+pub(crate) use caller::millstream::calls::calls;

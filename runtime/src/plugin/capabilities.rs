@@ -24,6 +24,9 @@ pub struct Capabilities {
     pub(crate) prefixes: PipelinePrefixes,
     /// The name of the view that the instance belongs to.
     pub(crate) view: Option<Arc<str>>,
+    /// The pipeline of the instance, and the consumer group of its stage. Both are empty in a trial.
+    pub(crate) pipeline: String,
+    pub(crate) group: String,
 }
 
 impl Capabilities {
@@ -31,7 +34,16 @@ impl Capabilities {
     pub fn for_trial(grants: Grants, environment: Environment) -> Self {
         let metrics = Arc::new(PluginMetrics::unexported());
         let (expected, prefixes) = Default::default();
-        Self { grants, environment, metrics, expected, prefixes, view: None }
+        Self {
+            grants,
+            environment,
+            metrics,
+            expected,
+            prefixes,
+            view: None,
+            pipeline: String::new(),
+            group: String::new(),
+        }
     }
 }
 
@@ -97,10 +109,9 @@ impl secrets::Host for HostState {
 }
 
 impl secrets::HostSecret for HostState {
-    /// Always fails: only sources and sinks send requests, and they have a host of their own.
     async fn reference(&mut self, secret: Resource<SecretHandle>) -> Result<String, secrets::Error> {
-        self.secret_of(&secret)?;
-        Err(secrets::Error::Unavailable("a transform sends no requests that it could stand in".to_owned()))
+        let SecretHandle(name) = self.table.get(&secret).map_err(unavailable)?;
+        Ok(self.references.of(name))
     }
 
     async fn reveal(&mut self, secret: Resource<SecretHandle>) -> Result<Vec<u8>, secrets::Error> {

@@ -77,7 +77,7 @@ impl Plugin {
         }
     }
 
-    fn instance_pre(&self) -> Option<&InstancePre<StoreData>> {
+    pub(super) fn instance_pre(&self) -> Option<&InstancePre<StoreData>> {
         match &self.pre {
             Pre::Component(ComponentPre::TransformBatch(pre)) => Some(pre.instance_pre()),
             Pre::Component(ComponentPre::Transform(pre)) => Some(pre.instance_pre()),

@@ -8,7 +8,7 @@ use wasmtime::PoolConcurrencyLimitError;
 use crate::limits::prefix_limit_reached;
 use crate::outputs::OutputError;
 
-/// The reason why a batch was not transformed. After any error except `Retry` and `Stop` the instance is gone.
+/// The reason why a batch was not transformed. After any error except `Retry`, `Service` and `Stop` the instance is gone.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PluginError {
     #[error("the plugin trapped: {message}")]
@@ -33,6 +33,9 @@ pub enum PluginError {
     /// The plugin is not to blame: the schema registry does not answer now.
     #[error("{reason}")]
     Registry { reason: String },
+    /// The plugin is not to blame: a service that it calls is unavailable.
+    #[error("{reason}")]
+    Service { reason: String },
     #[error("the plugin returned invalid output: {0}")]
     InvalidOutput(#[from] OutputError),
     #[error("the plugin asked to retry the batch: {0}")]
@@ -57,7 +60,7 @@ fn memory_limit(bytes_max: &impl std::fmt::Display) -> String {
 impl PluginError {
     /// True if the instance is gone.
     pub fn is_crash(&self) -> bool {
-        !matches!(self, Self::Retry(_) | Self::Stop(_))
+        !matches!(self, Self::Retry(_) | Self::Stop(_) | Self::Service { .. })
     }
 
     /// True if the instance is gone and the plugin or a record is to blame.
@@ -75,6 +78,7 @@ impl PluginError {
             Self::NodeMemory { .. } => "node_memory",
             Self::State { .. } => "state",
             Self::Registry { .. } => "registry",
+            Self::Service { .. } => "service",
             Self::InvalidOutput(_) => "invalid_output",
             Self::Retry(_) => "retry",
             Self::Stop(_) => "stop",

@@ -8,11 +8,13 @@ use wasmtime::{ResourceLimiter, Result};
 use wasmtime_wasi::{WasiCtx, WasiCtxBuilder, WasiCtxView, WasiView};
 
 use super::bindings;
+use super::calls::InstanceCalls;
 use super::capabilities::Capabilities;
 use super::error::SharedMemory;
 use super::instance::InstanceConfig;
 use super::log::{GuardedLog, LogLevel};
 use super::prefixes::PipelinePrefixes;
+use super::references::References;
 use super::schemas::{self, InstanceSchemas};
 use super::state::{self, InstanceState};
 use super::stdio::PluginStdio;
@@ -41,12 +43,15 @@ pub(crate) struct HostState {
     pub(crate) ticks: Ticks,
     pub(super) state: InstanceState,
     pub(crate) schemas: InstanceSchemas,
+    pub(crate) calls: InstanceCalls,
+    pub(crate) references: References,
     pub(super) data_files: Arc<DataFiles>,
 }
 
 impl HostState {
     pub(crate) fn new(memory: &Arc<MemoryBudget>, config: InstanceConfig, ticks: Ticks) -> Self {
         let InstanceConfig { config, limits, log, clock, names, capabilities } = config;
+        let calls = InstanceCalls::new(&capabilities, &names.plugin, &limits.calls);
         let outputs = capabilities.view.clone().map_or(names.to, |view| vec![view]);
         let schemas = InstanceSchemas::new(&clock, outputs);
         let limiter = Limiter::new(&limits, memory, capabilities.prefixes.clone());
@@ -72,6 +77,8 @@ impl HostState {
             ticks,
             state,
             schemas,
+            calls,
+            references: References::default(),
             data_files: Arc::default(),
         }
     }
@@ -123,6 +130,7 @@ pub(crate) fn link_transform(linker: &mut Linker<StoreData>) -> Result<()> {
     bindings::imports::config::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
     bindings::imports::metrics::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
     bindings::imports::secrets::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
+    bindings::calls::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;
     state::add_to_linker(linker)?;
     schemas::add_to_linker(linker)?;
     v0_1::add_to_linker(linker)
@@ -170,6 +178,15 @@ impl Limiter {
     /// True until the instance has accepted its configuration.
     pub(super) fn is_starting(&self) -> bool {
         self.is_starting
+    }
+
+    /// The host holds as many bytes for an instance as the instance may have itself. More count as a lack of memory.
+    pub(super) fn allows_in_host(&mut self, bytes: usize) -> bool {
+        let is_allowed = bytes as u64 <= self.memory_bytes_max;
+        if !is_allowed {
+            self.denied = Some(Denied::ByPlugin { limit_bytes: self.memory_bytes_max });
+        }
+        is_allowed
     }
 
     pub(crate) fn memory_bytes_max(&self) -> u64 {

@@ -214,8 +214,18 @@ async fn call_component(
     let budget = limits.call_timeout();
     store.data_mut().host_mut().begin_time();
     store.data_mut().host_mut().schemas.begin_batch(input);
+    store.data_mut().host_mut().begin_calls(input);
     let returned = timed(budget, place, exports.call(store, input)).await;
-    store.data_mut().host_mut().schemas.end_batch()?;
+    let host = store.data_mut().host_mut();
+    let outage = host.calls.end_batch(matches!(returned, Ok(Err(BatchError::Retry(_)))));
+    host.schemas.end_batch()?;
+    if let Some(reason) = outage.map(|reason| cut(&host.mask(&reason))) {
+        // The answers of a test never change.
+        return Err(match host.capabilities.environment.given_answers {
+            Some(_) => PluginError::Stop(format!("on a node, the stage would wait: {reason}")),
+            None => PluginError::Service { reason },
+        });
+    }
     let mut answer = returned_answer(returned, store, budget)?;
     let taken = match &mut answer {
         Answer::Packed(output) => {

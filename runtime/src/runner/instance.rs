@@ -1,13 +1,13 @@
 //! A live instance of a producer or consumer plugin: one Store, whose `run` continues until the plugin returns or is
 //! terminated.
 
+mod calls;
 mod connector;
 pub(super) mod copies;
 mod directories;
 mod http;
 mod http_calls;
 mod imports;
-mod references;
 mod resources;
 mod tcp;
 
@@ -278,6 +278,7 @@ pub(crate) fn link_runner(linker: &mut Linker<StoreData>) -> Result<()> {
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(linker)?;
     resources::link(linker)?;
     connector::link(linker)?;
+    bindings::calls::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     tcp::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     link_schemas(linker)?;
     bindings::log::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;

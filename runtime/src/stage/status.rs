@@ -372,6 +372,8 @@ impl StageShared {
             metrics: Arc::clone(&self.plugin_metrics[index]),
             expected: self.warnings.expected_by(index, plugin),
             prefixes: self.prefixes.clone(),
+            pipeline: self.spec.pipeline.clone(),
+            group: self.spec.group.clone(),
             view: (self.spec.position == Position::View).then(|| self.spec.name.as_str().into()),
         };
         let mut config = plugin.instance_config(&self.spec, &self.clock, capabilities);
@@ -420,6 +422,12 @@ impl StageShared {
         self.status.lock().state.clone()
     }
 
+    fn call_warning(&self, plugin: &StagePlugin) -> Option<String> {
+        let trouble =
+            self.environment.http.callers.trouble(&self.spec.pipeline, &plugin.name, &plugin.limits.calls)?;
+        Some(format!("plugin {}: {trouble}", plugin.name))
+    }
+
     /// Returns the status without the fields that are read from the disk.
     pub(crate) fn status(&self) -> StageStatus {
         let status = self.status.lock();
@@ -448,6 +456,7 @@ impl StageShared {
         let (event_time_ms, held_back_by) =
             self.event_time.as_ref().map(EventTime::status).unwrap_or_default();
         let (mut warnings, refuted_warnings) = self.warnings.list(&deployment.plugins);
+        warnings.extend(deployment.plugins.iter().filter_map(|plugin| self.call_warning(plugin)));
         warnings.extend(self.key_check.as_ref().and_then(|check| check.warning()));
         warnings.extend(self.states.as_ref().and_then(|states| states.warning()));
         warnings

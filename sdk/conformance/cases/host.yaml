@@ -219,3 +219,30 @@
     last:
       - {call: http.send, method: GET, url: "http://SERVER/", err: stopping}
   state: running
+
+- name: makes calls concurrently
+  component: calling
+  as: source
+  topics: {"@report": 1}
+  to: ["@report"]
+  hosts: ["http://SERVER"]
+  config:
+    init:
+      - {call: calls.start, method: GET, url: "http://SERVER/", ok: 1}
+      - {call: calls.next, err: not-granted, says: init}
+    calls:
+      - {call: calls.next, ok: null}
+      - {call: calls.start, method: GET, url: "http://SERVER/silent", timeout_ms: 600000, ok: 2}
+      - {call: calls.start, method: POST, url: "http://SERVER", headers: [{name: Content-Length, value: "1"}], body: ping, ok: 3}
+      - {call: calls.next, ok: {call: 3, status: 200, body: ping}}
+      - {call: calls.start, method: GET, url: "http://other.invalid/", ok: 4}
+      - {call: calls.next, err: not-granted, says: other.invalid}
+      - {call: calls.start, method: CONNECT, url: "http://SERVER/", ok: 5}
+      - {call: calls.next, err: invalid}
+      - {call: calls.start, method: GET, url: "http://SERVER/large", ok: 6}
+      - {call: calls.next, err: invalid, says: 4 MiB}
+      - {call: calls.start, method: GET, url: "http://SERVER/silent", timeout_ms: 50, ok: 7}
+      - {call: calls.next, err: unavailable, says: 50ms}
+    last:
+      - {call: calls.next, err: stopping}
+  state: running

@@ -299,8 +299,7 @@
       - {call: secrets.get, name: password, ok: null}
       - {call: secrets.get, name: other, err: not-granted}
       - {call: secrets.secret.reveal, name: password, ok: open sesame}
-      # There is no request that it could stand in.
-      - {call: secrets.secret.reference, name: password, err: unavailable}
+      - {call: secrets.secret.reference, name: password, ok: true}
       - {call: log.log, level: info, message: it is open sesame, ok: null}
   state: running
   log: [{level: info, text: "it is [secret]"}]

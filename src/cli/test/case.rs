@@ -27,6 +27,8 @@ pub(super) struct Step {
     name: Option<String>,
     pub(super) set: BTreeMap<String, String>,
     pub(super) secrets: BTreeMap<String, String>,
+    /// The answers to the calls of plugins.
+    pub(super) calls: Vec<millstream_runtime::http::GivenAnswer>,
     pub(super) partitions: BTreeMap<String, i32>,
     /// Versions that the registry has before the pipeline is applied.
     pub(super) schemas: Vec<CaseSchema>,
@@ -123,11 +125,12 @@ impl Step {
         if self.now_ms() < 0 {
             return Err("`now` is before 1970".to_owned());
         }
-        for Self { set, secrets, partitions, schemas, now, then, .. } in &self.then {
-            if set.len() + secrets.len() + partitions.len() + schemas.len() + then.len() > 0 || now.is_some()
+        for Self { set, secrets, calls, partitions, schemas, now, then, .. } in &self.then {
+            if set.len() + secrets.len() + calls.len() + partitions.len() + schemas.len() + then.len() > 0
+                || now.is_some()
             {
                 return Err(
-                    "`set`, `secrets`, `partitions`, `schemas`, `now` and `then` belong to the case, not to a step"
+                    "`set`, `secrets`, `calls`, `partitions`, `schemas`, `now` and `then` belong to the case, not to a step"
                         .to_owned(),
                 );
             }

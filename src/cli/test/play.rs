@@ -141,7 +141,7 @@ impl<'a> Player<'a> {
     async fn play(file: &'a CaseFile, case: &'a Case, prepared: &'a Prepared) -> Result<Outcome, String> {
         let Prepared { spec, pipeline, grants, .. } = prepared;
         let schemas = CaseSchemas::new(case, &prepared.file).await?;
-        let environment = grants.environment().with_schemas(schemas.source());
+        let environment = grants.environment().with_schemas(schemas.source()).with_answers(&case.calls);
         let started = Lockstep::start(spec, pipeline, environment, case.now_ms()).await;
         let lockstep = started.map_err(|error| format!("can't start the pipeline: {error}"))?;
         let (compared, stopped, outcome) = Default::default();

@@ -1,17 +1,18 @@
-//! Refuses directories, TCP, TLS options and the functions for connectors while the cluster has brokers that lack them.
+//! Refuses directories, TCP, TLS options, calls, data files and the functions for connectors while the cluster has brokers that lack them.
 
 use millstream_runtime::grants::{Capability, Grants, TcpGrant};
 use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Validated};
+use millstream_runtime::stage::StagePlugin;
 
 use crate::backend::{ClusterLevel, Peers};
 use crate::problems::error_at;
 use crate::stored::document::PipelineDocument;
 
 const LEVEL: i32 = 3;
-const TLS_OPTIONS_LEVEL: i32 = 4;
+const LATEST_LEVEL: i32 = 4;
 
 /// Refuses the pipeline if a plugin is granted a directory or a TCP port, or would wait for one, or imports
-/// `millstream:connector`, or has a grant with TLS options, unless the level allows that.
+/// `millstream:connector`, or has a grant with TLS options, or calls, or data files, unless the level allows that.
 pub(super) fn check_level(
     peers: &dyn Peers,
     spec: &PipelineSpec,
@@ -23,7 +24,9 @@ pub(super) fn check_level(
         let directories = grants.directories().next().map(|_| Capability::Directories);
         directories.or(grants.tcp.first().map(|_| Capability::Tcp))
     };
-    let stages = validated.pipeline.iter().flat_map(|pipeline| &pipeline.stages);
+    let stages = validated.pipeline.iter().flat_map(|pipeline| {
+        pipeline.stages.iter().chain(pipeline.inlines.iter().map(|inline| &inline.stage))
+    });
     let links =
         stages.flat_map(|part| part.plugins.iter().chain(part.canary.iter().map(|canary| &canary.plugin)));
     let used = |plugin: &PluginSpec| {
@@ -39,8 +42,16 @@ pub(super) fn check_level(
     };
     let refused = |plugin: &PluginSpec| {
         let has_options = |grants: &Grants| grants.tcp.iter().any(TcpGrant::has_options);
+        let own = links.clone().filter(|link| link.name == plugin.name);
+        let calls = |link: &StagePlugin| link.plugin.makes_calls() || !link.limits.calls.is_default();
         let needed = match has_options(&plugin.grants) || has_options(&document.grants(&plugin.name)) {
-            true => Some(("TLS options", TLS_OPTIONS_LEVEL)),
+            true => Some(("TLS options", LATEST_LEVEL)),
+            false if !plugin.limits.calls.is_default() || own.clone().any(calls) => {
+                Some(("calls", LATEST_LEVEL))
+            }
+            false if own.clone().any(|link| link.plugin.has_data_files()) => {
+                Some(("data files", LATEST_LEVEL))
+            }
             false => used(plugin).map(|what| (what, LEVEL)),
         };
         needed.filter(|(_, level)| current < *level)

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use http::{Method, Request, uri};
+use http::{Method, Request};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -12,12 +12,13 @@ use wasmtime_wasi_http::{
     Error, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpHooks, WasiHttpView,
 };
 
-use super::references::References;
 use super::{RunnerState, state_mut};
 use crate::environment::Environment;
-use crate::grants::{HostGrant, Origin, Scheme};
-use crate::http::{Call, Exchanged, Failure, HEAD_BYTES_MAX, INSTANCE_REQUESTS_MAX, STOPPING, Share};
-use crate::plugin::{GuardedLog, HostState, LogLevel, PluginMetrics, StoreData};
+use crate::grants::{HostGrant, Origin};
+use crate::http::{
+    Call, Exchanged, Failure, HEAD_BYTES_MAX, INSTANCE_REQUESTS_MAX, STOPPING, Share, outcome,
+};
+use crate::plugin::{GuardedLog, HostState, LogLevel, PluginMetrics, References, StoreData};
 use crate::runner::session::Session;
 
 /// Bytes of a request's body that may wait for the connection. The plugin waits while this buffer is full.
@@ -89,7 +90,7 @@ impl WasiHttpHooks for Requests {
                 Ok(call) => client.send(call).await,
                 Err(failure) => Err(failure),
             };
-            metrics.http_request(outcome(&sent));
+            metrics.http_request(outcome(sent.as_ref().map(|(response, _)| response.status())));
             sent.map_err(|Failure { error, line }| {
                 if let Some(line) = line {
                     let mut log = log.lock();
@@ -118,7 +119,7 @@ impl Requests {
         if request.method() == Method::CONNECT {
             return Err(Error::HttpRequestMethodInvalid.into());
         }
-        let origin = origin(request.uri()).ok_or(Error::HttpRequestUriInvalid)?;
+        let origin = Origin::of(request.uri()).ok_or(Error::HttpRequestUriInvalid)?;
         if !self.granted.iter().any(|granted| granted.allows(&origin)) {
             let granted: Vec<_> = self.granted.iter().map(HostGrant::to_string).collect();
             let line = format!(
@@ -138,32 +139,5 @@ impl Requests {
         drop(log);
         let share = Arc::clone(&self.share);
         Ok(Call { origin, request, options, share, slot: place, stop: self.stop.clone() })
-    }
-}
-
-fn origin(uri: &uri::Uri) -> Option<Origin> {
-    let scheme = match uri.scheme_str()? {
-        "http" => Scheme::Http,
-        "https" => Scheme::Https,
-        _ => return None,
-    };
-    Origin::new(scheme, uri.authority()?.as_str())
-}
-
-/// Returns the label under which a request is counted.
-fn outcome(sent: &Result<Exchanged, Failure>) -> &'static str {
-    match sent {
-        Ok((response, _)) => match response.status().as_u16() {
-            ..300 => "2xx",
-            300..400 => "3xx",
-            400..500 => "4xx",
-            500.. => "5xx",
-        },
-        Err(failure) => match failure.error {
-            Error::HttpRequestDenied | Error::DestinationIpProhibited => "denied",
-            Error::ConnectionLimitReached => "limit",
-            Error::ConnectionTimeout | Error::ConnectionReadTimeout | Error::HttpResponseTimeout => "timeout",
-            _ => "error",
-        },
     }
 }

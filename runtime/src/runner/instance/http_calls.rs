@@ -5,36 +5,14 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use ::http::{HeaderName, HeaderValue, Method, Request, Uri};
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Full};
+use ::http::{HeaderName, HeaderValue, Request};
+use http_body_util::{BodyExt as _, Full};
 use wasmtime_wasi_http::{Error as SendError, WasiBody, WasiHttpHooks as _};
 
 use super::RunnerState;
-use crate::http::{HEAD_BYTES_MAX, REQUEST_BODY_BYTES_MAX, STOPPING};
-use crate::outputs::cut;
+use crate::http::STOPPING;
+use crate::http::request::{RESPONSE_BYTES_MAX, checked_request};
 use crate::plugin::bindings::imports::http;
-
-/// The largest response. The node's memory holds all of it before the plugin's memory does.
-const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// The most headers of a request. The limit on a plugin's host calls alone would allow millions.
-const HEADERS_MAX: usize = 100;
-const METHOD_BYTES_MAX: usize = 32;
-
-/// Headers that only the host may set, because they control how a message is sent. Otherwise the server and the host
-/// could disagree about where the message ends.
-const OWN_HEADERS: [&str; 9] = [
-    "connection",
-    "content-length",
-    "expect",
-    "host",
-    "keep-alive",
-    "proxy-connection",
-    "te",
-    "transfer-encoding",
-    "upgrade",
-];
 
 impl http::Host for RunnerState {
     async fn send(&mut self, request: http::Request) -> Result<http::Response, http::Error> {
@@ -113,45 +91,9 @@ impl RunnerState {
 /// Converts a plugin's request. The error says why the request is invalid.
 fn converted(request: http::Request) -> Result<Request<WasiBody>, String> {
     let http::Request { method, url, headers, body, timeout_ms: _ } = request;
-    let head_bytes =
-        url.len() + headers.iter().map(|header| header.name.len() + header.value.len()).sum::<usize>();
-    if method.len() > METHOD_BYTES_MAX || headers.len() > HEADERS_MAX || head_bytes > HEAD_BYTES_MAX {
-        return Err(format!(
-            "a method of {} bytes, {} headers, and with the URL {head_bytes} bytes: {METHOD_BYTES_MAX}, {HEADERS_MAX} and \
-             {HEAD_BYTES_MAX} at most",
-            method.len(),
-            headers.len()
-        ));
-    }
-    let method =
-        Method::from_bytes(method.as_bytes()).map_err(|_| format!("{:?} is no method", cut(&method)))?;
-    let uri: Uri = url.parse().map_err(|error| format!("{:?} is not a URL: {error}", cut(&url)))?;
-    if !matches!(uri.scheme_str(), Some("http" | "https")) {
-        return Err(format!("{:?} begins with neither https:// nor http://", cut(&url)));
-    }
-    let bytes = body.as_ref().map_or(0, |body| body.len() as u64);
-    if bytes > REQUEST_BODY_BYTES_MAX {
-        return Err(format!("a body of {bytes} bytes: {REQUEST_BODY_BYTES_MAX} at most"));
-    }
-    let body: WasiBody = match body {
-        None => Empty::new().map_err(never).boxed_unsync(),
-        Some(body) => Full::new(Bytes::from(body)).map_err(never).boxed_unsync(),
-    };
-    let mut request = Request::new(body);
-    (*request.method_mut(), *request.uri_mut()) = (method, uri);
-    for http::Header { name, value } in headers {
-        let key: HeaderName =
-            name.parse().map_err(|_| format!("{:?} is not a valid header name", cut(&name)))?;
-        if OWN_HEADERS.contains(&key.as_str()) {
-            return Err(format!("only the host can set the header {key}"));
-        }
-        // The value may contain a secret, so the error does not show it.
-        let value =
-            value.parse().map_err(|_| format!("the value of the header {key} has control characters"))?;
-        let added = request.headers_mut().try_append(key, value);
-        added.map_err(|_| "there are too many headers".to_owned())?;
-    }
-    Ok(request)
+    let headers = headers.into_iter().map(|header| (header.name, header.value)).collect();
+    let request = checked_request(&method, &url, headers, body.unwrap_or_default())?;
+    Ok(request.map(|body| Full::new(body).map_err(never).boxed_unsync()))
 }
 
 fn never(never: Infallible) -> SendError {
@@ -193,6 +135,8 @@ fn send_error(error: SendError) -> http::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::HEAD_BYTES_MAX;
+    use crate::http::request::HEADERS_MAX;
 
     fn request(url: &str, headers: Vec<http::Header>) -> http::Request {
         http::Request { method: "GET".to_owned(), url: url.to_owned(), headers, body: None, timeout_ms: None }

@@ -414,8 +414,9 @@ impl secrets::Host for RunnerState {
 impl secrets::HostSecret for RunnerState {
     async fn reference(&mut self, secret: Resource<SecretHandle>) -> Result<String, secrets::Error> {
         self.begin_short_call().await;
-        let SecretHandle(name) = self.host.secret_of(&secret)?;
-        Ok(self.http.requests.references.of(name))
+        let reference = secrets::HostSecret::reference(&mut self.host, secret).await;
+        self.http.requests.references.clone_from(&self.host.references);
+        reference
     }
 
     async fn reveal(&mut self, secret: Resource<SecretHandle>) -> Result<Vec<u8>, secrets::Error> {

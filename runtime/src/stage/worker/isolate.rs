@@ -43,7 +43,10 @@ impl BatchProcessor {
             if let PluginError::State { reason } = error {
                 return Err(Halt::NoRoom(reason));
             }
-            if matches!(error, PluginError::NodeMemory { .. } | PluginError::Registry { .. }) {
+            if matches!(
+                error,
+                PluginError::NodeMemory { .. } | PluginError::Registry { .. } | PluginError::Service { .. }
+            ) {
                 self.wait_for_node(input.partition, plugin, &error, &mut memory_waits).await?;
                 self.shared.set_state(StageState::Running);
                 halving.again(range);

@@ -323,7 +323,9 @@ impl BatchProcessor {
                 PluginError::Retry(_) => return Ok(Some((plugin, error))),
                 // The next session opens the state again.
                 PluginError::State { reason } => return Err(Halt::NoRoom(reason.clone())),
-                PluginError::Registry { .. } | PluginError::NodeMemory { .. } => {
+                PluginError::Registry { .. }
+                | PluginError::Service { .. }
+                | PluginError::NodeMemory { .. } => {
                     self.wait_for_node(input.partition, plugin, &error, &mut memory_waits).await?;
                 }
                 _ => {
@@ -374,8 +376,9 @@ impl BatchProcessor {
         self.finish.run_until_cancelled(tokio::time::sleep(time)).await.ok_or(Halt::Asked)
     }
 
-    /// Waits because the plugins of the node, or of a prefix, use all of their memory, or because the schema registry does not
-    /// answer. Neither this plugin nor its records are to blame. The next attempt uses the versions that were deployed meanwhile.
+    /// Waits because the plugins of the node, or of a prefix, use all of their memory, or because the schema registry or a
+    /// service does not answer.
+    /// Neither this plugin nor its records are to blame. The next attempt uses the versions that were deployed meanwhile.
     pub(super) async fn wait_for_node(
         &mut self,
         partition: i32,

@@ -7,6 +7,7 @@
 #![cfg(target_family = "wasm")]
 
 mod arguments;
+mod concurrent;
 mod connector;
 mod consumer;
 mod directories;
@@ -29,6 +30,7 @@ use serde_json::{Value, json};
 use self::bindings::exports::millstream::plugin::run::RunError;
 use self::bindings::millstream::plugin::{log, producer as host_producer, timers as host_timers};
 
+pub use concurrent::make as concurrent;
 pub use connector::{bindings as connector_bindings, make as connector};
 pub use consumer::make as consumer;
 pub use directories::make as directories;

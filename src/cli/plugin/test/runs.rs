@@ -58,6 +58,8 @@ pub(super) struct RunCase {
     /// Hosts that the plugin may send HTTP requests to. The requests are really sent.
     #[serde(default)]
     http: BTreeSet<HostGrant>,
+    /// The answers to its calls, which are then not sent.
+    calls: Option<Vec<millstream_runtime::http::GivenAnswer>>,
     /// Hosts and ports that it may connect to. The connections are real, too.
     #[serde(default)]
     tcp: BTreeSet<TcpGrant>,
@@ -144,7 +146,11 @@ async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<(RunTrialOutcom
             http: case.http.clone(),
             tcp: case.tcp.clone(),
         },
-        environment: dir.environment().with_schemas(Arc::new(registry_of(&case.schemas)?.0)),
+        environment: case
+            .calls
+            .as_ref()
+            .map_or(dir.environment(), |calls| dir.environment().with_answers(calls))
+            .with_schemas(Arc::new(registry_of(&case.schemas)?.0)),
         to: case.to.clone(),
         partitions: case.partitions,
         input: TrialBatch {

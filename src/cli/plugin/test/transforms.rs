@@ -9,6 +9,7 @@ use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::Grants;
+use millstream_runtime::http::GivenAnswer;
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::outputs::RejectedRecord;
 use millstream_runtime::plugin::{Capabilities, InstanceConfig, LogLevel, Plugin, PluginLog, StageNames};
@@ -51,6 +52,9 @@ pub(super) struct TransformCase {
     /// The versions of subjects that the plugin finds in the schema registry.
     #[serde(default)]
     schemas: Vec<CaseSchema>,
+    /// The answers to the calls of the plugin.
+    #[serde(default)]
+    calls: Vec<GivenAnswer>,
     input: Vec<Input>,
     output: Vec<Expected>,
     #[serde(default)]
@@ -179,7 +183,7 @@ fn instance_config(case: &TransformCase, log: Arc<Lines>, environment: Environme
         log,
         clock: SystemClock::shared(),
         names,
-        capabilities: Capabilities::for_trial(grants, environment),
+        capabilities: Capabilities::for_trial(grants, environment.with_answers(&case.calls)),
     }
 }
 

@@ -27,8 +27,8 @@ struct Contract {
 }
 
 /// The folders of the packages that belong to the current contract.
-const PACKAGES: [&str; 8] =
-    ["0.2", "0.3", "0.4", "0.5/connector", "0.5/schemas", "0.5/tcp", "0.6/copies", "0.6/plan"];
+const PACKAGES: [&str; 9] =
+    ["0.2", "0.3", "0.4", "0.5/connector", "0.5/schemas", "0.5/tcp", "0.6/calls", "0.6/copies", "0.6/plan"];
 
 impl Contract {
     fn read() -> Self {

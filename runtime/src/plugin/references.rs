@@ -8,19 +8,19 @@ use http::{HeaderMap, HeaderValue};
 use crate::environment::{Secret, SecretsDir};
 
 /// The references of one instance, at most one for each granted secret. References of other instances are not replaced.
-#[derive(Default)]
-pub(super) struct References(BTreeMap<String, String>);
+#[derive(Clone, Default)]
+pub(crate) struct References(BTreeMap<String, String>);
 
 impl References {
     /// Returns the reference to a secret. It can't be guessed.
-    pub(super) fn of(&mut self, name: &str) -> String {
+    pub(crate) fn of(&mut self, name: &str) -> String {
         let made = || format!("secret-{}", uuid::Uuid::new_v4().simple());
         self.0.entry(name.to_owned()).or_insert_with(made).clone()
     }
 
     /// Replaces references in the values of headers, and returns the secrets that were used, by name. The error names a
     /// secret that can't be read or sent. Headers that would exceed `bytes_max` are not built.
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         &self,
         headers: &mut HeaderMap,
         secrets: &SecretsDir,

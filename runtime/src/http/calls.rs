@@ -1,0 +1,289 @@
+//! The concurrent calls of a plugin. All its instances on a node share one [`Caller`].
+//!
+//! ```text
+//! cache -> slot of the concurrency -> pace (rate, Retry-After) -> kept or new connection -> response, or retry
+//! ```
+//!
+//! A caller has a thread of its own, so no service slows another plugin down, and connections outlive the threads of stages.
+
+mod cache;
+mod connections;
+pub(crate) mod given;
+mod pace;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderValue, Request, Response, StatusCode};
+use parking_lot::Mutex;
+use ring::digest::{Context, SHA256};
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use wasmtime_wasi_http::Error;
+
+use self::cache::Cache;
+use self::connections::Connections;
+use self::pace::Pace;
+use super::request::RESPONSE_BYTES_MAX;
+use super::{Failure, HttpClient, outcome};
+use crate::grants::{Grants, Origin};
+use crate::limits::CallSettings;
+
+/// Maximum number of connections for the calls of all plugins of a node.
+const CONNECTIONS_MAX: usize = 4096;
+/// The status reports a failed attempt for this time, and a service that has been silent for this time.
+const TROUBLE_TIME: Duration = Duration::from_secs(5);
+
+/// The reason why a call has no response, as in the contract. No text has a path, a query or a header.
+#[derive(Debug, Clone)]
+pub(crate) enum CallError {
+    Stopping,
+    NotGranted(String),
+    Invalid(String),
+    Unavailable(String),
+}
+
+pub(crate) type Answer = Arc<Response<Bytes>>;
+pub(crate) type Outcome = Result<Answer, CallError>;
+/// A call holds these until the plugin has taken its answer. So they bound the memory of all answers.
+pub(crate) type Permits = Vec<OwnedSemaphorePermit>;
+pub(crate) type Digest = [u8; 32];
+
+/// A request that is granted, with its secrets.
+pub(crate) struct Job {
+    pub(crate) origin: Origin,
+    pub(crate) request: Request<Bytes>,
+    /// Equal for requests that differ only in the host's `Idempotency-Key`.
+    pub(crate) digest: Digest,
+    pub(crate) timeout: Duration,
+    /// The proxy, and its `Proxy-Authorization`.
+    pub(crate) proxy: Option<(Origin, Option<HeaderValue>)>,
+    /// Counts an attempt by its outcome.
+    pub(crate) count: Box<dyn Fn(&'static str) + Send + Sync>,
+}
+
+/// The callers of a node. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Callers {
+    all: Arc<Mutex<ByPlugin>>,
+    connections: Arc<Semaphore>,
+}
+
+/// Keys are the pipeline, the plugin and the settings of its version.
+type ByPlugin = BTreeMap<(String, String, CallSettings), Weak<Caller>>;
+
+/// See the module's documentation.
+pub(crate) struct Caller {
+    pub(crate) service: Arc<Service>,
+    /// Starts with the first call, and ends with the caller.
+    thread: Mutex<Option<(Handle, DropGuard)>>,
+}
+
+/// The state that the calls of a plugin share.
+pub(crate) struct Service {
+    retries: u32,
+    slots: Arc<Semaphore>,
+    cache: Option<Cache>,
+    pace: Pace,
+    connections: Connections,
+    /// The last failed attempt, and the time until which the status shows it.
+    failure: Mutex<Option<(String, Instant)>>,
+    /// The target and the start of an attempt that is under way.
+    watched: Mutex<Weak<(Origin, Instant)>>,
+}
+
+impl Default for Callers {
+    fn default() -> Self {
+        Self { all: Arc::default(), connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
+    }
+}
+
+impl Callers {
+    /// Describes the present trouble of a plugin's calls.
+    pub(crate) fn trouble(&self, pipeline: &str, plugin: &str, settings: &CallSettings) -> Option<String> {
+        let caller =
+            self.all.lock().get(&(pipeline.to_owned(), plugin.to_owned(), settings.clone()))?.upgrade()?;
+        let failure = caller.service.failure.lock().clone().filter(|(_, until)| Instant::now() < *until);
+        failure.map(|(reason, _)| format!("calls fail and are retried: {reason}")).or_else(|| {
+            let (origin, since) = &*caller.service.watched.lock().upgrade()?;
+            (since.elapsed() > TROUBLE_TIME)
+                .then(|| format!("{origin} has not answered a call for more than {TROUBLE_TIME:?}"))
+        })
+    }
+}
+
+impl HttpClient {
+    pub(crate) fn caller(&self, pipeline: &str, plugin: &str, settings: &CallSettings) -> Arc<Caller> {
+        let mut all = self.callers.all.lock();
+        all.retain(|_, caller| caller.strong_count() > 0);
+        let known = all.entry((pipeline.to_owned(), plugin.to_owned(), settings.clone())).or_default();
+        known.upgrade().unwrap_or_else(|| {
+            let concurrency = settings.concurrency as usize;
+            let service = Service {
+                retries: settings.retries,
+                slots: Arc::new(Semaphore::new(concurrency)),
+                cache: (settings.cache_ms > 0)
+                    .then(|| Cache::new(Duration::from_millis(settings.cache_ms.into()))),
+                pace: Pace::new(settings.per_minute),
+                connections: Connections::new(self.clone(), self.share(pipeline, plugin, 0), concurrency),
+                failure: Mutex::default(),
+                watched: Mutex::default(),
+            };
+            let caller = Arc::new(Caller { service: Arc::new(service), thread: Mutex::default() });
+            *known = Arc::downgrade(&caller);
+            caller
+        })
+    }
+}
+
+impl Caller {
+    /// Returns the runtime on which the calls must run.
+    pub(crate) fn runtime(&self) -> std::io::Result<Handle> {
+        let mut thread = self.thread.lock();
+        if let Some((handle, _)) = &*thread {
+            return Ok(handle.clone());
+        }
+        let end = CancellationToken::new();
+        let guard = end.clone().drop_guard();
+        let service = Arc::clone(&self.service);
+        let (started, start) = std::sync::mpsc::channel();
+        std::thread::Builder::new().name("plugin-calls".to_owned()).spawn(move || {
+            match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => {
+                    let _ = started.send(Ok(runtime.handle().clone()));
+                    runtime.block_on(end.run_until_cancelled(service.connections.close_idle()));
+                }
+                Err(error) => drop(started.send(Err(error))),
+            }
+        })?;
+        let handle = start.recv().map_err(std::io::Error::other)??;
+        Ok(thread.insert((handle, guard)).0.clone())
+    }
+}
+
+impl Service {
+    pub(crate) async fn call(&self, job: &Job, permits: &mut Permits) -> Outcome {
+        match &self.cache {
+            Some(cache) => cache.get_or(job.digest, self.send(job, permits)).await,
+            None => self.send(job, permits).await,
+        }
+    }
+
+    async fn send(&self, job: &Job, permits: &mut Permits) -> Outcome {
+        permits.extend(Arc::clone(&self.slots).acquire_owned().await);
+        let mut retries = 0;
+        loop {
+            self.pace.wait(&job.origin).await;
+            // Boxed, so that calls that wait for a slot stay small.
+            let (reason, asked) = match Box::pin(self.attempt(job)).await {
+                Ok((response, _)) if is_temporary(response.status()) => (
+                    format!("{} answers {}", job.origin, response.status()),
+                    self.pace.obey(&job.origin, response.headers()),
+                ),
+                Ok((response, permit)) => {
+                    permits.extend(permit);
+                    return Ok(Arc::new(response));
+                }
+                Err(failure) => match explained(failure, job) {
+                    CallError::Unavailable(reason) => (reason, Duration::ZERO),
+                    error => return Err(error),
+                },
+            };
+            let backoff = pace::backoff(retries, job.digest[0]);
+            *self.failure.lock() = Some((reason.clone(), Instant::now() + backoff.max(asked) + TROUBLE_TIME));
+            if retries == self.retries {
+                return Err(CallError::Unavailable(reason));
+            }
+            retries += 1;
+            sleep(backoff).await;
+        }
+    }
+
+    async fn attempt(&self, job: &Job) -> Result<connections::Received, Failure> {
+        let under_way = Arc::new((job.origin.clone(), Instant::now()));
+        if self.watched.lock().strong_count() == 0 {
+            *self.watched.lock() = Arc::downgrade(&under_way);
+        }
+        let received = self.connections.exchange(job).await;
+        (job.count)(outcome(received.as_ref().map(|(response, _)| response.status())));
+        received
+    }
+}
+
+fn is_temporary(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
+}
+
+fn explained(Failure { error, line }: Failure, job: &Job) -> CallError {
+    let target = match &job.proxy {
+        Some((proxy, _)) => format!("{} (through the proxy {proxy})", job.origin),
+        None => job.origin.to_string(),
+    };
+    let reason = line.unwrap_or_else(|| match &error {
+        Error::HttpResponseTimeout => {
+            format!("{target} has not answered within {:?} (timeout_ms)", job.timeout)
+        }
+        Error::HttpResponseBodySize(_) => {
+            format!("the response of {target} has more than {} MiB", RESPONSE_BYTES_MAX >> 20)
+        }
+        Error::ConnectionLimitReached => {
+            format!("the calls of this node's plugins use all {CONNECTIONS_MAX} connections")
+        }
+        Error::DnsError { rcode: Some(why), .. } => format!("can't resolve the name of {target}: {why}"),
+        error => format!("can't call {target}: {error}"),
+    });
+    match error {
+        Error::DestinationIpProhibited => CallError::NotGranted(reason),
+        Error::HttpRequestUriInvalid
+        | Error::HttpRequestHeaderSectionSize(_)
+        | Error::HttpResponseHeaderSectionSize(_)
+        | Error::HttpResponseBodySize(_) => CallError::Invalid(reason),
+        _ => CallError::Unavailable(reason),
+    }
+}
+
+/// Returns the proxy of the settings. The error says what is not granted.
+pub(crate) fn granted_proxy(settings: &CallSettings, grants: &Grants) -> Result<Option<Origin>, String> {
+    let Some(url) = &settings.proxy else {
+        return settings
+            .proxy_secret
+            .as_ref()
+            .map_or(Ok(None), |_| Err("\"proxy_secret\" needs a \"proxy\"".to_owned()));
+    };
+    let proxy = url
+        .parse()
+        .ok()
+        .and_then(|uri| Origin::of(&uri))
+        .ok_or("the proxy is not a URL like http://HOST:PORT")?;
+    if !grants.http.iter().any(|granted| granted.allows(&proxy)) {
+        return Err(format!(
+            "the proxy is not granted: add \"{proxy}\" to the plugin's \"grants: {{http: [...]}}\""
+        ));
+    }
+    match settings.proxy_secret.as_deref().filter(|name| !grants.secrets.contains(*name)) {
+        Some(name) => Err(format!(
+            "the proxy's secret is not granted: add {name:?} to the plugin's \"grants: {{secrets: [...]}}\""
+        )),
+        None => Ok(Some(proxy)),
+    }
+}
+
+/// Hashes a list, so that no other list has the same hash.
+pub(crate) fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
+    let mut hash = Context::new(&SHA256);
+    for part in parts {
+        hash.update(&(part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    hash.finish().as_ref().try_into().expect("a SHA-256 has 32 bytes")
+}
+
+/// Returns about the memory that an answer takes.
+pub(crate) fn size_of_answer(answer: &Answer) -> usize {
+    let headers = answer.headers().iter().map(|(name, value)| 128 + name.as_str().len() + value.len());
+    256 + headers.sum::<usize>() + answer.body().len()
+}

@@ -1,0 +1,32 @@
+//! Reads the `calls:` of a plugin.
+
+use super::super::fields::Fields;
+use super::super::node::Node;
+use super::super::problem::Problems;
+use crate::grants::Grants;
+use crate::http::calls::granted_proxy;
+use crate::limits::{CALL_NUMBERS, CallSettings};
+
+pub(super) fn settings(
+    node: &Node,
+    grants: &Grants,
+    what: &str,
+    problems: &mut Problems,
+) -> Option<CallSettings> {
+    let mut fields = Fields::of(node, &format!("\"calls\" of {what}"), problems)?;
+    let mut numbers = CallSettings::default().numbers();
+    for ((name, min, max, _), number) in CALL_NUMBERS.into_iter().zip(&mut numbers) {
+        *number =
+            fields.number(name, min.into(), max.into(), problems).map_or(*number, |stated| stated as u32);
+    }
+    let [concurrency, per_minute, retries, timeout_ms, cache_ms] = numbers;
+    let [proxy, proxy_secret] =
+        ["proxy", "proxy_secret"].map(|name| Some(fields.string(name, problems)?.0.into()));
+    fields.finish(problems);
+    let settings =
+        CallSettings { concurrency, per_minute, retries, timeout_ms, cache_ms, proxy, proxy_secret };
+    if let Err(reason) = granted_proxy(&settings, grants) {
+        problems.error(node.place, format!("{what}: {reason}"), None);
+    }
+    Some(settings)
+}

@@ -1,0 +1,22 @@
+//! Concurrent calls of sources and sinks. They work for a short time after a stop, so that a sink can finish its records.
+
+use wasmtime::Result;
+
+use super::RunnerState;
+use crate::plugin::bindings::calls;
+
+impl calls::Host for RunnerState {
+    async fn start(&mut self, request: calls::Request) -> Result<u32> {
+        self.begin_short_call().await;
+        self.host.start_call(request, self.session.shutdown.cut_off.clone().cancelled_owned())
+    }
+
+    async fn next(&mut self) -> Result<Option<calls::Answer>> {
+        self.host.begin_time();
+        self.end_turn(false);
+        self.pay_cpu_debt().await;
+        let answer = self.host.calls.next().await;
+        self.turn.begin(0);
+        answer
+    }
+}
