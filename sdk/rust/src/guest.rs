@@ -2,6 +2,7 @@
 
 mod batch;
 mod bindings;
+pub(crate) mod calls;
 pub mod comparison;
 pub mod connector;
 pub mod copies;

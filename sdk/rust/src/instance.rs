@@ -75,6 +75,8 @@ impl<T: Transform> Held<T> {
         let mut out = Output::new(Sink::Packed(Packed::expecting(self.output_bytes)));
         let mut rejected = Vec::new();
         let mut position = 0;
+        let all = (0..).zip(RecordIter::new(records).map_while(Result::ok));
+        self.transform.begin_batch(all.map(|(index, record)| Record::from_packed(batch, index, record)));
         for (index, record) in (0..).zip(RecordIter::new(records)) {
             let record = record.map_err(|error| Error::stop(format!("malformed batch: {error}")))?;
             let length = record.raw.len();
@@ -90,6 +92,9 @@ impl<T: Transform> Held<T> {
     fn typed(&mut self, batch: &Batch, messages: &[Message]) -> Transformed<TypedOutput> {
         let mut out = Output::new(Sink::Typed(Vec::new()));
         let mut rejected = Vec::new();
+        self.transform.begin_batch(
+            (0..).zip(messages).map(|(index, message)| Record::from_typed(batch, index, message)),
+        );
         for ((position, index), message) in (0..).zip(0..).zip(messages) {
             self.step(position, Record::from_typed(batch, index, message), &mut out, &mut rejected)?;
         }

@@ -131,6 +131,7 @@
 //! | parse text fast | [`JsonWriter`], [`find_byte`] |
 //! | remember values by key, or be called again at a later time | [`state`] |
 //! | group records by their time | [`window`] |
+//! | ask a service about each record, many at a time | [`calls`] |
 //! | write a source or a sink, with HTTP, TCP and files | [`run`] |
 //! | read Avro, Protobuf and JSON schemas from the cluster's schema registry | [`registry`] |
 //! | describe the configuration for editors, and read `30s` and `50MiB` in it | [`schema`], [`units`] |
@@ -154,6 +155,7 @@
 #[cfg(test)]
 extern crate self as millstream_sdk;
 
+pub mod calls;
 pub mod log;
 pub mod metrics;
 pub mod prelude;

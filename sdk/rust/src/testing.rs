@@ -33,6 +33,7 @@ use std::marker::PhantomData;
 use std::mem;
 use std::time::Duration;
 
+use crate::calls::{Request, Response};
 use crate::instance::{Instance, Rejected, instantiate};
 use crate::log::Level;
 use crate::record::Batch;
@@ -150,6 +151,12 @@ impl<T: Transform> Harness<T> {
     /// Sets the stage's [output topic](crate::registry::output_topic). The first one is `output`.
     pub fn output_topic(&mut self, topic: &str) -> &mut Self {
         self.host.output_topic = Some(topic.to_owned());
+        self
+    }
+
+    /// Answers the transform's [calls](crate::calls).
+    pub fn http(&mut self, server: impl FnMut(&Request) -> Result<Response> + 'static) -> &mut Self {
+        self.host.server = Some(Box::new(server));
         self
     }
 

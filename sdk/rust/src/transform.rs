@@ -49,6 +49,10 @@ pub trait Transform: Sized + 'static {
     /// reason is shown. So name the key and its valid values.
     fn new(config: Self::Config) -> Result<Self>;
 
+    /// Sees the records of a batch before the first one is processed, to start their [calls](crate::calls). It must not use
+    /// state, which would not be rolled back with a rejected record.
+    fn begin_batch<'a>(&mut self, _records: impl Iterator<Item = Record<'a>>) {}
+
     /// Decides what happens to one record. A record without an output is dropped.
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()>;
 }

@@ -11,7 +11,7 @@ use wit_bindgen_rust::{Opts, WithOption};
 
 /// The worlds of the contract, each with the version that has it, the macro that exports it, and the module in which
 /// plugins find its bindings. Not all of them have exports.
-const WORLDS: [(&str, &str, &str, &str); 11] = [
+const WORLDS: [(&str, &str, &str, &str); 12] = [
     ("0.2", "batch-transformer", "export_batch_guest", "millstream_sdk::guest::batch_bindings"),
     ("0.2", "transformer", "export_typed_guest", "millstream_sdk::guest::typed_bindings"),
     ("0.2", "runner", "export_run_world", "millstream_sdk::guest::run::bindings"),
@@ -20,6 +20,7 @@ const WORLDS: [(&str, &str, &str, &str); 11] = [
     ("0.5/schemas", "schema-user", "export_schema_world", "millstream_sdk::guest::bindings::schema_user"),
     ("0.5/tcp", "tcp-user", "export_tcp_world", "millstream_sdk::guest::bindings::tcp_user"),
     ("0.5/connector", "connector", "export_connector_world", "millstream_sdk::guest::connector::bindings"),
+    ("0.6/calls", "caller", "export_caller_world", "millstream_sdk::guest::bindings::caller"),
     ("0.6/copies", "copier", "export_copier_world", "millstream_sdk::guest::copies::bindings"),
     ("0.6/plan", "compared", "export_compared_world", "millstream_sdk::guest::comparison::bindings"),
     ("0.6/plan", "described", "export_described_world", "millstream_sdk::guest::description::bindings"),

@@ -6,6 +6,8 @@
 #[rustfmt::skip]
 pub mod batch_transformer;
 #[rustfmt::skip]
+pub mod caller;
+#[rustfmt::skip]
 pub mod compared;
 #[rustfmt::skip]
 pub mod connector;

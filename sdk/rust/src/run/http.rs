@@ -111,7 +111,10 @@ impl Request {
     /// [decompressed](Response::decompressed) if it has gzip or deflate, unless the request has `Accept-Encoding` or
     /// `Range`.
     pub fn send(&self) -> Result<Response> {
-        let response = host::http(self)?;
+        self.decoded(host::http(self)?)
+    }
+
+    pub(crate) fn decoded(&self, response: Response) -> Result<Response> {
         let Some(bytes_max) = self.body_bytes_max else {
             return Ok(Response { body: Vec::new(), ..response });
         };
