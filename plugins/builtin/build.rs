@@ -30,6 +30,7 @@ const BUILTIN: Plugins = Plugins {
         "files",
         "filter",
         "generate",
+        "http-call",
         "http-poll",
         "join",
         "jq",

@@ -42,7 +42,7 @@ fn with_prefix<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Err
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 30] = [
+pub static BUILTINS: [Builtin; 31] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -133,6 +133,13 @@ pub static BUILTINS: [Builtin; 30] = [
         description: "generates records from a template",
         compressed: include_bytes!(env!("GUEST_GENERATE")),
         sha256: env!("SHA256_GENERATE"),
+    },
+    Builtin {
+        name: "http",
+        role: "transform",
+        description: "asks a service about each record, and adds its answer",
+        compressed: include_bytes!(env!("GUEST_HTTP_CALL")),
+        sha256: env!("SHA256_HTTP_CALL"),
     },
     Builtin {
         name: "http-poll",

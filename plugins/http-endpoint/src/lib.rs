@@ -1,4 +1,4 @@
-//! The server of `http-poll` or `webhook`: sends requests with the configured headers and credentials, and follows
+//! The server of `http`, `http-poll` or `webhook`: sends requests with the configured headers and credentials, and follows
 //! redirects. This is a library, not a plugin.
 //!
 //! Credentials go only to the origin of the configured URL. No error shows a path, a query or the value of a header,
@@ -24,7 +24,7 @@ const REDIRECTS_MAX: usize = 10;
 const PUBLIC_HEADERS: [&str; 5] =
     ["accept", "accept-encoding", "accept-language", "content-type", "user-agent"];
 
-/// The settings that both plugins have.
+/// The settings that these plugins have.
 pub struct Endpoint<'a> {
     pub url: &'a str,
     /// The name of the secret that is sent as `Authorization: Bearer`.
@@ -95,7 +95,7 @@ impl Endpoint<'_> {
             // Another origin must not choose where the credentials go, so they stay away after a redirect back.
             has_credentials &= url::origin(&url) == url::origin(self.url);
             let request = match has_credentials {
-                true => self.with_credentials(request(self.with_secrets(&url)?))?,
+                true => self.request(&url, &request)?,
                 false => self.with_public_headers(request(url.clone())),
             };
             let response = request.send().map_err(|error| match error {
@@ -114,6 +114,11 @@ impl Endpoint<'_> {
         Err(Error::stop(format!(
             "the server redirects more than {REDIRECTS_MAX} times in a row: check `url` and the credentials"
         )))
+    }
+
+    /// Returns the request that `request` makes, with the credentials. `url` must have the configured origin.
+    pub fn request(&self, url: &str, request: impl FnOnce(String) -> Request) -> Result<Request> {
+        self.with_credentials(request(self.with_secrets(url)?))
     }
 
     /// Returns the absolute URL of a link in an answer, without secrets.

@@ -41,6 +41,16 @@ pub(crate) fn has_user(url: &str) -> bool {
     parts(url).authority.is_some_and(|authority| authority.contains('@'))
 }
 
+/// Encodes a value for the path or the query, in which it then has no special meaning.
+pub fn encoded(value: &[u8]) -> String {
+    percent_encode(value, IN_PARAMETER).to_string()
+}
+
+/// Encodes only the characters that no URL can have.
+pub fn in_ascii(url: &str) -> String {
+    percent_encode(url.as_bytes(), IN_LINK).to_string()
+}
+
 /// Returns the absolute URL of `target`, which may be relative to `base`.
 pub fn resolve(base: &str, target: &str) -> String {
     // Servers send spaces and letters beyond ASCII without encoding them.

@@ -1,0 +1,225 @@
+//! Asks a service about each record, and adds its answer as a field. `docs/plugins/calls.md` describes the settings.
+
+mod template;
+
+use http_endpoint::{BasicAuth, Headers, Query};
+use millstream_sdk::calls::{Calls, Request, Response};
+use millstream_sdk::description::{Description, Reads};
+use millstream_sdk::prelude::*;
+use millstream_sdk::{Expected, JsonFields};
+use serde::Deserialize;
+use serde_json::Value;
+
+use self::template::{Place, Template};
+
+/// As much as the host takes.
+const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+#[derive(Deserialize, ConfigSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+struct Config {
+    /// Where to ask, with placeholders like {value.id}; its host must be granted.
+    url: String,
+    /// GET by default, and POST with a body.
+    method: Option<String>,
+    /// JSON whose texts may have placeholders.
+    body: Option<Value>,
+    /// A body of plain text, with placeholders.
+    text: Option<String>,
+    /// A body like "q={value.text}&to=de", sent as a form.
+    form: Option<String>,
+    /// The name of a granted secret, sent as a bearer token.
+    token: Option<String>,
+    /// {user, password: {secret: NAME}}: Basic authentication.
+    basic_auth: Option<BasicAuth>,
+    /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
+    #[serde(default)]
+    headers: Headers,
+    /// {PARAMETER: {secret: NAME}}: keys in the URL's query.
+    #[serde(default)]
+    query: Query,
+    /// The field of the answer that is wanted; all of it by default.
+    select: Option<String>,
+    /// The field that gets the answer; "response" by default.
+    #[serde(rename = "as")]
+    field: Option<String>,
+    /// "reject", the default, "keep" or "drop": records without a field for the request, with 404, or without `select`.
+    #[serde(default)]
+    missing: Missing,
+    /// "wait", the default, or "reject": records whose calls fail after all retries.
+    #[serde(default)]
+    unavailable: Unavailable,
+}
+
+http_endpoint::impl_endpoint!(Config);
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+enum Missing {
+    #[default]
+    Reject,
+    Keep,
+    Drop,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+enum Unavailable {
+    #[default]
+    Wait,
+    Reject,
+}
+
+struct Http {
+    config: Config,
+    method: String,
+    url: Template,
+    /// The body and its content type.
+    body: Option<(Template, &'static str)>,
+    selected: JsonFields,
+    answered: Expected,
+    calls: Calls,
+}
+
+/// A result, or the reason why it is missing.
+type Found<T> = Result<Result<T, String>>;
+
+#[millstream_sdk::describe]
+fn description(config: Config) -> Result<Description> {
+    let keeps_records = config.missing != Missing::Drop;
+    Ok(Description { keeps_records, keeps_time: true, reads: Reads::Json, ..Description::default() })
+}
+
+#[transform]
+impl Transform for Http {
+    type Config = Config;
+
+    fn new(config: Config) -> Result<Self> {
+        if config.url.split(['/', '?']).nth(2).is_some_and(|host| host.contains('{')) {
+            return Err(Error::stop(
+                "`url` has a placeholder in its host: a record must not choose who gets the credentials",
+            ));
+        }
+        let body = match (&config.body, &config.text, &config.form) {
+            (None, None, None) => None,
+            (Some(Value::String(text)), None, None) if !text.starts_with("{value") => {
+                return Err(Error::stop("`body` is a text: write it as a mapping, or use `text` or `form`"));
+            }
+            (Some(json), None, None) => Some((Template::of_json(json)?, "application/json")),
+            (None, Some(text), None) => {
+                Some((Template::of_text(text, Place::Plain)?, "text/plain; charset=utf-8"))
+            }
+            (None, None, Some(form)) => {
+                Some((Template::of_text(form, Place::Url)?, "application/x-www-form-urlencoded"))
+            }
+            _ => return Err(Error::stop("`body`, `text` and `form` exclude each other: keep one of them")),
+        };
+        let method =
+            config.method.as_deref().unwrap_or(if body.is_some() { "POST" } else { "GET" }).to_uppercase();
+        if !["GET", "POST", "PUT", "PATCH", "DELETE"].contains(&method.as_str()) {
+            return Err(Error::stop("`method` must be GET, POST, PUT, PATCH or DELETE"));
+        }
+        let mut selected = JsonFields::default();
+        config.select.as_ref().map(|path| selected.add(path)).transpose().map_err(Error::stop)?;
+        let url = Template::of_text(&config.url, Place::Url)?;
+        let answered = Expected::named("an answer of the service");
+        Ok(Self { config, method, url, body, selected, answered, calls: Calls::default() })
+    }
+
+    fn begin_batch<'a>(&mut self, records: impl Iterator<Item = Record<'a>>) {
+        // Other records could not take an answer.
+        let objects = records.filter(|record| record.json_object().is_ok());
+        self.calls = Calls::start(objects, |record| Ok(self.request(record)?.ok()));
+    }
+
+    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        if record.value().is_none() {
+            out.keep(&record);
+            return Ok(());
+        }
+        let mut object = record.json_object()?;
+        let answer = match self.calls.response(&record) {
+            Ok(Some(response)) => self.answer(&response)?,
+            Ok(None) => Err(self.request(&record)?.err().unwrap_or_default()),
+            Err(Error::Retry(reason)) if self.config.unavailable == Unavailable::Reject => {
+                return Err(Error::Reject(reason));
+            }
+            Err(error) => return Err(error),
+        };
+        self.answered.note(answer.is_ok());
+        let field = self.config.field.as_deref().unwrap_or("response");
+        match (answer, self.config.missing) {
+            (Ok(json), _) => object.set_json(field, &json)?,
+            (Err(_), Missing::Keep) => object.set(field, &())?,
+            (Err(_), Missing::Drop) => return Ok(()),
+            (Err(why), Missing::Reject) => {
+                return Err(Error::reject(format!("{why} (`missing: keep` writes null instead)")));
+            }
+        }
+        out.record(&record).value(&object).emit()
+    }
+}
+
+impl Http {
+    fn request(&self, record: &Record<'_>) -> Found<Request> {
+        let body = self.body.as_ref().map_or(Ok(Ok(String::new())), |(body, _)| body.fill(record))?;
+        let (url, body) = match (self.url.fill(record)?, body) {
+            (Ok(url), Ok(body)) => (url, body),
+            (Err(name), _) | (_, Err(name)) => {
+                return Ok(Err(format!("the record has nothing usable for {{{name}}}")));
+            }
+        };
+        let mut request = self.config.endpoint().request(&url, |url| Request::new(&self.method, url))?;
+        if let Some((_, kind)) = self.body.as_ref().filter(|_| !self.config.headers.has("content-type")) {
+            request = request.header("content-type", *kind);
+        }
+        Ok(Ok(request.body(body).body_bytes_max(RESPONSE_BYTES_MAX)))
+    }
+
+    /// Returns the JSON for the field. No error shows the body, in which servers repeat keys.
+    fn answer(&self, response: &Response) -> Found<String> {
+        let status = || format!("the service answers {}", response.status());
+        match response.status() {
+            200..300 => {}
+            404 | 410 => return Ok(Err(status())),
+            401 | 403 => {
+                return Err(Error::stop(
+                    status() + ": check `token`, `basic_auth`, `headers` or `query`, and their secrets",
+                ));
+            }
+            407 => return Err(Error::stop("the proxy answers 407: check `proxy_secret`")),
+            300..400 => {
+                return Err(Error::reject(
+                    status() + ", and redirects are not followed: set `url` to the target",
+                ));
+            }
+            _ => return Err(Error::reject(status())),
+        }
+        let text = str::from_utf8(response.body()).map_err(|_| Error::reject("the answer is not UTF-8"))?;
+        let text = text.trim_start_matches('\u{feff}');
+        let json = if text.is_empty() { "null" } else { text.trim() };
+        let is_declared =
+            response.header("content-type").is_some_and(|kind| kind.to_lowercase().contains("json"));
+        let needs_json = is_declared || self.config.select.is_some();
+        let is_json = serde_json::from_str::<serde::de::IgnoredAny>(json).is_ok();
+        Ok(match &self.config.select {
+            _ if needs_json && !is_json => return Err(Error::reject("the answer is not JSON")),
+            Some(path) => {
+                let found = self.selected.find(Some(json.as_bytes()))?[0];
+                found.map(on_one_line).ok_or_else(|| format!("the answer has no field {path}"))
+            }
+            None if is_json && (is_declared || text.is_empty() || json.starts_with(['{', '['])) => {
+                Ok(on_one_line(json))
+            }
+            None => Ok(Value::from(text).to_string()),
+        })
+    }
+}
+
+/// No string of valid JSON has a line break, so the lines can be trimmed.
+fn on_one_line(json: &str) -> String {
+    json.split(['\n', '\r']).map(str::trim_ascii).collect()
+}
+
+#[cfg(test)]
+mod tests;
