@@ -46,15 +46,28 @@ if [ $# -eq 0 ]; then
   fi
 fi
 
+logs=$(mktemp -d)
+trap 'rm -rf "$logs"' EXIT
+# Runs the scripts that no other lane has taken.
+lane() {
+  local at name started suite version words
+  for at in "${!names[@]}"; do
+    mkdir "$logs/$at" 2> /dev/null || continue
+    name=${names[$at]} started=$SECONDS
+    IFS=@ read -r suite version <<< "$name"
+    IFS=:, read -r -a words <<< "$suite"
+    echo "== $name"
+    POSTGRES_VERSION=${version:-${POSTGRES_VERSION:-}} timeout --kill-after=20 "${SUITE_SECONDS_MAX:-1800}" \
+      "$PYTHON" "$here/${words[0]}.py" "${part[@]}" "${words[@]:1}" && touch "$logs/$at/passed"
+    echo "-- $name: $((SECONDS - started)) s"
+  done
+}
+# The scripts of the gate mostly wait for their servers, so two run at a time.
+touch "$logs/second"
+if [ ${#part[@]} -gt 0 ]; then lane > "$logs/second" 2>&1 & fi
+lane
+wait
+cat "$logs/second"
 failed=()
-for name in "${names[@]}"; do
-  echo "== $name"
-  started=$SECONDS
-  IFS=@ read -r suite version <<< "$name"
-  IFS=:, read -r -a words <<< "$suite"
-  POSTGRES_VERSION=${version:-${POSTGRES_VERSION:-}} timeout --kill-after=20 "${SUITE_SECONDS_MAX:-1800}" \
-    "$PYTHON" "$here/${words[0]}.py" "${part[@]}" "${words[@]:1}" ||
-    failed+=("$name")
-  echo "-- $name: $((SECONDS - started)) s"
-done
+for at in "${!names[@]}"; do [ -e "$logs/$at/passed" ] || failed+=("${names[$at]}"); done
 [ ${#failed[@]} -eq 0 ] || { echo "failed: ${failed[*]}"; exit 1; }

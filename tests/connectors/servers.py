@@ -1,6 +1,7 @@
 """Installs and starts the servers of tests, each on a free loopback port and in a temporary directory."""
 
 import contextlib
+import fcntl
 import json
 import os
 import pwd
@@ -9,6 +10,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -28,6 +30,15 @@ def free_port() -> int:
     return port
 
 
+@contextlib.contextmanager
+def locked(path: Path) -> Iterator[None]:
+    """Keeps the scripts that run at the same time from installing at the same time. Any file serves as the lock."""
+    with path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
+@locked(Path(__file__).with_name("run.sh"))
 def apt_install(*packages: str) -> None:
     sudo = [] if os.getuid() == 0 else ["sudo"]
     subprocess.run([*sudo, "apt-get", "update", "-qq"], check=True)
@@ -49,6 +60,7 @@ def conda_postgres(version: str) -> Path:
     return home / "bin"
 
 
+@locked(Path(__file__))
 def postgres_programs() -> Path:
     """Returns the programs of $POSTGRES_VERSION, or $POSTGRES_BIN, or those of Debian's newest PostgreSQL."""
     if version := os.environ.get("POSTGRES_VERSION"):
