@@ -1,0 +1,199 @@
+// The event loop: open calls, and the timers of `setTimeout`.
+
+import { isThenable, Stop } from "../src/errors.ts";
+import { type Attempt, platform } from "../src/platform.ts";
+import { type CallOutcome, type CallRequest, imports } from "./imports.ts";
+import { drain, unhandled } from "./promise.ts";
+
+/** An attempt, with the fields of the loop and the scheduler. */
+export interface Task extends Attempt {
+  /** Present while its events must wait for the records before it. */
+  held?: (() => void)[] | undefined;
+  openCalls?: number;
+  /** An error that the author's code can't catch. */
+  fault?: { error: unknown };
+}
+
+interface Timeout {
+  id: number;
+  at: number;
+  owner: Task | undefined;
+  run(): void;
+}
+
+const calls = new Map<number, { owner: Task | undefined; answer(outcome: CallOutcome): void }>();
+const timeouts = new Map<number, Timeout>();
+/** No timeout is due before this time. */
+let earliest = Infinity;
+let lastId = 0;
+
+/** Starts a call. The returned function abandons it. */
+export function startCall(request: CallRequest, answer: (outcome: CallOutcome) => void): () => void {
+  const owner: Task | undefined = platform.attempt;
+  if (owner?.fault) throw owner.fault.error;
+  if (owner && !owner.hasEnded) request.offset = owner.record.offset;
+  const id = imports()["millstream:calls/calls@0.6.0"].start(request);
+  let isOpen = true;
+  const close = () => {
+    if (isOpen && owner?.openCalls) owner.openCalls--;
+    isOpen = false;
+    calls.delete(id);
+  };
+  if (owner) owner.openCalls = (owner.openCalls ?? 0) + 1;
+  calls.set(id, {
+    owner,
+    answer(outcome) {
+      close();
+      answer(outcome);
+    },
+  });
+  return close;
+}
+
+export function addTimeout(callback: () => void, delay: unknown, repeats: boolean): number {
+  const id = ++lastId;
+  const schedule = () => {
+    timeout.at = performance.now() + (Number(delay) || 0);
+    earliest = Math.min(earliest, timeout.at);
+  };
+  const run = () => {
+    if (!timeouts.has(id)) return;
+    if (repeats) schedule();
+    else timeouts.delete(id);
+    callback();
+  };
+  const timeout = { id, at: 0, owner: platform.attempt, run };
+  timeouts.set(id, timeout);
+  schedule();
+  return id;
+}
+
+export function removeTimeout(id: number): void {
+  timeouts.delete(id);
+}
+
+/** Runs an event as part of its record, now or when it is that record's turn. */
+export function deliver(owner: Task | undefined, event: () => void): void {
+  if (owner?.held) {
+    owner.held.push(event);
+    return;
+  }
+  const outer = platform.attempt;
+  platform.attempt = owner;
+  try {
+    event();
+  } catch (reason) {
+    unhandled.set(event, { reason, owner });
+  }
+  drain();
+  platform.attempt = outer;
+}
+
+/** Returns true if a timeout was due. */
+export function runDueTimeouts(): boolean {
+  if (earliest === Infinity) return false;
+  const now = performance.now();
+  if (earliest > now) return false;
+  const due = [...timeouts.values()].filter(({ at }) => at <= now).sort((a, b) => a.at - b.at);
+  for (const timeout of due) timeout.at = Infinity;
+  findEarliest();
+  for (const { owner, run } of due) deliver(owner, run);
+  return due.length > 0;
+}
+
+function findEarliest(): void {
+  earliest = Infinity;
+  for (const { at } of timeouts.values()) earliest = Math.min(earliest, at);
+}
+
+/** Returns true if a call is open, or this record has a timeout. */
+export function mayWake(task: Task): boolean {
+  return calls.size > 0 || [...timeouts.values()].some(({ owner }) => owner === task);
+}
+
+/** Waits for an event, and runs it. Returns false if none can come. The host's wait for an answer delays timeouts. */
+export function step(): boolean {
+  if (runDueTimeouts()) return true;
+  const answer = calls.size > 0 && imports()["millstream:calls/calls@0.6.0"].next();
+  if (answer) {
+    const call = calls.get(answer.call);
+    calls.delete(answer.call);
+    if (call) deliver(call.owner, () => call.answer(answer.outcome));
+    return true;
+  }
+  findEarliest();
+  if (earliest === Infinity) return false;
+  sleep(Math.max(0, Math.ceil(earliest - performance.now())));
+  return true;
+}
+
+let isInRun = false;
+
+function sleep(milliseconds: number): void {
+  const timers = isInRun && imports()["millstream:plugin/timers@0.2.0"];
+  if (timers) {
+    timers.sleep(milliseconds);
+    return;
+  }
+  const pollable = imports()["wasi:clocks/monotonic-clock@0.2.12"].subscribeDuration(milliseconds * 1e6);
+  pollable.block();
+  pollable[Symbol.dispose]();
+}
+
+export const NEVER_SETTLES = "it waits for a promise that nothing will settle";
+export const CALL_IS_OPEN = "the function ended before its fetch: is an await missing?";
+
+/** Runs the loop until the result of an exported function is there. */
+export function complete(result: unknown, isRun: boolean): unknown {
+  if (!isThenable(result)) return result;
+  isInRun = isRun;
+  let finish: (() => unknown) | undefined;
+  result.then(
+    (value) => {
+      finish = () => value;
+    },
+    (error) => {
+      finish = () => {
+        throw error;
+      };
+    },
+  );
+  try {
+    for (drain(); !finish; ) {
+      throwUnhandled();
+      if (!step()) throw new Stop(NEVER_SETTLES);
+    }
+    const value = finish();
+    throwUnhandled();
+    if (isRun && !imports()["millstream:plugin/timers@0.2.0"]?.stopping()) checkAwaited();
+    return value;
+  } finally {
+    cancelCalls();
+  }
+}
+
+/** Throws if code outside of records has an open call. */
+function checkAwaited(): void {
+  for (const { owner } of calls.values()) if (!owner) throw new Stop(CALL_IS_OPEN);
+}
+
+/** Throws the first error that nothing has handled, unless it belongs to a record that has failed anyway. */
+export function throwUnhandled(): void {
+  const errors = [...unhandled.values()].filter(({ owner }) => !(owner as Task | undefined)?.fault);
+  unhandled.clear();
+  if (errors.length > 0) throw unhandledError(errors[0].reason);
+}
+
+export function unhandledError(cause: unknown): Error {
+  return new Error("nothing has handled an error (is an await missing?)", {
+    cause: cause instanceof Error ? cause : new Error(String(cause)),
+  });
+}
+
+/** The host cancels open calls when an export returns. Code that has cached their promises must not wait for ever. */
+function cancelCalls(): void {
+  for (const { owner, answer } of [...calls.values()]) {
+    deliver(owner, () => answer({ tag: "err", val: { tag: "unavailable", val: "the call was cancelled" } }));
+  }
+  unhandled.clear();
+}

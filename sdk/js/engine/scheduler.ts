@@ -1,0 +1,151 @@
+// Runs the records of a batch concurrently, with the result of running them one after the other.
+//
+// Only the head, the first record that has not ended, may use state. In a plugin with state, the other records start their
+// calls, and get the answers when they are the head. One that uses state before that is abandoned, and starts again as the head.
+
+import { isThenable, Retry, Stop } from "../src/errors.ts";
+import { type Job, platform } from "../src/platform.ts";
+import type { InputRecord } from "../src/record.ts";
+import {
+  CALL_IS_OPEN,
+  deliver,
+  mayWake,
+  NEVER_SETTLES,
+  runDueTimeouts,
+  step,
+  type Task,
+  throwUnhandled,
+  unhandledError,
+} from "./loop.ts";
+import { drain, unhandled } from "./promise.ts";
+
+const IN_PROGRESS_MAX = 1024;
+const PENDING = Symbol();
+
+interface Scheduled extends Task {
+  result: unknown;
+  usesState?: boolean;
+  isAbandoned?: boolean;
+}
+
+let head: Scheduled | undefined;
+
+export function claimState(): void {
+  const task = platform.attempt as Scheduled | undefined;
+  if (!task || task.hasEnded)
+    throw new Stop("state can be used only while a record is processed: is an await missing?");
+  task.usesState = true;
+  if (task === head) return;
+  task.isAbandoned = true;
+  task.fault = { error: new Retry("an earlier record may still change the state, so this one will start again") };
+  throw task.fault.error;
+}
+
+export function run(job: Job): void {
+  if (!(job.concurrency >= 1)) throw new Stop("concurrency must be 1 or more");
+  const limit = Math.min(job.concurrency, IN_PROGRESS_MAX);
+  const queue: Scheduled[] = [];
+  runDueTimeouts();
+  try {
+    for (let record = job.next(); record; record = job.next()) {
+      const task = start(job, record, queue.length === 0);
+      if (task === head && task.result !== PENDING) {
+        finish(job, task);
+        continue;
+      }
+      queue.push(task);
+      // If this record has used state before it waits, the next one would probably be abandoned.
+      while (queue.length >= (task.usesState ? 1 : limit)) advance(job, queue);
+    }
+    while (queue.length > 0) advance(job, queue);
+    throwUnhandled();
+  } catch (error) {
+    for (const task of queue) abandon(task, error);
+    throw error;
+  }
+}
+
+function start(job: Job, record: InputRecord, isHead: boolean): Scheduled {
+  const task: Scheduled = { record, hasEnded: false, result: PENDING };
+  if (isHead) head = task;
+  else if (platform.hasState) task.held = [];
+  platform.attempt = task;
+  try {
+    const result = job.handle(record);
+    if (isThenable(result)) follow(task, result);
+    else task.result = result;
+  } catch (error) {
+    fail(task, error);
+  }
+  drain();
+  platform.attempt = undefined;
+  if (task.openCalls && task.result !== PENDING) fail(task, new Error(CALL_IS_OPEN));
+  return task;
+}
+
+function follow(task: Scheduled, promise: PromiseLike<unknown>): void {
+  promise.then(
+    (result) => {
+      task.result = result;
+      if (task.openCalls) fail(task, new Error(CALL_IS_OPEN));
+    },
+    (error) => fail(task, error),
+  );
+}
+
+function fail(task: Scheduled, error: unknown): void {
+  task.fault ??= { error };
+  task.result = undefined;
+}
+
+/** Brings the first record of the queue one step nearer to its end. */
+function advance(job: Job, queue: Scheduled[]): void {
+  const task = queue[0];
+  if (task.isAbandoned) {
+    abandon(task, undefined);
+    queue[0] = start(job, task.record, true);
+    return;
+  }
+  head = task;
+  release(task);
+  if (task.result !== PENDING) {
+    queue.shift();
+    finish(job, task);
+    return;
+  }
+  // The head may wait for a promise of a later record, such as a cached response.
+  const holder = mayWake(task) ? undefined : queue.find(({ held }) => held?.length);
+  if (holder) release(holder);
+  else if (!step()) fail(task, new Error(NEVER_SETTLES));
+}
+
+function release(task: Scheduled): void {
+  const { held } = task;
+  if (!held) return;
+  task.held = undefined;
+  for (const event of held) deliver(task, event);
+}
+
+function abandon(task: Scheduled, error: unknown): void {
+  fail(task, error);
+  task.hasEnded = true;
+  release(task);
+}
+
+function finish(job: Job, task: Scheduled): void {
+  task.hasEnded = true;
+  if (unhandled.size > 0) {
+    for (const [promise, { reason, owner }] of unhandled) {
+      if (owner !== task) continue;
+      unhandled.delete(promise);
+      fail(task, unhandledError(reason));
+    }
+  }
+  try {
+    if (task.fault) throw task.fault.error;
+    job.accept(task, task.result);
+  } catch (error) {
+    fail(task, error);
+    job.reject(task, error);
+  }
+}

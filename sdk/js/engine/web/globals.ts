@@ -1,0 +1,78 @@
+// Installs the globals of the web.
+
+import { deserialize, serialize } from "@ungap/structured-clone";
+import fromAsync from "core-js-pure/stable/array/from-async.js";
+import URL from "core-js-pure/stable/url/index.js";
+import URLSearchParams from "core-js-pure/stable/url-search-params/index.js";
+import { Event, EventTarget } from "event-target-shim";
+import { ReadableStream, TransformStream, WritableStream } from "web-streams-polyfill";
+import { addTimeout, removeTimeout } from "../loop.ts";
+import { unsupported } from "../unsupported.ts";
+import { AbortController, AbortSignal } from "./abort.ts";
+import { console } from "./console.ts";
+import { CryptoKey, crypto, random } from "./crypto.ts";
+import { TextDecoder, TextEncoder } from "./encoding.ts";
+import { fetch } from "./fetch.ts";
+import { Headers } from "./headers.ts";
+import { Request, Response } from "./messages.ts";
+
+type Callback = (...args: unknown[]) => void;
+
+const monotonic = performance.now.bind(performance);
+let origin = 0;
+const clock = { timeOrigin: 0, now: () => monotonic() - origin };
+
+/** The snapshot has the clock of the build. */
+export function startClock(): void {
+  origin = monotonic();
+  clock.timeOrigin = Date.now();
+}
+
+Math.random = random;
+Object.defineProperty(Array, "fromAsync", { value: fromAsync, writable: true, configurable: true });
+Object.assign(globalThis, {
+  AbortController,
+  AbortSignal,
+  CryptoKey,
+  Event,
+  EventTarget,
+  Headers,
+  ReadableStream,
+  Request,
+  Response,
+  TextDecoder,
+  TextEncoder,
+  TransformStream,
+  URL,
+  URLSearchParams,
+  WritableStream,
+  console,
+  crypto,
+  fetch,
+  self: globalThis,
+  performance: clock,
+  structuredClone: (value: unknown) => deserialize(serialize(value)),
+  setTimeout: (callback: Callback, delay: unknown, ...args: unknown[]) =>
+    addTimeout(() => callback(...args), delay, false),
+  setInterval: (callback: Callback, delay: unknown, ...args: unknown[]) =>
+    addTimeout(() => callback(...args), delay, true),
+  setImmediate: (callback: Callback, ...args: unknown[]) => addTimeout(() => callback(...args), 0, false),
+  clearTimeout: removeTimeout,
+  clearInterval: removeTimeout,
+  clearImmediate: removeTimeout,
+  Blob: unsupported("Blob", "use a Uint8Array"),
+  FormData: unsupported("FormData", "use URLSearchParams"),
+});
+
+// QuickJS ignores the arguments of these methods. intl.ts replaces those of dates and numbers.
+for (const name of ["toLocaleString", "toLocaleDateString", "toLocaleTimeString"] as const) {
+  Date.prototype[name] = unsupported(
+    `A computed call of ${name}`,
+    `write .${name}(…), so that the build includes Intl`,
+  );
+}
+const { localeCompare } = String.prototype;
+String.prototype.localeCompare = function (this: string, other: string, locale?: unknown, options?: unknown) {
+  if (locale || options) unsupported("localeCompare with a locale or options", "it compares code points")();
+  return localeCompare.call(this, other);
+};

@@ -1,0 +1,91 @@
+// Errors, and their effect: a rejected record, a retry or a stop.
+
+import { platform } from "./platform.ts";
+
+/** An error of the contract. The errors of host calls have one as their `payload`. */
+export interface Variant {
+  tag: string;
+  val?: string;
+}
+
+/** Makes the host repeat the batch or the run later. Nothing is lost. */
+export class Retry extends Error {
+  readonly payload: Variant = { tag: "retry" };
+}
+
+/** Stops the stage, source or sink until an operator intervenes. */
+export class Stop extends Error {
+  readonly payload: Variant = { tag: "stop" };
+}
+
+const CAUSES_MAX = 8;
+
+/** Returns the error and its causes. Libraries wrap the errors of `fetch` in their own. */
+function chain(error: unknown): (Error & { payload?: Variant })[] {
+  const errors = [];
+  for (let next = error; next instanceof Error && errors.length < CAUSES_MAX; next = next.cause) errors.push(next);
+  return errors;
+}
+
+/** Returns the contract's name for an error, such as `unavailable`. */
+export function tagOf(error: unknown): string | undefined {
+  for (const each of chain(error)) {
+    if (each.payload?.tag) return each.payload.tag;
+    if (each.name === "TimeoutError") return "unavailable";
+  }
+  return undefined;
+}
+
+/** Returns true if the error concerns more than one record. */
+export function endsBatch(error: unknown): boolean {
+  return ["retry", "unavailable", "stop", "not-granted", "full", "stopping"].includes(tagOf(error) ?? "");
+}
+
+/** Returns the text of an error. The line comes first, because the host cuts long reasons. */
+export function explain(error: unknown): string {
+  if (!(error instanceof Error)) return textOf(error).toWellFormed();
+  const errors = chain(error);
+  const place = platform.locate(errors.map((each) => each.stack).join("\n"));
+  const messages = new Set(errors.map((each) => each.payload?.val ?? each.message));
+  return [place, error.name !== "Error" && error.name, ...messages].filter(Boolean).join(": ").toWellFormed();
+}
+
+function textOf(thrown: unknown): string {
+  try {
+    return typeof thrown === "object" ? JSON.stringify(thrown) : String(thrown);
+  } catch {
+    return `${kindOf(thrown)} was thrown`;
+  }
+}
+
+/** Returns the error that `transform` or `run` gives to the host. */
+export function toFailure(error: unknown): Variant {
+  const tag = tagOf(error);
+  return { tag: tag === "retry" || tag === "unavailable" ? "retry" : "stop", val: explain(error) };
+}
+
+export function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as PromiseLike<unknown> | undefined)?.then === "function";
+}
+
+/** Names the type of a wrong value. The value itself may be confidential. */
+export function kindOf(value: unknown): string {
+  if (value === null || value === undefined) return String(value);
+  if (isThenable(value)) return "a Promise (is an await missing?)";
+  if (Array.isArray(value)) return "an array";
+  if (typeof value !== "object") return `a ${typeof value}`;
+  return value.constructor && value.constructor !== Object ? `an instance of ${value.constructor.name}` : "an object";
+}
+
+export function checkFields(subject: string, object: object, known: readonly string[]): void {
+  const unknown = Object.keys(object).find((name) => !known.includes(name));
+  if (unknown === undefined) return;
+  throw new TypeError(`${subject} has the unknown field "${unknown}": it takes ${known.join(", ") || "none"}`);
+}
+
+/** Returns a whole number from 0 to `max`. The engine would trap on other types. */
+export function natural(subject: string, value: unknown, max = Number.MAX_SAFE_INTEGER): number {
+  if (typeof value === "number" && Number.isInteger(value) && value >= 0 && value <= max) return value;
+  const shown = typeof value === "number" ? value : kindOf(value);
+  throw new TypeError(`${subject} is ${shown}: use a whole number from 0 to ${max}`);
+}

@@ -1,0 +1,57 @@
+// The boundary between the SDK and the place where it runs: the engine in a component, or the harness in Node.js.
+
+import type { Contract } from "./contract.ts";
+import type { InputRecord } from "./record.ts";
+
+/** The default export of a plugin's main file. */
+export interface Plugin<Config = unknown> {
+  /** The functions of each exported interface of the contract. */
+  readonly exports: Record<string, object>;
+  readonly readConfig: (json: string) => Config;
+}
+
+/** One run of the author's function for one record. */
+export interface Attempt {
+  readonly record: InputRecord;
+  /** The messages that a sink's function has sent. */
+  sent?: Uint8Array[];
+  hasEnded: boolean;
+}
+
+/** The records of a batch. `accept` and `reject` are called in the order of the records. */
+export interface Job {
+  readonly concurrency: number;
+  /** Returns the next record, or undefined at the end. */
+  next(): InputRecord | undefined;
+  handle(record: InputRecord): unknown;
+  /** Takes the result of `handle`. If it throws, `reject` is called. */
+  accept(attempt: Attempt, result: unknown): void;
+  /** Takes an error. If it throws, the job ends. */
+  reject(attempt: Attempt, error: unknown): void;
+}
+
+export interface Platform {
+  /** The imported interfaces. The build imports those whose names are in the bundle, so always write a name in full. */
+  host: Contract;
+  /** The attempt to which the running code belongs. */
+  attempt: Attempt | undefined;
+  /** True if the plugin has declared state or timers. */
+  hasState: boolean;
+  /** True while the SDK writes JSON. */
+  isWritingJson: boolean;
+  /** Returns null if the bytes are not UTF-8. */
+  decode(bytes: Uint8Array): string | null;
+  encode(text: string): Uint8Array;
+  /** Returns true if 16 digits follow another character than a digit, a point or a quote. */
+  hasLongInteger(json: string): boolean;
+  /** Returns the innermost place of a stack trace that is in the author's files, like `plugin.ts:7`. */
+  locate(stack: string): string | undefined;
+  run(job: Job): void | Promise<void>;
+  /** Throws unless all records before the current one have ended. */
+  claimState(): void;
+}
+
+// The engine and the plugin are bundled separately, so they meet in a global.
+const shared = globalThis as { __millstream?: Partial<Platform> };
+shared.__millstream ??= {};
+export const platform = shared.__millstream as Platform;

@@ -1,0 +1,187 @@
+// Runs the engine's script and bundled plugins in a bare context of V8, with a host that answers the newest call first.
+
+import assert from "node:assert/strict";
+import { isUtf8 } from "node:buffer";
+import { randomBytes } from "node:crypto";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { createContext, runInContext } from "node:vm";
+import { buildSync } from "esbuild";
+import { compile } from "watr";
+import type { CallRequest } from "../engine/imports.ts";
+import { TextDecoder as EngineDecoder } from "../engine/web/encoding.ts";
+import { Retry, Stop } from "../src/errors.ts";
+import { platform } from "../src/platform.ts";
+import { Harness } from "../src/testing.ts";
+import { bundle, FOR_ENGINE } from "../tool/bundle.js";
+import { SDK } from "../tool/install.js";
+import { worldOf } from "../tool/world.js";
+
+const directory = mkdtempSync(join(tmpdir(), "millstream-js-"));
+after(() => rmSync(directory, { recursive: true }));
+const engine = buildSync({ ...FOR_ENGINE, entryPoints: [join(SDK, "engine/main.ts")], globalName: "engine" })
+  .outputFiles[0].text;
+
+function bundled(source: string) {
+  const prelude = `import { send, sink, state, transform } from ${JSON.stringify(join(SDK, "src/index.ts"))};
+    const get = async (path, init) => (await fetch("http://service.test/" + path, init)).text();`;
+  writeFileSync(join(directory, "plugin.js"), prelude + source);
+  return bundle(join(directory, "plugin.js"));
+}
+
+/** The service answers with the path, unless that names an error or a redirect. */
+function answer({ url }: CallRequest) {
+  const path = new URL(url).pathname.slice(1);
+  if (["invalid", "unavailable", "not-granted", "stopping"].includes(path))
+    return { tag: "err", val: { tag: path, val: path } };
+  const headers = [["location", "http://other.test/target"]];
+  return { tag: "ok", val: { status: path === "moved" ? 302 : 200, headers, body: platform.encode(path) } };
+}
+
+async function run(source: string, inputs: string[]) {
+  const { script, lines } = await bundled(source);
+  const context = createContext({ performance, atob, btoa, DOMException, Uint8Array, ArrayBuffer });
+  runInContext('Symbol.dispose ??= Symbol.for("nodejs.dispose");', context);
+  runInContext(engine, context);
+  const dispose = runInContext("Symbol.dispose", context);
+  const requests: CallRequest[] = [];
+  const open: number[] = [];
+  let openMax = 0;
+  const openAt = (_: object, path: string) => {
+    const bytes = platform.encode(path.endsWith(".js") ? script : lines);
+    return { stat: () => ({ size: bytes.length }), read: () => [bytes], [dispose]() {} };
+  };
+  const host = {
+    "millstream:js/text": platform,
+    "wasi:random/random@0.2.12": { getRandomBytes: randomBytes },
+    "wasi:filesystem/preopens@0.2.12": { getDirectories: () => [[{ openAt }]] },
+    "wasi:clocks/monotonic-clock@0.2.12": { subscribeDuration: () => ({ block() {}, [dispose]() {} }) },
+    "millstream:calls/calls@0.6.0": {
+      start(request: CallRequest) {
+        openMax = Math.max(openMax, open.push(requests.length));
+        return requests.push(request) - 1;
+      },
+      next() {
+        const call = open.pop();
+        return call === undefined ? null : { call, outcome: answer(requests[call]) };
+      },
+    },
+  };
+  const [name] = worldOf(script).exports;
+  const exported = context.engine.exported(name);
+  const main = name.includes("run") ? "run" : "transform";
+  const init = (config: string) => {
+    context.engine.connect({ ...platform.host, ...host });
+    exported.init(config);
+  };
+  const harness = new Harness({ exports: { [name]: { init, [main]: exported[main] } }, readConfig() {} });
+  return { ...(await harness.run(inputs)), requests, openMax, harness };
+}
+
+const ECHO = "export default transform(async (record) => ({ value: await get(record.text()) }));";
+
+test("at most 1,024 records wait at a time, and outputs keep their order", async () => {
+  const inputs = Array.from({ length: 1500 }, (_, index) => String(index));
+  const { values, openMax, requests } = await run(ECHO, inputs);
+  assert.deepEqual([values, openMax, requests[7].offset], [inputs, 1024, 7]);
+});
+
+test("the errors of calls reject, retry and stop", async () => {
+  assert.deepEqual((await run(ECHO, ["invalid", "a"])).values, ["a"]);
+  await assert.rejects(run(ECHO, ["a", "unavailable"]), Retry);
+  await assert.rejects(run(ECHO, ["a", "not-granted"]), Stop);
+});
+
+test("state gives the results of one record after the other", async () => {
+  // Each letter is a step: call, read, write, sleep, wait for a shared call, or throw.
+  const source = (concurrency: number) => `const log = state("log"); let shared;
+    export default transform({ concurrency: ${concurrency} }, async (record) => {
+      let seen = 0;
+      for (const step of record.text()) {
+        if (step === "c") await get(seen);
+        if (step === "r") try { seen = log.get("k") ?? 0; } catch {}
+        if (step === "w") log.put("k", (seen * 31 + record.offset) % 99991);
+        if (step === "s") await new Promise((resolve) => setTimeout(resolve));
+        if (step === "p") await (shared ??= get("shared").finally(() => { shared = undefined; }));
+        if (step === "t") throw new Error("bad");
+      }
+      return { json: seen };
+    });`;
+  let seed = 1;
+  const step = () => {
+    seed = (seed * 48271) % 2147483647;
+    return "ccccrrrwwwsppt"[seed % 14];
+  };
+  const inputs = Array.from({ length: 600 }, () => step() + step() + step() + step());
+  const sequential = await run(source(1), inputs);
+  const concurrent = await run(source(1024), inputs);
+  assert.deepEqual(concurrent.values, sequential.values);
+  assert.deepEqual(concurrent.harness.state("log"), sequential.harness.state("log"));
+  const { openMax, requests } = await run(source(1024), Array(50).fill("crw"));
+  assert.deepEqual([openMax, requests.length], [50, 50]);
+});
+
+test("a forgotten await rejects the record", async () => {
+  const bodies = {
+    '(record) => { get("a"); return record; }': /before its fetch/,
+    'async (record) => { await get("a"); get("b"); return record; }': /before its fetch/,
+    '(record) => { Promise.reject(new Error("bad")); return record; }': /await missing.*bad/,
+    "() => new Promise(() => {})": /nothing will settle/,
+  };
+  for (const [body, reason] of Object.entries(bodies)) {
+    const { values, rejected } = await run(`export default transform(${body});`, ["a", "b"]);
+    assert.deepEqual(values, []);
+    assert.match(rejected[1].reason, reason);
+  }
+});
+
+test("a redirect to another origin drops secret headers", async () => {
+  const source =
+    'export default transform(async () => ({ value: await get("moved", { headers: { "X-Key": "s" } }) }));';
+  const { values, requests } = await run(source, [""]);
+  assert.deepEqual([values, requests.map(({ headers }) => headers.length)], [["target"], [1, 0]]);
+});
+
+test("a stopping sink commits no record whose call was cut off", async () => {
+  const source =
+    'export default sink(async (record) => send({ value: await get(record.text()).catch(() => "none") }));';
+  const { values, harness } = await run(source, ["a", "b", "stopping", "c"]);
+  assert.deepEqual([values, harness.committed], [["a", "b"], 2]);
+});
+
+test("a plugin imports only the interfaces that it uses", async () => {
+  const needs = async (source: string) =>
+    worldOf((await bundled(source)).script)
+      .imports.join()
+      .match(/state\/\w+|secrets|producer|consumer|positions/g);
+  assert.equal(await needs(ECHO), null);
+  assert.deepEqual(await needs(`state("s"); ${ECHO}`), ["state/stores"]);
+  assert.deepEqual(await needs("export default sink(() => {});"), ["consumer"]);
+  await assert.rejects(needs("export default transform(send);"), /can't use send/);
+});
+
+test("text.wat and TextDecoder agree with Node.js on all kinds of bytes", () => {
+  const { Instance, Module } = Reflect.get(globalThis, "WebAssembly");
+  const { exports } = new Instance(new Module(compile(readFileSync(join(SDK, "engine/text.wat"), "utf8"))));
+  const isValid = (bytes: Uint8Array) => {
+    const at = exports.realloc(0, 0, 1, bytes.length);
+    const memory = new Uint8Array(exports.memory.buffer);
+    memory.set(bytes, at);
+    return memory[exports.decode(at, bytes.length)] === 1;
+  };
+  const edges = [0x41, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc2];
+  const tails = [[], [0x41], [0x80], [0x80, 0x41], [0xbf, 0xbf]];
+  for (let lead = 0x7f; lead < 256; lead++) {
+    for (const bytes of edges.flatMap((edge) =>
+      tails.map((tail) => Uint8Array.of(...Array(lead % 20).fill(65), lead, edge, ...tail)),
+    )) {
+      assert.equal(isValid(bytes), isUtf8(bytes));
+      const decoder = new EngineDecoder();
+      const text = decoder.decode(bytes.slice(0, -1), { stream: true }) + decoder.decode(bytes.slice(-1));
+      assert.equal(text, new TextDecoder().decode(bytes));
+    }
+  }
+  for (const size of [0, 65_520, 65_536, 1 << 20]) assert.ok(isValid(new Uint8Array(size)));
+});

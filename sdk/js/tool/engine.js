@@ -1,0 +1,154 @@
+// Builds the engine for a world, once for all projects of a user.
+
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { homedir } from "node:os";
+import { basename, dirname, join } from "node:path";
+import { build } from "esbuild";
+import { FOR_ENGINE } from "./bundle.js";
+import { linkText } from "./component.js";
+import { digest, install, readIfThere, SDK } from "./install.js";
+
+/** @import { World } from "./world.js" */
+
+const CACHE = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "millstream", "js");
+
+/** In the order in which they load. With all locales they have 250 MB, so they are installed in the cache, on demand. */
+const INTL_PACKAGES = {
+  "@formatjs/intl-getcanonicallocales": "4.0.1",
+  "@formatjs/intl-locale": "5.6.0",
+  "@formatjs/intl-pluralrules": "7.2.1",
+  "@formatjs/intl-numberformat": "10.2.1",
+  "@formatjs/intl-datetimeformat": "8.2.2",
+};
+
+/** @param {World} world */
+export async function engineFor(world) {
+  const sources = [join(SDK, "package.json"), ...["engine", "src", "tool", "wit"].flatMap(sourcesIn)];
+  const directory = await cached(`engine-${digest([world, sources.map(readIfThere)])}`, async (scratch) => {
+    console.error("building an engine for this plugin's imports; later builds reuse it");
+    const { componentize } = await import("componentize-qjs");
+    const { compile } = await import("watr");
+    const witPath = join(scratch, "wit");
+    writeWit(witPath, world);
+    const { component } = await componentize({ witPath, jsSource: await engineScript(world), sync: true });
+    writeFileSync(
+      join(scratch, "engine.wasm"),
+      linkText(component, compile(readIfThere(join(SDK, "engine/text.wat")))),
+    );
+    rmSync(witPath, { recursive: true });
+  });
+  return readFileSync(join(directory, "engine.wasm"));
+}
+
+/** @param {string} directory */
+function sourcesIn(directory) {
+  const paths = readdirSync(join(SDK, directory), { recursive: true, encoding: "utf8" });
+  return paths
+    .filter((path) => /\.(ts|js|wit|wat)$/.test(path))
+    .sort()
+    .map((path) => join(SDK, directory, path));
+}
+
+/**
+ * Returns a directory of the cache. It appears complete or not at all, also if several builds run.
+ * @param {string} name
+ * @param {(scratch: string) => unknown} fill
+ */
+async function cached(name, fill) {
+  const directory = join(CACHE, name);
+  if (existsSync(directory)) return directory;
+  mkdirSync(CACHE, { recursive: true });
+  const scratch = mkdtempSync(`${directory}.`);
+  try {
+    await fill(scratch);
+    renameSync(scratch, directory);
+  } catch (error) {
+    rmSync(scratch, { recursive: true, force: true });
+    if (!existsSync(directory)) throw error;
+  }
+  return directory;
+}
+
+/**
+ * @param {string} directory
+ * @param {World} world
+ */
+function writeWit(directory, { imports, exports }) {
+  for (const path of sourcesIn("wit")) {
+    const target = join(directory, "deps", digest(dirname(path).slice(SDK.length)));
+    mkdirSync(target, { recursive: true });
+    writeFileSync(join(target, basename(path)), readFileSync(path));
+  }
+  const items = [
+    ...imports.map((name) => `import ${name.replace("millstream:js/", "")};`),
+    ...exports.map((name) => `export ${name};`),
+  ];
+  writeFileSync(
+    join(directory, "engine.wit"),
+    `${readIfThere(join(SDK, "engine/engine.wit"))}\nworld plugin {\n${items.join("\n")}\n}\n`,
+  );
+}
+
+/** @param {World} world */
+async function engineScript({ imports, exports, locales }) {
+  /** @type {(name: string) => string} */
+  const identifier = (name) => name.replace(/.*\/|@.*/g, "").replace(/-(.)/g, (_, letter) => letter.toUpperCase());
+  const contents = [
+    'import { connect, exported } from "./engine/main.ts";',
+    ...(locales.length > 0 ? await intlFiles(locales) : []).map((path) => `import ${JSON.stringify(path)};`),
+    ...imports.map((name, index) => `import import${index} from "${name}";`),
+    `connect({ ${imports.map((name, index) => `"${name}": import${index}`)} });`,
+    ...exports.map((name) => `export const ${identifier(name)} = exported("${name}");`),
+  ].join("\n");
+  const { outputFiles } = await build({
+    ...FOR_ENGINE,
+    stdin: { contents, resolveDir: SDK },
+    define: { ...FOR_ENGINE.define, LOCALES: JSON.stringify(locales) },
+    tsconfigRaw: {},
+    format: "esm",
+    minifyWhitespace: true,
+  });
+  return outputFiles[0].text;
+}
+
+/** @param {string[]} locales */
+async function intlFiles(locales) {
+  const directory = await cached(`intl-${digest(INTL_PACKAGES)}`, (scratch) => {
+    writeFileSync(join(scratch, "package.json"), JSON.stringify({ dependencies: INTL_PACKAGES }));
+    install(scratch);
+  });
+  const files = Object.keys(INTL_PACKAGES).flatMap((name) => {
+    const root = join(directory, "node_modules", name);
+    const data = join(root, "locale-data");
+    return [
+      join(root, "polyfill-force.js"),
+      ...(existsSync(data) ? locales.map((locale) => localeFile(data, locale)) : []),
+    ];
+  });
+  return [
+    ...files,
+    join(directory, "node_modules/@formatjs/intl-datetimeformat/add-all-tz.js"),
+    "./engine/web/intl.ts",
+  ];
+}
+
+/**
+ * @param {string} directory
+ * @param {string} locale
+ */
+function localeFile(directory, locale) {
+  const { language, script, region } = new Intl.Locale(locale).maximize();
+  const names = [locale, `${language}-${script}-${region}`, `${language}-${script}`, language];
+  const path = names.map((name) => join(directory, `${name}.js`)).find((each) => existsSync(each));
+  if (!path) throw new Error(`package.json names the unknown locale ${locale}`);
+  return path;
+}

@@ -1,0 +1,45 @@
+// Derives the imports and exports of a component from the names of interfaces that its script still has after tree shaking.
+
+import { readIfThere } from "./install.js";
+
+/** @typedef {{ imports: string[], exports: string[], locales: string[] }} World */
+
+const TRANSFORM = "millstream:plugin/transform-batch@0.2.0";
+const RUN = "millstream:plugin/run@0.2.0";
+const EXPORT = /\/(transform-batch|run|description|comparison|diagnostics|tables)@/;
+
+/** They need no grant. With them in each engine, fewer edits need another one. */
+const ALWAYS = [
+  "millstream:js/text",
+  "millstream:calls/calls@0.6.0",
+  "millstream:plugin/log@0.2.0",
+  "millstream:plugin/metrics@0.2.0",
+  "wasi:clocks/monotonic-clock@0.2.12",
+  "wasi:filesystem/preopens@0.2.12",
+  "wasi:random/random@0.2.12",
+];
+
+/**
+ * @param {string} script
+ * @returns {World}
+ */
+export function worldOf(script) {
+  const names = new Set([...ALWAYS, ...(script.match(/(?<=")millstream:[a-z-]+\/[a-z-]+@[\d.]+(?=")/g) ?? [])]);
+  if (names.has(TRANSFORM) === names.has(RUN)) {
+    throw new Error(
+      'a plugin has one role: import one of transform, sink, consumer and source by its name from "millstream-sdk", and export its result as the default',
+    );
+  }
+  if (names.has(TRANSFORM) && names.has("millstream:plugin/producer@0.2.0")) {
+    throw new Error("a transform can't use send or flush: return its outputs");
+  }
+  if (names.has(RUN)) names.add("millstream:plugin/timers@0.2.0");
+  const sorted = [...names].sort();
+  const usesIntl = /\bIntl\b|\.toLocale(Date|Time)?String\(/.test(script);
+  const locales = JSON.parse(readIfThere("package.json") || "{}").millstream?.locales ?? [];
+  return {
+    imports: sorted.filter((name) => !EXPORT.test(name)),
+    exports: sorted.filter((name) => EXPORT.test(name)),
+    locales: usesIntl ? ["en", "en-US", ...locales] : [],
+  };
+}
