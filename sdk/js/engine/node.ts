@@ -2,24 +2,37 @@
 
 import { hmac } from "@noble/hashes/hmac.js";
 import { Buffer, INSPECT_MAX_BYTES, kMaxLength, SlowBuffer } from "unenv/node/internal/buffer/buffer";
+import { platform } from "../src/platform.ts";
 import { open, readFile, readInto } from "./files.ts";
 import type { Descriptor } from "./imports.ts";
 import { unsupported } from "./unsupported.ts";
 import { CRYPTO_ADVICE, crypto, hashNamed, timingSafeEqual } from "./web/crypto.ts";
-import { decodeLossy, TextEncoder, viewOf } from "./web/encoding.ts";
+import { decodeLossy, viewOf } from "./web/encoding.ts";
 
 type Encoding = BufferEncoding | { encoding?: BufferEncoding } | undefined;
 
+// The polyfill lacks base64url, and converts UTF-8 in JavaScript.
+const { from } = Buffer;
+const { toString: toText } = Buffer.prototype;
+const isUtf8 = (encoding: unknown) => encoding === undefined || encoding === "utf8" || encoding === "utf-8";
+Buffer.from = (data: unknown, encoding?: unknown, length?: unknown) => {
+  if (typeof data === "string" && isUtf8(encoding)) return from(platform.encode(data).buffer);
+  return Reflect.apply(from, Buffer, [data, encoding === "base64url" ? "base64" : encoding, length]);
+};
+Buffer.prototype.toString = function (encoding?: string, start = 0, end = Infinity) {
+  const bytes = viewOf(this).subarray(Math.max(start, 0), Math.max(end, 0));
+  if (encoding === "base64url") return bytes.toBase64({ alphabet: encoding, omitPadding: true });
+  return isUtf8(encoding) ? decodeLossy(bytes) : toText.call(this, encoding, start, end);
+};
+
 function encoded(bytes: Uint8Array, options: Encoding): string | Uint8Array {
   const encoding = typeof options === "object" ? options?.encoding : options;
-  if (encoding === "utf8" || encoding === "utf-8") return decodeLossy(bytes);
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   return encoding ? buffer.toString(encoding) : buffer;
 }
 
 function bytesOf(data: unknown, encoding?: BufferEncoding): Uint8Array {
-  if (typeof data !== "string") return viewOf(data);
-  return encoding ? Buffer.from(data, encoding) : new TextEncoder().encode(data);
+  return typeof data === "string" ? Buffer.from(data, encoding) : viewOf(data);
 }
 
 function hasher(state: { update(bytes: Uint8Array): unknown; digest(): Uint8Array }) {

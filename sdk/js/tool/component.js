@@ -68,7 +68,8 @@ function textComponent(module) {
       coreExport(2, "memory"),
       coreExport(0, "realloc"),
       coreExport(0, "decode"),
-      coreExport(0, "encode"), coreExport(0, "has-long-integer"),
+      coreExport(0, "encode"),
+      coreExport(0, "has-long-integer"),
     ),
     listSection(
       SECTION.type,
@@ -76,10 +77,15 @@ function textComponent(module) {
       [0x6b, 0x73], // 1: option<string>
       [0x40, 1, ...name("bytes"), 0, 0, 1], // 2: func(bytes: 0) -> 1
       [0x40, 1, ...name("text"), 0x73, 0, 0], // 3: func(text: string) -> 0
-[0x40, 1, ...name("json"), 0x73, 0, 0x7f], // 4: func(json: string) -> bool
+      [0x40, 1, ...name("json"), 0x73, 0, 0x7f], // 4: func(json: string) -> bool
     ),
     listSection(SECTION.canon, lift(1, 2), lift(2, 3), lift(3, 4)),
-    listSection(SECTION.export, [0, ...name("decode"), 1, 0, 0], [0, ...name("encode"), 1, 1, 0], [0, ...name("has-long-integer"), 1, 2, 0]),
+    listSection(
+      SECTION.export,
+      [0, ...name("decode"), 1, 0, 0],
+      [0, ...name("encode"), 1, 1, 0],
+      [0, ...name("has-long-integer"), 1, 2, 0],
+    ),
   ]);
 }
 

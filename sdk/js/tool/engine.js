@@ -126,16 +126,12 @@ async function intlFiles(locales) {
     writeFileSync(join(scratch, "package.json"), JSON.stringify({ dependencies: INTL_PACKAGES }));
     install(scratch);
   });
-  const files = Object.keys(INTL_PACKAGES).flatMap((name) => {
-    const root = join(directory, "node_modules", name);
-    const data = join(root, "locale-data");
-    return [
-      join(root, "polyfill-force.js"),
-      ...(existsSync(data) ? locales.map((locale) => localeFile(data, locale)) : []),
-    ];
-  });
+  const roots = Object.keys(INTL_PACKAGES).map((name) => join(directory, "node_modules", name));
+  const localeDirectories = roots.map((root) => join(root, "locale-data")).filter((path) => existsSync(path));
   return [
-    ...files,
+    ...roots.map((root) => join(root, "polyfill-force.js")),
+    "./engine/web/intl-data.ts",
+    ...localeDirectories.flatMap((path) => locales.map((locale) => localeFile(path, locale))),
     join(directory, "node_modules/@formatjs/intl-datetimeformat/add-all-tz.js"),
     "./engine/web/intl.ts",
   ];

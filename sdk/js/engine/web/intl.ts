@@ -9,39 +9,37 @@ declare const LOCALES: string[];
 const known = LOCALES.map((locale) => locale.toLowerCase());
 
 const intl = Intl as unknown as Record<string, Service>;
-const FORMATS_MAX = 100;
+const FORMATS_MAX = 1000;
 
 for (const name of ["DateTimeFormat", "NumberFormat", "PluralRules"]) {
   const service = intl[name];
-  // FormatJS would silently take another locale.
-  const construct = (_: unknown, [locales = "en-US", options]: unknown[]) => {
-    const [wanted = "en-US"] = [locales].flat();
-    const locale = String(wanted).split("-u-")[0];
+  // Making a format takes much longer than using it, and it never changes.
+  const formats = new Map<string, object>();
+  const construct = (_: unknown, [locales, options]: unknown[]) => {
+    const wanted = String([locales].flat()[0] ?? "en-US");
+    const [locale] = wanted.split("-u-");
+    // FormatJS would silently take another locale.
     if (!known.includes(locale.toLowerCase())) {
       throw new RangeError(
         `the plugin lacks the locale ${locale}: add "millstream": { "locales": ["${locale}"] } to package.json`,
       );
     }
-    return new service(wanted, options as object);
+    const key = wanted + JSON.stringify(options);
+    if (formats.size > FORMATS_MAX) formats.clear();
+    if (!formats.has(key)) formats.set(key, new service(wanted, options as object));
+    return formats.get(key) as object;
   };
   intl[name] = new Proxy<Service>(service, { construct, apply: (target, _, args) => construct(target, args) });
 }
 
-for (const name of ["Collator", "DisplayNames"]) {
+for (const name of ["Collator", "DisplayNames", "ListFormat", "RelativeTimeFormat"]) {
   Object.assign(Intl, {
     [name]: unsupported(`Intl.${name}`, "there are DateTimeFormat, NumberFormat and PluralRules"),
   });
 }
 
-/** Making a format takes much longer than using it. */
-const formats = new Map<string, { format(value: unknown): string }>();
-
 function format(name: string, value: unknown, locales: unknown, options?: object): string {
-  const key = JSON.stringify([name, String(locales), options]);
-  if (formats.size > FORMATS_MAX) formats.clear();
-  const found = formats.get(key) ?? (new intl[name](locales, options) as Intl.NumberFormat);
-  formats.set(key, found);
-  return found.format(value as number);
+  return (new intl[name](locales, options) as Intl.NumberFormat).format(value as number);
 }
 
 const DATE = {
