@@ -7,6 +7,7 @@ declare const __cqjs: { runGc(): void };
 
 type Patterns = Record<string, string>;
 
+const NO_RANGES = {};
 const service = Intl.DateTimeFormat as unknown as {
   tzData: Record<string, unknown>;
   __addTZData(data: { zones: string[] }): void;
@@ -42,8 +43,8 @@ service.__addLocaleData = (entry) => {
   // Reading the formats parses them, which would take a second in an instance.
   const formats = service.localeData[entry.locale].formats.gregory;
   formats.forEach((format, index) => {
-    const fields = Object.keys(format).filter((field) => !field.startsWith("range"));
-    formats[index] = Object.fromEntries(fields.map((field) => [field, Reflect.get(format, field)]));
+    const read = (field: string) => (field.startsWith("range") ? NO_RANGES : Reflect.get(format, field));
+    formats[index] = Object.fromEntries(Object.keys(format).map((field) => [field, read(field)]));
   });
   __cqjs.runGc();
 };

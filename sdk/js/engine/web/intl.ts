@@ -11,6 +11,9 @@ const known = LOCALES.map((locale) => locale.toLowerCase());
 const intl = Intl as unknown as Record<string, Service>;
 const FORMATS_MAX = 1000;
 
+// The first format of a locale fills caches, which the snapshot keeps.
+for (const locale of LOCALES) new Intl.DateTimeFormat(locale, { hour: "numeric", day: "numeric" }).format(0);
+
 for (const name of ["DateTimeFormat", "NumberFormat", "PluralRules"]) {
   const service = intl[name];
   // Making a format takes much longer than using it, and it never changes.

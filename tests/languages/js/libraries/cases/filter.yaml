@@ -19,3 +19,14 @@
     - { value: Firefox }
     - { value: "b,c" }
   rejected: [{ index: 1, reason: "plugin.ts:18: ZodError" }]
+
+- name: popular HTTP clients work
+  calls:
+    - url: "https://llm.example.com/*"
+      method: POST
+      headers: {content-type: application/json}
+      body: {choices: [{message: {content: hello}}]}
+  input:
+    - {key: axios, value: "https://llm.example.com/v1"}
+    - {key: openai, value: "https://llm.example.com/v1"}
+  output: [{value: hello}, {value: hello}]
