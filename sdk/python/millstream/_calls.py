@@ -1,0 +1,45 @@
+"""Starts HTTP calls in the host, and hands each answer to the code that waits for it."""
+
+import math
+from collections.abc import Callable
+from typing import Any
+
+from ._errors import Stop, translate
+from ._host import host, natural, text
+from ._scope import current
+
+# The receiver of each open call's outcome.
+waiting: dict[int, Callable[[Any], None]] = {}
+
+
+def start(method: str, url: str, headers: list[tuple[str, str]], body: bytes | None, timeout: float | None) -> int:
+    scope = current.get()
+    is_sink = "consumer" in vars(host)
+    offset = scope.record.offset if scope and scope.record and not is_sink else None
+    timeout_ms = None if timeout is None else natural("timeout", math.ceil(timeout * 1000), 32)
+    headers = [(text(name), text(value)) for name, value in headers]
+    return int(host.calls.start(host.calls.Request(text(method), text(url), headers, body, timeout_ms, offset)))
+
+
+def receive() -> None:
+    """Waits for any answer. That of a cancelled call is dropped."""
+    answer = host.calls.next()
+    if answer is None:
+        raise Stop("the plugin waits for a call that the host no longer has")
+    if receiver := waiting.pop(answer.call, None):
+        receiver(answer.outcome)
+
+
+def response(outcome: Any) -> Any:
+    if isinstance(outcome, BaseException):
+        raise translate(outcome)
+    return outcome.value
+
+
+def wait(number: int) -> Any:
+    """Blocks until a call has its response."""
+    outcomes: list[Any] = []
+    waiting[number] = outcomes.append
+    while not outcomes:
+        receive()
+    return response(outcomes[0])

@@ -1,0 +1,115 @@
+"""Runs an async function for many records at a time, on an asyncio loop that waits for the host's calls."""
+
+import asyncio
+import contextlib
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from types import CodeType
+from typing import Any
+
+from . import _calls
+from ._errors import Stop
+from ._record import Record
+from ._scope import Scope, current
+
+IN_PROGRESS_MAX = 1024
+
+
+class Loop(asyncio.BaseEventLoop):
+    """A loop that is its own selector."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._selector = self
+
+    def select(self, timeout: float | None) -> None:
+        if timeout == 0:
+            return
+        if _calls.waiting:
+            # The host's wait has no timeout, so a timer can be late until the next answer.
+            _calls.receive()
+        elif timeout is None:
+            raise Stop("deadlock: all tasks wait for each other. Does one hold a lock while it awaits in_order()?")
+        else:
+            time.sleep(timeout)
+
+    def _process_events(self, _: None) -> None:
+        """`select` has done that."""
+
+    def _write_to_self(self) -> None:
+        """No other thread can wake the loop."""
+
+    def create_task(self, coro: Any, **options: Any) -> "asyncio.Task[Any]":
+        task = super().create_task(coro, **options)
+        if (scope := current.get()) and scope.turn:
+            scope.tasks.append(task)
+        return task
+
+
+# Locks and semaphores of the plugin outlive a batch, and belong to one loop.
+_loop = Loop()
+
+
+def run(main: Coroutine[Any, Any, Any]) -> Any:
+    """Runs a coroutine, and cancels the tasks that it leaves."""
+    try:
+        return _loop.run_until_complete(main)
+    finally:
+        if left := asyncio.all_tasks(_loop):
+            for task in left:
+                task.cancel()
+            with contextlib.suppress(Stop):
+                _loop.run_until_complete(asyncio.gather(*left, return_exceptions=True))
+        _calls.waiting.clear()
+
+
+async def for_each(
+    records: Iterable[Record],
+    function: Callable[[Record], Awaitable[Any]],
+    code: CodeType,
+    finish: Callable[[Record, Scope, Any, BaseException | None], None],
+) -> None:
+    """Calls `finish` with the result or failure of each record, in their order, before the next one has its turn."""
+
+    async def work(scope: Scope, record: Record) -> tuple[Any, BaseException | None]:
+        current.set(scope)
+        try:
+            result = await function(record)
+            await _join(scope.tasks)
+            scope.check()
+        except BaseException as error:
+            failure = scope.fail(error, code)
+            for task in scope.tasks:
+                task.cancel()
+            await asyncio.gather(*scope.tasks, return_exceptions=True)
+            return None, failure
+        return result, None
+
+    started: deque[tuple[Record, Scope, asyncio.Event, asyncio.Task[Any]]] = deque()
+
+    async def finish_first() -> None:
+        record, scope, turn, task = started.popleft()
+        turn.set()
+        finish(record, scope, *await task)
+
+    for record in records:
+        scope = Scope()
+        scope.turn = asyncio.Event()
+        scope.is_in_order = False
+        scope.record = record
+        started.append((record, scope, scope.turn, asyncio.Task(work(scope, record))))
+        if len(started) == IN_PROGRESS_MAX:
+            await finish_first()
+    while started:
+        await finish_first()
+
+
+async def _join(tasks: "list[asyncio.Task[Any]]") -> None:
+    """Waits for the tasks of a record, and raises an exception of theirs that the plugin has not looked at."""
+    for task in tasks:
+        if not task.done():
+            await asyncio.wait([task])
+    for task in tasks:
+        if task._log_traceback:
+            task.result()

@@ -1,0 +1,107 @@
+"""Fits the standard library to the sandbox: it works through the host, or raises an error that says why it can't."""
+
+import asyncio
+import http.client
+import importlib.machinery
+import logging
+import math
+import random
+import socket
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections.abc import Callable
+from types import ModuleType
+from typing import Any, NoReturn
+
+from . import _http_client, _loop, _scope
+from ._errors import Stopping
+from ._host import call, host, natural, text
+
+PROJECT = "/.millstream/plugin"
+_LAST_SLEEP_SECONDS_MAX = 5
+_NO_SOCKETS = "a plugin has no sockets: use requests, urllib or millstream.http, or the contract's interface tcp"
+_MISSING = {
+    "_ssl": "a plugin has no module ssl: the host speaks TLS for requests, urllib and millstream.http",
+    "_ctypes": "a plugin has no module ctypes: it can't load native code",
+    "_multiprocessing": "a plugin has no processes: raise parallelism in the pipeline",
+}
+
+
+def install() -> None:
+    random.seed()
+    _scope.catch_forgotten_awaits()
+    logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[_LogHandler()])
+    _http_client.adapt(http.client)
+    _watch_imports()
+
+    replacements: list[tuple[object, str, object]] = [
+        (urllib.request, "HTTPSHandler", _http_client.HTTPSHandler),
+        (asyncio, "new_event_loop", _loop.Loop),
+        (asyncio.events, "new_event_loop", _loop.Loop),
+        (socket.socket, "__init__", _refusal(OSError, _NO_SOCKETS)),
+        (_loop.Loop, "getaddrinfo", _refusal(OSError, _NO_SOCKETS)),
+        (threading.Thread, "start", _refusal(RuntimeError, "a plugin has no threads: use async def")),
+        (subprocess.Popen, "__init__", _refusal(OSError, "a plugin can't start processes")),
+    ]
+    for name in ("getaddrinfo", "getnameinfo", "gethostbyname", "gethostbyname_ex", "gethostbyaddr"):
+        replacements.append((socket, name, _refusal(OSError, _NO_SOCKETS)))
+    if "shutdown" in vars(host):
+        replacements.append((time, "sleep", _sleep))
+    for owner, name, replacement in replacements:
+        setattr(owner, name, replacement)
+
+
+_plain_sleep = time.sleep
+
+
+def _sleep(seconds: float) -> None:
+    """Waits in a source or sink, so that the host writes its messages and can stop it."""
+    if _scope.current.get() is None:
+        _plain_sleep(seconds)
+        return
+    end = time.monotonic() + seconds
+    try:
+        call(host.timers.sleep, natural("the time to sleep", math.ceil(seconds * 1000)))
+    except Stopping:
+        # A sink finishes its records, or they would be repeated. Its next poll stops it.
+        rest = end - time.monotonic()
+        if "consumer" not in vars(host) or rest > _LAST_SLEEP_SECONDS_MAX:
+            raise
+        _plain_sleep(max(rest, 0))
+
+
+def _refusal(kind: type[Exception], reason: str) -> Callable[..., NoReturn]:
+    def refuse(*_: object, **__: object) -> NoReturn:
+        raise kind(reason)
+
+    return refuse
+
+
+class _LogHandler(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        # The contract's levels are trace, debug, info, warn and error.
+        host.log.log(host.log.Level(min(record.levelno // 10, 4)), text(self.format(record)))
+
+
+class _MissingModules:
+    def find_spec(self, name: str, *_: object, **__: object) -> None:
+        if name in _MISSING:
+            raise ModuleNotFoundError(_MISSING[name], name=name)
+
+
+def _watch_imports() -> None:
+    loader: Any = importlib.machinery.SourceFileLoader
+    execute = loader.exec_module
+
+    def exec_module(self: Any, module: ModuleType) -> None:
+        # The project's data files are below /, and its code looks for them beside itself.
+        module.__file__ = self.path.removeprefix(PROJECT)
+        execute(self, module)
+        if module.__name__ == "urllib3.connection":
+            _http_client.adapt(module)
+
+    loader.exec_module = exec_module
+    sys.meta_path.append(_MissingModules())

@@ -1,0 +1,85 @@
+"""Tracks the record for which code runs, also across the tasks of an async function."""
+
+import asyncio
+import contextlib
+import traceback
+import warnings
+from collections.abc import Iterator
+from contextvars import ContextVar
+from types import CodeType
+from typing import Any
+
+from ._errors import Reject, verdict
+from ._record import Record
+
+
+class Scope:
+    """The work on one record."""
+
+    def __init__(self) -> None:
+        self.record: Record | None = None
+        # In an async function: is set when all earlier records are finished.
+        self.turn: asyncio.Event | None = None
+        self.is_in_order = True
+        self.tasks: list[asyncio.Task[Any]] = []
+        # The packed messages that a sink has sent for the record.
+        self.sent: list[bytes] = []
+        self.mistake: str | None = None
+
+    def check(self) -> None:
+        if self.mistake:
+            raise Reject(self.mistake)
+
+    def fail(self, error: BaseException, function: CodeType) -> BaseException:
+        """Returns the effect of an exception, and makes the scope ready for another record."""
+        # This frees the coroutines that were not awaited, before their warnings can hit a later record.
+        traceback.clear_frames(error.__traceback__)
+        if isinstance(error, AttributeError):
+            error.obj = None
+        effect = verdict(error, function)
+        if self.mistake and isinstance(effect, Reject) and self.mistake not in str(effect):
+            effect = Reject(f"{self.mistake}: {effect}")
+        self.mistake = None
+        return effect
+
+
+current: ContextVar[Scope | None] = ContextVar("scope", default=None)
+
+
+@contextlib.contextmanager
+def entered() -> Iterator[Scope]:
+    scope = Scope()
+    token = current.set(scope)
+    try:
+        yield scope
+    finally:
+        current.reset(token)
+
+
+async def in_order() -> None:
+    """Waits until all earlier records are finished. An async transform must do so before it uses state."""
+    scope = current.get()
+    if scope and scope.turn:
+        await scope.turn.wait()
+        scope.is_in_order = True
+
+
+def catch_forgotten_awaits() -> None:
+    """Turns Python's warning about a coroutine that was never awaited into a mistake of the record."""
+    show = warnings.showwarning
+
+    def note(message: Warning | str, *place: Any, **more: Any) -> None:
+        scope = current.get()
+        if scope and "was never awaited" in str(message):
+            scope.mistake = str(message)
+        else:
+            show(message, *place, **more)
+
+    warnings.filterwarnings("always", "coroutine .* was never awaited")
+    warnings.showwarning = note
+
+
+def check_current() -> None:
+    """Keeps a loop from saving its progress after a forgotten await."""
+    if scope := current.get():
+        scope.check()

@@ -1,0 +1,94 @@
+"""`python3 -m millstream_build`: builds the project in this directory into build/python/plugin.wasm."""
+
+import json
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from . import engine, packages, tools, world
+
+SDK = engine.HERE.parent / "millstream"
+NOT_SOURCES = {"build", "tests", "millstream-sdk", "conftest.py"}
+# Packages have these files for compilers and editors.
+UNUSED_SUFFIXES = {".pyc", ".pyi", ".pyx", ".pxd", ".c", ".h"}
+
+
+def build(project: Path) -> None:
+    wit = world.derive(project)
+    work = project / "build/python"
+    venv = tools.install()
+    installed = packages.install(venv, project / "requirements.txt", work / "packages")
+    engine_dir = engine.provide(venv, wit)
+    write_tree(work / "bindings", read_tree(engine_dir / "bindings"))
+
+    own = {str(file.relative_to(project)): file.read_bytes() for file in sources(project, NOT_SOURCES)}
+    write_tree(work / "plugin", own)
+    write_tree(work / "sdk/millstream", read_tree(SDK))
+    (work / "bytecode").mkdir(exist_ok=True)
+    mounts = {name: work / name for name in ("sdk", "plugin", "packages", "bytecode")}
+
+    from . import trial  # It needs the tools.
+
+    report = trial.run(engine_dir, project, mounts)
+    if report.error:
+        raise tools.BuildError(packages.advice(installed, report.missing or []) or report.error)
+    write_tree(work / "bytecode", report.bytecode)
+
+    with (work / "plugin.wasm").open("wb") as output:
+        output.write((engine_dir / "engine.wasm").read_bytes())
+        output.write(section("millstream:file:.millstream/stdlib.zip", (engine_dir / "stdlib.zip").read_bytes()))
+        for name, directory in mounts.items():
+            for path, content in read_tree(directory).items():
+                output.write(section(f"millstream:file:.millstream/{name}/{path}", content))
+        # Behind the first file, the schema is no part of the code that the host compiles.
+        if report.schema:
+            output.write(section("millstream:config-schema", json.dumps(report.schema).encode()))
+
+
+def sources(directory: Path, left_out: set[str]) -> Iterator[Path]:
+    """Yields the project's modules, without tests and virtual environments."""
+    for path in sorted(directory.iterdir()):
+        if path.name in left_out or path.name.startswith((".", "test_")):
+            continue
+        if path.is_dir() and path.name.isidentifier() and not (path / "pyvenv.cfg").exists():
+            yield from sources(path, set())
+        elif path.suffix == ".py":
+            yield path
+
+
+def read_tree(directory: Path) -> dict[str, bytes]:
+    """Returns the files that a plugin can use."""
+    return {
+        str(path.relative_to(directory)): path.read_bytes()
+        for path in sorted(directory.rglob("*"))
+        if path.is_file() and path.suffix not in UNUSED_SUFFIXES and not packages.NATIVE.search(path.name)
+    }
+
+
+def write_tree(directory: Path, files: dict[str, bytes]) -> None:
+    shutil.rmtree(directory, ignore_errors=True)
+    for name, content in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_bytes(content)
+
+
+def section(name: str, content: bytes) -> bytes:
+    """Returns a custom section of a component."""
+    return b"\0" + with_length(with_length(name.encode()) + content)
+
+
+def with_length(content: bytes) -> bytes:
+    prefix = bytearray()
+    length = len(content)
+    while length > 0x7F:
+        prefix.append(length & 0x7F | 0x80)
+        length >>= 7
+    return bytes([*prefix, length]) + content
+
+
+if __name__ == "__main__":
+    try:
+        build(Path.cwd())
+    except tools.BuildError as error:
+        sys.exit(f"error: {error}")

@@ -1,0 +1,108 @@
+"""Derives the plugin's world from the imports of its code, because the host derives grants and state from it."""
+
+import ast
+from collections.abc import Iterator
+from pathlib import Path
+
+from .tools import BuildError
+
+INTERFACES = {
+    name: f"millstream:{package}/{name}@{version}"
+    for package, version, names in [
+        ("plugin", "0.2.0", "log config metrics timers producer consumer positions secrets files http"),
+        ("plugin", "0.2.0", "run transform-batch"),
+        ("state", "0.3.0", "stores"),
+        ("directories", "0.4.0", "directories"),
+        ("connector", "0.5.0", "identity role progress status shutdown diagnostics"),
+        ("schemas", "0.5.0", "schemas"),
+        ("tcp", "0.5.0", "tcp"),
+        ("calls", "0.6.0", "calls"),
+        ("plan", "0.6.0", "description comparison"),
+        ("copies", "0.6.0", "tables"),
+    ]
+    for name in names.split()
+}
+STATE_TIMERS = "millstream:state/timers@0.3.0"
+EXPORTS = {"run", "transform-batch", "diagnostics", "description", "comparison", "tables"}
+ALWAYS = {"log", "config", "metrics", "calls"}
+# Interfaces that need no grant come with the role, so that more plugins share an engine.
+SINK = "run timers consumer identity progress status shutdown"
+NEEDS = {
+    "transform": "transform-batch",
+    "source": "run timers producer identity status shutdown",
+    "sink": SINK,
+    "sink_loop": SINK,
+    "producer": "producer",
+    "positions": "positions",
+    "secrets": "secrets",
+    "State": "stores",
+    "Table": "stores",
+    "timers": "stores timers",
+    "Windows": "stores timers",
+    "describe": "description",
+    "compare": "comparison",
+    "check": "diagnostics",
+    "stop_warning": "diagnostics",
+    "captured": "tables",
+    "refusal": "tables",
+}
+
+
+def derive(project: Path) -> str:
+    """Returns the WIT text of the project's world."""
+    needed = set(ALWAYS)
+    for name in reachable_names(project):
+        match name.split("."):
+            case ["millstream", "*"] | ["wit_world", "imports", "*"]:
+                raise BuildError(f"replace the import of {name} by names: they decide what the plugin may use")
+            case ["millstream", item, *_]:
+                needed.update(NEEDS.get(item, "").split())
+            case ["wit_world", "imports", item, *_] if item in INTERFACES:
+                needed.add(item)
+    if ("run" in needed) == ("transform-batch" in needed):
+        raise BuildError("plugin.py must import one of transform, sink, sink_loop and source from millstream")
+    if {"run", "stores"} <= needed:
+        raise BuildError("only a transform can use State, Table, Windows and timers")
+    interfaces = INTERFACES if "run" in needed else INTERFACES | {"timers": STATE_TIMERS}
+    lines = [f"    {'export' if name in EXPORTS else 'import'} {interfaces[name]};\n" for name in sorted(needed)]
+    return "package millstream:python;\n\nworld engine {\n" + "".join(lines) + "}\n"
+
+
+def reachable_names(project: Path) -> set[str]:
+    """Returns the dotted names that plugin.py imports, directly or through other modules of the project."""
+    if not (project / "plugin.py").is_file():
+        raise BuildError("the project has no plugin.py")
+    names: set[str] = set()
+    files = [Path("plugin.py")]
+    for file in files:
+        for name in set(imported_names(project, file)) - names:
+            names.add(name)
+            path = Path(*name.split("."))
+            for module in (path, *path.parents[:-1]):
+                candidates = (module.with_suffix(".py"), module / "__init__.py")
+                files += [found for found in candidates if found not in files and (project / found).is_file()]
+    return names
+
+
+def imported_names(project: Path, file: Path) -> Iterator[str]:
+    """Yields the names that a file imports, and the attributes of those that it uses."""
+    try:
+        nodes = list(ast.walk(ast.parse((project / file).read_bytes(), str(file))))
+    except SyntaxError as error:
+        raise BuildError(f"{file}:{error.lineno}: {error.msg}") from None
+    bound: dict[str, str] = {}
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            for alias in node.names:
+                top = alias.name.partition(".")[0]
+                bound[alias.asname or top] = alias.name if alias.asname else top
+                yield alias.name
+        elif isinstance(node, ast.ImportFrom):
+            package = file.parts[: -node.level] if node.level else ()
+            for alias in node.names:
+                name = ".".join(filter(None, (*package, node.module, alias.name)))
+                bound[alias.asname or alias.name] = name
+                yield name
+    for node in nodes:
+        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id in bound:
+            yield f"{bound[node.value.id]}.{node.attr}"
