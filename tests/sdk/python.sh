@@ -14,6 +14,8 @@ if [ ! -f "$venv/installed" ]; then
 fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+# The tools are compiled when they first run.
+unset PYTHONDONTWRITEBYTECODE
 export PATH=$venv/bin:$PATH MYPY_CACHE_DIR=$venv/mypy
 
 # With names of their own, the templates fit into one run of each tool.

@@ -1,5 +1,6 @@
 """Puts the host's calls in the place of the socket below http.client, and so below urllib, urllib3 and requests."""
 
+import functools
 import http.client
 import io
 import urllib.request
@@ -38,14 +39,31 @@ class CallSocket:
         has_body = bool(body) or ("content-length", "0") in headers
         headers = [header for header in headers if header[0] not in _FRAMING and header[0] != "host"]
         url = self._origin + target if target.startswith("/") else target
-        response = _calls.wait(_calls.start(method, url, headers, body if has_body else None, self._timeout))
+        number = _calls.start(method, url, headers, body if has_body else None, self._timeout)
+        return io.BufferedReader(_Answer(number, method))
 
+
+class _Answer(io.RawIOBase):
+    """The response of a call as HTTP/1.1. As with a socket, the first read waits and raises errors."""
+
+    def __init__(self, number: int, method: str) -> None:
+        self._number = number
+        self._is_head = method == "HEAD"
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return self._message.readinto(buffer)
+
+    @functools.cached_property
+    def _message(self) -> io.BytesIO:
+        response = _calls.wait(self._number)
         lines = [f"HTTP/1.1 {response.status} {http.client.responses.get(response.status, '')}", "connection: close"]
         lines += [f"{name}: {value}" for name, value in response.headers if name not in _FRAMING]
-        length = dict(response.headers).get("content-length", 0) if method == "HEAD" else len(response.body)
+        length = dict(response.headers).get("content-length", 0) if self._is_head else len(response.body)
         lines += [f"content-length: {length}", "", ""]
-        raw: Any = io.BytesIO("\r\n".join(lines).encode() + response.body)
-        return io.BufferedReader(raw)
+        return io.BytesIO("\r\n".join(lines).encode() + response.body)
 
 
 def _unchunk(body: bytes) -> bytes:

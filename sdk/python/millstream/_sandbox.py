@@ -5,6 +5,7 @@ import http.client
 import importlib.machinery
 import logging
 import math
+import os
 import random
 import socket
 import subprocess
@@ -32,6 +33,7 @@ _MISSING = {
 
 def install() -> None:
     random.seed()
+    os.environ["PYTHONTZPATH"] = "/.millstream/zoneinfo"
     _scope.catch_forgotten_awaits()
     logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[_LogHandler()])
     _http_client.adapt(http.client)

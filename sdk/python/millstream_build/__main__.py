@@ -27,6 +27,7 @@ def build(project: Path) -> None:
     write_tree(work / "sdk/millstream", read_tree(SDK))
     (work / "bytecode").mkdir(exist_ok=True)
     mounts = {name: work / name for name in ("sdk", "plugin", "packages", "bytecode")}
+    mounts["zoneinfo"] = tools.site_packages(venv) / "tzdata/zoneinfo"
 
     from . import trial  # It needs the tools.
 

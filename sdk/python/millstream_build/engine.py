@@ -1,4 +1,4 @@
-"""Builds an engine: CPython as a component of one world, with its standard library and the time zones."""
+"""Builds an engine: CPython as a component of one world, with its standard library."""
 
 import re
 import shutil
@@ -27,21 +27,16 @@ def provide(venv: Path, world: str) -> Path:
             shutil.copy(HERE / "bootstrap.py", work)
             tool = (venv / "bin/componentize-py", "--quiet", f"--wit-path={work / 'wit'}", "--world=engine")
             output = f"--output={directory / 'engine.wasm'}"
-            tools.run("build the engine", *map(str, tool), "componentize", f"--python-path={work}", output, "bootstrap")
-            tools.run("write the bindings", *map(str, tool), "bindings", directory / "bindings")
-            pack_library(work / "stdlib.zip", tools.site_packages(venv), directory / "stdlib.zip")
+            tools.run("build the engine", *tool, "componentize", f"--python-path={work}", output, "bootstrap")
+            tools.run("write the bindings", *tool, "bindings", directory / "bindings")
+            compress(work / "stdlib.zip", directory / "stdlib.zip")
 
     definitions = " ".join(re.sub("//.*", "", file.read_text("utf-8")) for file in contract).split()
     version = tools.digest(world, (HERE / "bootstrap.py").read_text("utf-8"), *definitions, *tools.TOOLS)
     return tools.cached(tools.cache_dir() / f"engine-{version}", version, fill)
 
 
-def pack_library(stdlib: Path, site_packages: Path, target: Path) -> None:
-    """Compresses the standard library, and adds the package in which `zoneinfo` looks for time zones."""
-    with zipfile.ZipFile(stdlib) as source, zipfile.ZipFile(target, "w") as archive:
-        files = {name: source.read(name) for name in source.namelist()}
-        for path in sorted((site_packages / "tzdata").rglob("*")):
-            if path.is_file() and path.suffix != ".pyc":
-                files[str(path.relative_to(site_packages))] = path.read_bytes()
-        for name, content in files.items():
-            archive.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED)
+def compress(stored: Path, target: Path) -> None:
+    with zipfile.ZipFile(stored) as source, zipfile.ZipFile(target, "w") as archive:
+        for name in source.namelist():
+            archive.writestr(zipfile.ZipInfo(name), source.read(name), zipfile.ZIP_DEFLATED)

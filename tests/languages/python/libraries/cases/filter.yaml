@@ -1,0 +1,23 @@
+- name: ten libraries work in one plugin, within the default limits
+  input:
+    - {key: requests, value: "https://service.invalid"}
+    - {key: pydantic, value: {id: "7"}}
+    - {key: jsonschema, value: abc}
+    - {key: dateutil, value: "1 July 2026 10:00 UTC"}
+    - {key: yaml, value: "a: [1]"}
+    - {key: jinja2, value: "hi {{ name }}"}
+    - {key: bs4, value: "<p><b>bold</b></p>"}
+    - {key: phonenumbers, value: "+442083661177"}
+    - {key: maxminddb, value: BDE}
+    - {key: protobuf, value: {a: b}}
+  output:
+    - value: ["https://service.invalid/?q=a+b"]
+    - value: [7]
+    - value: [false]
+    - value: [12]
+    - value: [{a: [1]}]
+    - value: ["hi &lt;a&gt;"]
+    - value: [bold]
+    - value: [GB]
+    - value: [DE]
+    - value: [{a: b}]
