@@ -1,0 +1,7 @@
+//go:build !wasm
+
+// Outside of Wasm, no host writes to the memory.
+
+package abi
+
+func release() {}
