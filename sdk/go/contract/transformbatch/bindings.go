@@ -34,31 +34,31 @@
 //
 // Any number of outputs end to end, and nothing else. An empty list drops the whole batch.
 //
-//	output  = flags: u8
-//	          index: varint                                  delta, see below
-//	          count: varint                                  if RUN
-//	          topic length: varint, topic: UTF-8             if TOPIC
-//	          partition: varint                              if PARTITION
-//	          timestamp: varlong, ms since the Unix epoch    if TIMESTAMP
-//	          body length: varint, body                      if BODY
+//		output  = flags: u8
+//		          index: varint                                  delta, see below
+//		          count: varint                                  if RUN
+//		          topic length: varint, topic: UTF-8             if TOPIC
+//		          partition: varint                              if PARTITION
+//		          timestamp: varlong, ms since the Unix epoch    if TIMESTAMP
+//		          body length: varint, body                      if BODY
 //
-//	flags   0x01 BODY, 0x02 TOPIC, 0x04 PARTITION, 0x08 TIMESTAMP, 0x10 RUN; the other bits are 0
+//		flags   0x01 BODY, 0x02 TOPIC, 0x04 PARTITION, 0x08 TIMESTAMP, 0x10 RUN; the other bits are 0
 //
-//   - *index* names the input record that the output was made from, as the difference to the index of the output
-//     before it (to -1 for the first output, to the last record of the run after a RUN). Outputs in the order of
-//     their inputs, one each, all have index delta 1. Any order is allowed, and so are several outputs of one
-//     input (delta 0).
-//   - Without BODY the output is the input record unchanged: the host copies key, value and headers, so that
-//     identity and filters cost almost nothing.
-//   - RUN, only without BODY and TIMESTAMP: the input records `index .. index + count - 1`, unchanged. `count` is at
-//     least 1. TOPIC and PARTITION hold for each of them.
-//   - *body* is in the encoding of the input, and as long as its length says.
-//   - Without TOPIC the output goes to the stage's (first) output topic. A topic must be one of those that the
-//     stage declares as its outputs.
-//   - Without PARTITION: if the key is that of the input record and the output topic has as many partitions as the
-//     input topic, the partition of the input; else by hash of the key, as Kafka's clients do; without a key, the
-//     partition of the input modulo the number of partitions.
-//   - Without TIMESTAMP the output has the timestamp of its input record.
+//	  - *index* names the input record that the output was made from, as the difference to the index of the output
+//	    before it (to -1 for the first output, to the last record of the run after a RUN). Outputs in the order of
+//	    their inputs, one each, all have index delta 1. Any order is allowed, and so are several outputs of one
+//	    input (delta 0).
+//	  - Without BODY the output is the input record unchanged: the host copies key, value and headers, so that
+//	    identity and filters cost almost nothing.
+//	  - RUN, only without BODY and TIMESTAMP: the input records `index .. index + count - 1`, unchanged. `count` is at
+//	    least 1. TOPIC and PARTITION hold for each of them.
+//	  - *body* is in the encoding of the input, and as long as its length says.
+//	  - Without TOPIC the output goes to the stage's (first) output topic. A topic must be one of those that the
+//	    stage declares as its outputs.
+//	  - Without PARTITION: if the key is that of the input record and the output topic has as many partitions as the
+//	    input topic, the partition of the input; else by hash of the key, as Kafka's clients do; without a key, the
+//	    partition of the input modulo the number of partitions.
+//	  - Without TIMESTAMP the output has the timestamp of its input record.
 //
 // In a stage with several plugins the next one gets the outputs as its input, and a topic, partition or timestamp
 // stays as set until a later plugin sets another.

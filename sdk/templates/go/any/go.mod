@@ -1,8 +1,7 @@
-module wit_component
+module example.com/my-plugin
 
 go 1.25
 
-require go.bytecodealliance.org/pkg v0.2.3
+require millstream v0.0.0
 
-// The bindings need this package, which comes with their generator: there is nothing to download.
-replace go.bytecodealliance.org/pkg => ./pkg
+replace millstream => ./millstream-sdk

@@ -1,0 +1,99 @@
+// Millstream-build compiles the plugin in the current directory to build/module.core.wasm, and writes its world to wit/.
+// `millstream plugin build` runs it, and makes a component of the two.
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// A goPackage is an entry of `go list`.
+type goPackage struct {
+	ImportPath, Dir string
+	// CgoFiles are listed only while cgo is enabled.
+	CgoFiles []string
+	Standard bool
+}
+
+func main() {
+	log.SetFlags(0)
+	tags := flag.String("tags", "", "more build tags, separated by commas")
+	flag.Parse()
+	if err := build(*tags); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func build(tags string) error {
+	packages, err := dependencies(tags, "CGO_ENABLED=0")
+	if err != nil {
+		return err
+	}
+	// A plugin has no files with time zones.
+	tags += ",timetzdata"
+	if packages["net/http"] != nil {
+		tags += ",millstream_http"
+	}
+	overlay, err := writeOverlay(packages)
+	if err != nil {
+		return err
+	}
+	_, err = runGo("CGO_ENABLED=0", "build", "-buildmode=c-shared", "-trimpath", "-buildvcs=false", "-tags="+tags,
+		"-overlay="+overlay, "-ldflags=-s -w -checklinkname=0", "-o", "build/module.core.wasm", ".")
+	if err != nil {
+		return errors.Join(err, explainCgo(tags))
+	}
+	return writeWorld(packages)
+}
+
+// dependencies returns all packages of the plugin by their paths. It leaves their errors to the compiler.
+func dependencies(tags, cgo string) (map[string]*goPackage, error) {
+	listed, err := runGo(cgo, "list", "-e", "-deps", "-tags="+tags, "-json=ImportPath,Dir,CgoFiles,Standard", ".")
+	packages := map[string]*goPackage{}
+	for decoder := json.NewDecoder(bytes.NewReader(listed)); err == nil && decoder.More(); {
+		var next goPackage
+		err = decoder.Decode(&next)
+		packages[next.ImportPath] = &next
+	}
+	return packages, err
+}
+
+// explainCgo names the packages with code in C. The compiler only says that their functions are undefined.
+func explainCgo(tags string) error {
+	packages, err := dependencies(tags, "CGO_ENABLED=1")
+	for path, listed := range packages {
+		if len(listed.CgoFiles) > 0 && !listed.Standard {
+			err = errors.Join(err, fmt.Errorf("%s uses cgo, which Go does not have for Wasm: use a package in pure Go", path))
+		}
+	}
+	return err
+}
+
+func runGo(cgo string, arguments ...string) ([]byte, error) {
+	command := exec.Command("go", arguments...)
+	command.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm", cgo)
+	command.Stderr = os.Stderr
+	output, err := command.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go %s: %w", arguments[0], err)
+	}
+	return output, nil
+}
+
+// write leaves a file alone that has this text, so that programs that watch the project see no change.
+func write(path, text string) error {
+	if old, err := os.ReadFile(path); err == nil && string(old) == text {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o777); err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(text), 0o666)
+}

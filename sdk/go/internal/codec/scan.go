@@ -1,0 +1,171 @@
+// Splits a JSON object into its fields, and checks its syntax on the way. The scanner of encoding/json calls a function
+// for each byte, which is slow in Wasm.
+//
+// Each skip function takes the index of a first byte. It returns the index after the last, or -1 for invalid JSON.
+
+package codec
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+)
+
+// The limit of encoding/json.
+const depthMax = 10000
+
+// Field is the JSON of a field's name and of its value.
+type Field struct{ Name, Value []byte }
+
+// Split returns the fields of an object. They share memory with the text.
+func Split(text []byte) ([]Field, error) {
+	start := skipSpace(text, 0)
+	if at(text, start) == '{' {
+		fields := make([]Field, 0, 12)
+		if end := skipContainer(text, start, 1, &fields); end >= 0 && skipSpace(text, end) == len(text) {
+			return fields, nil
+		}
+	}
+	if err := json.Unmarshal(text, new(json.RawMessage)); err != nil {
+		return nil, err
+	}
+	return nil, errors.New("expected an object")
+}
+
+// at returns 0 outside of the text.
+func at(text []byte, i int) byte {
+	if uint(i) < uint(len(text)) {
+		return text[i]
+	}
+	return 0
+}
+
+func skipSpace(text []byte, i int) int {
+	for ; uint(i) < uint(len(text)); i++ {
+		if c := text[i]; c > ' ' || c != ' ' && c != '\n' && c != '\t' && c != '\r' {
+			break
+		}
+	}
+	return i
+}
+
+// skipContainer skips an object or an array. It collects the fields unless that is nil.
+func skipContainer(text []byte, i, depth int, fields *[]Field) int {
+	if depth > depthMax {
+		return -1
+	}
+	closing := byte(']')
+	if text[i] == '{' {
+		closing = '}'
+	}
+	if i = skipSpace(text, i+1); at(text, i) == closing {
+		return i + 1
+	}
+	for {
+		var name []byte
+		if closing == '}' {
+			end := skipString(text, i)
+			colon := skipSpace(text, end)
+			if at(text, colon) != ':' {
+				return -1
+			}
+			name = text[i:end]
+			i = skipSpace(text, colon+1)
+		}
+		end := skipValue(text, i, depth)
+		if end >= 0 && fields != nil {
+			*fields = append(*fields, Field{name, text[i:end]})
+		}
+		switch i = skipSpace(text, end); at(text, i) {
+		case closing:
+			return i + 1
+		case ',':
+			i = skipSpace(text, i+1)
+		default:
+			return -1
+		}
+	}
+}
+
+func skipValue(text []byte, i, depth int) int {
+	switch at(text, i) {
+	case '"':
+		return skipString(text, i)
+	case '{', '[':
+		return skipContainer(text, i, depth+1, nil)
+	case 't':
+		return skipWord(text, i, "true")
+	case 'f':
+		return skipWord(text, i, "false")
+	case 'n':
+		return skipWord(text, i, "null")
+	}
+	return skipNumber(text, i)
+}
+
+func skipWord(text []byte, i int, word string) int {
+	if end := i + len(word); end <= len(text) && string(text[i:end]) == word {
+		return end
+	}
+	return -1
+}
+
+func skipString(text []byte, i int) int {
+	if at(text, i) != '"' {
+		return -1
+	}
+	for i++; uint(i) < uint(len(text)); i++ {
+		switch c := text[i]; {
+		case c > '"' && c != '\\':
+		case c == '"':
+			return i + 1
+		case c < ' ':
+			return -1
+		case c == '\\':
+			i = skipEscape(text, i) - 1
+		}
+	}
+	return -1
+}
+
+func skipEscape(text []byte, i int) int {
+	if strings.IndexByte(`"\/bfnrt`, at(text, i+1)) >= 0 {
+		return i + 2
+	}
+	if at(text, i+1) == 'u' && i+6 <= len(text) && strings.Trim(string(text[i+2:i+6]), "0123456789abcdefABCDEF") == "" {
+		return i + 6
+	}
+	return -1
+}
+
+func skipNumber(text []byte, i int) int {
+	if at(text, i) == '-' {
+		i++
+	}
+	if at(text, i) == '0' {
+		i++
+	} else {
+		i = skipDigits(text, i)
+	}
+	if at(text, i) == '.' {
+		i = skipDigits(text, i+1)
+	}
+	if c := at(text, i); c == 'e' || c == 'E' {
+		if sign := at(text, i+1); sign == '+' || sign == '-' {
+			i++
+		}
+		i = skipDigits(text, i+1)
+	}
+	return i
+}
+
+func skipDigits(text []byte, start int) int {
+	i := start
+	for at(text, i)-'0' < 10 {
+		i++
+	}
+	if i == start {
+		return -1
+	}
+	return i
+}
