@@ -13,7 +13,7 @@ import (
 )
 
 // Object is a JSON object. Unlike a struct, it keeps the fields that the plugin does not know, in their order and byte
-// for byte, and it is several times faster. The zero value is an empty object.
+// for byte, and it is faster. The zero value is an empty object.
 type Object struct {
 	fields []codec.Field
 	// The first error of Set.
@@ -66,7 +66,7 @@ func (o *Object) Delete(name string) {
 // Names returns the names of the fields in their order.
 func (o *Object) Names() (names []string) {
 	for _, field := range o.fields {
-		names = append(names, unquoted(field.Name))
+		names = append(names, codec.Unquote(field.Name))
 	}
 	return names
 }
@@ -107,10 +107,5 @@ func isName(quoted []byte, name string) bool {
 	if len(inner) <= len(name) {
 		return string(inner) == name && !strings.Contains(name, `\`)
 	}
-	return bytes.IndexByte(inner, '\\') >= 0 && unquoted(quoted) == name
-}
-
-func unquoted(quoted []byte) (name string) {
-	must(codec.Decode(quoted, &name))
-	return name
+	return bytes.IndexByte(inner, '\\') >= 0 && codec.Unquote(quoted) == name
 }

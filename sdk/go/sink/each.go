@@ -6,8 +6,10 @@ import (
 	"cmp"
 
 	"millstream"
+	"millstream/contract"
 	"millstream/contract/consumer"
 	"millstream/contract/producer"
+	"millstream/contract/timers"
 	"millstream/internal/guest"
 	"millstream/internal/packed"
 	"millstream/internal/task"
@@ -42,7 +44,17 @@ func consume(process func(*task.Task) error, send func([]byte) error) error {
 		return err
 	}
 	p := progress{send: send, done: map[consumer.TopicPartition]int64{}, isStuck: map[consumer.TopicPartition]bool{}}
-	batch := task.Batch{Next: packed.Tasks(batches...), Process: process, Retire: p.settle}
+	next := packed.Tasks(batches...)
+	batch := task.Batch{Process: process, Retire: p.settle, Next: func() *task.Task {
+		// The rest of the poll may take longer than the time to stop.
+		if timers.Stopping() {
+			p.failure = cmp.Or(p.failure, error(contract.Stopping))
+		}
+		if p.failure != nil {
+			return nil
+		}
+		return next()
+	}}
 	failure := batch.Run()
 	if failure = cmp.Or(failure, p.failure); failure == nil {
 		return Commit()

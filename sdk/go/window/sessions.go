@@ -5,13 +5,16 @@ package window
 
 import (
 	"errors"
-	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
+// sessionKey puts a letter for the number of digits before the end, so that the keys sort like their ends.
 func (v *visit[T]) sessionKey(end int64) []byte {
-	return fmt.Appendf(nil, "%s%ss%019d", v.key, separator, end)
+	entryKey := fixedKey(v.key, end)
+	digits := len(v.key) + len(separator)
+	return slices.Insert(entryKey, digits, 'a'+byte(len(entryKey)-digits))
 }
 
 // sessionsAfter returns the sessions that end after a time, as long as they are wanted, and the first that is not.

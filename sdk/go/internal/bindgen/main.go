@@ -37,9 +37,14 @@ func generate(contract string) (map[string][]byte, error) {
 	}
 	files := map[string][]byte{}
 	for _, i := range interfaces {
-		if files[i.GoPackage()+"/bindings.go"], err = format.Source([]byte(file(i))); err != nil {
-			return nil, err
+		code := []byte(file(i))
+		// Lists in comments get their final form only in a second pass.
+		for range 2 {
+			if code, err = format.Source(code); err != nil {
+				return nil, err
+			}
 		}
+		files[i.GoPackage()+"/bindings.go"] = code
 	}
 	return files, nil
 }

@@ -13,7 +13,7 @@ import (
 
 // DecodeConfig reads a configuration into a pointer, by the rules of millstream.Config.
 func DecodeConfig(text string, target any) error {
-	if mistake := traitsOf(reflect.TypeOf(target)).mistake; mistake != nil {
+	if mistake := planOf(reflect.TypeOf(target)).mistake; mistake != nil {
 		return mistake
 	}
 	decoder := json.NewDecoder(strings.NewReader(text))

@@ -6,13 +6,11 @@
 package codec
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"strings"
 )
-
-// The limit of encoding/json.
-const depthMax = 10000
 
 // Field is the JSON of a field's name and of its value.
 type Field struct{ Name, Value []byte }
@@ -22,7 +20,14 @@ func Split(text []byte) ([]Field, error) {
 	start := skipSpace(text, 0)
 	if at(text, start) == '{' {
 		fields := make([]Field, 0, 12)
-		if end := skipContainer(text, start, 1, &fields); end >= 0 && skipSpace(text, end) == len(text) {
+		end := walk(text, start, func(name []byte, start int) int {
+			end := skipValue(text, start, 1)
+			if end >= 0 {
+				fields = append(fields, Field{name, text[start:end]})
+			}
+			return end
+		})
+		if skipSpace(text, end) == len(text) {
 			return fields, nil
 		}
 	}
@@ -49,11 +54,8 @@ func skipSpace(text []byte, i int) int {
 	return i
 }
 
-// skipContainer skips an object or an array. It collects the fields unless that is nil.
-func skipContainer(text []byte, i, depth int, fields *[]Field) int {
-	if depth > depthMax {
-		return -1
-	}
+// walk skips an object or an array. The function skips each value in it, and gets the quoted name of a field.
+func walk(text []byte, i int, skip func(name []byte, start int) int) int {
 	closing := byte(']')
 	if text[i] == '{' {
 		closing = '}'
@@ -72,11 +74,7 @@ func skipContainer(text []byte, i, depth int, fields *[]Field) int {
 			name = text[i:end]
 			i = skipSpace(text, colon+1)
 		}
-		end := skipValue(text, i, depth)
-		if end >= 0 && fields != nil {
-			*fields = append(*fields, Field{name, text[i:end]})
-		}
-		switch i = skipSpace(text, end); at(text, i) {
+		switch i = skipSpace(text, skip(name, i)); at(text, i) {
 		case closing:
 			return i + 1
 		case ',':
@@ -92,7 +90,10 @@ func skipValue(text []byte, i, depth int) int {
 	case '"':
 		return skipString(text, i)
 	case '{', '[':
-		return skipContainer(text, i, depth+1, nil)
+		if depth > fastDepthMax {
+			return skipDeepValue(text, i)
+		}
+		return walk(text, i, func(_ []byte, start int) int { return skipValue(text, start, depth+1) })
 	case 't':
 		return skipWord(text, i, "true")
 	case 'f':
@@ -101,6 +102,15 @@ func skipValue(text []byte, i, depth int) int {
 		return skipWord(text, i, "null")
 	}
 	return skipNumber(text, i)
+}
+
+// skipDeepValue needs no recursion, for which the stack of Wasm is too small.
+func skipDeepValue(text []byte, i int) int {
+	var value json.RawMessage
+	if json.NewDecoder(bytes.NewReader(text[i:])).Decode(&value) != nil {
+		return -1
+	}
+	return i + len(value)
 }
 
 func skipWord(text []byte, i int, word string) int {

@@ -1,0 +1,24 @@
+// Checks that the patches fit the installed version of Go.
+
+package main
+
+import (
+	gobuild "go/build"
+	"go/format"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestThePatchesFit(t *testing.T) {
+	for _, p := range patches {
+		source, err := os.ReadFile(filepath.Join(gobuild.Default.GOROOT, "src", p.path, p.file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		patched, fits := p.apply(string(source))
+		if _, err := format.Source([]byte(patched)); err != nil || !fits {
+			t.Errorf("%s: fits: %v, error: %v", p.file, fits, err)
+		}
+	}
+}

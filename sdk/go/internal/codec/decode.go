@@ -1,0 +1,159 @@
+// Package codec is encoding/json without its silent losses: rounded integers, and structs without exported fields.
+//
+// In Wasm, encoding/json takes most of a plugin's time. So the usual values have fast paths with the same results. All
+// other values, and all errors, are left to encoding/json.
+package codec
+
+import (
+	"bytes"
+	"encoding/json"
+	"reflect"
+	"strconv"
+	"unsafe"
+)
+
+// Deeper values are left to encoding/json, which has the limits and finds cycles.
+const fastDepthMax = 32
+
+// Decode reads JSON into a pointer. A number in an `any` becomes a [json.Number].
+func Decode(text []byte, target any) error {
+	if pointer := reflect.ValueOf(target); pointer.Kind() == reflect.Pointer && !pointer.IsNil() {
+		p := planOf(pointer.Type().Elem())
+		if p.mistake != nil {
+			return p.mistake
+		}
+		if skipSpace(text, p.decode(text, skipSpace(text, 0), pointer.Elem(), 0)) == len(text) {
+			return nil
+		}
+	}
+	if !json.Valid(text) {
+		return json.Unmarshal(text, target)
+	}
+	return decodeSlowly(text, target)
+}
+
+func decodeSlowly(text []byte, target any) error {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	return decoder.Decode(target)
+}
+
+// decode reads the value at an index. It returns the index after it, or -1.
+func (p *plan) decode(text []byte, i int, v reflect.Value, depth int) int {
+	switch first := at(text, i); {
+	case depth > fastDepthMax:
+	case first == '{' && p.kind == reflect.Struct:
+		return p.decodeStruct(text, i, v, depth+1)
+	case first == '[' && p.kind == reflect.Slice && v.IsNil() && at(text, skipSpace(text, i+1)) != ']':
+		return walk(text, i, func(_ []byte, start int) int {
+			v.Grow(1)
+			v.SetLen(v.Len() + 1)
+			return p.element.decode(text, start, v.Index(v.Len()-1), depth+1)
+		})
+	case first != 'n' && p.kind == reflect.Pointer && v.IsNil():
+		v.Set(reflect.New(v.Type().Elem()))
+		return p.element.decode(text, i, v.Elem(), depth+1)
+	case (first == '{' && p.kind == reflect.Map || p.kind == reflect.Interface) && v.IsNil():
+		value, end := decodeAny(text, i, depth)
+		if value != nil && end >= 0 {
+			v.Set(reflect.ValueOf(value))
+		}
+		return end
+	}
+	end := skipValue(text, i, depth)
+	if end < 0 || !p.decodeScalar(text[i:end], v) && decodeSlowly(text[i:end], v.Addr().Interface()) != nil {
+		return -1
+	}
+	return end
+}
+
+func (p *plan) decodeStruct(text []byte, i int, v reflect.Value, depth int) int {
+	index := -1
+	return walk(text, i, func(name []byte, start int) int {
+		// Fields mostly come in the order of the struct.
+		if index++; index == len(p.fields) || p.fields[index].name != string(name[1:len(name)-1]) {
+			index = p.field(Unquote(name))
+		}
+		if index < 0 {
+			return skipValue(text, start, depth)
+		}
+		return p.fields[index].decode(text, start, v.Field(p.fields[index].index), depth)
+	})
+}
+
+// decodeScalar returns false if there is no fast path for this valid JSON.
+func (p *plan) decodeScalar(token []byte, v reflect.Value) bool {
+	switch first := token[0]; {
+	case first == 'n':
+		return p.kind != reflect.Invalid && v.IsZero()
+	case p.kind == reflect.String && first == '"':
+		v.SetString(Unquote(token))
+	case p.kind == reflect.Bool && (first == 't' || first == 'f'):
+		v.SetBool(first == 't')
+	case p.kind >= reflect.Int && p.kind <= reflect.Int64:
+		number, err := strconv.ParseInt(view(token), 10, 64)
+		if err != nil || v.OverflowInt(number) {
+			return false
+		}
+		v.SetInt(number)
+	case p.kind >= reflect.Uint && p.kind <= reflect.Uint64:
+		number, err := strconv.ParseUint(view(token), 10, 64)
+		if err != nil || v.OverflowUint(number) {
+			return false
+		}
+		v.SetUint(number)
+	case p.kind == reflect.Float64:
+		number, err := strconv.ParseFloat(view(token), 64)
+		if err != nil {
+			return false
+		}
+		v.SetFloat(number)
+	default:
+		return false
+	}
+	return true
+}
+
+func decodeAny(text []byte, i, depth int) (any, int) {
+	switch first := at(text, i); {
+	case depth > fastDepthMax:
+		return nil, -1
+	case first == '{':
+		object := map[string]any{}
+		return object, walk(text, i, func(name []byte, start int) (end int) {
+			object[Unquote(name)], end = decodeAny(text, start, depth+1)
+			return end
+		})
+	case first == '[':
+		list := []any{}
+		end := walk(text, i, func(_ []byte, start int) int {
+			element, end := decodeAny(text, start, depth+1)
+			list = append(list, element)
+			return end
+		})
+		return list, end
+	}
+	switch end := skipValue(text, i, depth); {
+	case end < 0 || text[i] == 'n':
+		return nil, end
+	case text[i] == '"':
+		return Unquote(text[i:end]), end
+	case text[i] == 't' || text[i] == 'f':
+		return text[i] == 't', end
+	default:
+		return json.Number(text[i:end]), end
+	}
+}
+
+// Unquote returns the text of a valid JSON string.
+func Unquote(quoted []byte) string {
+	if inner := string(quoted[1 : len(quoted)-1]); isPlain(inner) {
+		return inner
+	}
+	var text string
+	_ = json.Unmarshal(quoted, &text)
+	return text
+}
+
+// view returns a string without a copy, for a function that does not keep it.
+func view(token []byte) string { return unsafe.String(&token[0], len(token)) }
