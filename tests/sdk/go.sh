@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Checks the Go SDK: its module, its form, go vet, staticcheck, its unit tests and those of the templates. It builds no
+# component: tests/languages does that. The first run installs staticcheck into the user's cache directory.
+set -euo pipefail
+root=$(cd "$(dirname "$0")/../.." && pwd)
+
+staticcheck_version=v0.7.0
+tools=${XDG_CACHE_HOME:-$HOME/.cache}/millstream-ci/staticcheck-$staticcheck_version
+[ -x "$tools/staticcheck" ] || GOBIN=$tools go install "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
+
+cd "$root"
+if gofmt -l sdk/go sdk/templates/go tests/languages/go | grep .; then
+  echo "to format these files, run: gofmt -w FILE"
+  exit 1
+fi
+(cd sdk/go && go mod tidy -diff)
+
+# One project has all plugins, and uses the SDK as a new project does.
+project=$(mktemp -d)
+trap 'rm -rf "$project"' EXIT
+cp -r sdk/templates/go/{any/go.mod,transform,count,source,sink} tests/languages/go/* "$project"
+cd "$project"
+go mod edit -replace "millstream=$root/sdk/go"
+
+go vet millstream/... ./...
+"$tools/staticcheck" -checks all millstream/... ./...
+go test -vet=off millstream/... ./... | grep -v 'no test files'
