@@ -1,4 +1,4 @@
-//! Embeds the files that `millstream plugin new` writes: the templates, the contract and, for Rust, the SDK's
+//! Embeds the files that `millstream plugin new` writes: the templates, the contract and the SDKs'
 //! sources, which are on no registry.
 //!
 //! The generated `OUT_DIR/templates.rs` is a list of (folder, files), where each file is a (path, text). The folder
@@ -34,6 +34,9 @@ const CONNECTIONS: &str = "sdk/wit/0.5";
 const COPIES: &str = "sdk/wit/0.6/copies";
 /// The package of the contract with which a plugin describes itself.
 const PLAN: &str = "sdk/wit/0.6/plan";
+/// The files and folders of the other SDKs that a project does not get: their tests, and what tools leave behind.
+const LEFT_OUT: [&str; 7] =
+    ["test", "tests", "node_modules", "package-lock.json", "__pycache__", "dist", "build"];
 
 /// Files of a new project: the path of each in the project, and the file that has its text.
 type Files = Vec<(String, PathBuf)>;
@@ -80,6 +83,12 @@ fn embed(root: &Path, out: &Path) -> Result<(), String> {
     collect(&root.join(STATE), "wit/deps/state", &mut state)?;
     folders.push(("state".to_owned(), state));
     folders.push(("sdk".to_owned(), sdk(root, out)?));
+    for language in ["js", "python", "go"] {
+        let mut files = Files::new();
+        collect(&root.join("sdk").join(language), "millstream-sdk", &mut files)?;
+        files.retain(|(path, _)| !path.split('/').any(is_left_out));
+        folders.push((format!("{language}/sdk"), files));
+    }
 
     let mut source = "&[\n".to_owned();
     for (folder, files) in folders {
@@ -95,7 +104,14 @@ fn embed(root: &Path, out: &Path) -> Result<(), String> {
     fs::write(&target, source).map_err(|error| format!("can't write {}: {error}", target.display()))
 }
 
-/// Returns the files of the SDK as a project vendors them. Cargo can build them without this repository's workspace.
+fn is_left_out(name: &str) -> bool {
+    LEFT_OUT.contains(&name)
+        || name.starts_with('.')
+        || name.ends_with("_test.go")
+        || name.ends_with(".egg-info")
+}
+
+/// Returns the files of the Rust SDK as a project vendors them. Cargo can build them without this repository's workspace.
 fn sdk(root: &Path, out: &Path) -> Result<Files, String> {
     let mut files = vec![
         ("rust-toolchain.toml".to_owned(), root.join("rust-toolchain.toml")),

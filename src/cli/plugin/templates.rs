@@ -16,7 +16,8 @@ const NAME_CHARS_MAX: usize = 64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, derive_more::Display)]
 pub(crate) enum Language {
     Rust,
-    #[display("JavaScript")]
+    #[display("TypeScript")]
+    #[value(alias = "ts", alias = "typescript", alias = "javascript")]
     Js,
     Python,
     C,
@@ -49,14 +50,6 @@ impl Role {
             Self::Count | Self::Source | Self::Sink => "plugin",
         }
     }
-
-    /// Returns the Go package in which the bindings expect the plugin.
-    fn package(self) -> &'static str {
-        match self {
-            Self::Transform | Self::Count => "export_millstream_plugin_transform",
-            Self::Source | Self::Sink => "export_millstream_plugin_run",
-        }
-    }
 }
 
 impl Language {
@@ -66,6 +59,7 @@ impl Language {
         match (self, role) {
             // The SDK contains the contract.
             (Self::Rust, _) => folders.push("sdk".to_owned()),
+            (Self::Js | Self::Python | Self::Go, _) => folders.push(format!("{}/sdk", word_of(self))),
             (_, Role::Transform) => folders.push("wit".to_owned()),
             (_, Role::Count) => folders.extend(["wit".to_owned(), "state".to_owned(), of("worlds")]),
             (_, Role::Source | Role::Sink) => {
@@ -109,13 +103,16 @@ pub(super) fn files(language: Language, role: Role, name: &NewName) -> Vec<(&'st
     let language = language.to_string();
     let filled = |text: &str| {
         let text = text.replace("{notes}", notes);
-        let text = text.replace("{language}", &language).replace("{package}", role.package());
+        let text = text.replace("{language}", &language);
         text.replace("{world}", role.world()).replace(PLACEHOLDER, &name.0)
     };
     let files = all.into_iter().filter(|(path, _)| *path != NOTES);
-    // The files of the SDK and of the contract contain braces that are not placeholders.
-    let is_template = |path: &str| !path.starts_with("millstream/") && !path.starts_with("wit/");
     files.map(|(path, text)| (path, if is_template(path) { filled(text) } else { text.to_owned() })).collect()
+}
+
+/// The files of the SDK and of the contract contain braces that are not placeholders.
+fn is_template(path: &str) -> bool {
+    !["millstream/", "millstream-sdk/", "wit/"].iter().any(|folder| path.starts_with(folder))
 }
 
 #[cfg(test)]
@@ -151,8 +148,8 @@ mod tests {
             let is_runner = matches!(role, Role::Source | Role::Sink);
             assert!(!is_runner || has_contract("/tcp.wit"), "{what}: the contract for TCP");
             for (path, text) in &files {
-                for left in [PLACEHOLDER, "{notes}", "{language}", "{world}", "{package}"] {
-                    assert!(!text.contains(left), "{what}: {path} has {left}");
+                for left in [PLACEHOLDER, "{notes}", "{language}", "{world}"] {
+                    assert!(!is_template(path) || !text.contains(left), "{what}: {path} has {left}");
                 }
                 assert_eq!(files.iter().filter(|(other, _)| other == path).count(), 1, "{what}: {path}");
             }

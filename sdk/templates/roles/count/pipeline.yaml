@@ -9,8 +9,6 @@ topics:
 plugins:
   my-plugin:
     file: build/my-plugin.wasm
-    limits:
-      call_timeout_ms: 5000   # for a batch, which can have thousands of records
 
 stages:
   count:

@@ -12,8 +12,6 @@ plugins:
     config:
       contains: error         # keep the records whose value contains this
       mask: hunter2           # and write *** for this
-    limits:
-      call_timeout_ms: 5000   # for a batch, which can have thousands of records
 
 stages:
   filter:
