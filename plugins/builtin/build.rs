@@ -62,6 +62,7 @@ fn main() {
 fn build() -> Result<(), String> {
     let root = plugins::workspace()?;
     let out = plugins::directory("OUT_DIR")?;
+    println!("cargo::metadata=dir={}", out.display());
     for (name, path) in plugins::build(&root, &out, &BUILTIN)? {
         let component =
             std::fs::read(&path).map_err(|error| format!("can't read {}: {error}", path.display()))?;

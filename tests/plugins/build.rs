@@ -7,29 +7,22 @@ use std::fs;
 
 use plugins::Plugins;
 
+/// The built-in plugins that tests run as files. Among other packages they would get other features, and be compiled again.
+const BUILTIN: [&str; 7] =
+    ["csv-lines", "file-lines", "filter", "http-poll", "mask", "pseudonymize", "webhook"];
+
 const PLUGINS: [Plugins; 3] = [
     Plugins {
         target: "wasm32-wasip2",
         packages: &[
-            // These two turn on features of the SDK. Without them, cargo would compile the SDK and the built-in
-            // plugins of this list a second time.
-            "access-log-parser",
-            "aggregate",
-            "filter",
-            "csv-lines",
-            "mask",
             "identity",
             "identity-typed",
             "tally",
             "liar",
             "hostile",
-            "file-lines",
             "counter",
             "runner",
             "secretive",
-            "pseudonymize",
-            "webhook",
-            "http-poll",
             "http-caller",
         ],
         file: plugins::component_file,
@@ -86,6 +79,10 @@ fn build() -> Result<(), String> {
     let out = plugins::directory("OUT_DIR")?;
     plugins::rerun_if_changed(&root, SOURCES);
     let mut constants = String::new();
+    for package in BUILTIN {
+        let path = plugins::directory("DEP_MILLSTREAM_BUILTIN_DIR")?.join(plugins::component_file(package));
+        constants += &format!("pub const {}: &str = {path:?};\n", package.replace('-', "_").to_uppercase());
+    }
     for of_target in &PLUGINS {
         for (name, path) in plugins::build(&root, &out, of_target)? {
             constants += &format!("pub const {name}: &str = {path:?};\n");
