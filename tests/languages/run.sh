@@ -4,8 +4,8 @@
 #   MILLSTREAM=/path/to/millstream BOOTSTRAP=127.0.0.1:9092 MILLSTREAM_ADMIN=127.0.0.1:9644 \
 #     tests/languages/run.sh [--gate | LANGUAGE[-ROLE] ...]
 #
-# Languages: rust js python c go; roles: transform count source sink, in js and python webhook, in js schemas, and in
-# python redis; without arguments, all of them.
+# Languages: rust js python c go. Roles: transform count source sink, and the others that are listed below, whose files are
+# in LANGUAGE/ROLE. Without arguments, all of them run. tests/connectors/languages.py compares the languages through faults.
 # --gate is the part that .ci/run has time for: one plugin in each language, each role at least once, and a small input.
 # Toolchains are installed with their own package managers. The last line is "N passed, N failed"; the exit code is 0 only
 # if nothing failed.
@@ -23,10 +23,10 @@ roles=(transform count source sink)
 is_gate=
 if [ "${1:-}" = --gate ]; then
   is_gate=1
-  set -- rust-transform js-sink js-schemas python-count c-source go-transform
+  set -- rust-transform js-sink python-count c-source go-transform
 fi
 wanted=("$@")
-[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-webhook js-schemas python python-webhook python-redis c go)
+[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-{webhook,schemas,faults,libraries} python python-{webhook,redis,faults,libraries} c go go-faults)
 plugins=()
 for one in "${wanted[@]}"; do
   case $one in
@@ -60,21 +60,6 @@ install_packages() {
 }
 
 has_all() { [ "$("$MILLSTREAM" consume --topic "$1" --from beginning --until-end | wc -l)" -ge "$2" ]; }
-
-# Packages that building has fetched for one role of a language serve the others. (The commands in the copy of a venv run the
-# Python of the first one, which stays.)
-declare -A package_directories=([js]=node_modules [python]=.venv)
-
-share() {
-  local shared=$work/shared-$1 fetched=${package_directories[$1]:-}
-  mkdir -p "$shared"
-  if [ "$1" = rust ]; then ln -s "$shared" target; fi
-  if [ -n "$fetched" ] && [ -d "$shared/$fetched" ]; then cp -a "$shared/$fetched" .; fi
-}
-keep() {
-  local shared=$work/shared-$1 fetched=${package_directories[$1]:-}
-  if [ -n "$fetched" ] && [ ! -d "$shared/$fetched" ]; then cp -a "$fetched" "$shared/"; fi
-}
 
 # Checks the output of each role's plugin once it runs. The plugin's name is `name`.
 does_transform() {
@@ -206,24 +191,23 @@ goes_live() {
   local language=${1%-*} role=${1#*-} name=$1-$run_id
   "tools_$language"
   cd "$work"
-  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "$(sed -E 's/webhook|redis/sink/; s/schemas/transform/' <<< "$role")"
+  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "$(sed -E 's/webhook|redis/sink/; s/schemas|faults|libraries/transform/' <<< "$role")"
   cd "$name"
+  if [ -d "$here/$language/$role" ]; then
+    rm -f plugin.ts
+    cp -r "$here/$language/$role/." .
+  fi
   if [ "$role" = webhook ]; then
-    cp "$here"/webhook/plugin.* .
     cp "$here/webhook/cases.yaml" cases/summary.yaml
-    sed -i 's/import producer;/import http;/' wit/plugin.wit
-  elif [ "$role" = schemas ]; then
-    cp "$here/schemas/plugin.js" .
-    sed -i 's|^world transformer {|&\n    import millstream:schemas/schemas@0.5.0;|' wit/host.wit
   elif [ "$role" = redis ]; then
     cp "$root/examples/redis-sink/plugin.py" .
-    cp "$root/examples/redis-sink/plugin.wit" wit/
     sed "s/redis-sink/$name/g" "$root/examples/redis-sink/pipeline.yaml" > pipeline.yaml
   fi
-  share "$language"
+  # The projects in Rust share their compiled dependencies.
+  if [ "$language" = rust ]; then mkdir -p "$work/target" && ln -s "$work/target" .; fi
   time "$MILLSTREAM" plugin build
-  keep "$language"
   [[ $role == redis || $role == schemas ]] || "$MILLSTREAM" plugin test
+  if [[ $role == faults || $role == libraries ]]; then return; fi
   "does_$role"
   "$MILLSTREAM" pipeline delete "$name"
 }
