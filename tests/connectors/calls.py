@@ -188,6 +188,7 @@ if __name__ == "__main__":
     Certificates(shared.directory).make("service", "service", extensions="subjectAltName=IP:127.0.0.1")
     shared.settings["plugin.http.ca.file"] = str(shared.directory / "root.crt")
     shared.secret("token", TOKEN)
-    tests = [test for name, test in globals().items() if name.startswith("test_") and not (IS_GATE and "hangs" in name)]
+    tests = [test for name, test in globals().items() if name.startswith("test_")]
+    tests = [test for test in tests if not (IS_GATE and re.search("hangs|endless", test.__name__))]
     with shared:
         run_tests(tests, shared)
