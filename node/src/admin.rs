@@ -16,6 +16,7 @@ mod console;
 mod credentials;
 mod dead_letters;
 mod demo;
+mod diff;
 mod extract;
 mod gate;
 mod graph;
@@ -261,6 +262,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         | PipelineError::State { .. }
         | PipelineError::Write(_)
         | PipelineError::Trial(_)
+        | PipelineError::Diff(_)
         | PipelineError::OwnConfig { .. }
         | PipelineError::Version(
             VersionError::Limits(_) | VersionError::Grants(_) | VersionError::Password,

@@ -5,6 +5,7 @@ mod beneath;
 mod directories;
 mod directory;
 mod files;
+mod replay;
 mod secrets;
 
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ pub use files::{FileDirs, FileError};
 pub use secrets::{Secret, SecretError, SecretsDir};
 
 pub(crate) use directory::{Directory, DirectoryError, FileStatus};
+pub(crate) use replay::{Recorder, Replay};
 
 use self::directories::Directories;
 use crate::grants::{Access, Grants, TlsOptions};
@@ -34,6 +36,10 @@ pub struct Environment {
     pub(crate) schemas: Schemas,
     /// Set in a test, whose calls reach no host.
     pub(crate) given_answers: Option<Arc<[GivenAnswer]>>,
+    /// Set in a stage: it passes the answers of calls to the stage's shadows.
+    pub(crate) recorder: Option<Arc<Recorder>>,
+    /// Set in a shadow, together with empty `given_answers`.
+    pub(crate) replay: Option<Arc<Replay>>,
 }
 
 /// A problem with a granted resource.
@@ -59,6 +65,8 @@ impl Environment {
             cluster_id: "".into(),
             schemas: Schemas::default(),
             given_answers: None,
+            recorder: None,
+            replay: None,
         }
     }
 

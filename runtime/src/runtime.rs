@@ -38,8 +38,8 @@ use crate::pipeline::{Pipeline, PipelineSpec, PluginSource, Problem};
 use crate::plugin::{PluginLogs, Prefixes};
 use crate::runner::run_runner;
 use crate::stage::{
-    AnyFactory, EventTime, PortFactory, RuntimeMetrics, StageEvent, StageShared, StageSpec, StageStatus, Tap,
-    TapError, TapFilter, run_stage,
+    AnyFactory, EventTime, PortFactory, RuntimeMetrics, Shadow, StageEvent, StageShared, StageSpec,
+    StageStatus, Tap, TapError, TapFilter, run_stage,
 };
 use crate::state::StateBackend;
 use crate::time::Flows;
@@ -295,6 +295,14 @@ impl Runtime {
         let shared = running.or_else(|| self.inlines.shared(pipeline, stage));
         let unknown = || TapError::NoStage { pipeline: pipeline.to_owned(), stage: stage.to_owned() };
         shared.ok_or_else(unknown)?.taps.open(filter)
+    }
+
+    /// Prepares the comparison of a running stage with `new`. Returns none if this node does not have the stage.
+    pub fn shadow(&self, new: StageSpec) -> Option<Shadow> {
+        let running =
+            self.running.lock().get(&key(&new.pipeline, &new.name)).map(|of| Arc::clone(&of.shared));
+        let stage = running.or_else(|| self.inlines.shared(&new.pipeline, &new.name))?;
+        Some(Shadow { stage, new, backend: self.state.clone()? })
     }
 
     /// Returns the ingests and views of a pipeline.

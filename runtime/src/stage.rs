@@ -18,6 +18,7 @@
 //! deployment   the plugin versions that run      chain       calls one plugin after the other
 //! output       gathers outputs into batches      rejection   rejected records and dead letters
 //! ports        opens ports; a cluster in memory  observe     metrics, lag, warnings and taps
+//! shadow       compares two versions, and commits nothing
 //! ```
 
 mod chain;
@@ -26,6 +27,7 @@ mod observe;
 mod output;
 mod ports;
 mod rejection;
+mod shadow;
 mod spec;
 mod status;
 mod task;
@@ -47,6 +49,7 @@ pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
+pub use shadow::{Shadow, ShadowSample, add_diff};
 pub use spec::{
     Deletes, KeyUse, Numbering, Numbers, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec,
     StagePlugin, StageSpec, TOPICS_MAX, plugin_principal,

@@ -67,9 +67,9 @@ pub(crate) enum Failure {
     #[error("{0}")]
     Waiting(String),
 
-    /// `plan --exit-code` has found changes or drift.
-    #[error("the cluster differs from the files, as the plan shows")]
-    Differs,
+    /// `plan --exit-code` or `plugin diff --exit-code` has found differences.
+    #[error("{0}")]
+    Differs(&'static str),
 
     /// The command ran, but not all of it succeeded.
     #[error("{0}")]
@@ -128,7 +128,7 @@ impl Failure {
             Self::ReaderGone => 0,
             Self::Usage(_) => 2,
             Self::Waiting(_) => 3,
-            Self::Differs => 4,
+            Self::Differs(_) => 4,
             _ => 1,
         }
     }

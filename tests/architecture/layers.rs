@@ -85,7 +85,10 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
         "batch clock engine environment grants http limits outputs partitioner plugin printable stage",
     ),
     // Passes batches from a port through plugins to a port.
-    ("stage", "batch clock environment grants limits outputs own_plugins partitioner plugin state time"),
+    (
+        "stage",
+        "batch clock environment grants limits outputs own_plugins partitioner plugin printable state time",
+    ),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
     ("plugin", "batch clock engine environment grants limits outputs passwords printable schemas state"),
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.

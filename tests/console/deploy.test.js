@@ -66,6 +66,29 @@ async function configure(dialog, config) {
   await dialog.getByLabel('Configuration').fill(config);
 }
 
+test('a component is compared with the running version before it is deployed', async (t) => {
+  const text = `pipeline: cards
+topics: {cards: {partitions: 1}, kept: {partitions: 1}}
+plugins: {f: {file: filter.wasm, config: {header: none, exists: false}}}
+stages: {keep: {from: cards, plugin: f, to: kept}}
+`;
+  writeFileSync(pathOf('cards.yaml'), text);
+  await node.cli(['apply', pathOf('cards.yaml')]);
+  t.after(() => node.api('DELETE', '/v1/pipelines/cards'));
+  await node.kcat(['-P', '-t', 'cards'], '{"card":"1234"}\n');
+  const page = await openConsole(t, node, '#/pipelines/cards/versions');
+  await page.locator('input[type=file]').setInputFiles([pathOf('filter.wasm'), pathOf('filter.wasm.sig')]);
+  const dialog = page.getByRole('dialog');
+  await button(dialog, 'Compare').click();
+  await dialog.getByText('No difference on these records').waitFor();
+  await configure(dialog, '{"header": "none", "exists": true}');
+  await dialog.getByText('No difference on these records').waitFor({ state: 'detached' });
+  await button(dialog, 'Compare').click();
+  await dialog.getByText('- output: {"card":"1234"}').waitFor();
+  await checkAccessibility(page);
+  await screenshots(page, 'deploy-diff');
+});
+
 test('a dropped component is tried on a partition, compared, promoted, kept by an edit, and rolled back', async (t) => {
   const page = await openConsole(t, node, '#/pipelines/shop', { allowErrors: /status of 422/ });
   const dataTransfer = await page.evaluateHandle(

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod connections;
 pub mod dead_letters;
 pub mod demo;
+pub mod diff;
 pub mod error;
 pub mod graph;
 pub mod groups;

@@ -16,6 +16,7 @@ use crate::dead_letters::{
     ReplayRequest,
 };
 use crate::demo::Demo;
+use crate::diff::{DiffRequest, PluginDiff};
 use crate::error::FileProblem;
 use crate::graph::Graph;
 use crate::groups::{
@@ -350,6 +351,10 @@ routes! {
     "Deploys a version of a plugin; 202 if the version waits for approval"
     Deploy(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/deploy",
         Empty, DeployRequest => DeployOutcome, [200, 202];
+
+    "Compares the outputs of a new version with those of the running one, and writes nothing"
+    DiffPlugin(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/diff",
+        Empty, DiffRequest => PluginDiff, [200];
 
     "Rolls a plugin back to an earlier version"
     RollBack(pipeline, plugin): Post "/v1/pipelines/{pipeline}/plugins/{plugin}/rollback",

@@ -2,6 +2,7 @@
 //! has queried merges the parts.
 
 mod broker_query;
+pub(crate) mod diffs;
 mod history;
 mod logs;
 mod progress;
@@ -15,6 +16,7 @@ use millstream_api::status::NotRunning;
 use millstream_runtime::stage::StageStatus;
 use parking_lot::Mutex;
 
+use self::diffs::Diffs;
 use self::taps::OpenTaps;
 use crate::dependencies::Dependencies;
 use crate::history::Store;
@@ -30,12 +32,19 @@ pub struct ClusterQueries {
     node: Arc<Dependencies>,
     run_state: Arc<RunState>,
     taps: OpenTaps,
+    pub(crate) diffs: Diffs,
     history: Mutex<Store>,
 }
 
 impl ClusterQueries {
     pub(crate) fn new(node: &Arc<Dependencies>, run_state: Arc<RunState>) -> Self {
-        Self { node: Arc::clone(node), run_state, taps: OpenTaps::default(), history: Mutex::default() }
+        Self {
+            node: Arc::clone(node),
+            run_state,
+            taps: OpenTaps::default(),
+            diffs: Diffs::default(),
+            history: Mutex::default(),
+        }
     }
 
     /// Returns the stages of this node.

@@ -2,6 +2,7 @@
 //! automatic rollbacks by stages.
 
 pub(crate) mod deploy;
+mod diff;
 mod first_crash;
 mod watch;
 

@@ -80,6 +80,7 @@ pub use self::bindings::{Bindings, IngestState};
 pub use self::check::topic_updates::TopicDifference;
 pub use self::check_queue::CheckError;
 pub use self::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
+pub use self::cluster_queries::diffs::DiffQuery;
 pub use self::cluster_queries::state::{KeyQuery, ScanQuery};
 pub use self::cluster_queries::taps::TapQuery;
 pub use self::cluster_queries::{

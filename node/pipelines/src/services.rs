@@ -72,6 +72,7 @@ impl Services {
         let events = runtime.events().expect("the events are taken only here");
         tasks.spawn(Arc::clone(&self.deployments).follow_stages(events));
         tasks.spawn(Arc::clone(&self.queries).close_unread_taps());
+        tasks.spawn(Arc::clone(&self.deployments).serve_diffs());
         if let Some(dir) = watch_dir {
             tasks.spawn(Arc::clone(&self.deployments).watch_plugins(dir));
         }

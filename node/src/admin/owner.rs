@@ -73,7 +73,7 @@ impl Owner {
             | ["v1", "pipelines", _, "stages", _, "pause" | "resume" | "flush" | "reset"] => true,
             ["v1", "plugins"]
             | ["v1", "plugins", _]
-            | ["v1", "pipelines", _, "plugins", _, "deploy" | "rollback" | "promote"] => {
+            | ["v1", "pipelines", _, "plugins", _, "deploy" | "diff" | "rollback" | "promote"] => {
                 !self.has_grants.load(Ordering::SeqCst)
             }
             _ => false,

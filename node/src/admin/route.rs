@@ -18,8 +18,8 @@ use super::gate::{self, Gate};
 use super::parts::AdminParts;
 use super::typed::Handles;
 use super::{
-    acls, body, cluster, dead_letters, demo, graph, groups, health, history, limits, login, logs, metrics,
-    pauses, pipeline_file, plan, records, session, state, tap, topics, uploads, users, versions,
+    acls, body, cluster, dead_letters, demo, diff, graph, groups, health, history, limits, login, logs,
+    metrics, pauses, pipeline_file, plan, records, session, state, tap, topics, uploads, users, versions,
 };
 
 pub(super) fn routes() -> Routes {
@@ -90,6 +90,7 @@ pub(super) fn pipeline_routes() -> Routes {
         .serve(api::ResetStage, Needs::PipelineAndTopics, pauses::reset)
         .serve(api::ListVersions, WATCH, versions::list)
         .serve(api::Deploy, Needs::PipelineAndTopics, versions::deploy)
+        .serve(api::DiffPlugin, Needs::PipelineAndTopics, diff::diff)
         .serve(api::RollBack, Needs::PipelineAndTopics, versions::roll_back)
         .serve(api::Promote, Needs::PipelineAndTopics, versions::promote)
         .serve(api::Approve, Needs::PipelineAndTopics, versions::approve)

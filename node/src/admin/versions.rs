@@ -148,7 +148,7 @@ fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
 
 /// Returns the refusal if the client may not run code with the topics and grants of a plugin. The gate has checked the
 /// topics, too, but the pipeline may have changed since.
-fn permit(node: &AdminParts, caller: &Caller, pipeline: &str, plugin: &str) -> Result<(), String> {
+pub(super) fn permit(node: &AdminParts, caller: &Caller, pipeline: &str, plugin: &str) -> Result<(), String> {
     permit_topics(node, caller, pipeline)
         .and_then(|()| permit_grants(node, caller, &node.pipelines.grants(pipeline, plugin)))
         .map_err(|refused| refused.1)

@@ -62,6 +62,9 @@ impl HostState {
         let stderr = PluginStdio::new(Arc::clone(&log), LogLevel::Warn);
         let mut wasi = WasiCtxBuilder::new();
         wasi.stdout(stdout).stderr(stderr.clone()).wall_clock(wall_clock).max_random_size(RANDOM_BYTES_MAX);
+        if let Some(replay) = &capabilities.environment.replay {
+            replay.seed(&mut wasi);
+        }
         let wasi = wasi.build();
         let mut table = ResourceTable::new();
         table.set_max_capacity(RESOURCES_MAX);

@@ -33,7 +33,6 @@ impl<B: AsRef<[u8]>> Entry<B> {
         encoded.extend_from_slice(self.bytes.as_ref());
     }
 
-    #[cfg(test)]
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut encoded = Vec::new();
         self.encode_into(&mut encoded);

@@ -25,6 +25,7 @@ use super::key::{EVENT_TIME, FORMATS, begins_store, behind_all, is_of_host, rang
 use super::local_store::StoreSize;
 use super::lookup::Lookup;
 use super::prefix_limit::{growth, lack_of_room};
+use super::snapshot::Snapshots;
 use super::table::Table;
 use super::timer::{Timer, TimerClock};
 
@@ -37,7 +38,8 @@ pub(crate) struct PartitionState {
     /// Also locked while the plugin reads the disk, so only threads that may block lock it. It is locked before the copy.
     memory: Mutex<Memory>,
     /// By the names of their stores.
-    tables: BTreeMap<String, Table>,
+    pub(super) tables: BTreeMap<String, Table>,
+    pub(super) snapshots: Snapshots,
     /// The number of the last unit whose commit is confirmed.
     confirmed: AtomicU64,
     /// Memory of the changes that were sent since the end of the changelog was last noted.
@@ -112,8 +114,14 @@ impl PartitionState {
             positions,
             ..Memory::default()
         });
-        let state =
-            Self { copy, memory, tables, confirmed: AtomicU64::new(0), sent_bytes: AtomicUsize::new(0) };
+        let state = Self {
+            copy,
+            memory,
+            tables,
+            snapshots: Snapshots::default(),
+            confirmed: AtomicU64::new(0),
+            sent_bytes: AtomicUsize::new(0),
+        };
         let event_time = state.get(EVENT_TIME)?;
         state.lock().event_time =
             event_time.and_then(|entry| str::from_utf8(&entry.bytes).ok()?.parse().ok());
@@ -195,6 +203,7 @@ impl PartitionState {
 
     /// Adds the changes of a batch to those of the next unit. `event_time` is the event time after it, if that has moved.
     pub(super) fn apply(&self, changes: Changes, event_time: Option<i64>) {
+        self.snapshots.preserve(self, &changes);
         self.settle();
         let mut memory = self.lock();
         for (key, _) in changes.iter().filter(|(key, value)| is_of_host(key) && value.is_some()) {

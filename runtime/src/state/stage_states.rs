@@ -191,6 +191,11 @@ impl StageStates {
         }
     }
 
+    /// Adds the private state of a shadow.
+    pub(crate) fn insert(&self, state: PartitionState) {
+        self.slots.lock().insert(state.partition(), Slot::Open(Arc::new(state)));
+    }
+
     /// Returns all states that are open.
     pub(crate) fn all(&self) -> Vec<Arc<PartitionState>> {
         let open = |slot: &Slot| match slot {

@@ -1,6 +1,8 @@
 //! Tables: compacted topics in which plugins look values up by key. This node has a copy of each partition that its stages
 //! need, and follows the topic.
 
+mod pinned;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
@@ -12,6 +14,7 @@ use millstream_port::{Changelog, StateError, TABLE_SEPARATOR};
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
+use self::pinned::PinnedRows;
 use super::blocking::blocking;
 use super::changelog::Form;
 use super::copies::Copies;
@@ -44,8 +47,11 @@ pub struct StageTable {
 }
 
 /// A table as the plugin sees it from one partition of the stage's input.
+#[derive(Clone)]
 pub(super) struct Table {
     parts: Arc<Parts>,
+    /// Replaces the parts in a shadow.
+    pinned: Option<Arc<PinnedRows>>,
 }
 
 /// One partition, if the table is partitioned like the input. Otherwise all of them, in their order.
@@ -105,7 +111,7 @@ impl Tables {
                 whole.retain(|(_, parts)| parts.strong_count() > 0);
                 whole.push((Arc::clone(&table.topic), Arc::downgrade(&parts)));
             }
-            tables.insert(table.name.clone(), Table { parts });
+            tables.insert(table.name.clone(), Table { parts, pinned: None });
         }
         Ok(tables)
     }
@@ -360,6 +366,9 @@ impl Table {
         keys: &[Vec<u8>],
         bytes_max: usize,
     ) -> Result<Option<Vec<Option<Entry>>>, StateError> {
+        if let Some(pinned) = &self.pinned {
+            return pinned.look_up(keys, bytes_max);
+        }
         self.with_copies(|copies| table_rows::look_up(copies, &self.truncates(), keys, bytes_max))
     }
 
@@ -377,6 +386,9 @@ impl Table {
         expected: usize,
         each: &mut dyn FnMut(&[u8], &Entry) -> ControlFlow<()>,
     ) -> Result<(), StateError> {
+        if let Some(pinned) = &self.pinned {
+            return pinned.scan(start, end, expected, each);
+        }
         let range = start.to_vec()..end.map_or_else(behind_all, <[u8]>::to_vec);
         self.with_copies(|copies| table_rows::scan(copies, &self.truncates(), range, expected, each))
     }

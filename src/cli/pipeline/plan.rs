@@ -84,7 +84,7 @@ pub(crate) fn plan(args: &PlanArgs, output: &mut Output) -> Result<(), Failure> 
     }
     refuse_errors(plans.iter().flat_map(|plan| &plan.problems))?;
     match args.exit_code && (has_changes || has_drift) {
-        true => Err(Failure::Differs),
+        true => Err(Failure::Differs("the cluster differs from the files, as the plan shows")),
         false => Ok(()),
     }
 }

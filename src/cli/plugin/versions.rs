@@ -99,7 +99,7 @@ pub(crate) struct PluginRollbackArgs {
 }
 
 /// Parses JSON, or a file of JSON or YAML after `@`. Clap's own parser would accept any text as a JSON string.
-fn json(text: &str) -> Result<serde_json::Value, String> {
+pub(super) fn json(text: &str) -> Result<serde_json::Value, String> {
     let Some(file) = text.strip_prefix('@') else {
         return serde_json::from_str(text).map_err(|error| error.to_string());
     };
@@ -187,7 +187,7 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
     let client = AdminClient::new(&args.connection);
     // Outside a project, a new configuration without a file is for the component that runs.
     let keeps_component = args.file.is_none() && args.config.is_some() && !Project::is_here();
-    let sha256 = if keeps_component { None } else { Some(upload(args, &client)?) };
+    let sha256 = if keeps_component { None } else { Some(upload(args.file.clone(), &client)?) };
     let partitions = args.partitions.as_ref().map(|partitions| partitions.iter().copied().collect());
     let config = args.config.clone();
     let wait_ms = args.wait;
@@ -198,8 +198,8 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
 }
 
 /// Uploads the component that the command names, or that of the project, and returns its hash.
-fn upload(args: &PluginDeployArgs, client: &AdminClient) -> Result<String, Failure> {
-    let path = args.file.clone().map_or_else(|| Project::here().map(|project| project.component), Ok)?;
+pub(super) fn upload(file: Option<PathBuf>, client: &AdminClient) -> Result<String, Failure> {
+    let path = file.map_or_else(|| Project::here().map(|project| project.component), Ok)?;
     let component = builtin::read(&path)?;
     if let Some(digest) = &component.digest {
         remark(format_args!("{} has the digest {digest}", path.display()));

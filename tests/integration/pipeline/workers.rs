@@ -42,7 +42,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    fn spawn(cluster: &str, pipeline: &str, args: &[&str]) -> Self {
+    pub(super) fn spawn(cluster: &str, pipeline: &str, args: &[&str]) -> Self {
         let dir = TempDir::new().expect("a temporary directory");
         fs::write(dir.path().join("p.yaml"), pipeline).expect("the directory is writable");
         fs::write(dir.path().join("old.jsonl"), "{\"shop\":\"old\",\"at\":1600000020000}\n".repeat(50))
@@ -104,7 +104,7 @@ impl Drop for Worker {
     }
 }
 
-fn runs_on(workers: usize) -> impl Fn(&Value) -> bool {
+pub(super) fn runs_on(workers: usize) -> impl Fn(&Value) -> bool {
     move |stage| {
         let parts = stage["brokers"].as_array().into_iter().flatten();
         parts.filter(|part| part["state"] == "running").count() == workers

@@ -197,6 +197,29 @@ fn a_pipeline_needs_the_permissions_of_its_author() {
     assert!(rest.contains("your login"), "{rest}");
 }
 
+#[test]
+fn a_diff_needs_the_permissions_of_a_deploy_and_of_a_tap() {
+    let node = secured("SASL_PLAINTEXT", &[]);
+    let [admin, alice] = [(); 2].map(|()| User::at(node.admin().to_string()));
+    admin.log_in("admin", "password-of-admin");
+    alice.log_in("alice", "password-of-alice");
+    let file = "pipeline: p\ntopics: {in: {partitions: 1}, out: {partitions: 1}}\n\
+                plugins: {f: {file: builtin:filter, config: {field: n, gte: 1}}}\nstages: {s: {from: in, plugin: f, to: out}}\n";
+    admin.write("p.yaml", file);
+    admin.succeeds("apply p.yaml");
+    let allow =
+        |what: &str| admin.succeeds(&format!("acl add --allow-principal User:alice --operation {what}"));
+    let diff = r#"plugin diff p/f --config {"field":"n","gte":2}"#;
+    allow("read --topic in");
+    alice.fails(diff, "ALTER");
+    for what in ["alter --cluster", "read --group p.s", "write --topic out"] {
+        allow(what);
+    }
+    alice.fails(diff, "READ on topic out");
+    allow("read --topic out");
+    alice.fails(diff, "the comparison is incomplete");
+}
+
 /// Names may have any character that a line of text can have, and passwords, too.
 #[test]
 fn users_with_odd_names_and_passwords_log_in() {

@@ -11,6 +11,7 @@ use millstream_base::ids::BrokerId;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::ClusterQueries;
+use super::diffs::DiffQuery;
 use super::logs::LogsQuery;
 use super::state::{KeyQuery, ScanQuery};
 use super::taps::TapQuery;
@@ -37,6 +38,8 @@ pub enum BrokerQuery {
     StateScan(ScanQuery),
     /// Series of the last hour.
     History(HistoryQuery),
+    /// The comparison of two versions of a plugin.
+    Diff(DiffQuery),
 }
 
 impl BrokerQuery {
@@ -53,6 +56,7 @@ impl BrokerQuery {
             Self::StatePartitions(argument) => ("state-partitions", serde_json::to_vec(argument)),
             Self::StateKey(argument) => ("state-key", serde_json::to_vec(argument)),
             Self::StateScan(argument) => ("state-scan", serde_json::to_vec(argument)),
+            Self::Diff(argument) => ("diff", serde_json::to_vec(argument)),
             Self::History(argument) => ("history", serde_json::to_vec(argument)),
         };
         (name, argument.expect("arguments are texts, numbers and lists"))
@@ -70,6 +74,7 @@ impl BrokerQuery {
             "state-partitions" => serde_json::from_slice(argument).ok().map(Self::StatePartitions),
             "state-key" => serde_json::from_slice(argument).ok().map(Self::StateKey),
             "state-scan" => serde_json::from_slice(argument).ok().map(Self::StateScan),
+            "diff" => serde_json::from_slice(argument).ok().map(Self::Diff),
             "history" => serde_json::from_slice(argument).ok().map(Self::History),
             _ => None,
         }
@@ -89,6 +94,7 @@ impl ClusterQueries {
             BrokerQuery::StatePartitions(argument) => serde_json::to_vec(&self.own_state(argument)),
             BrokerQuery::StateKey(argument) => serde_json::to_vec(&self.own_values(argument)),
             BrokerQuery::StateScan(argument) => serde_json::to_vec(&self.own_entries(argument)),
+            BrokerQuery::Diff(argument) => serde_json::to_vec(&self.diffs.poll(argument)),
             BrokerQuery::History(argument) => serde_json::to_vec(&self.history.lock().answer(argument)),
         }
     }

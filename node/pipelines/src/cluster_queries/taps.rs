@@ -62,10 +62,11 @@ pub(super) struct OpenTap {
 }
 
 impl ClusterQueries {
-    /// Closes unread taps every few seconds, until the node stops.
+    /// Closes unread taps and diffs every few seconds, until the node stops.
     pub(crate) async fn close_unread_taps(self: Arc<Self>) {
         while self.node.stop.run_until_cancelled(tokio::time::sleep(UNREAD_MAX)).await.is_some() {
             self.taps.lock().retain(|_, open| std::mem::take(&mut open.is_read));
+            self.diffs.close_unread();
         }
     }
 

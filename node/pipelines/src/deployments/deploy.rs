@@ -290,6 +290,23 @@ impl Deployments {
         .await
     }
 
+    /// Checks the pipeline as a deploy would, and stores nothing.
+    pub(super) async fn checked_deploy(
+        &self,
+        pipeline: &str,
+        plugin: &str,
+        wanted: DeployRequest,
+    ) -> Result<Checked, PipelineError> {
+        if wanted.config.is_some() {
+            self.check_config_has_effect(pipeline, plugin)?;
+        }
+        let change = |versions: &mut Versions| {
+            let content = Deployment::from(wanted).content(versions.active())?;
+            Ok(versions.deploy(content, self.node.clock.wall_ms()))
+        };
+        Ok(self.checked_change(pipeline, plugin, &|| Ok(()), change).await?.checked)
+    }
+
     async fn checked_change(
         &self,
         pipeline: &str,

@@ -76,7 +76,7 @@ impl Guest {
         let stdout = PluginStdio::new(Arc::clone(&log), LogLevel::Info);
         let stderr = PluginStdio::new(Arc::clone(&log), LogLevel::Warn);
         let state = State {
-            process: Process::new(&names.plugin, &variables, clock),
+            process: Process::new(&names.plugin, &variables, clock, &capabilities.environment),
             log,
             stdout,
             stderr,

@@ -20,6 +20,7 @@ impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
     /// records.
     pub(super) fn append(&mut self, input: &InputBatch) -> Result<usize, Box<StageFailure>> {
+        self.shared.feed_batch(input);
         let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {

@@ -7,6 +7,7 @@ import { href, navigate } from '../../lib/router.js';
 import { Dialog, Facts, Input, Notice, Prose, Segmented, Select, TextArea, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { report } from './change.js';
+import { Diff } from './diff.js';
 import { Needs } from './grants.js';
 import { withProblems } from './problems.js';
 import { FileButton, isSignature, upload } from './upload.js';
@@ -110,7 +111,8 @@ export function DeployDialog({ stage, plugin: given, files: dropped, onClose, on
       <details>
         <summary>Another configuration</summary>
         <${TextArea} label="Configuration" hideLabel mono rows="3" value=${config} onChange=${setConfig} hint="In JSON. Empty keeps the present one." />
-      </details>`
+      </details>
+      ${fits && !stage.runner && html`<${Diff} key=${[plugin, component.sha256, config].join()} sha256=${component.sha256} getConfig=${() => configOf(config)} ...${{ pipeline, plugin }} />`}`
     }
   <//>`;
 }

@@ -1,5 +1,6 @@
 //! The process functions of WASI: arguments, environment variables, clocks, random bytes and exit.
 
+use std::iter::Cycle;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use wasmtime_wasi::I32Exit;
 use super::{Errno, parts};
 use crate::clock::{SharedClock, nanoseconds};
 use crate::engine::WASI;
+use crate::environment::Environment;
 use crate::plugin::host::RANDOM_BYTES_MAX;
 use crate::plugin::redpanda::abi::{Buffer, GuestMemory};
 use crate::plugin::redpanda::guest::State;
@@ -27,6 +29,8 @@ pub(in crate::plugin::redpanda) struct Process {
     clock: SharedClock,
     /// Start of the module's monotonic clock.
     began: Duration,
+    /// The random bytes of a shadow.
+    replayed: Option<Cycle<std::vec::IntoIter<u8>>>,
 }
 
 /// Texts that end with a zero byte each.
@@ -44,10 +48,18 @@ impl Process {
         name: &str,
         variables: &[(String, String)],
         clock: SharedClock,
+        environment: &Environment,
     ) -> Self {
         let variables = variables.iter().map(|(name, value)| format!("{name}={value}"));
         let began = clock.monotonic();
-        Self { arguments: CStrs::new([name.to_owned()]), variables: CStrs::new(variables), clock, began }
+        let replayed = environment.replay.as_ref().map(|replay| replay.random.clone().into_iter().cycle());
+        Self {
+            arguments: CStrs::new([name.to_owned()]),
+            variables: CStrs::new(variables),
+            clock,
+            began,
+            replayed,
+        }
     }
 
     /// Returns the time since the Unix epoch, or since the instance was created.
@@ -165,6 +177,9 @@ fn random_get(caller: &mut Caller<'_, State>, buffer: Buffer) -> Result<i32> {
     let mut bytes = vec![0; buffer.length as usize];
     getrandom::fill(&mut bytes)
         .map_err(|error| Error::msg(format!("the system has no random bytes: {error}")))?;
+    if let Some(replayed) = &mut caller.data_mut().process.replayed {
+        bytes = replayed.take(bytes.len()).collect();
+    }
     parts(caller).0.put(buffer.at, &bytes)?;
     Ok(Errno::Success as i32)
 }
