@@ -141,7 +141,7 @@ function sleep(milliseconds: number): void {
 }
 
 export const NEVER_SETTLES = "it waits for a promise that nothing will settle";
-export const CALL_IS_OPEN = "the function ended before its fetch: is an await missing?";
+export const CALL_IS_OPEN = "a fetch has not ended: is an await missing?";
 
 /** Runs the loop until the result of an exported function is there. */
 export function complete(result: unknown, isRun: boolean): unknown {
@@ -173,7 +173,7 @@ export function complete(result: unknown, isRun: boolean): unknown {
 }
 
 /** Throws if code outside of records has an open call. */
-function checkAwaited(): void {
+export function checkAwaited(): void {
   for (const { owner } of calls.values()) if (!owner) throw new Stop(CALL_IS_OPEN);
 }
 

@@ -6,7 +6,7 @@ import { explain, tagOf, toFailure } from "../src/errors.ts";
 import { refuseLossyJson } from "../src/json.ts";
 import { type Plugin, platform } from "../src/platform.ts";
 import type { Imports } from "./imports.ts";
-import { complete } from "./loop.ts";
+import { checkAwaited, complete } from "./loop.ts";
 import { claimState, run } from "./scheduler.ts";
 import { loadPlugin, locate } from "./script.ts";
 import { startClock } from "./web/globals.ts";
@@ -18,7 +18,16 @@ let plugin: Plugin | undefined;
 /** Runs before the snapshot is taken, so it must not call an import. */
 export function connect(host: Imports): void {
   const { decode, encode, hasLongInteger } = host["millstream:js/text"];
-  Object.assign(platform, { host: host as Contract, decode, hasLongInteger, locate, run, claimState, hasState: false });
+  Object.assign(platform, {
+    host: host as Contract,
+    decode,
+    hasLongInteger,
+    locate,
+    run,
+    claimState,
+    checkAwaited,
+    hasState: false,
+  });
   platform.encode = (text) => encode(text.toWellFormed());
   Error.stackTraceLimit = 40;
   refuseLossyJson();

@@ -49,6 +49,8 @@ export interface Platform {
   run(job: Job): void | Promise<void>;
   /** Throws unless all records before the current one have ended. */
   claimState(): void;
+  /** Throws if code outside of records has an open call. */
+  checkAwaited?(): void;
 }
 
 // The engine and the plugin are bundled separately, so they meet in a global.

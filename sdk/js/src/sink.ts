@@ -123,6 +123,7 @@ function poll(maxRecords = POLL_RECORDS, timeout: Duration = 1000): InputRecord[
 }
 
 function commit(offsets?: PartitionOffset[]): boolean {
+  if (!offsets) platform.checkAwaited?.();
   const checked = offsets?.map(({ topic, partition, offset }) => {
     return {
       topic: String(topic),

@@ -25,7 +25,7 @@ const engine = buildSync({ ...FOR_ENGINE, entryPoints: [join(SDK, "engine/main.t
   .outputFiles[0].text;
 
 function bundled(source: string) {
-  const prelude = `import { send, sink, state, transform } from ${JSON.stringify(join(SDK, "src/index.ts"))};
+  const prelude = `import { consumer, send, sink, state, transform } from ${JSON.stringify(join(SDK, "src/index.ts"))};
     const get = async (path, init) => (await fetch("http://service.test/" + path, init)).text();`;
   writeFileSync(join(directory, "plugin.js"), prelude + source);
   return bundle(join(directory, "plugin.js"));
@@ -125,8 +125,8 @@ test("state gives the results of one record after the other", async () => {
 
 test("a forgotten await rejects the record", async () => {
   const bodies = {
-    '(record) => { get("a"); return record; }': /before its fetch/,
-    'async (record) => { await get("a"); get("b"); return record; }': /before its fetch/,
+    '(record) => { get("a"); return record; }': /fetch has not ended/,
+    'async (record) => { await get("a"); get("b"); return record; }': /fetch has not ended/,
     '(record) => { Promise.reject(new Error("bad")); return record; }': /await missing.*bad/,
     "() => new Promise(() => {})": /nothing will settle/,
   };
@@ -135,6 +135,18 @@ test("a forgotten await rejects the record", async () => {
     assert.deepEqual(values, []);
     assert.match(rejected[1].reason, reason);
   }
+});
+
+test("a consumer can't commit before its calls have ended", async () => {
+  const source = 'export default consumer(({ poll, commit }) => { for (;;) { poll(); get("a"); commit(); } });';
+  await assert.rejects(run(source, ["a"]), /await missing/);
+});
+
+test("CommonJS gets the pure modules of Node.js", async () => {
+  const source = `for (const name of [require("assert"), require("querystring"), require("string_decoder"), require("url")]);
+    const json = [new (require("events"))().emit("a"), require("util").format("%s", 1), require("node:path").join("a", "b")];
+    export default transform(() => ({ json }));`;
+  assert.deepEqual((await run(source, [""])).values, ['[false,"1","a/b"]']);
 });
 
 test("a redirect to another origin drops secret headers", async () => {

@@ -24,7 +24,6 @@ export const FOR_ENGINE = /** @satisfies {import("esbuild").BuildOptions} */ ({
 const PURE_MODULES = [
   "assert",
   "assert/strict",
-  "events",
   "path",
   "punycode",
   "querystring",
@@ -40,6 +39,8 @@ const nodeModules = {
   setup(bundler) {
     bundler.onResolve({ filter: new RegExp(`^(node:.*|${builtinModules.join("|")})$`) }, ({ path, kind }) => {
       const name = path.replace("node:", "");
+      // The one of unenv needs native async generators.
+      if (name === "events") return bundler.resolve("events/events.js", { kind, resolveDir: SDK });
       if (!PURE_MODULES.includes(name)) return { path: `node:${name}`, external: true };
       if (kind === "require-call") return { path: name, namespace: "node_modules" };
       return bundler.resolve(`unenv/node/${name}`, { kind, resolveDir: SDK });

@@ -11,8 +11,11 @@ const REDIRECTS_MAX = 20;
 const PUBLIC_HEADERS = ["accept", "accept-language", "content-type", "user-agent"];
 
 export function fetch(input: unknown, init?: RequestInit): Promise<Response> {
-  // It is made here, where the stack has the caller's line.
+  // It is made here, where the stack has the caller's line. A full stack would take a fifth of a call's CPU time.
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 2;
   const failure = new TypeError("fetch failed");
+  Error.stackTraceLimit = stackTraceLimit;
   return new Promise((resolve, reject) => {
     const request = new Request(input, init);
     const signal = Request.signalOf(request);

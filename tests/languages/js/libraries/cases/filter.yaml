@@ -24,9 +24,9 @@
   calls:
     - url: "https://llm.example.com/*"
       method: POST
-      headers: {content-type: application/json}
-      body: {choices: [{message: {content: hello}}]}
+      headers: { content-type: application/json }
+      body: { choices: [{ message: { content: hello } }] }
   input:
-    - {key: axios, value: "https://llm.example.com/v1"}
-    - {key: openai, value: "https://llm.example.com/v1"}
-  output: [{value: hello}, {value: hello}]
+    - { key: axios, value: "https://llm.example.com/v1" }
+    - { key: openai, value: "https://llm.example.com/v1" }
+  output: [{ value: hello }, { value: hello }]
