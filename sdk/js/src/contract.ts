@@ -60,7 +60,6 @@ export interface Secret {
 
 export interface Contract {
   "millstream:plugin/metrics@0.2.0": Record<"counter" | "gauge" | "histogram", (name: string, value: number) => void>;
-  "millstream:connector/shutdown@0.5.0": { finishOnStop(milliseconds: number): void };
   "millstream:plugin/secrets@0.2.0": { get(name: string): Secret };
   "millstream:plugin/timers@0.2.0": { sleep(milliseconds: number): void; stopping(): boolean };
   "millstream:plugin/producer@0.2.0": { sendPacked(messages: Uint8Array): void; flush(): void };

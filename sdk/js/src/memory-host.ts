@@ -42,7 +42,6 @@ export class MemoryHost {
       gauge: (name, value) => Object.assign(this.metrics, { [name]: value }),
       histogram: (name, value) => Object.assign(this.metrics, { [name]: value }),
     },
-    "millstream:connector/shutdown@0.5.0": { finishOnStop() {} },
     "millstream:plugin/secrets@0.2.0": {
       get: (name) => {
         const text = this.secrets[name];

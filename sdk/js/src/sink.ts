@@ -28,7 +28,6 @@ interface SinkOptions {
   concurrency?: number;
 }
 
-const FINISH_MS = 10_000;
 const POLL_RECORDS = 1024;
 /** A slow sink must still poll before its group gives up on it. */
 const POLL_RECORDS_PER_LANE = 32;
@@ -43,7 +42,6 @@ export function sink(...args: unknown[]): Plugin {
   const definition = define<Handler<InputRecord, unknown>, SinkOptions>(args, ["concurrency"]);
   const { concurrency = Infinity } = definition.options;
   return runner(definition, async (context) => {
-    finishOnStop();
     for (;;) {
       const records = poll(Math.min(POLL_RECORDS, concurrency * POLL_RECORDS_PER_LANE));
       await processPoll(records, concurrency, (record) => definition.handler(record, context));
@@ -59,15 +57,7 @@ export function consumer<const Schema extends ConfigSchema = NoConfig, Context =
 ): Plugin<ConfigOf<Schema>>;
 export function consumer(...args: unknown[]): Plugin {
   const definition = define<Handler<Consumer, unknown>>(args);
-  return runner(definition, (context) => {
-    finishOnStop();
-    return definition.handler({ poll, commit, reject }, context);
-  });
-}
-
-/** Lets the records in progress finish their calls, so that an orderly stop repeats none. */
-function finishOnStop(): void {
-  platform.host["millstream:connector/shutdown@0.5.0"].finishOnStop(FINISH_MS);
+  return runner(definition, (context) => definition.handler({ poll, commit, reject }, context));
 }
 
 /** Commits the records that have ended, also if the sink is told to stop or a later record ends the run. */

@@ -172,6 +172,7 @@ test("a plugin imports only the interfaces that it uses", async () => {
   assert.deepEqual(await needs(`state("s"); ${ECHO}`), ["state/stores"]);
   assert.deepEqual(await needs("export default sink(() => {});"), ["consumer"]);
   await assert.rejects(needs("export default transform(send);"), /can't use send/);
+  await assert.rejects(needs('require("./addon.node");'), /has native code/);
 });
 
 test("text.wat and TextDecoder agree with Node.js on all kinds of bytes", () => {
