@@ -1,6 +1,7 @@
 """Reads and writes JSON. It calls the C code of `json` directly, as its wrappers cost more than a short record."""
 
 import dataclasses
+import functools
 import json
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -9,9 +10,14 @@ from typing import Any
 from uuid import UUID
 
 
+@functools.cache
+def _field_names(kind: Any) -> list[str] | None:
+    return [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else None
+
+
 def _plain(value: Any) -> Any:
-    if dataclasses.is_dataclass(value):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    if (names := _field_names(value.__class__)) is not None:
+        return {name: getattr(value, name) for name in names}
     if isinstance(value, date | time):
         return value.isoformat()
     if isinstance(value, timedelta):

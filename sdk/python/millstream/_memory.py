@@ -205,7 +205,7 @@ def pack_batch(records: Sequence[Record]) -> SimpleNamespace:
     packed = []
     for record in records:
         body, _ = _packed.read_bytes(_packed.pack(record._replace(route=None)), 1)
-        deltas = _packed.varints[record.timestamp - first.timestamp] + _packed.varints[record.offset - first.offset]
+        deltas = _packed.varint(record.timestamp - first.timestamp) + _packed.varint(record.offset - first.offset)
         packed.append(_packed.with_length(b"\0" + deltas + (body or b"")))
     return SimpleNamespace(
         topic=first.topic,

@@ -10,25 +10,22 @@ TOPIC = 0x02
 PARTITION = 0x04
 TIMESTAMP = 0x08
 NULL = b"\x01"
-_CACHED_MAX = 8192
 
 
-class _Varints(dict[int, bytes]):
-    """Encodes numbers, and remembers the small ones."""
-
-    def __missing__(self, number: int) -> bytes:
-        rest = (number << 1) ^ (number >> 63)
-        digits = []
-        while rest > 0x7F:
-            digits.append(rest & 0x7F | 0x80)
-            rest >>= 7
-        encoded = bytes([*digits, rest])
-        if 0 <= number < _CACHED_MAX:
-            self[number] = encoded
-        return encoded
+def varint(number: int) -> bytes:
+    rest = (number << 1) ^ (number >> 63)
+    if rest < 0x80:
+        return rest.to_bytes(1, "little")
+    digits = []
+    while rest > 0x7F:
+        digits.append(rest & 0x7F | 0x80)
+        rest >>= 7
+    return bytes([*digits, rest])
 
 
-varints = _Varints()
+# A look-up costs much less than a call.
+_SMALL_END = 1024
+_SMALL = [varint(number) for number in range(_SMALL_END)]
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
@@ -126,24 +123,27 @@ _SHORT = [(byte >> 1) ^ -(byte & 1) for byte in range(0x80)] * 2
 
 
 def with_length(data: bytes | None) -> bytes:
-    return NULL if data is None else varints[len(data)] + data
+    if data is None:
+        return NULL
+    size = len(data)
+    return (_SMALL[size] if size < _SMALL_END else varint(size)) + data
 
 
 def pack(record: Record, index: bytes = b"") -> bytes:
     """Returns an output with this encoded index, or without one a message for the producer."""
-    key = record.key
-    value = record.value
-    headers = b"\0"
-    if record.headers:
-        pairs = [with_length(name.encode()) + with_length(data) for name, data in record.headers]
-        headers = varints[len(pairs)] + b"".join(pairs)
-    key = NULL if key is None else varints[len(key)] + key
-    value = NULL if value is None else varints[len(value)] + value
-    length = varints[len(key) + len(value) + len(headers)]
-    if record.route is None:
-        return b"".join((b"\x01", index, length, key, value, headers))
+    key, value, pairs, _, _, _, _, destination = record[:]
+    # Most outputs are short, and have only a key and a value.
+    if value is not None and not pairs and destination is None:
+        head = with_length(key)
+        size = len(value)
+        total = len(head) + size + (2 if size < 64 else 3)
+        if total < _SMALL_END:
+            return b"".join((b"\x01", index, _SMALL[total], head, _SMALL[size], value, b"\0"))
 
-    topic, partition, timestamp = record.route
+    body = with_length(key) + with_length(value) + varint(len(pairs))
+    for name, data in pairs:
+        body += with_length(name.encode()) + with_length(data)
+    topic, partition, timestamp = destination or (None, None, None)
     flags = BODY
     route = b""
     if topic is not None:
@@ -151,8 +151,8 @@ def pack(record: Record, index: bytes = b"") -> bytes:
         route += with_length(topic.encode())
     if partition is not None:
         flags |= PARTITION
-        route += varints[partition]
+        route += varint(partition)
     if timestamp is not None:
         flags |= TIMESTAMP
-        route += varints[timestamp]
-    return b"".join((bytes([flags]), index, route, length, key, value, headers))
+        route += varint(timestamp)
+    return b"".join((bytes([flags]), index, route, with_length(body)))

@@ -10,7 +10,7 @@ from ._host import call, host, natural
 from ._json import dumps, loads
 from ._record import Data, to_bytes
 from ._scope import current
-from ._types import Duration, convert, milliseconds
+from ._types import Duration, convert, milliseconds, plainly_fits
 
 T = TypeVar("T")
 D = TypeVar("D")
@@ -105,7 +105,7 @@ class State(Table[T]):
         else:
             data = dumps(value)
             # A value that can't be read would stop the stage later, and far from the mistake.
-            if type(value) is not self._kind or self._kind not in (int, str, list, dict, float, bool):
+            if not plainly_fits(value, self._kind):
                 convert(loads(data), self._kind, self.name)
         entry: Entry = (data, self._format, None if lifetime is None else milliseconds(lifetime))
         changes.put(self.name, key_bytes(key), entry)

@@ -2,14 +2,15 @@
 
 import inspect
 from collections.abc import Callable, Iterable, Iterator
+from types import GeneratorType
 from typing import Any
 
 from . import _loop
 from ._changes import changes
 from ._errors import Reject
-from ._packed import pack, varints
+from ._packed import pack, varint
 from ._plugin import Marked
-from ._record import Record
+from ._record import DROP, Record
 from ._scope import Scope, entered
 
 
@@ -39,10 +40,13 @@ class Batch:
                 scope.record = record
                 try:
                     result = function(record)
+                    distance = b"\x02" if index - last == 1 else varint(index - last)
                     if result is record:
-                        packed = b"\0" + varints[index - last]
+                        packed = b"\0" + distance
                     elif type(result) is Record:
-                        packed = pack(result, varints[index - last])
+                        packed = pack(result, distance)
+                    elif result is DROP:
+                        packed = b""
                     else:
                         packed = _pack_all(record, _records(result), index - last)
                     if scope.mistake:
@@ -90,7 +94,7 @@ class Batch:
 def _pack_all(record: Record, outputs: list[Record], distance: int) -> bytes:
     packed = []
     for output in outputs:
-        packed.append(b"\0" + varints[distance] if output is record else pack(output, varints[distance]))
+        packed.append(b"\0" + varint(distance) if output is record else pack(output, varint(distance)))
         distance = 0
     return b"".join(packed)
 
@@ -101,10 +105,12 @@ def _records(result: Any) -> list[Record]:
         return [result]
     if type(result) in (list, tuple):
         outputs = list(result)
+    elif type(result) is GeneratorType:
+        outputs = list(_yielded(result))
     elif isinstance(result, str | bytes | dict) or not isinstance(result, Iterable) or inspect.isawaitable(result):
         raise _not_a_record(result)
     else:
-        outputs = list(_yielded(result))
+        outputs = list(result)
     for output in outputs:
         if type(output) is not Record:
             raise _not_a_record(output)

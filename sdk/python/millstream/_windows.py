@@ -18,7 +18,7 @@ from ._json import dumps, loads
 from ._record import Data, Record
 from ._spans import Span
 from ._state import State, key_bytes
-from ._types import Duration, Mismatch, convert, milliseconds
+from ._types import Duration, Mismatch, convert, milliseconds, plainly_fits
 from ._window_settings import EARLIEST, Era, Settings
 
 T = TypeVar("T")
@@ -236,13 +236,11 @@ class Windows(Generic[T]):
     def _set_timer(self, key: bytes, end: int) -> None:
         timers.set("event", key, end + self._grace_ms)
 
-    def _checked(self, value: T) -> Any:
-        """Returns a value as JSON, after making sure that it can be read again."""
-        if type(value) is self._kind and self._kind in (int, float, str, list, dict):
-            return value
-        plain = loads(dumps(value))
-        convert(plain, self._kind, self._entries.name)
-        return plain
+    def _checked(self, value: T) -> T:
+        """Makes sure that a value can be read again."""
+        if not plainly_fits(value, self._kind):
+            convert(loads(dumps(value)), self._kind, self._entries.name)
+        return value
 
     def _read(self, plain: Any) -> Any:
         try:

@@ -20,7 +20,7 @@ def test_packs_the_example_of_the_contract():
 
 
 def test_unpacks_numbers_of_each_length():
-    parts = [None, *(b"x" * size for size in (0, 63, 64, 8191, 8192))]
+    parts = [None, *(b"x" * size for size in (0, 63, 64, 1019, 1020, 8191, 8192))]
     headers = [(), (("a", None), ("ä", b"1"))]
     shapes = itertools.product(parts, parts, headers, (100, 99, 0, 2**42))
     records = [Record._make((*shape, index * 32, "t", 3, None)) for index, shape in enumerate(shapes)]
