@@ -195,9 +195,6 @@ class Topics:
     def flush(self) -> None:
         """Messages are written at once."""
 
-    def finish_on_stop(self, _milliseconds: int) -> None:
-        """A test has no time limit."""
-
 
 def pack_batch(records: Sequence[Record]) -> SimpleNamespace:
     """Returns records of one partition as the host passes them."""

@@ -1,7 +1,6 @@
 """Runs a source or sink. For a function of one record, it polls and commits."""
 
 import inspect
-import time
 from collections.abc import Callable
 from itertools import takewhile
 from typing import Any
@@ -13,12 +12,7 @@ from ._plugin import Marked
 from ._record import Record
 from ._scope import Scope, entered
 
-# After a sink is told to stop, the calls for its records in progress get this time.
-_FINISH_MS = 20_000
-# Polls are sized to take about this time, because a rebalance or a stop waits for their records.
-_POLL_SECONDS = 1.0
-_ASYNC_POLL_SECONDS = 5.0
-_POLL_RECORDS_MIN = 8
+# The host hands fewer records to a sink that waits for each.
 _POLL_RECORDS_MAX = 2048
 
 
@@ -26,8 +20,6 @@ def run(plugin: Marked, function: Callable[..., Any]) -> None:
     """Returns when the plugin is done or was told to stop. Raises Retry or Stop."""
     with entered() as scope:
         try:
-            if plugin.role != "source":
-                host.shutdown.finish_on_stop(_FINISH_MS)
             if plugin.role == "sink":
                 failure = _consume(plugin, function)
             else:
@@ -50,11 +42,8 @@ def _expect_none(result: object) -> None:
 
 def _consume(plugin: Marked, function: Callable[[Record], Any]) -> BaseException:
     """Returns the failure of a record that ends the run. The records before it are committed."""
-    seconds = _ASYNC_POLL_SECONDS if plugin.is_async else _POLL_SECONDS
-    size = _POLL_RECORDS_MIN
     while True:
-        records = consumer.poll(size)
-        began = time.monotonic()
+        records = consumer.poll(_POLL_RECORDS_MAX)
         poll = _Poll(plugin, function)
         try:
             poll.handle(records)
@@ -63,15 +52,10 @@ def _consume(plugin: Marked, function: Callable[[Record], Any]) -> BaseException
                 return error
             raise
         finally:
-            took = time.monotonic() - began
             if records and poll.finished == len(records):
                 consumer.commit()
             elif poll.finished:
                 consumer.commit({(done.topic, done.partition): done.offset + 1 for done in records[: poll.finished]})
-        if took > 2 * seconds:
-            size = max(size // 2, _POLL_RECORDS_MIN if plugin.is_async else 1)
-        elif took < seconds and len(records) == size:
-            size = min(size * 2, _POLL_RECORDS_MAX)
 
 
 class _Poll:

@@ -18,11 +18,9 @@ from types import ModuleType
 from typing import Any, NoReturn
 
 from . import _http_client, _loop, _scope
-from ._errors import Stopping
 from ._host import call, host, natural, text
 
 PROJECT = "/.millstream/plugin"
-_LAST_SLEEP_SECONDS_MAX = 5
 _NO_SOCKETS = "a plugin has no sockets: use requests, urllib or millstream.http, or the contract's interface tcp"
 _MISSING = {
     "_ssl": "a plugin has no module ssl: the host speaks TLS for requests, urllib and millstream.http",
@@ -50,7 +48,7 @@ def install() -> None:
     ]
     for name in ("getaddrinfo", "getnameinfo", "gethostbyname", "gethostbyname_ex", "gethostbyaddr"):
         replacements.append((socket, name, _refusal(OSError, _NO_SOCKETS)))
-    if "shutdown" in vars(host):
+    if "wit_world.exports.run" in sys.modules:
         replacements.append((time, "sleep", _sleep))
     for owner, name, replacement in replacements:
         setattr(owner, name, replacement)
@@ -63,16 +61,8 @@ def _sleep(seconds: float) -> None:
     """Waits in a source or sink, so that the host writes its messages and can stop it."""
     if _scope.current.get() is None:
         _plain_sleep(seconds)
-        return
-    end = time.monotonic() + seconds
-    try:
+    else:
         call(host.timers.sleep, natural("the time to sleep", math.ceil(seconds * 1000)))
-    except Stopping:
-        # A sink finishes its records, or they would be repeated. Its next poll stops it.
-        rest = end - time.monotonic()
-        if "consumer" not in vars(host) or rest > _LAST_SLEEP_SECONDS_MAX:
-            raise
-        _plain_sleep(max(rest, 0))
 
 
 def _refusal(kind: type[Exception], reason: str) -> Callable[..., NoReturn]:

@@ -153,7 +153,7 @@ class Harness:
             "positions": SimpleNamespace(load=lambda: self.position, save=lambda to: setattr(self, "position", to)),
         }
         if topics:
-            interfaces |= dict.fromkeys(("consumer", "producer", "timers", "shutdown"), topics)
+            interfaces |= dict.fromkeys(("consumer", "producer", "timers"), topics)
         patches: list[Any] = [
             warnings.catch_warnings(),
             mock.patch.dict(vars(host), interfaces),

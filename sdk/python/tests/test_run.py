@@ -58,6 +58,7 @@ def test_a_sink_goes_on_after_a_rebalance(monkeypatch):
         raise NotOwned("another member has it")
 
     monkeypatch.setattr(_memory.Topics, "commit", lost)
+    monkeypatch.setattr("millstream._run._POLL_RECORDS_MAX", 8)
     assert len(Harness(forward).run(*"a" * 30).outputs) == 30
 
 
