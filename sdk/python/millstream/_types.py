@@ -112,12 +112,12 @@ def convert(value: Any, kind: Any, path: str, strict: bool = False) -> Any:
 
 def plainly_fits(value: Any, kind: Any) -> bool:
     """A quick test for the most common values: if it is true, their JSON can be converted to `kind` again."""
-    if type(value) is not kind:
-        return False
     if kind in _JSON_TYPES:
-        return True
+        return type(value) is kind
     known = fields(kind)
-    return known is not None and all(plainly_fits(getattr(value, name), hint) for name, (hint, _) in known.items())
+    if known is None or type(value) is not kind:
+        return False
+    return all(plainly_fits(getattr(value, name), hint) for name, (hint, _) in known.items())
 
 
 def _arguments(value: dict[str, Any], known: dict[str, tuple[Any, bool]], path: str, strict: bool) -> dict[str, Any]:
