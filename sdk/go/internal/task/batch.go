@@ -29,11 +29,14 @@ type Batch struct {
 	begun    int
 	failure  error
 	failedAt int
+	// Former leaders wait here to lead again, because the stack of a new goroutine is slow to grow.
+	vacancy chan bool
 }
 
 // Run processes the tasks. It returns the first error that affects more than its record, after which no task begins.
 func (b *Batch) Run() error {
 	defer setLabel(label())
+	b.vacancy = make(chan bool)
 	b.lead()
 	b.leaders.Wait()
 	return b.failure
@@ -46,10 +49,11 @@ func (b *Batch) lead() {
 		for _, function := range t.atEnd {
 			function(t.Err == nil)
 		}
-		if isLeader := b.end(t); !isLeader {
+		if isLeader := b.end(t); !isLeader && !<-b.vacancy {
 			return
 		}
 	}
+	close(b.vacancy)
 }
 
 func (b *Batch) begin() *Task {

@@ -1,6 +1,6 @@
 // Package task runs the records of a batch, so that they wait for their calls concurrently.
 //
-// One goroutine, the leader, processes record after record. When its record has to wait, a new goroutine becomes the
+// One goroutine, the leader, processes record after record. When its record has to wait, another goroutine becomes the
 // leader. So a plugin without calls starts no goroutines.
 package task
 
@@ -95,7 +95,11 @@ func (t *Task) yield() {
 	if t.ended == nil && !t.isEnded {
 		Progress.Add(1)
 		t.ended = make(chan struct{})
-		t.Batch.leaders.Go(t.Batch.lead)
+		select {
+		case t.Batch.vacancy <- true:
+		default:
+			t.Batch.leaders.Go(t.Batch.lead)
+		}
 	}
 }
 
