@@ -32,6 +32,7 @@ mod row_cache;
 mod row_order;
 mod scan;
 mod size;
+mod snapshot;
 mod stage_states;
 mod standby;
 mod table;
@@ -57,12 +58,13 @@ pub use table::{StageTable, TableCopy};
 pub(crate) use table_rows::{MOVED_HEADER, is_envelope, is_truncate};
 pub use timer::is_event_timer;
 
-pub(crate) use call::{CallError, StateCall, StateChanges, StoreFormats, check_formats};
+pub(crate) use call::{CallError, DeclaredFormats, StateCall, StateChanges, StoreFormats, check_formats};
 pub(crate) use entry::Entry;
 pub(crate) use key::check_store;
 pub(crate) use key_check::{KeyCheck, KeysFrom};
 pub(crate) use partition::{PartitionState, SentChanges};
 pub(crate) use row_order::RowOrder;
+pub(crate) use snapshot::Snapshot;
 pub(crate) use stage_states::StageStates;
 pub(crate) use timer::{TIMER_CALLS_MAX, TIMERS_MAX, Timer, TimerClock, timer_batch, timers_of};
 

@@ -1,6 +1,7 @@
 //! Checks a pipeline as a whole before it is applied or started: its file, its topics, its plugins, and the effects
 //! that the change would have on state and outputs.
 
+mod canaries;
 mod comparison;
 pub(crate) mod copies;
 pub(crate) mod diagnostics;
@@ -212,7 +213,8 @@ impl Checker {
         kept.extend(schemas::check_level(&*self.node.peers, &spec, &document, validated.pipeline.as_ref()));
         add_problems(&mut validated, [check_builtins(&*self.node.peers, &spec, &document), kept].concat());
         if let Some(pipeline) = &validated.pipeline {
-            let problems = self.compare_states((&spec, &document), pipeline, stop);
+            let mut problems = self.compare_states((&spec, &document), pipeline, stop);
+            problems.extend(self.check_canaries(&spec, &document, pipeline, stop));
             add_problems(&mut validated, problems);
         }
         let document = Some(document);

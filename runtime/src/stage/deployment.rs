@@ -9,6 +9,7 @@
 //! worker starts its instances after the old ones have stopped.
 
 pub(super) mod instances;
+mod reversible;
 pub(super) mod track_record;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,6 +24,7 @@ use self::track_record::{PROVEN_RECORDS_MIN, TrackRecord, TrackRecords};
 use super::spec::{Previous, StagePlugin};
 use crate::clock::SharedClock;
 use crate::plugin::VersionUsage;
+use crate::state::UsedFormats;
 
 /// A plugin version is rolled back after this many crashes within `CRASHES_TIME`, if the version before it is proven.
 const CRASHES_MAX: usize = 3;
@@ -206,8 +208,9 @@ impl Deployments {
         self.state.lock().prepared.remove(&task)
     }
 
-    /// Counts a crash and decides the reaction to it. Rolls the version back if that is the reaction.
-    pub(super) fn crashed(&self, crash: Crash<'_>, clock: &SharedClock) -> AfterCrash {
+    /// Counts a crash and decides the reaction to it. Rolls the version back if that is the reaction, but never to a
+    /// version that can't read the `formats` of the state.
+    pub(super) fn crashed(&self, crash: Crash<'_>, formats: &UsedFormats, clock: &SharedClock) -> AfterCrash {
         let (now, wall_ms) = (clock.monotonic(), clock.wall_ms());
         let mut state = self.state.lock();
         let Crash { generation, canary, index, reason, again } = crash;
@@ -229,7 +232,7 @@ impl Deployments {
             }
             _ => None,
         };
-        let Some(replacement) = replacement else {
+        let Some(replacement) = replacement.filter(|version| state.records.can_read(version, formats)) else {
             return if again { AfterCrash::GiveUp } else { AfterCrash::Again };
         };
         let since = now.saturating_sub(CRASHES_TIME);

@@ -15,6 +15,7 @@ use super::deployment::{AfterCrash, Crash, Deployments, RolledBack};
 use super::observe::metrics::{RuntimeMetrics, StageMetrics};
 use super::observe::tap::Taps;
 use super::observe::warnings::Warnings;
+use super::shadow::Feeds;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
 use super::task::event_time::EventTime;
 use super::worker::unit::UnitCounts;
@@ -140,13 +141,15 @@ pub(crate) struct StageShared {
     pub(crate) deployments: Deployments,
     events: mpsc::Sender<StageEvent>,
     pub(crate) metrics: StageMetrics,
-    environment: Environment,
+    pub(super) environment: Environment,
     /// The plugins' own metrics, by the plugin's index in the chain.
     plugin_metrics: Vec<Arc<PluginMetrics>>,
     pub(crate) clock: SharedClock,
     pub(crate) logs: Arc<PluginLogs>,
     /// Taps that copy its records.
     pub(crate) taps: Arc<Taps>,
+    /// Pass its batches to shadows.
+    pub(crate) feeds: Feeds,
     /// Usage counters, by the plugin's index in the chain.
     usages: Vec<Arc<PluginUsage>>,
     cpu_accounts: CpuAccounts,
@@ -202,11 +205,12 @@ impl StageShared {
             deployments,
             events,
             metrics,
-            environment,
+            environment: Environment { recorder: Some(Arc::default()), ..environment },
             plugin_metrics,
             clock,
             logs,
             taps: Arc::default(),
+            feeds: Feeds::default(),
             usages,
             cpu_accounts: CpuAccounts::default(),
             prefixes: PipelinePrefixes::default(),
@@ -245,7 +249,9 @@ impl StageShared {
     /// Decides the reaction to a crash of a plugin. The receiver of the event records a rollback in the plugin's
     /// versions.
     pub(crate) fn crashed(&self, crash: Crash<'_>) -> AfterCrash {
-        let decided = self.deployments.crashed(crash, &self.clock);
+        let states = self.states.iter().flat_map(|states| states.all());
+        let formats = states.flat_map(|state| state.formats()).collect();
+        let decided = self.deployments.crashed(crash, &formats, &self.clock);
         let AfterCrash::RolledBack(rolled_back) = &decided else { return decided };
         let StageSpec { pipeline, name, .. } = &self.spec;
         let RolledBack { plugin, from, to, reason, .. } = rolled_back;
@@ -422,7 +428,7 @@ impl StageShared {
         self.status.lock().state.clone()
     }
 
-    fn call_warning(&self, plugin: &StagePlugin) -> Option<String> {
+    pub(super) fn call_warning(&self, plugin: &StagePlugin) -> Option<String> {
         let trouble =
             self.environment.http.callers.trouble(&self.spec.pipeline, &plugin.name, &plugin.limits.calls)?;
         Some(format!("plugin {}: {trouble}", plugin.name))

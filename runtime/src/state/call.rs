@@ -37,6 +37,9 @@ pub(crate) struct StoreFormats {
     pub(crate) older: Vec<u32>,
 }
 
+/// The formats that a version has stated, by store. Any other store has format 0.
+pub(crate) type DeclaredFormats = BTreeMap<String, StoreFormats>;
+
 /// The reason why the host refuses what a plugin asks.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::From)]
 pub(crate) enum CallError {
@@ -385,10 +388,7 @@ impl StateCall {
 pub type UsedFormats = BTreeSet<(String, u32)>;
 
 /// Returns an error if a version of the plugin can't read values of these formats.
-pub(crate) fn check_formats(
-    used: &UsedFormats,
-    declared: &BTreeMap<String, StoreFormats>,
-) -> Result<(), String> {
+pub(crate) fn check_formats(used: &UsedFormats, declared: &DeclaredFormats) -> Result<(), String> {
     let default = StoreFormats::default();
     for (store, format) in used {
         let StoreFormats { current, older } = declared.get(store).unwrap_or(&default);

@@ -2,25 +2,30 @@
 //! may drop or corrupt records that it was not made for.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use crate::stage::spec::StagePlugin;
+use crate::state::{DeclaredFormats, UsedFormats, check_formats};
 
 /// The records that a version must let through in this stage, with the same configuration, before it is proven.
 pub(crate) const PROVEN_RECORDS_MIN: u64 = 1000;
 
-/// The number of records that one version has let through.
+/// The number of records that one version has let through, and the state that it can read.
 #[derive(Debug, Default)]
-pub(crate) struct TrackRecord(AtomicU64);
+pub(crate) struct TrackRecord {
+    records: AtomicU64,
+    /// Set when the first instance has started.
+    pub(in crate::stage) formats: OnceLock<DeclaredFormats>,
+}
 
 impl TrackRecord {
     pub(crate) fn add(&self, records: u64) {
-        self.0.fetch_add(records, Ordering::Relaxed);
+        self.records.fetch_add(records, Ordering::Relaxed);
     }
 
     pub(in crate::stage) fn records(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.records.load(Ordering::Relaxed)
     }
 }
 
@@ -43,6 +48,12 @@ impl TrackRecords {
     /// Returns the number of records that a version has let through.
     pub(in crate::stage) fn records(&self, plugin: &StagePlugin) -> u64 {
         self.0.get(&key(plugin)).map_or(0, |record| record.records())
+    }
+
+    /// False if a version is known not to read values of these formats.
+    pub(in crate::stage) fn can_read(&self, plugin: &StagePlugin, used: &UsedFormats) -> bool {
+        let declared = self.0.get(&key(plugin)).and_then(|record| record.formats.get());
+        !plugin.plugin.has_state() || declared.is_none_or(|declared| check_formats(used, declared).is_ok())
     }
 
     /// Forgets all versions except these and their previous ones.
