@@ -25,6 +25,7 @@ mod output_queue;
 mod poison;
 mod port_task;
 mod positions;
+mod round;
 mod session;
 mod shutdown;
 mod thread;

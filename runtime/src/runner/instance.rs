@@ -49,6 +49,8 @@ struct RunnerState {
     /// False during `init`, which must not wait.
     is_running: bool,
     turn: Turn,
+    /// The thread's CPU time at the end of the last poll.
+    cpu_at_poll: Duration,
     http: Http,
     /// A permit for each TCP connection that the instance may open.
     connections: Arc<Semaphore>,
@@ -98,6 +100,7 @@ impl RunnerInstance {
             directories: BTreeMap::new(),
             is_running: false,
             turn,
+            cpu_at_poll: Duration::ZERO,
         };
         let mut store = limited_store(plugin, StoreData::Runner(Box::new(state)), &limits);
         let budget = limits.init_timeout();
@@ -258,14 +261,15 @@ impl RunnerState {
         }
     }
 
-    /// Waits until the plugin's CPU share allows more work, or until the plugin is told to stop.
+    /// Waits until the plugin's CPU share allows more work, or until the instance is to stop.
     async fn pay_cpu_debt(&mut self) {
         if !self.is_running || !self.turn.is_in_debt() {
             return;
         }
         self.session.flush_before_wait().await;
         let before = self.turn.clock.monotonic();
-        self.session.unless_stopped(self.turn.usage.pay(&self.turn.clock)).await.unwrap_or(());
+        let paid = self.session.unless_stopped(self.turn.usage.pay(&self.turn.clock));
+        self.session.rounds.ending.run_until_cancelled(paid).await;
         // The wait is no part of the turn.
         self.turn.began += self.turn.clock.monotonic().saturating_sub(before);
     }

@@ -18,8 +18,10 @@ use super::input_queue::InputQueue;
 use super::output_queue::OutputQueue;
 use super::poison::PoisonSearch;
 use super::port_task::{Answer, Reply, Request};
+use super::round::Rounds;
 use super::shutdown::Shutdown;
 use crate::batch::InputBatch;
+use crate::call_size::CallSize;
 use crate::grants::RunnerKind;
 use crate::stage::{
     Commit, OutputBatch, PortError, SeekTo, StageFailure, StagePlugin, StageShared, TopicPartition,
@@ -67,6 +69,11 @@ pub(crate) struct Session {
     /// Cancelled to stop the instance.
     pub(super) stop: CancellationToken,
     pub(super) shutdown: Shutdown,
+    pub(super) rounds: Rounds,
+    /// Limits polls after the plugin has run out of time.
+    pub(super) poll_size: CallSize,
+    /// The number of records that the instance got with its last poll.
+    pub(super) last_poll: usize,
     /// The plugin that runs; none before the first instance.
     plugin: Option<StagePlugin>,
     /// Its name and version, for the metadata of commits.
@@ -107,6 +114,9 @@ impl Session {
             has_progressed: false,
             stop: CancellationToken::new(),
             shutdown: Shutdown::default(),
+            rounds: Rounds::default(),
+            poll_size: CallSize::default(),
+            last_poll: 0,
             plugin: None,
             label: "".into(),
             fatal: None,
@@ -120,7 +130,10 @@ impl Session {
 
     /// Resets the state of the instance before another one starts.
     pub(super) fn prepare(&mut self, stop: CancellationToken, plugin: &StagePlugin) {
-        (self.stop, self.label) = (stop, plugin.label().into());
+        self.rounds = Rounds::new(stop.clone(), !plugin.grants.http.is_empty());
+        self.stop = if self.kind() == RunnerKind::Sink { CancellationToken::new() } else { stop };
+        self.label = plugin.label().into();
+        self.last_poll = 0;
         (self.has_begun, self.has_progressed) = (false, false);
         (self.plugin, self.stopped_at) = (Some(plugin.clone()), BTreeMap::new());
         (self.shutdown, self.position_place) = (Shutdown::default(), None);
@@ -132,6 +145,7 @@ impl Session {
     /// Forgets the records that crashed the plugin, because another version may process them.
     pub(super) fn forget_crashing(&mut self) {
         (self.poison, self.crashing, self.rejections_in_a_row) = (PoisonSearch::default(), None, 0);
+        self.poll_size = CallSize::default();
     }
 
     /// Prepares `run`, which starts at the group's committed offsets. On an error they are not available, and another
@@ -226,7 +240,14 @@ impl Session {
     pub(crate) async fn sleep(&mut self, time: Duration) -> Result<()> {
         self.check_running()?;
         self.flush_before_wait().await;
-        self.unless_stopped(tokio::time::sleep(time)).await
+        let sleep = self.unless_stopped(tokio::time::sleep(time));
+        if self.rounds.outlasts_sleep(time) {
+            return sleep.await;
+        }
+        self.rounds.ending.run_until_cancelled(sleep).await.unwrap_or_else(|| {
+            self.stop.cancel();
+            Err(SessionError::Stopping)
+        })
     }
 
     /// Writes queued messages before the plugin waits, so that they are not late. A source that keeps positions writes

@@ -26,6 +26,8 @@ const WORKED_TIME: Duration = Duration::from_secs(60);
 const CRASHES_MAX: u32 = 5;
 /// The same limit while records may be the cause and the session searches for them.
 const SUSPICIOUS_CRASHES_MAX: u32 = 20;
+/// Timeouts that only make the polls smaller, before further ones count as crashes.
+const SHRINKS_MAX: u32 = 3;
 
 pub(super) fn start(
     shared: Arc<StageShared>,
@@ -44,6 +46,7 @@ pub(super) fn start(
             backoff: BACKOFF_MIN,
             crashes: 0,
             suspicious: 0,
+            shrinks: 0,
             generation: 0,
             lines: None,
         };
@@ -62,6 +65,7 @@ struct Runner {
     crashes: u32,
     /// Crashes that records may have caused.
     suspicious: u32,
+    shrinks: u32,
     /// The generation of the deployment that ran last.
     generation: u64,
     /// The log of its plugin; none before the first instance.
@@ -135,10 +139,10 @@ impl Runner {
 
     async fn run_once(&mut self, deployment: &Deployment) -> Next {
         let plugin = &deployment.plugins[0];
-        // The plugin is told to stop when the runner is stopped.
-        let token = self.stop.child_token();
         let mut session = self.session.take().expect("each instance gives it back");
-        session.prepare(token.clone(), plugin);
+        session.prepare(self.stop.child_token(), plugin);
+        let token = session.stop.clone();
+        let rounds = session.rounds.clone();
         let mut config = self.shared.instance_config(0, plugin);
         let lines = self.lines.get_or_insert_with(|| Arc::new(CrashLines::new(config.log)));
         lines.begin_run();
@@ -154,8 +158,7 @@ impl Runner {
         let begun = self.stop.run_until_cancelled(instance.session().begin()).await;
         // One time limit covers both the plugin's return after a stop and the write of its last messages.
         let shutdown = instance.session().shutdown.clone();
-        let overdue = overdue(Arc::clone(&self.shared), deployment.generation, token.clone(), &shutdown);
-        let mut overdue = std::pin::pin!(overdue);
+        let mut overdue = std::pin::pin!(self.overdue(instance.session()));
         let ended = match begun {
             None | Some(Err(_)) => None,
             Some(Ok(())) => {
@@ -168,7 +171,7 @@ impl Runner {
             }
         };
         let mut session = instance.into_session();
-        let is_told = token.is_cancelled();
+        let is_told = token.is_cancelled() || rounds.ending.is_cancelled();
         let is_done = !is_told && matches!(ended, Some(Some(RunEnd::Done)));
         let is_unwritten = match &ended {
             Some(Some(RunEnd::Done | RunEnd::Retry(_) | RunEnd::Stop(_))) => tokio::select! {
@@ -203,6 +206,27 @@ impl Runner {
         }
     }
 
+    /// Tells the plugin to stop when the runner stops or another version is deployed; a sink after its round. The session
+    /// tells it by the same token. Resolves when its time to stop has passed after that.
+    fn overdue(&self, session: &Session) -> impl Future<Output = ()> + use<> {
+        let shared = Arc::clone(&self.shared);
+        let generation = self.generation;
+        let stop = self.stop.clone();
+        let told = session.stop.clone();
+        let rounds = session.rounds.clone();
+        let shutdown = session.shutdown.clone();
+        async move {
+            let due = async {
+                rounds.ending.run_until_cancelled(shared.deployments.replaced(generation)).await;
+                rounds.ending.cancel();
+                rounds.until_overdue(&stop).await;
+            };
+            told.run_until_cancelled(due).await;
+            told.cancel();
+            shutdown.elapse().await;
+        }
+    }
+
     fn log_termination(&self) {
         let StageSpec { pipeline, name: stage, .. } = &self.shared.spec;
         tracing::warn!(pipeline, stage, "the plugin did not stop in time: its instance was terminated");
@@ -234,10 +258,17 @@ impl Runner {
 
     fn forget_crashes(&mut self) {
         (self.backoff, self.crashes, self.suspicious) = (BACKOFF_MIN, 0, 0);
+        self.shrinks = 0;
         self.lines.iter().for_each(|lines| lines.forget());
     }
 
     fn crashed(&mut self, deployment: &Deployment, error: &PluginError) -> Next {
+        let session = self.session.as_mut().expect("no instance has it");
+        let is_timeout = matches!(error, PluginError::Timeout { .. });
+        if is_timeout && session.poll_size.shrink(session.last_poll, error) && self.shrinks < SHRINKS_MAX {
+            self.shrinks += 1;
+            return Next::Now;
+        }
         self.shared.metrics.count_error(error.kind());
         self.lines.iter().for_each(|lines| lines.crashed());
         if matches!(error, PluginError::NodeMemory { .. }) {
@@ -294,14 +325,4 @@ fn first_suspect(suspicion: &Suspicion) -> Option<(TopicPartition, i64)> {
             Some((poison::partition_of(batch), poison::first_offset(batch)?))
         }
     }
-}
-
-/// Tells the plugin to stop when another version is deployed. The runner and the session tell it by the same token.
-/// Returns when its time to stop has passed after that.
-async fn overdue(shared: Arc<StageShared>, generation: u64, token: CancellationToken, shutdown: &Shutdown) {
-    tokio::select! {
-        () = token.cancelled() => {}
-        () = shared.deployments.replaced(generation) => token.cancel(),
-    }
-    shutdown.elapse().await;
 }

@@ -16,6 +16,9 @@ impl calls::Host for RunnerState {
         self.end_turn(false);
         self.pay_cpu_debt().await;
         let answer = self.host.calls.next().await;
+        if let Ok(Some(calls::Answer { outcome: Ok(response), .. })) = &answer {
+            self.session.rounds.answered(response.status);
+        }
         self.turn.begin(0);
         answer
     }

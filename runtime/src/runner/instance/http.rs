@@ -19,6 +19,7 @@ use crate::http::{
     Call, Exchanged, Failure, HEAD_BYTES_MAX, INSTANCE_REQUESTS_MAX, STOPPING, Share, outcome,
 };
 use crate::plugin::{GuardedLog, HostState, LogLevel, PluginMetrics, References, StoreData};
+use crate::runner::round::Rounds;
 use crate::runner::session::Session;
 
 /// Bytes of a request's body that may wait for the connection. The plugin waits while this buffer is full.
@@ -39,6 +40,7 @@ pub(super) struct Requests {
     places: Arc<Semaphore>,
     log: Arc<Mutex<GuardedLog>>,
     metrics: Arc<PluginMetrics>,
+    rounds: Rounds,
     /// Cancelled when no more requests may begin.
     pub(super) stop: CancellationToken,
     /// False during `init`, which may send no requests.
@@ -59,6 +61,7 @@ impl Http {
             places: Arc::new(Semaphore::new(INSTANCE_REQUESTS_MAX)),
             log: Arc::clone(&host.log),
             metrics: Arc::clone(&host.capabilities.metrics),
+            rounds: session.rounds.clone(),
             stop: session.stop.clone(),
             has_begun: false,
         };
@@ -85,12 +88,16 @@ impl WasiHttpHooks for Requests {
         let call = self.call(request, options);
         let client = self.environment.http.clone();
         let (log, metrics) = (Arc::clone(&self.log), Arc::clone(&self.metrics));
+        let rounds = self.rounds.clone();
         Box::new(async move {
             let sent = match call {
                 Ok(call) => client.send(call).await,
                 Err(failure) => Err(failure),
             };
             metrics.http_request(outcome(sent.as_ref().map(|(response, _)| response.status())));
+            if let Ok((response, _)) = &sent {
+                rounds.answered(response.status().as_u16());
+            }
             sent.map_err(|Failure { error, line }| {
                 if let Some(line) = line {
                     let mut log = log.lock();

@@ -172,7 +172,12 @@ impl RunnerState {
         self.end_turn(false);
         self.pay_cpu_debt().await;
         let timeout = Duration::from_millis(timeout_ms.into());
+        let computed = self.turn.clock.thread_cpu().saturating_sub(self.cpu_at_poll);
+        self.session
+            .poll_size
+            .passed(self.session.last_poll, computed.div_duration_f64(self.host.ticks.budget));
         let polled = self.session.poll(max_records, timeout, typed_bytes_max).await;
+        self.cpu_at_poll = self.turn.clock.thread_cpu();
         self.host.schemas.polled();
         self.turn.begin(polled.iter().flatten().map(InputBatch::len).sum());
         if polled.as_ref().is_ok_and(|batches| !batches.is_empty()) {

@@ -84,7 +84,7 @@ impl HostConnection for RunnerState {
         let end = self.session.shutdown.cut_off.clone();
         let written = until(&end, self.connection(&of)?.tcp.write(&bytes, millis(timeout_ms))).await;
         self.end_wait();
-        written
+        written.inspect(|()| self.session.rounds.progress())
     }
 
     async fn start_tls(&mut self, of: Resource<Connection>, timeout_ms: u32) -> Result {

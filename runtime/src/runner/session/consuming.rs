@@ -56,6 +56,31 @@ impl Session {
         timeout: Duration,
         typed_bytes_max: Option<usize>,
     ) -> Result<Vec<InputBatch>> {
+        self.end_round();
+        let fitting = self.poll_size.records_max().min(self.rounds.records_max());
+        let polled = self.next_records(fitting.min(records_max as usize), timeout, typed_bytes_max).await;
+        self.last_poll = polled.iter().flatten().map(InputBatch::len).sum();
+        // A plugin that has asked for time to stop finishes its work after it is told.
+        if self.input.has_uncommitted() && !self.shutdown.is_extended() {
+            self.rounds.begin(self.last_poll);
+        }
+        polled
+    }
+
+    /// Tells the plugin of a stop that has waited for the end of its round.
+    fn end_round(&self) {
+        self.rounds.end();
+        if self.rounds.ending.is_cancelled() {
+            self.stop.cancel();
+        }
+    }
+
+    async fn next_records(
+        &mut self,
+        records_max: usize,
+        timeout: Duration,
+        typed_bytes_max: Option<usize>,
+    ) -> Result<Vec<InputBatch>> {
         self.check_running()?;
         self.check_kind(RunnerKind::Sink)?;
         if records_max == 0 {
@@ -75,17 +100,16 @@ impl Session {
             }
             let awaits_commit = self.poison.awaits_commit(now);
             let records_max = match self.poison.is_alone() {
-                true => u32::from(!awaits_commit),
+                true => usize::from(!awaits_commit),
                 false => records_max,
             };
-            let Taken { batches, records, bytes } =
-                match self.input.take(records_max as usize, typed_bytes_max) {
-                    Ok(taken) => taken,
-                    Err(unreadable) => {
-                        self.reject_undeliverable(unreadable).await?;
-                        continue;
-                    }
-                };
+            let Taken { batches, records, bytes } = match self.input.take(records_max, typed_bytes_max) {
+                Ok(taken) => taken,
+                Err(unreadable) => {
+                    self.reject_undeliverable(unreadable).await?;
+                    continue;
+                }
+            };
             if records > 0 {
                 self.check_order(&batches).await?;
                 self.poison.polled(&batches, now);
@@ -196,6 +220,9 @@ impl Session {
         self.write(None, offsets).await?;
         if has_offsets {
             self.rejections_in_a_row = 0;
+        }
+        if !self.input.has_uncommitted() {
+            self.end_round();
         }
         Ok(())
     }

@@ -36,6 +36,7 @@ impl Session {
                 false => self.flush().await?,
             }
         }
+        self.rounds.progress();
         self.output.send(messages, self.shared.clock.wall_ms())
     }
 
