@@ -4,6 +4,8 @@ mod approve;
 mod build;
 mod builtin;
 pub(super) mod compile;
+mod dev;
+mod diff;
 mod inspect;
 mod keys;
 mod limits;
@@ -31,12 +33,17 @@ pub(crate) enum PluginCommand {
     Inspect(inspect::PluginInspectArgs),
     /// Run test cases against a plugin, without a node: input records and expected output records
     Test(test::PluginTestArgs),
+    /// Watch a project: after each save, build its plugin and show the outputs for its cases, a file or a topic
+    Dev(dev::PluginDevArgs),
     /// List the plugins of all pipelines with their active versions, or the plugins that ship with this binary
     List(versions::PluginListArgs),
     /// List the deployed versions of a plugin
     Versions(versions::PluginArgs),
     /// Show the logs of plugins
     Logs(logs::PluginLogsArgs),
+    /// Compare the outputs, errors and CPU time of another version with those of the running one, on recent or live records.
+    /// Nothing is written or deployed
+    Diff(diff::PluginDiffArgs),
     /// Deploy another version of a plugin. It replaces the running one between two batches, and is rolled back if it
     /// crashes. A version that needs more than the plugin is granted waits for approval (exit code 3). Without
     /// arguments, in the directory of a project: apply the project's pipeline
@@ -71,10 +78,12 @@ pub(super) fn run(command: PluginCommand, output: &mut Output) -> Result<(), Fai
         PluginCommand::Build(args) => build::run(&args, output),
         PluginCommand::Inspect(args) => inspect::run(&args, output),
         PluginCommand::Test(args) => test::run(&args, output),
+        PluginCommand::Dev(args) => dev::run(&args, output),
         PluginCommand::List(args) if args.builtin => builtin::list(output),
         PluginCommand::List(args) => versions::list(&args, output),
         PluginCommand::Versions(args) => versions::versions(&args, output),
         PluginCommand::Logs(args) => logs::run(&args, output),
+        PluginCommand::Diff(args) => diff::run(&args, output),
         PluginCommand::Deploy(args) => versions::deploy(&args, output),
         PluginCommand::Promote(args) => versions::promote(&args, output),
         PluginCommand::Rollback(args) => versions::roll_back(&args, output),

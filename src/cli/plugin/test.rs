@@ -7,6 +7,7 @@ mod checks;
 pub(in crate::cli) mod grants;
 pub(in crate::cli) mod records;
 mod runs;
+pub(super) mod sample;
 pub(in crate::cli) mod schemas;
 pub(in crate::cli) mod state;
 mod transforms;
@@ -33,7 +34,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, human_bytes};
 
 /// Directory of the case files, if the arguments name none.
-const CASES_DIR: &str = "cases";
+pub(super) const CASES_DIR: &str = "cases";
 
 #[derive(Debug, Args)]
 pub(crate) struct PluginTestArgs {
@@ -45,6 +46,8 @@ pub(crate) struct PluginTestArgs {
 
 /// The result of a case.
 struct CaseResult {
+    /// One line for each output.
+    outputs: Vec<String>,
     problems: Vec<String>,
     records: usize,
     /// The time, if all of it was spent in the plugin, and the memory in bytes.
@@ -58,6 +61,8 @@ struct Report {
     file: PathBuf,
     case: String,
     passed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outputs: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<String>,
     records: usize,
@@ -68,8 +73,13 @@ struct Report {
 }
 
 pub(super) fn run(args: &PluginTestArgs, output: &mut Output) -> Result<(), Failure> {
-    let (component, cases) = component_and_cases(&args.files)?;
-    let is_from_project = cases.len() == args.files.len();
+    run_cases(&args.files, false, output)
+}
+
+/// Runs the cases. `shows_outputs` adds the outputs and the log of each one, even if it passes.
+pub(super) fn run_cases(named: &[PathBuf], shows_outputs: bool, output: &mut Output) -> Result<(), Failure> {
+    let (component, cases) = component_and_cases(named)?;
+    let is_from_project = cases.len() == named.len();
     let files = case_files(cases)?;
     let read = builtin::read(&component).map_err(|failure| match failure {
         Failure::Input { path, source } if is_from_project && source.kind() == ErrorKind::NotFound => {
@@ -81,12 +91,11 @@ pub(super) fn run(args: &PluginTestArgs, output: &mut Output) -> Result<(), Fail
         failure => failure,
     })?;
     let plugin = Arc::new(compile::load(&component, &read.bytes)?);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.map_err(|error| Failure::Node(format!("can't start timers: {error}")))?;
+    let runtime = timers()?;
     let mut reports = Vec::new();
     for file in files {
         let mut add = |name: String, ran| {
-            let report = Report::new(&file, name, ran);
+            let report = Report::new(&file, name, ran, shows_outputs);
             if !output.json() {
                 show(&report, output)?;
             }
@@ -113,6 +122,11 @@ pub(super) fn run(args: &PluginTestArgs, output: &mut Output) -> Result<(), Fail
         (0, count) => output.line(format_args!("{count} passed")),
         (failed, count) => Err(Failure::Incomplete(format!("{failed} of {count} cases failed"))),
     }
+}
+
+fn timers() -> Result<tokio::runtime::Runtime, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    runtime.map_err(|error| Failure::Node(format!("can't start timers: {error}")))
 }
 
 /// Splits the arguments. The first file is the component, unless it is a case file. Then the component is that of the
@@ -179,13 +193,14 @@ pub(in crate::cli) fn parse_cases<Case: DeserializeOwned>(text: &str) -> Result<
 }
 
 impl Report {
-    fn new(file: &Path, case: String, ran: CaseResult) -> Self {
-        let CaseResult { problems, records, cost, log } = ran;
+    fn new(file: &Path, case: String, ran: CaseResult, shows_outputs: bool) -> Self {
+        let CaseResult { outputs, problems, records, cost, log } = ran;
         let time = cost.and_then(|(time, _)| time);
         Self {
             file: file.to_owned(),
             case,
             passed: problems.is_empty(),
+            outputs: shows_outputs.then_some(outputs),
             problems,
             records,
             nanoseconds_per_record: time.map(|time| time.as_nanos() / records.max(1) as u128),
@@ -206,7 +221,8 @@ fn show(report: &Report, output: &mut Output) -> Result<(), Failure> {
     };
     let word = if *passed { "ok    " } else { "FAILED" };
     output.line(format_args!("{word}  {}: {case}{cost}", file.display()))?;
-    if !*passed {
+    output.lines(report.outputs.iter().flatten().map(|line| format!("        {line}")))?;
+    if !*passed || report.outputs.is_some() {
         problems.iter().try_for_each(|problem| output.line(format_args!("        {problem}")))?;
         log.iter().try_for_each(|line| output.line(format_args!("        log: {line}")))?;
     }

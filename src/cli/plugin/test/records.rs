@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millstream_runtime::printable::printable;
 use millstream_runtime::trial::TrialRecord;
 use serde::Deserialize;
 use serde_json::Value;
@@ -12,9 +13,12 @@ const SHOWN_BYTES_MAX: usize = 4096;
 const UNEXPECTED_MAX: usize = 20;
 
 /// An input record. A value that is not text is written as JSON.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Input {
+    /// Replaces the other fields, which can't have any bytes.
+    #[serde(skip)]
+    sample: Option<TrialRecord>,
     #[serde(default)]
     key: Value,
     #[serde(default)]
@@ -72,8 +76,17 @@ pub(super) fn compare_outputs(expected: &[Expected], actual: Vec<Actual<'_>>, pr
     }
 }
 
+impl From<TrialRecord> for Input {
+    fn from(record: TrialRecord) -> Self {
+        Self { sample: Some(record), ..Self::default() }
+    }
+}
+
 impl Input {
     pub(super) fn to_record(&self) -> TrialRecord {
+        if let Some(record) = &self.sample {
+            return record.clone();
+        }
         let header = |(key, value): (&String, &Value)| (key.clone(), bytes(value));
         TrialRecord {
             timestamp: self.timestamp,
@@ -187,6 +200,15 @@ pub(super) fn text(bytes: Option<&[u8]>) -> String {
     let (shown, rest) = bytes.split_at(bytes.len().min(SHOWN_BYTES_MAX));
     let shown = format!("{:?}", String::from_utf8_lossy(shown));
     if rest.is_empty() { shown } else { format!("{shown} and {} more bytes", rest.len()) }
+}
+
+/// Returns an output as one line. The value has no quotes, so that JSON stays readable.
+pub(super) fn output_line(topic: &str, record: &TrialRecord) -> String {
+    let key = record.key.as_deref().map(|key| format!(" key={}", text(Some(key)))).unwrap_or_default();
+    let headers: Vec<_> =
+        record.headers.iter().map(|(name, value)| format!(" {name}={}", text(value.as_deref()))).collect();
+    let value = record.value.as_deref().map_or("null".into(), String::from_utf8_lossy);
+    printable(&format!("{topic}{key}{}: {value}", headers.concat()), SHOWN_BYTES_MAX)
 }
 
 fn shown(record: &TrialRecord) -> String {

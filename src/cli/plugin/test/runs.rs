@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::CaseResult;
 use super::checks::{check_input, check_partitions};
 use super::grants::{Contents, GrantsDir};
-use super::records::{Actual, Expected, Input, bytes, compare_outputs, is_same, present, text};
+use super::records::{Actual, Expected, Input, bytes, compare_outputs, is_same, output_line, present, text};
 use super::schemas::{CaseSchema, registry_of};
 use super::transforms::{input_topic, output_topics};
 
@@ -28,6 +28,9 @@ const WAIT_MS_MAX: u64 = 60_000;
 #[serde(deny_unknown_fields)]
 pub(super) struct RunCase {
     pub(super) name: String,
+    /// True if any outputs are correct.
+    #[serde(skip)]
+    is_sample: bool,
     #[serde(default)]
     config: Value,
     #[serde(default)]
@@ -106,17 +109,24 @@ fn wait_ms() -> u64 {
     5000
 }
 
+impl RunCase {
+    pub(super) fn with_sample(self, input: Vec<Input>) -> Self {
+        Self { is_sample: true, input: Some(input), ..self }
+    }
+}
+
 /// Runs a case.
 pub(super) async fn run(plugin: &Arc<Plugin>, case: &RunCase) -> CaseResult {
     let records = case.input.as_ref().map_or(case.output.len(), Vec::len);
-    let ran = |problems, cost, log| CaseResult { problems, records, cost, log };
+    let ran = |problems, cost, log| CaseResult { outputs: Vec::new(), problems, records, cost, log };
     match outcome(plugin, case).await {
         Ok((outcome, dir)) => {
             let mut problems = compare(case, &outcome);
             problems.extend(dir.compare(&case.written));
             // The time is left out, because most of it is waiting.
             let memory = Some(outcome.memory_bytes).filter(|bytes| *bytes > 0);
-            ran(problems, memory.map(|bytes| (None, bytes)), outcome.log)
+            let outputs = outcome.messages.iter().map(|of| output_line(&of.topic, &of.record)).collect();
+            CaseResult { outputs, ..ran(problems, memory.map(|bytes| (None, bytes)), outcome.log) }
         }
         Err(problem) => ran(vec![problem], None, Vec::new()),
     }
@@ -193,7 +203,9 @@ fn compare(case: &RunCase, outcome: &RunTrialOutcome) -> Vec<String> {
         partition: Some(message.partition),
         record: &message.record,
     });
-    compare_outputs(&case.output, actual.collect(), &mut problems);
+    if !case.is_sample {
+        compare_outputs(&case.output, actual.collect(), &mut problems);
+    }
     if let Some(expected) = &case.position
         && !is_same(expected, outcome.position.as_deref())
     {

@@ -20,7 +20,7 @@ use serde_json::Value;
 use super::CaseResult;
 use super::checks::{check_input, check_time};
 use super::grants::GrantsDir;
-use super::records::{Actual, Expected, Input, compare_outputs};
+use super::records::{Actual, Expected, Input, compare_outputs, output_line};
 use super::schemas::{CaseSchema, registry_of};
 use super::state::{Stores, compare_stores};
 
@@ -29,6 +29,9 @@ use super::state::{Stores, compare_stores};
 #[serde(deny_unknown_fields)]
 pub(super) struct TransformCase {
     pub(super) name: String,
+    /// True if any outputs are correct.
+    #[serde(skip)]
+    is_sample: bool,
     #[serde(default)]
     config: Value,
     #[serde(default)]
@@ -119,11 +122,18 @@ impl PluginLog for Lines {
     }
 }
 
+impl TransformCase {
+    pub(super) fn with_sample(self, input: Vec<Input>) -> Self {
+        Self { is_sample: true, input, ..self }
+    }
+}
+
 /// Runs a case.
 pub(super) async fn run(plugin: &Plugin, case: &TransformCase) -> CaseResult {
     let log = Arc::new(Lines::default());
     let mut problems = Vec::new();
-    let cost = match run_steps(plugin, case, Arc::clone(&log), &mut problems).await {
+    let mut outputs = Vec::new();
+    let cost = match run_steps(plugin, case, Arc::clone(&log), &mut problems, &mut outputs).await {
         Ok((time, memory_bytes)) => Some((Some(time), memory_bytes)),
         Err(problem) => {
             problems.push(problem);
@@ -132,7 +142,7 @@ pub(super) async fn run(plugin: &Plugin, case: &TransformCase) -> CaseResult {
     };
     let log = log.0.lock().expect("no code panics while it holds this lock").clone();
     let records = case.input.len() + case.then.iter().map(|step| step.input.len()).sum::<usize>();
-    CaseResult { problems, records, cost, log }
+    CaseResult { outputs, problems, records, cost, log }
 }
 
 /// Runs all batches of a case in a new instance, so that the order of cases does not matter. Returns the time that the
@@ -142,6 +152,7 @@ async fn run_steps(
     case: &TransformCase,
     log: Arc<Lines>,
     problems: &mut Vec<String>,
+    outputs: &mut Vec<String>,
 ) -> Result<(Duration, u64), String> {
     check_input(&case.limits, case.partition, case.offset)?;
     case.then.iter().filter_map(|step| step.after_ms).try_for_each(check_time)?;
@@ -162,7 +173,12 @@ async fn run_steps(
         };
         let outcome = run_step(&mut trial, case, step, offset).await;
         let outcome = outcome.map_err(|error| placed(error.to_string()))?;
-        problems.extend(compare(step, &outcome, &trial).into_iter().map(placed));
+        outputs.extend(outcome.outputs.iter().map(|of| output_line(&of.topic, &of.record)));
+        outputs
+            .extend(outcome.rejected.iter().map(|of| format!("rejected input {}: {}", of.index, of.reason)));
+        if !case.is_sample {
+            problems.extend(compare(step, &outcome, &trial).into_iter().map(placed));
+        }
         offset = offset.saturating_add(step.input.len() as i64);
         time += outcome.time;
         memory_bytes = outcome.memory_bytes;
