@@ -1,10 +1,11 @@
 //! A record batch opened for plugins: its uncompressed records, and the position of each.
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millstream_record::varint::{put_varint, varint_bytes};
+use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 use millstream_record::{
     BatchError, CrcMismatch, DecompressError, Header, HeaderError, RecordBatch, RecordBody, RecordError,
     RecordIter, TimestampType, UnknownCompression,
@@ -221,9 +222,8 @@ impl InputBatch {
         Ok(())
     }
 
-    /// Returns some of the records as a separate batch. The batch must come from a topic.
+    /// Returns some of the records as a separate batch.
     pub(crate) fn slice(&self, range: Range<usize>) -> Self {
-        assert!(self.lineage.is_empty(), "what a plugin made is not cut");
         let end_of = |index: usize| self.records[index].body.end;
         let start = if range.start == 0 { 0 } else { end_of(range.start - 1) };
         let end = if range.is_empty() { start } else { end_of(range.end - 1) };
@@ -233,9 +233,52 @@ impl InputBatch {
         };
         Self {
             section: self.section.slice(start as usize..end as usize),
-            records: self.records[range].iter().map(moved).collect(),
+            records: self.records[range.clone()].iter().map(moved).collect(),
             topic: Arc::clone(&self.topic),
             source: self.source.clone(),
+            lineage: self.lineage.get(range).unwrap_or_default().to_vec(),
+            ..*self
+        }
+    }
+
+    /// Returns at most `records_max` records, from index `start` on.
+    pub(crate) fn part(&self, start: usize, records_max: usize) -> Cow<'_, Self> {
+        let range = start..self.len().min(start.saturating_add(records_max));
+        if range.len() == self.len() { Cow::Borrowed(self) } else { Cow::Owned(self.slice(range)) }
+    }
+
+    /// Returns one batch with these records and those of `later` batches, which have the same source and near offsets.
+    pub(crate) fn joined(&self, later: &[Self]) -> Self {
+        let mut section = Vec::new();
+        let mut records = Vec::new();
+        let mut places = Vec::new();
+        for part in std::iter::once(self).chain(later) {
+            for record in &part.records {
+                let body = part.body(record);
+                let offset_delta = part.offset(record).wrapping_sub(self.base_offset) as i32;
+                put_record(
+                    &mut section,
+                    record.timestamp.wrapping_sub(self.base_timestamp),
+                    offset_delta,
+                    body,
+                );
+                records.push(InputRecord {
+                    offset_delta,
+                    body: Span::new(section.len() - body.len(), section.len()),
+                    ..*record
+                });
+                let (partition, offset) = part.source_place(record);
+                places.push((offset_delta, partition, offset));
+            }
+        }
+        let source = self.source.as_ref().map(|of| Arc::new(Source { topic: Arc::clone(&of.topic), places }));
+        let topic = Arc::clone(&self.topic);
+        Self {
+            topic,
+            source,
+            append_time: None,
+            section: section.into(),
+            records,
             lineage: Vec::new(),
             ..*self
         }
@@ -309,6 +352,16 @@ fn uncompressed_section(batch: &RecordBatch<'_>, owner: &Bytes) -> Result<Bytes,
             Ok(section.into())
         }
     }
+}
+
+pub(crate) fn put_record(section: &mut Vec<u8>, timestamp_delta: i64, offset_delta: i32, body: &[u8]) {
+    let length = 1 + varlong_bytes(timestamp_delta) + varint_bytes(offset_delta) + body.len();
+    // The body was in a batch before, or is within the limit on a plugin's outputs.
+    put_varint(section, i32::try_from(length).expect("a record's length fits an i32"));
+    section.push(0);
+    put_varlong(section, timestamp_delta);
+    put_varint(section, offset_delta);
+    section.extend_from_slice(body);
 }
 
 #[cfg(test)]

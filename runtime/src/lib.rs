@@ -13,11 +13,13 @@
 //! grants     resources that a plugin may use      environment   their location on this node
 //! http       requests of plugins to granted hosts
 //! schemas    the schema registry, as plugins read it
+//! call_size  the number of records that fit the limits of one call
 //! batch      a record batch, opened for a plugin
 //! engine     WebAssembly bytes -> checked, compiled code
 //! ```
 
 pub mod batch;
+mod call_size;
 pub mod clock;
 pub mod engine;
 pub mod environment;

@@ -117,6 +117,19 @@ impl Transformed {
         self.payload.clear();
     }
 
+    /// Appends the result of a part of the batch, which begins at the record `start`.
+    pub(crate) fn append(&mut self, start: u32, part: Self) {
+        let at = self.payload.len();
+        self.payload.extend(part.payload);
+        self.outputs.extend(part.outputs.into_iter().map(|output| OutputRecord {
+            index: start + output.index,
+            body: output.body.map(|span| Span::new(at + span.start as usize, at + span.end as usize)),
+            ..output
+        }));
+        self.rejected
+            .extend(part.rejected.into_iter().map(|of| RejectedRecord { index: start + of.index, ..of }));
+    }
+
     /// Adds a rejected record. `check_rejected` checks all of them together.
     pub(crate) fn reject(&mut self, index: u32, reason: &str) {
         self.rejected.push(RejectedRecord { index, reason: cut(reason) });

@@ -13,6 +13,7 @@ use futures_util::future::BoxFuture;
 use millstream_record::{BatchBuilder, Header, RecordBatch, RecordBody};
 
 use crate::batch::{InputBatch, Position};
+use crate::call_size::CallSize;
 use crate::clock::{Clock as _, SharedClock};
 use crate::grants::{Grants, RunnerKind};
 use crate::inline::InlineOrder;
@@ -31,6 +32,9 @@ pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A transform's instance, configured as in a stage.
 pub struct Trial {
+    plugin: Plugin,
+    config: InstanceConfig,
+    size: CallSize,
     instance: Instance,
     /// Topics that outputs may go to. The first is the default.
     topics: Vec<Arc<str>>,
@@ -106,9 +110,18 @@ impl Trial {
             let clock = Arc::new(TrialClock::new(Arc::clone(&config.clock)));
             let (topics, limits) = (config.names.to.clone(), config.limits.clone());
             let config = InstanceConfig { clock: Arc::clone(&clock) as SharedClock, ..config };
-            let instance = Instance::start(plugin, config).await?;
+            let instance = Instance::start(plugin, config.clone()).await?;
             let states = plugin.has_state().then(BTreeMap::new);
-            Ok(Self { instance, topics, limits, clock, states })
+            Ok(Self {
+                plugin: plugin.clone(),
+                config,
+                size: CallSize::default(),
+                instance,
+                topics,
+                limits,
+                clock,
+                states,
+            })
         })
     }
 
@@ -125,6 +138,9 @@ impl Trial {
         let mut outcome = TrialOutcome::default();
         if !batch.records.is_empty() {
             self.call(&input(batch)?, &mut outcome).await?;
+            if let Some(state) = self.state_of(batch.partition) {
+                state.advance(batch.records.iter().map(|record| record.timestamp).max());
+            }
             self.fire_timers(batch.partition, TimerClock::Event, &mut outcome).await?;
         }
         outcome.memory_bytes = self.instance.memory_bytes();
@@ -133,12 +149,34 @@ impl Trial {
 
     /// Calls the plugin with records or timers, and adds what it returns to `outcome`.
     async fn call(&mut self, input: &InputBatch, outcome: &mut TrialOutcome) -> Result<(), TrialError> {
+        let mut start = 0;
+        while start < input.count() {
+            let part = input.part(start as usize, self.size.records_max());
+            match self.call_part(&part, start, outcome).await {
+                Ok(()) => start += part.count(),
+                Err(TrialError::Plugin(error)) if self.size.shrink(part.len(), &error) => {
+                    self.instance = Instance::start(&self.plugin, self.config.clone()).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes one call, with the part of a batch that begins at the record `start`.
+    async fn call_part(
+        &mut self,
+        input: &InputBatch,
+        start: u32,
+        outcome: &mut TrialOutcome,
+    ) -> Result<(), TrialError> {
         let mut out = Transformed::default();
         self.begin_state(input);
         let before = self.clock.monotonic();
-        self.instance.transform(input, &self.topics, &mut out).await?;
+        let load = self.instance.transform_measured(input, &self.topics, &mut out).await?;
+        self.size.passed(input.len(), load);
         outcome.time += self.clock.monotonic().saturating_sub(before);
-        self.end_state(input);
+        self.end_state();
         if input.position != Position::Stream {
             let mut order = InlineOrder::new(input.partition);
             let checked =
@@ -150,7 +188,7 @@ impl Trial {
             let origin = &input.records[output.index as usize];
             let body = output.body.map_or_else(|| input.body(origin), |span| span.of(&out.payload));
             TrialOutput {
-                input: (!is_timer).then_some(output.index),
+                input: (!is_timer).then_some(start + output.index),
                 topic: self.topics[usize::from(output.topic.unwrap_or(0))].to_string(),
                 partition: output.partition,
                 record: record(
@@ -160,7 +198,9 @@ impl Trial {
             }
         });
         outcome.outputs.extend(outputs);
-        outcome.rejected.append(&mut out.rejected);
+        outcome
+            .rejected
+            .extend(out.rejected.into_iter().map(|of| RejectedRecord { index: start + of.index, ..of }));
         Ok(())
     }
 }

@@ -70,11 +70,14 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants inline limits loader outputs own_plugins passwords plugin printable \
+        "batch clock engine environment grants http inline limits loader outputs own_plugins passwords plugin printable \
          runner schemas stage state time",
     ),
     // Runs a plugin without a cluster, for its developer.
-    ("trial", "batch clock environment grants inline limits outputs plugin runner stage state time"),
+    (
+        "trial",
+        "batch call_size clock environment grants inline limits outputs plugin runner stage state time",
+    ),
     // Links the interfaces that the modules below offer to plugins.
     ("loader", "engine plugin runner"),
     // Plugins in the path of produce and fetch. Their dead letters are written in the same way as a runner's records.
@@ -82,21 +85,22 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // A source or a sink is a stage whose plugin runs by itself and calls the host, also for HTTP requests.
     (
         "runner",
-        "batch clock engine environment grants http limits outputs partitioner plugin printable stage",
+        "batch call_size clock engine environment grants http limits outputs partitioner plugin printable stage",
     ),
     // Passes batches from a port through plugins to a port.
     (
         "stage",
-        "batch clock environment grants limits outputs own_plugins partitioner plugin printable state time",
+        "batch call_size clock environment grants limits outputs own_plugins partitioner plugin printable state time",
     ),
+    ("call_size", "outputs plugin"),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
-    ("plugin", "batch clock engine environment grants limits outputs passwords printable schemas state"),
+    ("plugin", "batch clock engine environment grants http limits outputs passwords printable schemas state"),
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
     ("state", "batch clock limits partitioner time"),
     // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
     ("outputs", "batch limits printable"),
     ("environment", "grants http schemas"),
-    ("http", "grants limits"),
+    ("http", "clock grants limits outputs"),
     ("engine", "clock grants limits"),
     // Modules that all others may use, and that import none.
     ("time", ""),

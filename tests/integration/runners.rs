@@ -1,10 +1,12 @@
 //! Sinks, sources and stages with state over a cluster in memory: how plugins consume records, what happens to records that a
 //! plugin can't process, and what happens to messages whose commit has failed.
 
+mod call_sizes;
 mod cpu_limits;
 mod crashes;
 mod sources;
 mod states;
+mod stops;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::batch::{InputBatch, InputError, Span};
+use crate::batch::{InputBatch, InputError, Span, UNCOMPRESSED_BYTES_MAX};
 use crate::plugin::PluginError;
 use crate::stage::{Chain, OnError, Rejection};
 
@@ -90,6 +90,15 @@ impl InlineRecords {
         self.bodies.extend_from_slice(body);
         let body = Span::new(start, self.bodies.len());
         self.records.push(InlineRecord { offset_delta, timestamp, body });
+    }
+
+    /// Returns an error if the results of the parts so far are too large for one batch.
+    pub(super) fn check_size(&self, chain: &Chain) -> Result<(), InlineError> {
+        if self.bodies.len() <= UNCOMPRESSED_BYTES_MAX {
+            return Ok(());
+        }
+        let message = format!("the outputs of one batch have more than {UNCOMPRESSED_BYTES_MAX} bytes");
+        Err(InlineError::Answer { plugin: chain.last_name().unwrap_or_default(), message })
     }
 
     /// Appends the result of the next part of the batch.

@@ -17,7 +17,7 @@ use crate::stage::{DeployedChains, Halving, OnError, Rejection};
 const CRASHING_RECORDS_MAX: usize = 1000;
 /// The whole batch fails when its search has exceeded both of these. No client waits for longer.
 const CRASHES_MAX: u32 = 64;
-const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Records of a view's topic that crash its plugins. Finding such a record may take longer than a reader waits. So
 /// the result is kept, and the next reader does not have to start again.
@@ -100,6 +100,9 @@ impl Worker {
             let part = input.slice(range.clone());
             let start = u32::try_from(range.start).expect("a batch's records are counted by an i32");
             let chains = self.chains.as_mut().expect("they were started before");
+            if range.len() > chains.of(input.partition).records_max() && halving.halve(&range) {
+                continue;
+            }
             let transformed = chains.of_mut(input.partition).transform(&part).await;
             let chains = self.chains.as_ref().expect("a call does not end them");
             let (chain, generation) = (chains.of(input.partition), chains.generation());

@@ -8,9 +8,9 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::InlineBatch;
-use super::answer::{InlineAnswer, InlineError, answer};
+use super::answer::{InlineAnswer, InlineError, InlineRecords, answer};
 use super::dead_letters::{DeadLetterSender, PendingLetters};
-use super::isolate::CrashingRecords;
+use super::isolate::{CrashingRecords, SEARCH_TIME_MAX};
 use super::spec::InlineSpec;
 use crate::batch::{InputBatch, InputError};
 use crate::plugin::PluginError;
@@ -187,7 +187,7 @@ impl Worker {
         let Some(input) = input else { return Ok(Reply { answer: InlineAnswer::Unchanged, letters: None }) };
         let found = self.found(&input);
         let Mapped { answer, rejections } = match found.is_empty() {
-            true => self.map_whole(&input).await?,
+            true => self.map_batch(&input).await?,
             false => self.isolate(&input, found).await?,
         };
         let (records_out, rejected) = match &answer {
@@ -213,7 +213,46 @@ impl Worker {
         Ok(Reply { answer, letters: Some((PendingLetters { sender, input, rejections, plugins }, counts)) })
     }
 
-    async fn map_whole(&mut self, input: &InputBatch) -> Result<Mapped, InlineError> {
+    /// Maps a batch in as many calls as its plugins need.
+    async fn map_batch(&mut self, input: &InputBatch) -> Result<Mapped, InlineError> {
+        self.context.shared.feeds.begin(input.partition);
+        self.context.shared.feed_batch(input);
+        let budget = self.context.spec.budget;
+        // A record that loops must be found even if its requester has given up, so that the version can be rolled back.
+        let deadline = self.context.shared.clock.monotonic() + budget.max(SEARCH_TIME_MAX);
+        let mut whole = InlineRecords::default();
+        let mut refused = Vec::new();
+        let mut rejections = Vec::new();
+        let mut start = 0;
+        while start < input.count() {
+            if self.context.shared.clock.monotonic() > deadline {
+                return Err(InlineError::Late { budget });
+            }
+            let chain = self.chains.as_ref().expect("they were started before").of(input.partition);
+            whole.check_size(chain)?;
+            let part = input.part(start as usize, chain.records_max());
+            let Some(mapped) = self.map_part(&part).await? else { continue };
+            if part.len() == input.len() {
+                return Ok(mapped);
+            }
+            match mapped.answer {
+                InlineAnswer::Rejected(bad) => {
+                    refused.extend(bad.into_iter().map(|(at, why)| (start + at, why)))
+                }
+                answer => whole.append(&part, answer),
+            }
+            rejections.extend(
+                mapped.rejections.into_iter().map(|of| Rejection { origin: start + of.origin, ..of }),
+            );
+            start += part.count();
+        }
+        let answer =
+            if refused.is_empty() { InlineAnswer::Records(whole) } else { InlineAnswer::Rejected(refused) };
+        Ok(Mapped { answer, rejections })
+    }
+
+    /// Returns none if the records are too many for one call.
+    async fn map_part(&mut self, input: &InputBatch) -> Result<Option<Mapped>, InlineError> {
         let mut crashed = false;
         loop {
             let chains = self.chains.as_mut().expect("they were started before");
@@ -222,6 +261,9 @@ impl Worker {
                 Ok(()) => break,
                 Err(failed) => failed,
             };
+            if chains.of_mut(input.partition).shrink(input, index, &error) {
+                return self.restart(input.partition, index).await.map(|()| None);
+            }
             self.context.shared.metrics.count_error(error.kind());
             let plugin = chains.of(input.partition).plugin_name(index).to_owned();
             if !error.is_plugin_crash() {
@@ -229,7 +271,7 @@ impl Worker {
             }
             if !self.after_crash(input, index, &error, crashed).await? {
                 return match self.may_isolate() {
-                    true => self.isolate(input, Vec::new()).await,
+                    true => self.isolate(input, Vec::new()).await.map(Some),
                     false => Err(self.not_mapped(plugin, error)),
                 };
             }
@@ -245,7 +287,7 @@ impl Worker {
             self.context.shared.set_last_rejection(&last.reason);
         }
         let rejections = if self.context.letters.is_some() { rejected.to_vec() } else { Vec::new() };
-        Ok(Mapped { answer, rejections })
+        Ok(Some(Mapped { answer, rejections }))
     }
 
     pub(super) fn not_mapped(&mut self, plugin: String, error: PluginError) -> InlineError {

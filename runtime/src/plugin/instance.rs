@@ -22,7 +22,7 @@ use crate::clock::SharedClock;
 use crate::engine::{EngineState, Place};
 use crate::limits::PluginLimits;
 use crate::outputs::{self, OutputRules, Transformed, cut};
-use crate::state::{StateCall, StateChanges, UsedFormats, check_formats};
+use crate::state::{DeclaredFormats, StateCall, StateChanges, UsedFormats, check_formats};
 
 /// Bytes that a call may pass to the host besides its outputs: rejections, log lines and errors.
 const HOSTCALL_BYTES_BASE: usize = 1024 * 1024;
@@ -101,6 +101,20 @@ impl Instance {
         }
     }
 
+    /// Does the same as `transform`, and returns the share of its time limit that the call has computed.
+    pub(crate) async fn transform_measured(
+        &mut self,
+        input: &InputBatch,
+        topics: &[Arc<str>],
+        out: &mut Transformed,
+    ) -> Result<f64, PluginError> {
+        let held = self.place.held();
+        let before = held.total_cpu();
+        self.transform(input, topics, out).await?;
+        let budget = self.limits.call_timeout();
+        Ok(held.total_cpu().saturating_sub(before + held.state_time(budget)).div_duration_f64(budget))
+    }
+
     /// Transforms one batch. Overwrites `out`. After any error except `Retry` and `Stop` the instance must not be
     /// used again.
     pub async fn transform(
@@ -139,6 +153,12 @@ impl Instance {
             }
             Guest::Redpanda(_) => None,
         }
+    }
+
+    /// Returns the formats that the plugin has stated for its stores.
+    pub(crate) fn formats(&self) -> DeclaredFormats {
+        let Guest::Component { store, .. } = &self.guest else { return DeclaredFormats::new() };
+        store.data().host().state.formats.clone()
     }
 
     /// Returns an error if the plugin can't read values of these formats.

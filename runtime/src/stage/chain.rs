@@ -4,6 +4,7 @@ pub(super) mod crash_lines;
 mod deletes;
 mod numbers;
 mod promises;
+mod sizes;
 mod stamps;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use millstream_description::{CHANGE_HEADER, Description};
-use millstream_record::varint::{put_varint, put_varlong, varint_bytes, varlong_bytes};
 
 use self::crash_lines::CrashLines;
 use self::deletes::{Deleter, with_tombstones};
@@ -21,7 +21,8 @@ use super::rejection::Rejection;
 use super::rejection::undecoded::with_remedy;
 use super::spec::{Numbering, OnError, StagePlugin};
 use super::status::StageShared;
-use crate::batch::{InputBatch, InputRecord, Lineage, Span};
+use crate::batch::{InputBatch, InputRecord, Lineage, Span, put_record};
+use crate::call_size::CallSize;
 use crate::clock::SharedClock;
 use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::{
@@ -36,6 +37,8 @@ const TIMER_AHEAD_MS_MAX: i64 = 59 * 60_000;
 /// The live instances of a chain.
 pub(crate) struct Chain {
     links: Vec<Link>,
+    /// The number of records that keeps the HTTP calls of its plugins busy, if they make any.
+    pub(super) records_for_calls: Option<usize>,
     /// The versions of the plugins, for the metadata of commits.
     pub(super) versions: Arc<str>,
     topics: Vec<Arc<str>>,
@@ -59,6 +62,8 @@ pub(crate) struct Chain {
     key_check: Option<Arc<KeyCheck>>,
     /// The changes of the last batch, until it is appended.
     pub(super) changes: Option<StateChanges>,
+    record_calls: CallSize,
+    timer_calls: CallSize,
 }
 
 struct Link {
@@ -75,6 +80,10 @@ struct Link {
     deleter: Deleter,
     plugin: Arc<Plugin>,
     config: InstanceConfig,
+    /// The share of its time limit that the plugin took for the last batch.
+    load: f64,
+    /// The most records of a call, if earlier plugins have made them all of one record.
+    fan_out_max: usize,
 }
 
 impl Link {
@@ -138,7 +147,7 @@ impl Chain {
             }
             let usage = InstanceUsage::new(shared.usage(index), account, instance.memory_bytes());
             let record = shared.deployments.track_record(link);
-            let out = Transformed::default();
+            record.formats.get_or_init(|| instance.formats());
             links.push(Link {
                 name,
                 instance,
@@ -147,16 +156,19 @@ impl Chain {
                 version_usage: None,
                 record,
                 lines,
-                out,
+                out: Transformed::default(),
                 deleter: Deleter::new(&shared.spec.keys, index),
                 plugin,
                 config,
+                load: 0.0,
+                fan_out_max: usize::MAX,
             });
         }
         let with_state = plugins.iter().position(|link| link.plugin.has_state());
         let spec = &shared.spec;
         Ok(Self {
             links,
+            records_for_calls: plugins.iter().filter_map(StagePlugin::records_for_calls).min(),
             versions: plugins.iter().map(StagePlugin::label).collect::<Vec<_>>().join(",").into(),
             topics: spec.to.clone(),
             clock: Arc::clone(clock),
@@ -172,6 +184,8 @@ impl Chain {
             states: with_state.zip(shared.states.clone()),
             key_check: shared.key_check.clone(),
             changes: None,
+            record_calls: CallSize::default(),
+            timer_calls: CallSize::default(),
         })
     }
 
@@ -238,7 +252,12 @@ impl Chain {
                 self.restart(index).await.map_err(|error| (index, PluginError::Stop(error.to_string())))?;
             }
         }
-        self.transform_once(input, None).await?;
+        while let Err((index, error)) = self.transform_once(input, None).await {
+            if !self.shrink_fan_out(input, index, &error) || self.restart(index).await.is_err() {
+                return Err((index, error));
+            }
+        }
+        self.note_speed(input);
         self.delete_rejected(input, self.deleting_plugins).await
     }
 
@@ -376,7 +395,7 @@ impl Chain {
                     .begin_state(call.noting(self.key_check.iter().flat_map(|check| check.tables())));
             }
             let (before, cpu_before) = (self.clock.monotonic(), self.clock.thread_cpu());
-            let result = link.instance.transform(current, &self.topics, &mut link.out).await;
+            let result = link.transform(current, input.len() == 1, &self.topics).await;
             let time = self.clock.monotonic().saturating_sub(before);
             // The thread does no other work, not even while the guest waits.
             let cpu = self.clock.thread_cpu().saturating_sub(cpu_before);
@@ -510,14 +529,4 @@ pub(super) fn next_input(input: &InputBatch, out: &Transformed) -> InputBatch {
         lineage: lineages,
         ..*input
     }
-}
-
-fn put_record(section: &mut Vec<u8>, timestamp_delta: i64, offset_delta: i32, body: &[u8]) {
-    let length = 1 + varlong_bytes(timestamp_delta) + varint_bytes(offset_delta) + body.len();
-    // The body was in a batch before, or is within the limit on a plugin's outputs.
-    put_varint(section, i32::try_from(length).expect("a record's length fits an i32"));
-    section.push(0);
-    put_varlong(section, timestamp_delta);
-    put_varint(section, offset_delta);
-    section.extend_from_slice(body);
 }

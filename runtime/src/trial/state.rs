@@ -12,8 +12,7 @@ use crate::batch::InputBatch;
 use crate::clock::{Clock, SharedClock, SystemClock};
 use crate::plugin::PluginError;
 use crate::state::{
-    PartitionState, StateCall, StateChanges, StateError, TIMER_CALLS_MAX, TIMERS_MAX, TimerClock,
-    timer_batch, timers_of,
+    PartitionState, StateCall, StateChanges, StateError, TIMER_CALLS_MAX, TIMERS_MAX, TimerClock, timer_batch,
 };
 
 /// A key of a store, and its value.
@@ -84,7 +83,7 @@ impl Trial {
         Ok(found)
     }
 
-    fn state_of(&mut self, partition: i32) -> Option<Arc<PartitionState>> {
+    pub(super) fn state_of(&mut self, partition: i32) -> Option<Arc<PartitionState>> {
         let states = self.states.as_mut()?;
         let state = states.entry(partition).or_insert_with(|| Arc::new(PartitionState::in_memory(partition)));
         Some(Arc::clone(state))
@@ -98,10 +97,10 @@ impl Trial {
     }
 
     /// Keeps the changes of a call that has succeeded.
-    pub(super) fn end_state(&mut self, input: &InputBatch) {
-        let Some(changes) = self.instance.end_state() else { return };
-        let latest = input.records.iter().map(|record| record.timestamp).max();
-        changes.apply(latest.filter(|_| timers_of(input).is_none()));
+    pub(super) fn end_state(&mut self) {
+        if let Some(changes) = self.instance.end_state() {
+            changes.apply(None);
+        }
     }
 
     /// Calls the plugin with the due timers of one clock, as a stage does.

@@ -6,7 +6,7 @@ use millstream_runtime::state::{MemoryStores, StateBackend, changelog_topic};
 use super::*;
 
 /// Returns a fixture with the plugin that counts the records of each key, and the stage that runs it.
-fn counting(on_error: OnError) -> (Fixture, StageSpec) {
+pub(super) fn counting(on_error: OnError) -> (Fixture, StageSpec) {
     let mut fixture = Fixture::with(test_plugins::TALLY, Environment::default());
     let changelog = changelog_topic("test", "sink");
     fixture.cluster.create_topic(&changelog, 2);
@@ -19,7 +19,7 @@ fn counting(on_error: OnError) -> (Fixture, StageSpec) {
 }
 
 /// Appends records with one key to the first partition.
-fn append(fixture: &Fixture, values: &[&str]) {
+pub(super) fn append(fixture: &Fixture, values: &[&str]) {
     let mut batch = BatchBuilder::new(usize::MAX);
     for value in values {
         batch.append(1000, Some(b"k"), Some(value.as_bytes()), []).expect("a batch has room");
@@ -32,7 +32,7 @@ fn first_partition() -> TopicPartition {
 }
 
 /// Returns what the stage writes for this many records, which all have the same key.
-fn counts(records: usize) -> Vec<String> {
+pub(super) fn counts(records: usize) -> Vec<String> {
     (1..=records).map(|count| count.to_string()).collect()
 }
 

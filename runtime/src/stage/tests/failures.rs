@@ -7,8 +7,8 @@ use super::*;
 #[tokio::test]
 async fn a_plugin_that_fails_stops_before_its_batch() {
     let trap = "(if (i32.eq (local.get $count) (i32.const 2)) (then unreachable))";
-    let endless = "(if (i32.eq (local.get $count) (i32.const 2)) (then (loop $again (br $again))))";
-    let hungry = "(if (i32.eq (local.get $count) (i32.const 2)) (then (loop $again
+    let endless = "(if (i64.eq (local.get $base) (i64.const 1)) (then (loop $again (br $again))))";
+    let hungry = "(if (i64.eq (local.get $base) (i64.const 1)) (then (loop $again
         (br_if $again (i32.ne (memory.grow (i32.const 16)) (i32.const -1)))) unreachable))";
     for (body, kind) in [(trap, "trap"), (endless, "timeout"), (hungry, "memory_limit")] {
         let fixture = Fixture::new();

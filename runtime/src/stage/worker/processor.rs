@@ -1,5 +1,6 @@
 //! Processes batches on the worker thread: opens a batch, maps it through the plugins, and handles their failures.
 
+use std::iter::Peekable;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,6 @@ use crate::plugin::PluginError;
 use crate::stage::deployment::instances::{DeployedChains, not_started, start_chains};
 use crate::stage::deployment::{AfterCrash, Crash};
 use crate::stage::observe::consumer_lag::consumer_lag;
-use crate::stage::output::repartition::{REPARTITION_PREFIX, with_source, without_row_marks};
 use crate::stage::spec::OnError;
 use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::task::event_time::Moment;
@@ -36,7 +36,7 @@ const CRASH_BACKOFF: Duration = Duration::from_millis(100);
 /// Processes the batches of one task. It owns the plugin instances.
 pub(in crate::stage) struct BatchProcessor {
     pub(super) shared: Arc<StageShared>,
-    task: u32,
+    pub(super) task: u32,
     pub(super) chains: DeployedChains,
     pub(super) unit: UnitBuilder,
     /// The topology of the last job.
@@ -62,6 +62,15 @@ pub(crate) enum Halt {
     Failed(Box<StageFailure>),
     /// The node has no capacity for an instance.
     NoRoom(String),
+}
+
+/// The result of mapping the records of one call.
+enum Mapping {
+    Done,
+    /// The records are too many for one call, or their HTTP calls were given up.
+    Again,
+    /// The plugin at this index fails, and no other version may be tried.
+    Failed(usize, PluginError),
 }
 
 impl BatchProcessor {
@@ -187,7 +196,8 @@ impl BatchProcessor {
             let partition = TopicPartition { topic: Arc::clone(topic), partition: *partition };
             self.reading = partition.clone();
             let mut position = fetched.position;
-            for batch in RecordBatch::batches(&fetched.batches) {
+            let mut batches = RecordBatch::batches(&fetched.batches).peekable();
+            while let Some(batch) = batches.next() {
                 self.check_finish().await?;
                 if self.owned.revoked.lock().contains(&partition) {
                     break;
@@ -206,14 +216,12 @@ impl BatchProcessor {
                     self.unit.include(&state);
                     state.advance(self.moment().time);
                 }
-                self.work_batch(fetched, &batch, position).await?;
-                position = position.max(batch.next_offset());
-                self.move_to(&partition, position);
+                let Some(end) = self.work_batch(fetched, &batch, &mut batches, position).await? else {
+                    break;
+                };
+                position = position.max(end);
+                self.advance_to(&partition, position)?;
                 if let Some(state) = self.state_of(partition.partition) {
-                    state.make_room().map_err(|error| {
-                        Halt::NoRoom(format!("can't write the state to the disk of this node: {error}"))
-                    })?;
-                    state.move_to(&partition.topic, position);
                     self.fire_timers(&state, TimerClock::Event).await?;
                 }
                 self.report_lag(fetched, position);
@@ -238,23 +246,25 @@ impl BatchProcessor {
         self.unit.move_to(partition.clone(), position, metadata);
     }
 
-    async fn work_batch(
+    /// Returns the offset after the batch and the `later` ones that were joined to it, unless the partition was revoked before.
+    async fn work_batch<'a>(
         &mut self,
         fetched: &FetchedPartition,
         batch: &RecordBatch<'_>,
+        later: &mut Peekable<impl Iterator<Item = Result<RecordBatch<'a>, BatchError>>>,
         position: i64,
-    ) -> Result<(), Halt> {
+    ) -> Result<Option<i64>, Halt> {
         let FetchedPartition { topic, partition, batches, .. } = fetched;
-        let input = match InputBatch::open(Position::Stream, topic, *partition, batch, batches, position) {
-            Ok(Some(input))
-                if self.shared.spec.keys.has_state_by_key && !topic.starts_with(REPARTITION_PREFIX) =>
-            {
-                without_row_marks(input)
+        let end = batch.next_offset();
+        let mut input = match InputBatch::open(Position::Stream, topic, *partition, batch, batches, position)
+        {
+            Ok(Some(input)) => self.for_plugins(input),
+            Ok(None) => return Ok(Some(end)),
+            Err(error) => {
+                return Ok(self.reject_batch(fetched, batch, position, &error).map(|()| Some(end))?);
             }
-            Ok(Some(input)) => with_source(input),
-            Ok(None) => return Ok(()),
-            Err(error) => return Ok(self.reject_batch(fetched, batch, position, &error)?),
         };
+        let (later_bytes, later_end) = self.join_later(&mut input, fetched, later);
         if !batch.is_transactional() {
             self.note_plain_batch();
         }
@@ -262,56 +272,98 @@ impl BatchProcessor {
         if let Some(order) = &self.shared.row_order {
             order.check(&input).await.map_err(|reason| self.input_failure(&reason, first))?;
         }
-        let Some(records_max) = self.shared.spec.keys.call_records_max.filter(|max| input.len() > *max)
-        else {
-            let counts = BatchCounts::of(&input, batch.size_in_bytes());
-            return self
-                .work_part(&input, counts, false)
+        let is_whole = self.work_parts(fetched, &input, batch.size_in_bytes() + later_bytes, first).await?;
+        Ok(is_whole.then_some(end.max(later_end)))
+    }
+
+    /// Maps a batch in as many calls as its plugins need. Returns false if the partition was revoked before its end.
+    async fn work_parts(
+        &mut self,
+        fetched: &FetchedPartition,
+        input: &InputBatch,
+        bytes: usize,
+        mut position: i64,
+    ) -> Result<bool, Halt> {
+        let described_max = self.shared.spec.keys.call_records_max.unwrap_or(usize::MAX);
+        let mut start = 0;
+        loop {
+            let part = input.part(start, self.chains.of(input.partition).records_max().min(described_max));
+            let counts = BatchCounts::of(&part, if start == 0 { bytes } else { 0 });
+            if self
+                .work_part(&part, counts, false)
                 .await
-                .map_err(|halt| with_place(halt, fetched, first));
-        };
-        for start in (0..input.len()).step_by(records_max) {
-            let part = input.slice(start..input.len().min(start + records_max));
-            let first = part.offset(&part.records[0]);
-            if start > 0 {
-                // The unit has the results of the parts before, also if this one fails.
-                self.move_to(&self.reading.clone(), first);
-                self.check_finish().await?;
+                .map_err(|halt| with_place(halt, fetched, position))?
+            {
+                start += part.len();
+                let Some(next) = input.records.get(start) else { return Ok(true) };
+                position = input.offset(next);
+                // The unit has the results of this part, also if the next one fails.
+                self.advance_to(&self.reading.clone(), position)?;
+                self.report_lag(fetched, position);
             }
-            let counts = BatchCounts::of(&part, if start == 0 { batch.size_in_bytes() } else { 0 });
-            self.work_part(&part, counts, false).await.map_err(|halt| with_place(halt, fetched, first))?;
+            if self.unit.is_full(self.shared.clock.monotonic()) {
+                self.send_unit(None).await;
+            }
+            self.check_finish().await?;
+            if self.owned.revoked.lock().contains(&self.reading) {
+                return Ok(false);
+            }
+            self.switch_deployment().await?;
+            self.unit.begin_batch(self.shared.clock.monotonic());
+        }
+    }
+
+    /// Moves the position of the unit and of the partition's state.
+    fn advance_to(&mut self, partition: &TopicPartition, position: i64) -> Result<(), Halt> {
+        self.move_to(partition, position);
+        if let Some(state) = self.state_of(partition.partition) {
+            self.unit.include(&state);
+            state.make_room().map_err(|error| {
+                Halt::NoRoom(format!("can't write the state to the disk of this node: {error}"))
+            })?;
+            state.move_to(&partition.topic, position);
         }
         Ok(())
     }
 
     /// Maps the records of one call, and adds the results to the unit. If `is_needed`, none may be skipped after a failure.
+    /// Returns false if nothing was added, and the caller must choose the records again.
     pub(super) async fn work_part(
         &mut self,
         input: &InputBatch,
         counts: BatchCounts,
         is_needed: bool,
-    ) -> Result<(), Halt> {
-        let Some((plugin, error)) = self.transform(input).await? else {
-            let rejected = self.append(input)?;
-            self.unit.end_batch(BatchCounts { rejected, ..counts });
-            return Ok(());
+    ) -> Result<bool, Halt> {
+        let (plugin, error) = match self.transform(input).await? {
+            Mapping::Done => {
+                let rejected = self.append(input)?;
+                self.unit.end_batch(BatchCounts { rejected, ..counts });
+                return Ok(true);
+            }
+            Mapping::Again => return Ok(false),
+            Mapping::Failed(plugin, error) => (plugin, error),
         };
         if is_needed || self.shared.spec.on_error == OnError::Stop {
             return Err(self.stopped(input.partition, plugin, error));
         }
         self.restart_crashed(input.partition, plugin, &error).await?;
         self.shared.set_state(StageState::Running);
-        self.isolate(input).await
+        self.isolate(input).await.map(|()| true)
     }
 
     /// Maps one batch. Repeats this if the plugin asks for it, and after a crash that another attempt may avoid.
-    /// Returns the index and the error of a plugin that fails at the batch, if no other version may be tried.
-    async fn transform(&mut self, input: &InputBatch) -> Result<Option<(usize, PluginError)>, Halt> {
+    async fn transform(&mut self, input: &InputBatch) -> Result<Mapping, Halt> {
         let (mut retries, mut crashes, mut memory_waits, mut has_waited) = (0, 0, 0, false);
         loop {
             self.pay(input.partition).await?;
-            let chain = self.chains.of_mut(input.partition);
-            let Err((plugin, error)) = chain.transform(input).await else { break };
+            self.shared.feeds.begin(input.partition);
+            let Some(mapped) = self.map(input).await? else { return Ok(Mapping::Again) };
+            let Err((plugin, error)) = mapped else { break };
+            if self.chains.of_mut(input.partition).shrink(input, plugin, &error) {
+                self.restart_crashed(input.partition, plugin, &error).await?;
+                self.shared.set_state(StageState::Running);
+                return Ok(Mapping::Again);
+            }
             self.shared.metrics.count_error(error.kind());
             match &error {
                 PluginError::Retry(reason) if retries < self.shared.spec.retry.retries => {
@@ -320,7 +372,7 @@ impl BatchProcessor {
                     self.wait(reason.clone(), backoff).await?;
                 }
                 PluginError::Stop(_) => return Err(self.stopped(input.partition, plugin, error)),
-                PluginError::Retry(_) => return Ok(Some((plugin, error))),
+                PluginError::Retry(_) => return Ok(Mapping::Failed(plugin, error)),
                 // The next session opens the state again.
                 PluginError::State { reason } => return Err(Halt::NoRoom(reason.clone())),
                 PluginError::Registry { .. }
@@ -332,7 +384,7 @@ impl BatchProcessor {
                     let note = format!("{error} (at {})", input.place());
                     let crash = Crash::of(&self.chains, input.partition, plugin, &note, crashes > 0);
                     if self.shared.crashed(crash) == AfterCrash::GiveUp {
-                        return Ok(Some((plugin, error)));
+                        return Ok(Mapping::Failed(plugin, error));
                     }
                     if self.shared.deployments.is_current(self.chains.generation()) {
                         self.restart_crashed(input.partition, plugin, &error).await?;
@@ -350,7 +402,7 @@ impl BatchProcessor {
         }
         self.check_late(input).await?;
         self.wait_for_state_room(input.partition).await?;
-        Ok(None)
+        Ok(Mapping::Done)
     }
 
     /// Waits while a plugin of the partition's chain has used up its CPU share. Another version ends the
@@ -377,8 +429,8 @@ impl BatchProcessor {
     }
 
     /// Waits because the plugins of the node, or of a prefix, use all of their memory, or because the schema registry or a
-    /// service does not answer.
-    /// Neither this plugin nor its records are to blame. The next attempt uses the versions that were deployed meanwhile.
+    /// service does not answer. Neither this plugin nor its records are to blame. The next attempt uses the versions
+    /// that were deployed meanwhile.
     pub(super) async fn wait_for_node(
         &mut self,
         partition: i32,

@@ -61,7 +61,8 @@ impl BatchProcessor {
         state: &Arc<PartitionState>,
         clock: TimerClock,
     ) -> Result<(), Halt> {
-        for _ in 0..TIMER_CALLS_MAX {
+        let mut timers_left = TIMER_CALLS_MAX * TIMERS_MAX;
+        while timers_left > 0 {
             self.check_finish().await?;
             // The partition is being revoked: its next owner handles the remaining timers.
             if !self.owned.contains(state.partition()) {
@@ -72,7 +73,16 @@ impl BatchProcessor {
                 TimerClock::Wall | TimerClock::Expiry => self.shared.clock.wall_ms(),
             };
             let due = state.due(clock, now, TIMERS_MAX).map_err(|error| Halt::NoRoom(error.to_string()))?;
-            let Some(input) = timer_batch(clock, state.partition(), &due) else { return Ok(()) };
+            if due.is_empty() {
+                self.shared.feed_timers(state.partition(), clock, now);
+            }
+            let count = match clock {
+                TimerClock::Expiry => due.len(),
+                _ => due.len().min(self.chains.of(state.partition()).timers_max()),
+            };
+            // A slow plugin gets as many timers between two batches as a fast one.
+            timers_left = timers_left.saturating_sub(if count < due.len() { count } else { TIMERS_MAX });
+            let Some(input) = timer_batch(clock, state.partition(), &due[..count]) else { return Ok(()) };
             // Without an offset, the coordinator could not refuse the commit if the partition has another owner.
             if state.positions().is_empty() {
                 return Ok(());
@@ -84,8 +94,8 @@ impl BatchProcessor {
                 self.change_by_timers(changes);
             } else {
                 // A single timer without a time continues the work for many records, so it can't be skipped.
-                let is_needed = input.records.iter().filter(|timer| timer.timestamp == 0).count() == 1;
-                // Timers are not counted as input records.
+                let is_needed = due.iter().filter(|timer| timer.at == 0).count() == 1;
+                // Timers are not counted as input records. If they are too many for one call, they stay due.
                 self.work_part(&input, BatchCounts::default(), is_needed).await?;
             }
             if self.unit.is_full(self.shared.clock.monotonic()) {
