@@ -83,7 +83,18 @@ impl GuardedLog {
         if secret.len() < HIDDEN_BYTES_MIN {
             return;
         }
-        let values = self.hidden.entry(name.to_owned()).or_default();
+        self.hide_text(name.to_owned(), secret);
+        // The errors of HTTP libraries show the URL, with the secrets in its query.
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+        if !secret.bytes().all(is_plain) {
+            let encode =
+                |byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
+            self.hide_text(format!("{name}/in a URL"), &secret.bytes().map(encode).collect::<String>());
+        }
+    }
+
+    fn hide_text(&mut self, name: String, secret: &str) {
+        let values = self.hidden.entry(name).or_default();
         if values.last().is_some_and(|last| last == secret) {
             return;
         }

@@ -7,6 +7,10 @@ import { drain, unhandled } from "./promise.ts";
 
 /** An attempt, with the fields of the loop and the scheduler. */
 export interface Task extends Attempt {
+  /** The error of a call to a service that is unavailable. A library may hide it in one of its own. */
+  outage?: Error;
+  /** True after a call that may have changed something. */
+  hasWritten?: boolean;
   /** Present while its events must wait for the records before it. */
   held?: (() => void)[] | undefined;
   openCalls?: number;

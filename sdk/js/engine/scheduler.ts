@@ -3,7 +3,7 @@
 // Only the head, the first record that has not ended, may use state. In a plugin with state, the other records start their
 // calls, and get the answers when they are the head. One that uses state before that is abandoned, and starts again as the head.
 
-import { isThenable, Retry, Stop } from "../src/errors.ts";
+import { isThenable, Retry, Stop, tagOf } from "../src/errors.ts";
 import { type Job, platform } from "../src/platform.ts";
 import type { InputRecord } from "../src/record.ts";
 import {
@@ -102,6 +102,8 @@ function fail(task: Scheduled, error: unknown): void {
 function advance(job: Job, queue: Scheduled[]): void {
   const task = queue[0];
   if (task.isAbandoned) {
+    if (task.hasWritten)
+      throw new Stop("a request would be sent twice: await it before you use state, or set the option concurrency: 1");
     abandon(task, undefined);
     queue[0] = start(job, task.record, true);
     return;
@@ -146,6 +148,6 @@ function finish(job: Job, task: Scheduled): void {
     job.accept(task, task.result);
   } catch (error) {
     fail(task, error);
-    job.reject(task, error);
+    job.reject(task, tagOf(error) ? error : (task.outage ?? error));
   }
 }

@@ -18,6 +18,11 @@ export class Stop extends Error {
   readonly payload: Variant = { tag: "stop" };
 }
 
+/** Rejects the record, even after a call to a service that is unavailable. */
+export class Reject extends Error {
+  readonly payload: Variant = { tag: "reject" };
+}
+
 const CAUSES_MAX = 8;
 
 /** Returns the error and its causes. Libraries wrap the errors of `fetch` in their own. */

@@ -4,7 +4,7 @@ export type { ConfigOf, ConfigSchema, Options } from "./config.ts";
 export type { PartitionOffset } from "./contract.ts";
 export { compare, type Description, describe, type Earlier, type Effect, implement } from "./description.ts";
 export type { Duration } from "./duration.ts";
-export { Retry, Stop } from "./errors.ts";
+export { Reject, Retry, Stop } from "./errors.ts";
 export { counter, gauge, histogram, secret, secretBytes, secretReference } from "./host.ts";
 export { parseJson, stringifyJson } from "./json.ts";
 export type { Output } from "./output.ts";

@@ -141,6 +141,6 @@ export function refuseChange(name: string): never {
 function readHeaders(reader: Reader): Header[] {
   return Array.from({ length: reader.varint() }, () => {
     const name = reader.field() ?? new Uint8Array();
-    return [platform.decode(name) ?? new TextDecoder().decode(name), reader.field()];
+    return Object.freeze([platform.decode(name) ?? new TextDecoder().decode(name), reader.field()] as const);
   });
 }

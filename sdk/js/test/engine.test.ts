@@ -92,6 +92,8 @@ test("the errors of calls reject, retry and stop", async () => {
   assert.deepEqual((await run(ECHO, ["invalid", "a"])).values, ["a"]);
   await assert.rejects(run(ECHO, ["a", "unavailable"]), Retry);
   await assert.rejects(run(ECHO, ["a", "not-granted"]), Stop);
+  const hiding = 'export default transform(() => get("unavailable").catch(() => { throw new Error("mine"); }));';
+  await assert.rejects(run(hiding, ["a"]), Retry);
 });
 
 test("state gives the results of one record after the other", async () => {

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable
 from typing import Any
 
-from ._errors import Stop, translate
+from ._errors import Stop, Stopping, translate
 from ._host import host, natural, text
 from ._scope import current
 
@@ -32,7 +32,10 @@ def receive() -> None:
 
 def response(outcome: Any) -> Any:
     if isinstance(outcome, BaseException):
-        raise translate(outcome)
+        error = translate(outcome)
+        if isinstance(error, Stopping) and (scope := current.get()):
+            scope.is_cut_off = True
+        raise error
     return outcome.value
 
 

@@ -101,7 +101,11 @@ def reason(error: BaseException, function: CodeType, cause: BaseException | None
     text = str(shown)
     if not isinstance(shown, Reject | Retry | Stop | HostError):
         text = f"{type(shown).__name__}: {text}".removesuffix(": ")
-    text = text.encode(errors="replace")[:MESSAGE_BYTES_MAX].decode(errors="ignore")
+    encoded = text.encode(errors="replace")
+    if len(encoded) > MESSAGE_BYTES_MAX:
+        # The host masks only whole secrets, so no word is cut.
+        encoded = encoded[:MESSAGE_BYTES_MAX].rpartition(b" ")[0] + b" ..."
+    text = encoded.decode()
 
     project = os.path.dirname(function.co_filename) + os.sep
     place = f"{function.co_filename}:{function.co_firstlineno}"

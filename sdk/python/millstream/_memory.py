@@ -119,7 +119,7 @@ class Calls:
             if self._service is None:
                 raise NotGranted("the test has no service: pass http= to Harness")
             response = self._service(Request(method, url, dict(headers), body or b""))
-            if response.status_code in (408, 429, 500, 502, 503, 504):
+            if response.status_code in (408, 429, 500, 502, 503, 504, *range(506, 600)):
                 raise Unavailable(f"the service answers {response.status_code}")
         except HostError as error:
             return SimpleNamespace(call=number, outcome=error)

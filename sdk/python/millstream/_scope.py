@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from types import CodeType
 from typing import Any
 
-from ._errors import Reject, verdict
+from ._errors import Reject, Stopping, verdict
 from ._record import Record
 
 
@@ -25,8 +25,12 @@ class Scope:
         # The packed messages that a sink has sent for the record.
         self.sent: list[bytes] = []
         self.mistake: str | None = None
+        # A stop has cut a call off, so the record is not finished, whatever its code does about that.
+        self.is_cut_off = False
 
     def check(self) -> None:
+        if self.is_cut_off and self.record:
+            raise Stopping
         if self.mistake:
             raise Reject(self.mistake)
 
@@ -36,7 +40,7 @@ class Scope:
         traceback.clear_frames(error.__traceback__)
         if isinstance(error, AttributeError):
             error.obj = None
-        effect = verdict(error, function)
+        effect = verdict(Stopping() if self.is_cut_off else error, function)
         if self.mistake and isinstance(effect, Reject) and self.mistake not in str(effect):
             effect = Reject(f"{self.mistake}: {effect}")
         self.mistake = None

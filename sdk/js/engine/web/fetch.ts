@@ -22,6 +22,8 @@ export function fetch(input: unknown, init?: RequestInit): Promise<Response> {
 
     function send(call: CallRequest, redirects: number): void {
       signal?.throwIfAborted();
+      const sender: Task | undefined = platform.attempt;
+      if (sender && call.method !== "GET" && call.method !== "HEAD") sender.hasWritten = true;
       const abandon = startCall(call, (outcome) => {
         signal?.removeEventListener("abort", onAbort);
         try {
@@ -33,6 +35,7 @@ export function fetch(input: unknown, init?: RequestInit): Promise<Response> {
           // A record that catches this error must not be committed with its fallback.
           const task: Task | undefined = platform.attempt;
           if (task && outcome.val.tag === "stopping") task.fault ??= { error: failure };
+          if (task && outcome.val.tag === "unavailable") task.outage = failure;
           reject(failure);
         } catch (error) {
           reject(error);
