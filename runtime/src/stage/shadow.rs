@@ -100,7 +100,7 @@ impl Shadow {
         }
         if diff.source == DiffSource::Recent && running.has_state() {
             diff.notes.insert(
-                "both versions began with an empty state, because the stage's state includes these records"
+                "both versions began with an empty state, because the stage's state includes these records; no record was late"
                     .into(),
             );
         }

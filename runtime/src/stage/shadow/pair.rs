@@ -102,6 +102,9 @@ impl Pair {
         self.new.run(step).await?;
         step.snapshot.unpin_tables();
         let mut calls = self.replay.take_calls();
+        if known.keys().any(|request| !calls.contains_key(request)) {
+            diff.notes.insert("the new version leaves out calls that the running one makes".into());
+        }
         calls.retain(|request, _| !known.contains_key(request));
         let Some(call) = calls.values().next() else { return Ok(()) };
         note_calls(diff, step.partition, &call.target, calls.len());
