@@ -298,6 +298,6 @@ fn a_component_of_200_megabytes_is_refused_unread() {
     let path = format!("/v1/plugins/{}", "0".repeat(64));
     let (status, response) = answer(super::admin::send(&node, "PUT", &path, 200 << 20, b"\0asm"));
     assert_eq!(status, 413, "{response}");
-    assert!(response.contains("33554432"), "{response}");
+    assert!(response.contains("167772160"), "{response}");
     super::assert_unharmed(node);
 }

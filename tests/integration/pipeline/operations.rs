@@ -177,8 +177,8 @@ fn a_plugin_that_cannot_be_read_is_reported_with_the_reason() {
     let text = FILTERING.replace("from: all", "from: al");
     let (dir, file) = pipeline_file(&text.replace("FILTER", "huge.wasm"));
     let huge = fs::File::create(dir.path().join("huge.wasm")).expect("a writable directory");
-    huge.set_len(33 << 20).expect("a sparse file");
-    for (name, reason) in [("huge.wasm", "more than 33554432 bytes"), (".", "Is a directory")] {
+    huge.set_len(161 << 20).expect("a sparse file");
+    for (name, reason) in [("huge.wasm", "more than 167772160 bytes"), (".", "Is a directory")] {
         fs::write(&file, text.replace("FILTER", name)).expect("a writable directory");
         for command in ["validate", "apply"] {
             let ended = admin(&node, &[command, &super::text(&file)]);

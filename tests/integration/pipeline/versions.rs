@@ -271,7 +271,7 @@ fn a_plugin_that_is_put_into_the_watched_directory_is_deployed() {
 
     let large = fs::File::create(&dropped).expect("it can be made");
     large.set_len(200 << 20).expect("it can be long");
-    error_of(&node, "more than the 33554432 bytes");
+    error_of(&node, "more than the 167772160 bytes");
 
     fs::write(&dropped, &component[..component.len() / 2]).expect("it can be written");
     error_of(&node, "the plugin is damaged");
