@@ -15,7 +15,7 @@ plugins:
         messages:
           - {role: system, content: "Classify the ticket. Answer with one word: billing, bug or other."}
           - {role: user, content: "{value.text}"}
-      select: choices[0].message.content
+      select: choices.0.message.content
       as: category
     grants: {http: ["${API}"], secrets: [llm-key]}
     calls: {concurrency: 16, per_minute: 500, timeout_ms: 2m}

@@ -6,8 +6,8 @@ const HOST: [&str; 6] =
     ["runtime", "node/pipelines", "node/src", "src/cli/run", "src/cli/test", "src/cli/pipeline"];
 /// The plugins that can't describe themselves, and those that the host runs for work of its own.
 const WITH_NAMES: [&str; 2] = ["runtime/src/pipeline/plan/release_0_3.rs", "runtime/src/own_plugins.rs"];
-/// A grant and a type of metrics have these names, too.
-const ALSO_WORDS: [&str; 2] = ["files", "counter"];
+/// Two grants and a type of metrics have these names, too.
+const ALSO_WORDS: [&str; 3] = ["files", "http", "counter"];
 
 #[test]
 fn the_host_names_no_built_in_plugin() {

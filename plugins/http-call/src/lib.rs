@@ -119,6 +119,9 @@ impl Transform for Http {
         if !["GET", "POST", "PUT", "PATCH", "DELETE"].contains(&method.as_str()) {
             return Err(Error::stop("`method` must be GET, POST, PUT, PATCH or DELETE"));
         }
+        if config.select.as_ref().is_some_and(|path| path.contains('[') && !path.starts_with('/')) {
+            return Err(Error::stop("`select` has brackets: name an element like choices.0.text"));
+        }
         let mut selected = JsonFields::default();
         config.select.as_ref().map(|path| selected.add(path)).transpose().map_err(Error::stop)?;
         let url = Template::of_text(&config.url, Place::Url)?;

@@ -36,7 +36,7 @@ fn the_status_decides_what_happens_to_a_record() {
             outcome.rejected.len(),
         ))
     };
-    assert_eq!(run(200, "select", "a[0]"), Ok((r#"{"response":"b"}"#.into(), 0)));
+    assert_eq!(run(200, "select", "a.0"), Ok((r#"{"response":"b"}"#.into(), 0)));
     assert_eq!(run(404, "missing", "keep"), Ok((r#"{"response":null}"#.into(), 0)));
     assert_eq!(run(404, "missing", "drop"), Ok((String::new(), 0)));
     for rejected in [run(200, "select", "b"), run(400, "missing", "keep"), run(503, "unavailable", "reject")]

@@ -60,6 +60,8 @@ pub(crate) struct Job {
     /// Equal for requests that differ only in the host's `Idempotency-Key`.
     pub(crate) digest: Digest,
     pub(crate) timeout: Duration,
+    /// Limits the answers that the instance has not taken.
+    pub(crate) answers: Arc<Semaphore>,
     /// The proxy, and its `Proxy-Authorization`.
     pub(crate) proxy: Option<(Origin, Option<HeaderValue>)>,
     /// Counts an attempt by its outcome.
@@ -86,7 +88,7 @@ pub(crate) struct Caller {
 /// The state that the calls of a plugin share.
 pub(crate) struct Service {
     retries: u32,
-    slots: Arc<Semaphore>,
+    slots: Semaphore,
     cache: Option<Cache>,
     pace: Pace,
     connections: Connections,
@@ -125,7 +127,7 @@ impl HttpClient {
             let concurrency = settings.concurrency as usize;
             let service = Service {
                 retries: settings.retries,
-                slots: Arc::new(Semaphore::new(concurrency)),
+                slots: Semaphore::new(concurrency),
                 cache: (settings.cache_ms > 0)
                     .then(|| Cache::new(Duration::from_millis(settings.cache_ms.into()))),
                 pace: Pace::new(settings.per_minute),
@@ -174,7 +176,8 @@ impl Service {
     }
 
     async fn send(&self, job: &Job, permits: &mut Permits) -> Outcome {
-        permits.extend(Arc::clone(&self.slots).acquire_owned().await);
+        permits.extend(Arc::clone(&job.answers).acquire_owned().await);
+        let _slot = self.slots.acquire().await;
         let mut retries = 0;
         loop {
             self.pace.wait(&job.origin).await;
@@ -215,7 +218,7 @@ impl Service {
 }
 
 fn is_temporary(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504)
+    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 506..)
 }
 
 fn explained(Failure { error, line }: Failure, job: &Job) -> CallError {
@@ -237,7 +240,7 @@ fn explained(Failure { error, line }: Failure, job: &Job) -> CallError {
         error => format!("can't call {target}: {error}"),
     });
     match error {
-        Error::DestinationIpProhibited => CallError::NotGranted(reason),
+        Error::DestinationIpProhibited | Error::HttpRequestDenied => CallError::NotGranted(reason),
         Error::HttpRequestUriInvalid
         | Error::HttpRequestHeaderSectionSize(_)
         | Error::HttpResponseHeaderSectionSize(_)

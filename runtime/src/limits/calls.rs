@@ -6,12 +6,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) const CALL_NUMBERS: [(&str, u32, u32, &str); 5] = [
     ("concurrency", 1, 1024, "Maximum number of calls at a time, on each node"),
     ("per_minute", 0, 60_000_000, "Maximum number of requests in a minute, on each node; 0 for no limit"),
-    (
-        "retries",
-        0,
-        100,
-        "Number of further attempts without a response, or after 408, 429, 500, 502, 503 or 504",
-    ),
+    ("retries", 0, 100, "Number of further attempts without a response, or after 408, 429 or most 5xx"),
     ("timeout_ms", 1, CallSettings::TIMEOUT_MS_MAX, "Time limit of one attempt"),
     ("cache_ms", 0, 30 * 86_400_000, "Time for which an answer is used for equal requests; 0 for no cache"),
 ];

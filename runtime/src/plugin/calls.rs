@@ -8,6 +8,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use wasmtime::{Result, bail};
 
@@ -15,6 +16,7 @@ use super::bindings::calls;
 use super::capabilities::Capabilities;
 use super::host::HostState;
 use crate::batch::{InputBatch, Position};
+use crate::environment::Recorder;
 use crate::grants::Origin;
 use crate::http::HEAD_BYTES_MAX;
 use crate::http::calls::{
@@ -40,6 +42,7 @@ pub(crate) struct InstanceCalls {
     /// None without a granted host.
     caller: Option<Arc<Caller>>,
     settings: CallSettings,
+    recorder: Option<Arc<Recorder>>,
     /// Stands for the plugin in its stage.
     owner: Digest,
     last_number: u32,
@@ -47,8 +50,9 @@ pub(crate) struct InstanceCalls {
     /// The calls that needed no request.
     ready: VecDeque<(OpenCall, Outcome)>,
     open_bytes: usize,
+    answers: Option<Arc<Semaphore>>,
     batch: Option<BatchCalls>,
-    /// The answers of a batch that has to be repeated because other calls have failed.
+    /// The answers of the last batch, which is repeated if other calls or a later plugin have failed.
     kept: HashMap<Digest, Answer>,
 }
 
@@ -57,6 +61,8 @@ struct OpenCall {
     bytes: usize,
     /// Equal whenever the same record causes this call.
     identity: Option<Digest>,
+    /// Set if a shadow needs the answer.
+    recorded_as: Option<Digest>,
 }
 
 /// The calls of a transform for one batch.
@@ -75,7 +81,13 @@ impl InstanceCalls {
         let Capabilities { environment, grants, pipeline, group, .. } = capabilities;
         let caller = (!grants.http.is_empty()).then(|| environment.http.caller(pipeline, plugin, settings));
         let owner = digest([&*environment.cluster_id, group, plugin].map(str::as_bytes));
-        Self { caller, settings: settings.clone(), owner, ..Self::default() }
+        Self {
+            caller,
+            settings: settings.clone(),
+            recorder: environment.recorder.clone(),
+            owner,
+            ..Self::default()
+        }
     }
 
     /// Cancels the open calls. If the plugin `wants_retry` because a service is unavailable, returns the reason.
@@ -85,7 +97,13 @@ impl InstanceCalls {
         let mut batch = self.batch.take()?;
         let mut running = std::mem::take(&mut self.running);
         let earlier = std::mem::take(&mut self.kept);
-        let outage = batch.outage.take().filter(|_| wants_retry)?;
+        let Some(outage) = batch.outage.take().filter(|_| wants_retry) else {
+            // A plugin that asks for a retry needs new answers, and so does a timer that is set again.
+            if !wants_retry && timers_of(&batch.input).is_none() {
+                self.kept = batch.answers;
+            }
+            return None;
+        };
         earlier.iter().for_each(|(identity, answer)| batch.keep(Some(*identity), answer));
         while let Some(Ok((call, outcome, _))) = running.try_join_next() {
             outcome.iter().for_each(|answer| batch.keep(call.identity, answer));
@@ -104,6 +122,9 @@ impl InstanceCalls {
             },
         };
         self.open_bytes -= call.bytes;
+        if let Some((recorder, key)) = self.recorder.as_ref().zip(call.recorded_as) {
+            recorder.record(key, call.identity, &outcome);
+        }
         match (&mut self.batch, &outcome) {
             (Some(batch), Ok(answer)) => batch.keep(call.identity, answer),
             (Some(batch), Err(CallError::Unavailable(reason))) => batch.outage = Some(reason.clone()),
@@ -172,12 +193,16 @@ impl HostState {
         }
         let number = self.calls.last_number.wrapping_add(1);
         self.calls.last_number = number;
-        let mut call = OpenCall { number, bytes, identity: None };
+        let mut call = OpenCall { number, bytes, identity: None, recorded_as: None };
         let job = self.job(request, &mut call);
+        call.recorded_as = job.as_ref().ok().and_then(|job| self.calls.recorder.as_ref()?.key_of(job));
         let kept = call.identity.and_then(|identity| self.calls.kept.get(&identity));
         let outcome = match (job, &self.capabilities.environment.given_answers, kept) {
             (Err(error), ..) => Err(error),
-            (Ok(job), Some(answers), _) => given::answer(answers, &job.request),
+            (Ok(job), Some(answers), _) => match &self.capabilities.environment.replay {
+                Some(replay) => replay.answer(&job, call.identity),
+                None => given::answer(answers, &job.request),
+            },
             (Ok(_), None, Some(answer)) => Ok(Arc::clone(answer)),
             (Ok(job), None, None) => {
                 let caller = self.calls.caller.as_ref().expect("a host is granted");
@@ -240,7 +265,10 @@ impl HostState {
         );
         let metrics = Arc::clone(&self.capabilities.metrics);
         let count = Box::new(move |outcome| metrics.http_request(outcome));
-        Ok(Job { origin, request, digest, timeout, proxy: self.proxy()?, count })
+        let concurrency = self.calls.settings.concurrency as usize;
+        let answers =
+            Arc::clone(self.calls.answers.get_or_insert_with(|| Semaphore::new(concurrency).into()));
+        Ok(Job { origin, request, digest, timeout, answers, proxy: self.proxy()?, count })
     }
 
     fn granted_origin(&self, request: &Request<Bytes>) -> Result<Origin, CallError> {

@@ -125,6 +125,10 @@ impl StagePlugin {
         }
     }
 
+    pub(super) fn records_for_calls(&self) -> Option<usize> {
+        (!self.grants.http.is_empty() && self.plugin.makes_calls()).then(|| self.limits.calls.batch_records())
+    }
+
     /// Returns name and version, for the metadata of offsets and for messages.
     pub(crate) fn label(&self) -> String {
         match self.version {

@@ -2,6 +2,7 @@
 //! so that a plugin that computes for a second delays only its own stage. A worker without work has no thread.
 
 mod appending;
+mod calling;
 mod clocks;
 mod isolate;
 mod on_error;

@@ -45,7 +45,7 @@ use crate::guest::calls::Started;
 pub use crate::run::http::{Request, Response};
 use crate::{Error, Record, Result};
 
-/// A request that is on its way. Dropping it discards the answer.
+/// A request that is on its way. If it is dropped, it may never be sent.
 #[derive(Debug)]
 #[must_use]
 pub struct Call {
@@ -116,7 +116,7 @@ impl Started {
 
     fn wait(self) -> Result<Response> {
         self.0.and_then(|response| match response.status() {
-            408 | 429 | 500 | 502..=504 => response.success(),
+            408 | 429 | 500 | 502..=504 | 506.. => response.success(),
             _ => Ok(response),
         })
     }

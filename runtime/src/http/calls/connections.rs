@@ -109,7 +109,8 @@ impl Connections {
             match kept.sender.send_request(on_the_wire(job)?).await {
                 Ok(response) => return Ok((kept, response)),
                 // A server may close an idle connection just when it is used again. That is not a failed attempt.
-                Err(_) => break,
+                Err(error) if error.is_canceled() || job.request.method().is_safe() => break,
+                Err(error) => return Err(failed(&error).into()),
             }
         }
         let mut connection = self.connect(job).await?;
@@ -163,7 +164,11 @@ async fn tunnel(
     let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
     if !response.status().is_success() {
         let line = Some(format!("the proxy {proxy} answers {} for {target}", response.status()));
-        return Err(Failure { error: Error::ConnectionRefused, line });
+        let is_denied = matches!(response.status().as_u16(), 403 | 407);
+        return Err(Failure {
+            error: if is_denied { Error::HttpRequestDenied } else { Error::ConnectionRefused },
+            line,
+        });
     }
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| failed(&error))?;
     Ok(Box::new(hyper_util::rt::TokioIo::new(upgraded)))

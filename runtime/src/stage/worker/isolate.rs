@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use millstream_port::TopicPartition;
 
+use super::calling::calls_given_up;
 use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
 use crate::batch::InputBatch;
@@ -26,10 +27,11 @@ impl BatchProcessor {
             self.check_finish().await?;
             let part = input.slice(range.clone());
             self.pay(input.partition).await?;
-            let chain = self.chains.of_mut(input.partition);
             let mapped = match &failed_row {
-                Some(rejections) => chain.transform_failed(&part, rejections).await,
-                None => chain.transform(&part).await,
+                Some(rejections) => {
+                    self.chains.of_mut(input.partition).transform_failed(&part, rejections).await
+                }
+                None => self.map(&part).await?.ok_or_else(calls_given_up)?,
             };
             let Err((plugin, error)) = mapped else {
                 failed_row = None;
@@ -81,6 +83,7 @@ impl BatchProcessor {
 
     /// Rejects all records of a part.
     fn reject(&mut self, part: &InputBatch, plugin: usize, error: &PluginError) -> Result<usize, Halt> {
+        self.shared.feed_batch(part);
         let reason: Arc<str> = error.to_string().into();
         let rejections = Rejection::of_all(part, Some(plugin), &reason);
         let now_ms = self.shared.clock.wall_ms();

@@ -29,7 +29,7 @@ pub mod millstream {
                 NotGranted(_rt::String),
                 /// The request is not valid, or it or its response is too large. The same request would fail again.
                 Invalid(_rt::String),
-                /// All attempts have failed: without a response, or with the status 408, 429, 500, 502, 503 or 504. A transform that
+                /// All attempts have failed: without a response, or with the status 408, 429, or 5xx but 501 and 505. A transform that
                 /// can't do without the answer returns `retry`, and loses nothing.
                 Unavailable(_rt::String),
             }

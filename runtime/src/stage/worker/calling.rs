@@ -1,0 +1,123 @@
+//! A stage whose plugins call services. It needs many records at a time, and a service must not block a deploy or a rebalance.
+
+use std::iter::Peekable;
+use std::time::Duration;
+
+use millstream_port::FetchedPartition;
+use millstream_record::{BatchError, RecordBatch};
+use tokio::time::{sleep, timeout};
+
+use super::processor::{BatchProcessor, Halt};
+use crate::batch::{InputBatch, Position};
+use crate::plugin::PluginError;
+use crate::stage::deployment::instances::start_chains;
+use crate::stage::output::repartition::{REPARTITION_PREFIX, with_source, without_row_marks};
+use crate::stage::status::StageState;
+use crate::state::timers_of;
+
+/// No batch is joined to records that have this size.
+const JOINED_BYTES_MAX: usize = 1024 * 1024;
+/// The time for which a new version or a rebalance waits for the answers of a batch, unless its calls fail or hang.
+const GRACE: Duration = Duration::from_secs(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+impl BatchProcessor {
+    /// Removes the headers that are not for plugins.
+    pub(super) fn for_plugins(&self, input: InputBatch) -> InputBatch {
+        match self.shared.spec.keys.has_state_by_key && !input.topic.starts_with(REPARTITION_PREFIX) {
+            true => without_row_marks(input),
+            false => with_source(input),
+        }
+    }
+
+    /// Adds later batches to `input`, so that the producer's batches don't limit the concurrency. Returns their bytes, and the
+    /// offset after them.
+    pub(super) fn join_later<'a>(
+        &mut self,
+        input: &mut InputBatch,
+        fetched: &FetchedPartition,
+        later: &mut Peekable<impl Iterator<Item = Result<RecordBatch<'a>, BatchError>>>,
+    ) -> (usize, i64) {
+        let mut taken = (0, 0);
+        let Some(records_max) = self.chains.of(input.partition).records_for_calls else { return taken };
+        let mut parts = Vec::new();
+        let mut records = input.len();
+        let mut bytes = input.section.len();
+        while let Some(Ok(batch)) = later.peek() {
+            let opened =
+                InputBatch::open(Position::Stream, &input.topic, input.partition, batch, &fetched.batches, 0);
+            // The error is reported when the batch has its turn.
+            let Ok(opened) = opened else { break };
+            if let Some(part) = opened.map(|part| self.for_plugins(part)) {
+                records += part.len();
+                bytes += part.section.len();
+                let is_near = i32::try_from(batch.last_offset().saturating_sub(input.base_offset)).is_ok();
+                if records > records_max
+                    || bytes > JOINED_BYTES_MAX
+                    || !is_near
+                    || part.source_topic() != input.source_topic()
+                {
+                    break;
+                }
+                if !batch.is_transactional() {
+                    self.note_plain_batch();
+                }
+                parts.push(part);
+            }
+            taken = (taken.0 + batch.size_in_bytes(), batch.next_offset());
+            later.next();
+        }
+        if !parts.is_empty() {
+            *input = input.joined(&parts);
+        }
+        taken
+    }
+
+    /// Maps records through the chain. Returns none if their calls were given up for a new version or a rebalance.
+    pub(super) async fn map(
+        &mut self,
+        input: &InputBatch,
+    ) -> Result<Option<Result<(), (usize, PluginError)>>, Halt> {
+        if self.chains.of(input.partition).records_for_calls.is_none() {
+            return Ok(Some(self.chains.of_mut(input.partition).transform(input).await));
+        }
+        // Earlier results don't wait for the service.
+        self.send_unit(None).await;
+        let generation = self.chains.generation();
+        let running = self.shared.deployments.current();
+        let is_rebalancing = || !self.owned.revoked.lock().is_empty();
+        let outdated = async {
+            while !is_rebalancing() && self.shared.deployments.is_current(generation) {
+                sleep(CHECK_INTERVAL).await;
+            }
+            let in_trouble = async {
+                while !running.plugins.iter().any(|plugin| self.shared.call_warning(plugin).is_some()) {
+                    sleep(CHECK_INTERVAL).await;
+                }
+            };
+            let _ = timeout(GRACE, in_trouble).await;
+        };
+        tokio::select! {
+            biased;
+            mapped = self.chains.of_mut(input.partition).transform(input) => match mapped {
+                Err((_, PluginError::Service { .. })) if is_rebalancing() => {}
+                mapped => return Ok(Some(mapped)),
+            },
+            () = outdated => {}
+        }
+        // Only the records of a revoked partition can be left to its next owner.
+        if is_rebalancing()
+            && (timers_of(input).is_some() || !self.owned.revoked.lock().contains(&self.reading))
+        {
+            return Err(calls_given_up());
+        }
+        self.chains = start_chains(&self.shared, self.task).await?;
+        self.shared.set_state(StageState::Running);
+        Ok(None)
+    }
+}
+
+/// Ends the session. The next one begins at the committed offsets.
+pub(super) fn calls_given_up() -> Halt {
+    Halt::NoRoom("a rebalance or a deploy has cancelled the calls to a service".to_owned())
+}
