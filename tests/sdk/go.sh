@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
 # Checks the Go SDK: its module, its form, go vet, staticcheck, its unit tests and those of the templates. It builds no
-# component: tests/languages does that. The first run installs staticcheck into the user's cache directory.
+# component: tests/languages does that.
+#
+# The first run compiles staticcheck into the user's cache directory, which takes a minute. --gate leaves it out.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
-
-staticcheck_version=v0.7.0
-tools=${XDG_CACHE_HOME:-$HOME/.cache}/millstream-ci/staticcheck-$staticcheck_version
-[ -x "$tools/staticcheck" ] || GOBIN=$tools go install "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
 
 cd "$root"
 if gofmt -l sdk/go sdk/templates/go tests/languages/go | grep .; then
@@ -23,5 +21,10 @@ cd "$project"
 go mod edit -replace "millstream=$root/sdk/go"
 
 go vet millstream/... ./...
-"$tools/staticcheck" -checks all millstream/... ./...
 go test -vet=off millstream/... ./... | grep -v 'no test files'
+[ "${1:-}" != --gate ] || exit 0
+
+staticcheck_version=v0.7.0
+tools=${XDG_CACHE_HOME:-$HOME/.cache}/millstream-ci/staticcheck-$staticcheck_version
+[ -x "$tools/staticcheck" ] || GOBIN=$tools go install "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
+"$tools/staticcheck" -checks all millstream/... ./...
