@@ -12,18 +12,13 @@ import (
 	"millstream"
 	"millstream/contract"
 	"millstream/contract/consumer"
-	"millstream/contract/shutdown"
 	"millstream/internal/guest"
 	"millstream/internal/packed"
 	"millstream/internal/runner"
 	"millstream/internal/task"
 )
 
-const (
-	pollTimeout = time.Second
-	// The time in which the calls of the last poll can finish after the plugin was told to stop.
-	finishMs = 20_000
-)
+const pollTimeout = time.Second
 
 // Run sets a function that polls and commits by itself. It passes on the errors of this package, one of which says that
 // the plugin was told to stop.
@@ -48,7 +43,6 @@ func Batches(recordsMax int, function func(records []*millstream.Record) error) 
 
 func repeat(poll func() error) {
 	Run(func() (err error) {
-		shutdown.FinishOnStop(finishMs)
 		for err == nil {
 			err = poll()
 		}

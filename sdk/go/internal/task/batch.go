@@ -6,6 +6,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"millstream/contract"
 	"millstream/internal/guest"
 )
 
@@ -84,6 +85,11 @@ func (b *Batch) end(t *Task) (isLeader bool) {
 	defer b.lock.Unlock()
 	t.isEnded = true
 	t.atEnd = nil
+	// A record whose call a stop has cut off is not finished, even if its function has a fallback.
+	if t.failedCall != nil && guest.Effect(t.failedCall) == contract.Stopping {
+		t.Err = t.failedCall
+		t.Outputs = nil
+	}
 	if t.Err != nil {
 		b.noteError(t)
 	}
