@@ -19,7 +19,9 @@ if [ ! -f "$tools/installed" ]; then
 fi
 PATH=$tools/node_modules/.bin:$PATH
 lint() { biome check --error-on-warnings --indent-style=space --line-width=120 --json-formatter-enabled=false "$@"; }
-if [ "${1:-}" = --fix ]; then lint --write "${sources[@]}"; else lint "${sources[@]}"; fi
+# The linter would follow the link to the contract.
+mapfile -t scripts < <(find "${sources[@]}" -name '*.[jt]s' -not -path '*/node_modules/*')
+if [ "${1:-}" = --fix ]; then lint --write "${scripts[@]}"; else lint "${scripts[@]}"; fi
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

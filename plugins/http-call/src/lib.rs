@@ -191,7 +191,7 @@ impl Http {
                 ));
             }
             407 => return Err(Error::stop("the proxy answers 407: check `proxy_secret`")),
-            300..400 => {
+            300..=399 => {
                 return Err(Error::reject(
                     status() + ", and redirects are not followed: set `url` to the target",
                 ));

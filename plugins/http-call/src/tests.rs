@@ -31,10 +31,7 @@ fn the_status_decides_what_happens_to_a_record() {
     let run = |status, setting: &str, value: &str| {
         let mut harness = harness(&json!({"url": "http://a.test/", setting: value}));
         let outcome = harness.http(move |_| Ok(Response::new(status, r#"{"a":["b"]}"#))).run(["{}"])?;
-        Ok((
-            outcome.outputs.iter().map(|output| output.text().to_owned()).collect::<String>(),
-            outcome.rejected.len(),
-        ))
+        Ok((outcome.outputs.iter().map(|output| output.text()).collect::<String>(), outcome.rejected.len()))
     };
     assert_eq!(run(200, "select", "a.0"), Ok((r#"{"response":"b"}"#.into(), 0)));
     assert_eq!(run(404, "missing", "keep"), Ok((r#"{"response":null}"#.into(), 0)));
