@@ -98,9 +98,9 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
     ("state", "batch clock limits partitioner time"),
     // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
-    ("outputs", "batch limits printable"),
     ("environment", "grants http schemas"),
     ("http", "clock grants limits outputs"),
+    ("outputs", "batch limits printable"),
     ("engine", "clock grants limits"),
     // Modules that all others may use, and that import none.
     ("time", ""),

@@ -306,9 +306,9 @@ fn limits_are_changed_by_name() {
     let changes = serde_json::json!({"call_timeout_ms": 7});
     let changed = content("a").with_limits(changes.as_object().unwrap()).unwrap();
     assert_eq!(changed.limits, PluginLimits { call_timeout_ms: 7, ..PluginLimits::default() });
-    let changes = serde_json::json!({"calls": 7});
+    let changes = serde_json::json!({"cores": 7});
     let refused = content("a").with_limits(changes.as_object().unwrap());
-    assert!(matches!(refused, Err(VersionError::Limits(text)) if text.contains("unknown field `calls`")));
+    assert!(matches!(refused, Err(VersionError::Limits(text)) if text.contains("unknown field `cores`")));
 }
 
 #[test]
