@@ -10,7 +10,8 @@ from conftest import eventually, fresh, poll_records, poll_values, producer, sen
 
 @pytest.fixture
 def topic_of_100(make_topic):
-    topic = make_topic()
+    # The records are from 1970, so the next check of the retention would delete them.
+    topic = make_topic(retention_ms="-1")
     send_ok(topic, [{"value": b"%d" % i, "timestamp": 1_000_000 + 1000 * i} for i in range(100)], batch_num_messages=7)
     return topic
 
