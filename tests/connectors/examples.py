@@ -54,7 +54,8 @@ def written_lines(directory: Path) -> list[str]:
 
 
 def test_no_example_is_left_out(_: Copies) -> None:
-    equal({"access-log", "earthquakes", "jobs", "postgres"}, {path.parent.name for path in pipelines(EXAMPLES)})
+    found = {path.parent.name for path in pipelines(EXAMPLES)}
+    equal({"access-log", "calls", "earthquakes", "jobs", "postgres"}, found)
 
 
 def test_jobs_print_post_and_write_the_same(copies: Copies) -> None:
@@ -86,6 +87,7 @@ def test_jobs_print_post_and_write_the_same(copies: Copies) -> None:
 
 def test_jobs_pass_their_test_cases(copies: Copies) -> None:
     copies.node.run("test", str(copies.renamed / "jobs"))
+    copies.node.run("test", str(copies.renamed / "calls"))
 
 
 def test_the_access_log_has_the_same_counts(copies: Copies) -> None:

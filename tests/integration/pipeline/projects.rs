@@ -101,8 +101,8 @@ fn a_project_is_built_tested_and_deployed_without_paths() {
 
     let pipeline = fs::read_to_string(project.join("pipeline.yaml")).expect("it is there");
     let (before, after) = pipeline.split_once("    config:\n").expect("it configures the plugin");
-    let (_, after) = after.split_once("    limits:").expect("it has limits");
-    let ours = format!("{before}    config: {{field: a, gte: 2}}\n    limits:{after}");
+    let (_, after) = after.split_once("stages:").expect("it has stages");
+    let ours = format!("{before}    config: {{field: a, gte: 2}}\nstages:{after}");
     fs::write(project.join("pipeline.yaml"), ours).expect("it can be written");
     let deployed = millstream_in(&project, &["plugin", "deploy", "--admin", &admin]);
     assert!(deployed.stdout.contains("applied my-filter\n"), "{}{}", deployed.stdout, deployed.stderr);
