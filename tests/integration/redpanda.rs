@@ -297,9 +297,11 @@ async fn an_error_of_the_users_function_is_the_reason_why_the_stage_fails() {
         }
         fixture.apply(stage).await;
         let failure = fixture.until_failed().await;
-        assert_eq!((failure.kind, failure.offset), (kind, Some(1)), "{}", failure.reason);
+        // Only a single record can run out of time or memory.
+        let written: &[&str] = if matches!(kind, "timeout" | "memory_limit") { &["a", "b"] } else { &["a"] };
+        assert_eq!((failure.kind, failure.offset), (kind, Some(written.len() as i64)), "{}", failure.reason);
         assert!(failure.reason.contains(reason), "{}", failure.reason);
-        assert_eq!(fixture.values("out"), ["a"], "nothing of the batch is written");
+        assert_eq!(fixture.values("out"), written, "nothing of the failed call is written");
         // Another plugin continues at the same record.
         fixture.apply(fixture.stage(&[IDENTITY], "null")).await;
         fixture.until_committed(3).await;
