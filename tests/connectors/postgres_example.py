@@ -67,7 +67,12 @@ def check_example(node: Node, server: Postgres, store: Store, pipeline: Path, ki
     sessions = "SELECT 1 FROM pg_stat_activity WHERE application_name = 'pgbench'"
     eventually(lambda: not server.sql(sessions), "the load has ended")
     masked = rows("customers", "'***'")
-    eventually(lambda: stages(node) and rows("customers_copy", "email") == masked, "the copy is equal")
+    try:
+        eventually(lambda: stages(node) and rows("customers_copy", "email") == masked, "the copy is equal")
+    except AssertionError:
+        different = sorted(set(rows("customers_copy", "email")) ^ set(masked))
+        print(len(different), "rows differ:", different[:10], node.run("status"), node.log()[-5000:], sep="\n")
+        raise
     eventually(lambda: stages(node) and archive(store) == masked, "the files are equal")
 
 
