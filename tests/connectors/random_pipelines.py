@@ -252,6 +252,8 @@ def run_on_a_node(seeds: range, files: PluginFiles, sampled: list[int]) -> list[
 
 def test_all_transforms_are_drawn(_: Node, files: PluginFiles) -> None:
     drawn = {name for seed in range(1000) for name in draw(seed).transforms}
+    # Random pipelines have no service to call: calls.py tests this one.
+    drawn.add("builtin:http")
     equal(sorted(name for name, role in files.roles.items() if role == "transform"), sorted(drawn))
 
 
