@@ -143,6 +143,17 @@ def test_a_new_version_ends_the_wait_for_a_service_that_hangs(node):
     check(node, "hang", range(100))
 
 
+def test_a_batch_that_is_divided_keeps_its_answers(node):
+    service = Service(square)
+    divided = pipeline("parts", service, {})
+    divided["plugins"]["ask"]["limits"] = {"output_bytes_max": 2048}
+    node.apply(divided)
+    send(node, "parts", range(200), "-X", "linger.ms=500")
+    check(node, "parts", range(200))
+    assert "retrying with fewer" in node.run("plugin", "logs", "parts/ask")
+    equal(200, len(service.requests))
+
+
 def test_calls_go_through_a_proxy(node):
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(node.directory / "service.crt", node.directory / "service.key")

@@ -1,6 +1,8 @@
 //! The interface of `sdk/wit/0.6/calls`: checks the calls of an instance, and keeps track of the open ones.
 //! `crate::http::calls` sends them.
 
+mod kept;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use wasmtime::{Result, bail};
 
+use self::kept::KeptAnswers;
 use super::bindings::calls;
 use super::capabilities::Capabilities;
 use super::host::HostState;
@@ -19,9 +22,7 @@ use crate::batch::{InputBatch, Position};
 use crate::environment::Recorder;
 use crate::grants::Origin;
 use crate::http::HEAD_BYTES_MAX;
-use crate::http::calls::{
-    Answer, CallError, Caller, Digest, Job, Outcome, Permits, digest, given, granted_proxy, size_of_answer,
-};
+use crate::http::calls::{CallError, Caller, Digest, Job, Outcome, Permits, digest, given, granted_proxy};
 use crate::http::request::{OWN_HEADERS, checked_request};
 use crate::limits::CallSettings;
 use crate::state::timers_of;
@@ -31,8 +32,6 @@ pub(super) const INTERFACES: &str = "millstream:calls/";
 /// About the memory that the host needs for an open call, and for each of its headers, beside their bytes.
 const CALL_BYTES: usize = 2048;
 const HEADER_BYTES: usize = 128;
-/// The most memory for the answers that a batch gets again when it is repeated.
-const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A wait extends the time limit of a transform in steps of this size.
 const WAIT_STEP: Duration = Duration::from_secs(1);
 
@@ -52,8 +51,11 @@ pub(crate) struct InstanceCalls {
     open_bytes: usize,
     answers: Option<Arc<Semaphore>>,
     batch: Option<BatchCalls>,
-    /// The answers of the last batch, which is repeated if other calls or a later plugin have failed.
-    kept: HashMap<Digest, Answer>,
+    pub(crate) kept: KeptAnswers,
+    /// The number of equal calls that a record has caused.
+    repeats: HashMap<Digest, u32>,
+    /// True if the next batch has further records that were made of the same one.
+    pub(crate) continues_record: bool,
 }
 
 struct OpenCall {
@@ -61,6 +63,7 @@ struct OpenCall {
     bytes: usize,
     /// Equal whenever the same record causes this call.
     identity: Option<Digest>,
+    offset: Option<i64>,
     /// Set if a shadow needs the answer.
     recorded_as: Option<Digest>,
 }
@@ -68,10 +71,7 @@ struct OpenCall {
 /// The calls of a transform for one batch.
 struct BatchCalls {
     input: InputBatch,
-    /// The number of equal calls that a record has caused.
-    repeats: HashMap<Digest, u32>,
-    answers: HashMap<Digest, Answer>,
-    answer_bytes: usize,
+    is_of_timers: bool,
     /// The reason of the last `unavailable`.
     outage: Option<String>,
 }
@@ -94,22 +94,25 @@ impl InstanceCalls {
     pub(super) fn end_batch(&mut self, wants_retry: bool) -> Option<String> {
         self.ready.clear();
         self.open_bytes = 0;
-        let mut batch = self.batch.take()?;
+        let batch = self.batch.take()?;
         let mut running = std::mem::take(&mut self.running);
-        let earlier = std::mem::take(&mut self.kept);
-        let Some(outage) = batch.outage.take().filter(|_| wants_retry) else {
-            // A plugin that asks for a retry needs new answers, and so does a timer that is set again.
-            if !wants_retry && timers_of(&batch.input).is_none() {
-                self.kept = batch.answers;
-            }
-            return None;
-        };
-        earlier.iter().for_each(|(identity, answer)| batch.keep(Some(*identity), answer));
         while let Some(Ok((call, outcome, _))) = running.try_join_next() {
-            outcome.iter().for_each(|answer| batch.keep(call.identity, answer));
+            outcome.iter().for_each(|answer| self.kept.keep(call.identity, call.offset, answer));
         }
-        self.kept = batch.answers;
+        if wants_retry && batch.outage.is_none() {
+            // The plugin asks for new answers.
+            self.kept.forget(&batch.input);
+        }
+        let outage = batch.outage.filter(|_| wants_retry)?;
         Some(format!("{outage} (at {})", batch.input.place()))
+    }
+
+    /// Returns a value that is equal whenever the same record causes this call.
+    fn identity(&mut self, offset: i64, request: &Request<Bytes>) -> Option<Digest> {
+        let call = self.batch.as_ref()?.identity(&self.owner, offset, request)?;
+        let repeats = self.repeats.entry(call).or_default();
+        *repeats += 1;
+        Some(digest([&call[..], &repeats.to_le_bytes()]))
     }
 
     /// Waits for the answer of any open call. This future may be dropped.
@@ -126,7 +129,7 @@ impl InstanceCalls {
             recorder.record(key, call.identity, &outcome);
         }
         match (&mut self.batch, &outcome) {
-            (Some(batch), Ok(answer)) => batch.keep(call.identity, answer),
+            (Some(_), Ok(answer)) => self.kept.keep(call.identity, call.offset, answer),
             (Some(batch), Err(CallError::Unavailable(reason))) => batch.outage = Some(reason.clone()),
             _ => {}
         }
@@ -135,23 +138,14 @@ impl InstanceCalls {
 }
 
 impl BatchCalls {
-    fn keep(&mut self, identity: Option<Digest>, answer: &Answer) {
-        let bytes = self.answer_bytes + size_of_answer(answer);
-        if let Some(identity) = identity.filter(|_| bytes <= KEPT_BYTES_MAX)
-            && self.answers.insert(identity, Arc::clone(answer)).is_none()
-        {
-            self.answer_bytes = bytes;
-        }
-    }
-
     /// Leaves out the headers, because tokens change. The timestamp tells a topic from an earlier one of the same name.
-    fn identity(&mut self, owner: &Digest, offset: i64, request: &Request<Bytes>) -> Option<Digest> {
+    fn identity(&self, owner: &Digest, offset: i64, request: &Request<Bytes>) -> Option<Digest> {
         let input = &self.input;
         let at = input.records.partition_point(|record| input.offset(record) < offset);
         let record = input.records.get(at).filter(|record| input.offset(record) == offset)?;
         // The offset of a timer is only its place in the batch.
-        let place = if timers_of(input).is_some() { input.body(record) } else { &offset.to_le_bytes()[..] };
-        let call = digest([
+        let place = if self.is_of_timers { input.body(record) } else { &offset.to_le_bytes()[..] };
+        Some(digest([
             &owner[..],
             input.topic.as_bytes(),
             &input.partition.to_le_bytes(),
@@ -160,19 +154,19 @@ impl BatchCalls {
             request.method().as_str().as_bytes(),
             request.uri().to_string().as_bytes(),
             request.body(),
-        ]);
-        let repeats = self.repeats.entry(call).or_default();
-        *repeats += 1;
-        Some(digest([&call[..], &repeats.to_le_bytes()]))
+        ]))
     }
 }
 
 impl HostState {
     pub(super) fn begin_calls(&mut self, input: &InputBatch) {
         if self.calls.caller.is_some() || self.capabilities.environment.given_answers.is_some() {
-            let (repeats, answers) = Default::default();
-            self.calls.batch =
-                Some(BatchCalls { input: input.clone(), repeats, answers, answer_bytes: 0, outage: None });
+            if !std::mem::take(&mut self.calls.continues_record) {
+                self.calls.repeats.clear();
+            }
+            self.calls.kept.begin(input);
+            let is_of_timers = timers_of(input).is_some();
+            self.calls.batch = Some(BatchCalls { input: input.clone(), is_of_timers, outage: None });
         }
     }
 
@@ -193,7 +187,7 @@ impl HostState {
         }
         let number = self.calls.last_number.wrapping_add(1);
         self.calls.last_number = number;
-        let mut call = OpenCall { number, bytes, identity: None, recorded_as: None };
+        let mut call = OpenCall { number, bytes, identity: None, offset: request.offset, recorded_as: None };
         let job = self.job(request, &mut call);
         call.recorded_as = job.as_ref().ok().and_then(|job| self.calls.recorder.as_ref()?.key_of(job));
         let kept = call.identity.and_then(|identity| self.calls.kept.get(&identity));
@@ -251,9 +245,7 @@ impl HostState {
         let headers =
             request.headers().iter().flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
         let digest = digest([method.as_bytes(), url.as_bytes(), request.body()].into_iter().chain(headers));
-        if let Some((batch, offset)) = self.calls.batch.as_mut().zip(offset) {
-            call.identity = batch.identity(&self.calls.owner, offset, &request);
-        }
+        call.identity = offset.and_then(|offset| self.calls.identity(offset, &request));
         if let Some(identity) =
             call.identity.filter(|_| ![Method::GET, Method::HEAD].contains(request.method()))
         {

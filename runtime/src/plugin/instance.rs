@@ -10,6 +10,7 @@ use super::bindings::transform::BatchOutput as TypedOutput;
 use super::bindings::types::{BatchError, RejectedRecord};
 use super::bindings::{BatchOutput as PackedOutput, BatchTransformer, Transformer};
 use super::call::{batch_info, classify, timed};
+use super::calls::InstanceCalls;
 use super::capabilities::Capabilities;
 use super::error::{PluginError, StartError};
 use super::host::{Denied, HostState};
@@ -136,6 +137,11 @@ impl Instance {
     pub(crate) async fn has_replaced_schema(&mut self) -> bool {
         let Guest::Component { store, .. } = &mut self.guest else { return false };
         store.data_mut().host_mut().has_replaced_schema().await
+    }
+
+    pub(crate) fn calls(&mut self) -> Option<&mut InstanceCalls> {
+        let Guest::Component { store, .. } = &mut self.guest else { return None };
+        Some(&mut store.data_mut().host_mut().calls)
     }
 
     /// Gives the next call the state of a partition.

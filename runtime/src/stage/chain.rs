@@ -200,8 +200,18 @@ impl Chain {
         let (began, cpu_began) = (self.clock.monotonic(), self.clock.thread_cpu());
         let started = Instance::start(&link.plugin, link.config.clone()).await;
         link.usage.charge(began, self.clock.thread_cpu().saturating_sub(cpu_began));
-        link.instance = started?;
+        let mut crashed = std::mem::replace(&mut link.instance, started?);
+        if let Some((new, old)) = link.instance.calls().zip(crashed.calls()) {
+            new.kept = std::mem::take(&mut old.kept);
+        }
         Ok(())
+    }
+
+    /// Notes that these records will not be mapped again.
+    pub(super) fn forget_answers(&mut self, done: &InputBatch) {
+        for calls in self.links.iter_mut().filter_map(|link| link.instance.calls()) {
+            calls.kept.forget(done);
+        }
     }
 
     /// True if `pay` would wait.

@@ -76,6 +76,9 @@ impl Link {
         let outputs_max = self.config.limits.outputs_max(input.len());
         for start in (0..input.count()).step_by(self.fan_out_max) {
             let part = input.part(start as usize, self.fan_out_max);
+            if let Some(calls) = self.instance.calls() {
+                calls.continues_record = start > 0;
+            }
             let mut out = Transformed::default();
             self.load += self.instance.transform_measured(&part, topics, &mut out).await?;
             self.out.append(start, out);

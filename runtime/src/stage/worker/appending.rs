@@ -21,6 +21,7 @@ impl BatchProcessor {
     /// records.
     pub(super) fn append(&mut self, input: &InputBatch) -> Result<usize, Box<StageFailure>> {
         self.shared.feed_batch(input);
+        self.chains.of_mut(input.partition).forget_answers(input);
         let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {

@@ -84,6 +84,7 @@ impl BatchProcessor {
     /// Rejects all records of a part.
     fn reject(&mut self, part: &InputBatch, plugin: usize, error: &PluginError) -> Result<usize, Halt> {
         self.shared.feed_batch(part);
+        self.chains.of_mut(part.partition).forget_answers(part);
         let reason: Arc<str> = error.to_string().into();
         let rejections = Rejection::of_all(part, Some(plugin), &reason);
         let now_ms = self.shared.clock.wall_ms();
