@@ -154,6 +154,23 @@ def test_a_batch_that_is_divided_keeps_its_answers(node):
     equal(200, len(service.requests))
 
 
+def test_a_stage_waits_for_a_secret_that_is_gone(node):
+    node.apply(pipeline("gone", Service(square), {}, unavailable="reject"))
+    next(node.directory.rglob("token")).unlink()
+
+    def waits():
+        send(node, "gone", [3])
+        sent.append(3)
+        return 'secret "token"' in node.run("status")
+
+    sent = []
+    try:
+        eventually(waits, "the status names the secret")
+    finally:
+        node.secret("token", TOKEN)
+    check(node, "gone", sent)
+
+
 def test_calls_go_through_a_proxy(node):
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(node.directory / "service.crt", node.directory / "service.key")

@@ -79,6 +79,8 @@ struct Http {
     selected: JsonFields,
     answered: Expected,
     calls: Calls,
+    /// False if a secret could not be read for a request of the batch. No record is to blame for that.
+    has_secrets: bool,
 }
 
 /// A result, or the reason why it is missing.
@@ -126,13 +128,18 @@ impl Transform for Http {
         config.select.as_ref().map(|path| selected.add(path)).transpose().map_err(Error::stop)?;
         let url = Template::of_text(&config.url, Place::Url)?;
         let answered = Expected::named("an answer of the service");
-        Ok(Self { config, method, url, body, selected, answered, calls: Calls::default() })
+        Ok(Self { config, method, url, body, selected, answered, calls: Calls::default(), has_secrets: true })
     }
 
     fn begin_batch<'a>(&mut self, records: impl Iterator<Item = Record<'a>>) {
         // Other records could not take an answer.
         let objects = records.filter(|record| record.json_object().is_ok());
-        self.calls = Calls::start(objects, |record| Ok(self.request(record)?.ok()));
+        self.has_secrets = true;
+        self.calls = Calls::start(objects, |record| {
+            let request = self.request(record);
+            self.has_secrets &= !matches!(request, Err(Error::Retry(_)));
+            Ok(request?.ok())
+        });
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
@@ -144,7 +151,9 @@ impl Transform for Http {
         let answer = match self.calls.response(&record) {
             Ok(Some(response)) => self.answer(&response)?,
             Ok(None) => Err(self.request(&record)?.err().unwrap_or_default()),
-            Err(Error::Retry(reason)) if self.config.unavailable == Unavailable::Reject => {
+            Err(Error::Retry(reason))
+                if self.has_secrets && self.config.unavailable == Unavailable::Reject =>
+            {
                 return Err(Error::Reject(reason));
             }
             Err(error) => return Err(error),

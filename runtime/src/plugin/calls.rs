@@ -107,6 +107,13 @@ impl InstanceCalls {
         Some(format!("{outage} (at {})", batch.input.place()))
     }
 
+    /// Lets a stage that calls a service wait for a secret as it waits for the service.
+    pub(super) fn lacks_secret(&mut self, name: &str, error: &impl std::fmt::Display) {
+        if let Some(batch) = self.batch.as_mut().filter(|_| self.caller.is_some()) {
+            batch.outage = Some(format!("secret {name:?}: {error}"));
+        }
+    }
+
     /// Returns a value that is equal whenever the same record causes this call.
     fn identity(&mut self, offset: i64, request: &Request<Bytes>) -> Option<Digest> {
         let call = self.batch.as_ref()?.identity(&self.owner, offset, request)?;

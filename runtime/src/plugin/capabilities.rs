@@ -103,7 +103,12 @@ impl secrets::Host for HostState {
         if !self.capabilities.grants.secrets.contains(&name) {
             return Err(secrets::Error::NotGranted(format!("the pipeline grants no secret {name:?}")));
         }
-        self.capabilities.environment.secrets.read(&name).map_err(unavailable)?;
+        self.capabilities
+            .environment
+            .secrets
+            .read(&name)
+            .inspect_err(|error| self.calls.lacks_secret(&name, error))
+            .map_err(unavailable)?;
         self.table.push(SecretHandle(name)).map_err(unavailable)
     }
 }
@@ -117,7 +122,13 @@ impl secrets::HostSecret for HostState {
     async fn reveal(&mut self, secret: Resource<SecretHandle>) -> Result<Vec<u8>, secrets::Error> {
         let SecretHandle(name) = self.secret_of(&secret)?;
         let name = name.clone();
-        let secret = self.capabilities.environment.secrets.read(&name).map_err(unavailable)?;
+        let secret = self
+            .capabilities
+            .environment
+            .secrets
+            .read(&name)
+            .inspect_err(|error| self.calls.lacks_secret(&name, error))
+            .map_err(unavailable)?;
         self.log.lock().hide(&name, secret.as_bytes());
         Ok(secret.as_bytes().to_vec())
     }
