@@ -171,6 +171,19 @@ def test_a_stage_waits_for_a_secret_that_is_gone(node):
     check(node, "gone", sent)
 
 
+def test_a_pause_waits_for_a_slow_service(node):
+    async def slow(request):
+        await asyncio.sleep(8)
+        await square(request)
+
+    service = Service(slow)
+    node.apply(pipeline("slow", service, {}))
+    send(node, "slow", [7])
+    eventually(lambda: service.requests, "the call has begun")
+    node.run("pipeline", "pause", "slow")
+    check(node, "slow", [7])
+
+
 def test_calls_go_through_a_proxy(node):
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(node.directory / "service.crt", node.directory / "service.key")
@@ -217,6 +230,6 @@ if __name__ == "__main__":
     shared.settings["plugin.http.ca.file"] = str(shared.directory / "root.crt")
     shared.secret("token", TOKEN)
     tests = [test for name, test in globals().items() if name.startswith("test_")]
-    tests = [test for test in tests if not (IS_GATE and re.search("hangs|endless", test.__name__))]
+    tests = [test for test in tests if not (IS_GATE and re.search("hangs|endless|slow", test.__name__))]
     with shared:
         run_tests(tests, shared)

@@ -9,6 +9,7 @@
 mod cache;
 mod connections;
 pub(crate) mod given;
+mod health;
 mod pace;
 
 use std::collections::BTreeMap;
@@ -21,12 +22,13 @@ use parking_lot::Mutex;
 use ring::digest::{Context, SHA256};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use wasmtime_wasi_http::Error;
 
 use self::cache::Cache;
 use self::connections::Connections;
+use self::health::Health;
 use self::pace::Pace;
 use super::request::RESPONSE_BYTES_MAX;
 use super::{Failure, HttpClient, outcome};
@@ -35,8 +37,6 @@ use crate::limits::CallSettings;
 
 /// Maximum number of connections for the calls of all plugins of a node.
 const CONNECTIONS_MAX: usize = 4096;
-/// The status reports a failed attempt for this time, and a service that has been silent for this time.
-const TROUBLE_TIME: Duration = Duration::from_secs(5);
 
 /// The reason why a call has no response, as in the contract. No text has a path, a query or a header.
 #[derive(Debug, Clone)]
@@ -92,10 +92,7 @@ pub(crate) struct Service {
     cache: Option<Cache>,
     pace: Pace,
     connections: Connections,
-    /// The last failed attempt, and the time until which the status shows it.
-    failure: Mutex<Option<(String, Instant)>>,
-    /// The target and the start of an attempt that is under way.
-    watched: Mutex<Weak<(Origin, Instant)>>,
+    health: Mutex<Health>,
 }
 
 impl Default for Callers {
@@ -107,14 +104,16 @@ impl Default for Callers {
 impl Callers {
     /// Describes the present trouble of a plugin's calls.
     pub(crate) fn trouble(&self, pipeline: &str, plugin: &str, settings: &CallSettings) -> Option<String> {
-        let caller =
-            self.all.lock().get(&(pipeline.to_owned(), plugin.to_owned(), settings.clone()))?.upgrade()?;
-        let failure = caller.service.failure.lock().clone().filter(|(_, until)| Instant::now() < *until);
-        failure.map(|(reason, _)| format!("calls fail and are retried: {reason}")).or_else(|| {
-            let (origin, since) = &*caller.service.watched.lock().upgrade()?;
-            (since.elapsed() > TROUBLE_TIME)
-                .then(|| format!("{origin} has not answered a call for more than {TROUBLE_TIME:?}"))
-        })
+        self.find(pipeline, plugin, settings)?.service.health.lock().trouble()
+    }
+
+    /// True if a plugin's calls are in trouble, and none has been answered for a while.
+    pub(crate) fn is_stuck(&self, pipeline: &str, plugin: &str, settings: &CallSettings) -> bool {
+        self.find(pipeline, plugin, settings).is_some_and(|caller| caller.service.health.lock().is_stuck())
+    }
+
+    fn find(&self, pipeline: &str, plugin: &str, settings: &CallSettings) -> Option<Arc<Caller>> {
+        self.all.lock().get(&(pipeline.to_owned(), plugin.to_owned(), settings.clone()))?.upgrade()
     }
 }
 
@@ -132,8 +131,7 @@ impl HttpClient {
                     .then(|| Cache::new(Duration::from_millis(settings.cache_ms.into()))),
                 pace: Pace::new(settings.per_minute),
                 connections: Connections::new(self.clone(), self.share(pipeline, plugin, 0), concurrency),
-                failure: Mutex::default(),
-                watched: Mutex::default(),
+                health: Mutex::default(),
             };
             let caller = Arc::new(Caller { service: Arc::new(service), thread: Mutex::default() });
             *known = Arc::downgrade(&caller);
@@ -188,6 +186,7 @@ impl Service {
                     self.pace.obey(&job.origin, response.headers()),
                 ),
                 Ok((response, permit)) => {
+                    self.health.lock().answered();
                     permits.extend(permit);
                     return Ok(Arc::new(response));
                 }
@@ -197,7 +196,7 @@ impl Service {
                 },
             };
             let backoff = pace::backoff(retries, job.digest[0]);
-            *self.failure.lock() = Some((reason.clone(), Instant::now() + backoff.max(asked) + TROUBLE_TIME));
+            self.health.lock().failed(reason.clone(), backoff.max(asked));
             if retries == self.retries {
                 return Err(CallError::Unavailable(reason));
             }
@@ -207,10 +206,7 @@ impl Service {
     }
 
     async fn attempt(&self, job: &Job) -> Result<connections::Received, Failure> {
-        let under_way = Arc::new((job.origin.clone(), Instant::now()));
-        if self.watched.lock().strong_count() == 0 {
-            *self.watched.lock() = Arc::downgrade(&under_way);
-        }
+        let _under_way = self.health.lock().begin(&job.origin);
         let received = self.connections.exchange(job).await;
         (job.count)(outcome(received.as_ref().map(|(response, _)| response.status())));
         received

@@ -428,7 +428,7 @@ impl StageShared {
         self.status.lock().state.clone()
     }
 
-    pub(super) fn call_warning(&self, plugin: &StagePlugin) -> Option<String> {
+    fn call_warning(&self, plugin: &StagePlugin) -> Option<String> {
         let trouble =
             self.environment.http.callers.trouble(&self.spec.pipeline, &plugin.name, &plugin.limits.calls)?;
         Some(format!("plugin {}: {trouble}", plugin.name))

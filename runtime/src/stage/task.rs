@@ -232,8 +232,16 @@ impl<'a> Session<'a> {
             session.start_poll();
             let handled = match session.next(stop).await {
                 Event::Stop => {
-                    let drained = tokio::time::timeout(STOP_WAIT_MAX, session.drain()).await;
-                    drained.unwrap_or(Ok(())).and(Err(Ended::Stopped))
+                    let overdue = async {
+                        let running = shared.deployments.current();
+                        shared.until_calls_overdue(&running.plugins).await;
+                        tokio::time::sleep(STOP_WAIT_MAX).await;
+                    };
+                    tokio::select! {
+                        biased;
+                        drained = session.drain() => drained.and(Err(Ended::Stopped)),
+                        () = overdue => Err(Ended::Stopped),
+                    }
                 }
                 event => session.handle(event).await,
             };

@@ -12,12 +12,13 @@ use crate::batch::{InputBatch, Position};
 use crate::plugin::PluginError;
 use crate::stage::deployment::instances::start_chains;
 use crate::stage::output::repartition::{REPARTITION_PREFIX, with_source, without_row_marks};
-use crate::stage::status::StageState;
+use crate::stage::spec::StagePlugin;
+use crate::stage::status::{StageShared, StageState};
 use crate::state::timers_of;
 
 /// No batch is joined to records that have this size.
 const JOINED_BYTES_MAX: usize = 1024 * 1024;
-/// The time for which a new version or a rebalance waits for the answers of a batch, unless its calls fail or hang.
+/// The time for which a stop, a new version or a rebalance waits for the answers of a batch, unless its calls are stuck.
 const GRACE: Duration = Duration::from_secs(20);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -90,12 +91,7 @@ impl BatchProcessor {
             while !is_rebalancing() && self.shared.deployments.is_current(generation) {
                 sleep(CHECK_INTERVAL).await;
             }
-            let in_trouble = async {
-                while !running.plugins.iter().any(|plugin| self.shared.call_warning(plugin).is_some()) {
-                    sleep(CHECK_INTERVAL).await;
-                }
-            };
-            let _ = timeout(GRACE, in_trouble).await;
+            self.shared.until_calls_overdue(&running.plugins).await;
         };
         tokio::select! {
             biased;
@@ -114,6 +110,25 @@ impl BatchProcessor {
         self.chains = start_chains(&self.shared, self.task).await?;
         self.shared.set_state(StageState::Running);
         Ok(None)
+    }
+}
+
+impl StageShared {
+    /// Waits for as long as the calls of a batch may delay a change.
+    pub(in crate::stage) async fn until_calls_overdue(&self, plugins: &[StagePlugin]) {
+        if plugins.iter().all(|plugin| plugin.records_for_calls().is_none()) {
+            return;
+        }
+        let callers = &self.environment.http.callers;
+        let stuck = async {
+            while !plugins
+                .iter()
+                .any(|plugin| callers.is_stuck(&self.spec.pipeline, &plugin.name, &plugin.limits.calls))
+            {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        let _ = timeout(GRACE, stuck).await;
     }
 }
 
