@@ -184,6 +184,20 @@ def test_a_pause_waits_for_a_slow_service(node):
     check(node, "slow", [7])
 
 
+def test_a_silent_host_delays_no_other_stage_of_its_plugin(node):
+    silent = Service(lambda _: asyncio.Event().wait())
+    both = pipeline("two", Service(square), {"concurrency": 2, "timeout_ms": "10m"})
+    both["plugins"]["ask"]["grants"]["http"].append(silent.url)
+    both["topics"]["silent.in"] = {}
+    both["stages"]["wait"] = {"from": "silent.in", "plugin": "ask", "config": {"url": silent.url}, "to": "two.bad"}
+    node.apply(both)
+    send(node, "silent", range(10), "-X", "linger.ms=500")
+    eventually(lambda: silent.busy == 2, "all slots of the host are taken")
+    send(node, "two", range(10))
+    check(node, "two", range(10))
+    node.run("pipeline", "delete", "two")
+
+
 def test_calls_go_through_a_proxy(node):
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(node.directory / "service.crt", node.directory / "service.key")
@@ -230,6 +244,6 @@ if __name__ == "__main__":
     shared.settings["plugin.http.ca.file"] = str(shared.directory / "root.crt")
     shared.secret("token", TOKEN)
     tests = [test for name, test in globals().items() if name.startswith("test_")]
-    tests = [test for test in tests if not (IS_GATE and re.search("hangs|endless|slow", test.__name__))]
+    tests = [test for test in tests if not (IS_GATE and re.search("hangs|endless|slow|silent", test.__name__))]
     with shared:
         run_tests(tests, shared)

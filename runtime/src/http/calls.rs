@@ -88,7 +88,9 @@ pub(crate) struct Caller {
 /// The state that the calls of a plugin share.
 pub(crate) struct Service {
     retries: u32,
-    slots: Semaphore,
+    concurrency: usize,
+    /// Each host has its own, so one that hangs delays no call to another.
+    slots: Mutex<Vec<(Origin, Arc<Semaphore>)>>,
     cache: Option<Cache>,
     pace: Pace,
     connections: Connections,
@@ -126,7 +128,8 @@ impl HttpClient {
             let concurrency = settings.concurrency as usize;
             let service = Service {
                 retries: settings.retries,
-                slots: Semaphore::new(concurrency),
+                concurrency,
+                slots: Mutex::default(),
                 cache: (settings.cache_ms > 0)
                     .then(|| Cache::new(Duration::from_millis(settings.cache_ms.into()))),
                 pace: Pace::new(settings.per_minute),
@@ -175,7 +178,7 @@ impl Service {
 
     async fn send(&self, job: &Job, permits: &mut Permits) -> Outcome {
         permits.extend(Arc::clone(&job.answers).acquire_owned().await);
-        let _slot = self.slots.acquire().await;
+        let _slot = self.slots_of(&job.origin).acquire_owned().await;
         let mut retries = 0;
         loop {
             self.pace.wait(&job.origin).await;
@@ -203,6 +206,17 @@ impl Service {
             retries += 1;
             sleep(backoff).await;
         }
+    }
+
+    fn slots_of(&self, origin: &Origin) -> Arc<Semaphore> {
+        let mut all = self.slots.lock();
+        if let Some((_, slots)) = all.iter().find(|(known, _)| known == origin) {
+            return Arc::clone(slots);
+        }
+        all.retain(|(_, slots)| Arc::strong_count(slots) > 1);
+        let slots = Arc::new(Semaphore::new(self.concurrency));
+        all.push((origin.clone(), Arc::clone(&slots)));
+        slots
     }
 
     async fn attempt(&self, job: &Job) -> Result<connections::Received, Failure> {

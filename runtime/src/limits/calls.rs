@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The name, the lowest and the highest value, and the meaning of each number in [`CallSettings`], in its order.
 pub(crate) const CALL_NUMBERS: [(&str, u32, u32, &str); 5] = [
-    ("concurrency", 1, 1024, "Maximum number of calls at a time, on each node"),
+    ("concurrency", 1, 1024, "Maximum number of calls to a host at a time, on each node"),
     ("per_minute", 0, 60_000_000, "Maximum number of requests in a minute, on each node; 0 for no limit"),
     ("retries", 0, 100, "Number of further attempts without a response, or after 408, 429 or most 5xx"),
     ("timeout_ms", 1, CallSettings::TIMEOUT_MS_MAX, "Time limit of one attempt"),
