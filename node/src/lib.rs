@@ -172,7 +172,7 @@ impl Node {
         let engine = Arc::new(PluginEngine::new(engine_config(&node_config)?));
         let watch_dir = node_config.plugin_watch_dir.clone();
         watch_dir.as_deref().map_or(Ok(()), create_watch_dir)?;
-        let environment = environment(&node_config)?;
+        let environment = environment(&node_config, open_files.calls_max)?;
         let bindings = Bindings::default();
         let hooks = Arc::new(NodeHooks::new(bindings.clone(), Arc::clone(&plugins)));
         let (listeners, time) = (Listeners { clients, brokers }, SystemClock::shared());
@@ -366,13 +366,14 @@ fn signature_policy(config: &NodeConfig) -> SignaturePolicy {
 }
 
 /// Returns the files, the secrets and the HTTP client that the operator lets plugins use.
-fn environment(config: &NodeConfig) -> Result<Environment, NodeError> {
+fn environment(config: &NodeConfig, calls_max: usize) -> Result<Environment, NodeError> {
     let files = config.plugin_files_dirs.clone();
     for dir in files.iter().filter(|dir| !dir.is_dir()) {
         tracing::warn!(?dir, "a directory of plugin.files.dirs does not exist: commas separate directories");
     }
     let http = HttpClient::new(config.plugin_http_ca_file.as_deref(), config.plugin_http_private_networks)?;
-    let environment = Environment::new(config.plugin_secrets_dir.clone(), files).with_http(http);
+    let environment = Environment::new(config.plugin_secrets_dir.clone(), files)
+        .with_http(http.with_call_connections(calls_max));
     Ok(environment
         .with_write_dirs(config.plugin_write_dirs.clone())
         .with_private_paths(config.private_paths.clone()))

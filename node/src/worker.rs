@@ -100,10 +100,10 @@ impl Worker {
         let signatures = crate::signature_policy(&node_config);
         let plugins = Plugins::open(&config.data_dir.join("plugins"), signatures, Arc::clone(&clock));
         let plugins = Arc::new(plugins.map_err(NodeError::from)?);
-        let stores_max = open_files::divide(CONNECTIONS).stores_max;
+        let open_files::OpenFiles { stores_max, calls_max, .. } = open_files::divide(CONNECTIONS);
         let state_stores = crate::state_stores(&node_config, stores_max, &clock, &mut registry);
         let engine = Arc::new(PluginEngine::new(crate::engine_config(&node_config)?));
-        let environment = crate::environment(&node_config)?;
+        let environment = crate::environment(&node_config, calls_max)?;
         let bootstrap = connector.bootstrap();
         let joining =
             Joining { connector, file, replaces, home, plugins: plugins.clone(), clock: clock.clone() };

@@ -120,6 +120,13 @@ impl Callers {
 }
 
 impl HttpClient {
+    /// Lets the calls of all plugins have at most so many connections.
+    #[must_use]
+    pub fn with_call_connections(mut self, connections_max: usize) -> Self {
+        self.callers.connections = Arc::new(Semaphore::new(connections_max.min(CONNECTIONS_MAX)));
+        self
+    }
+
     pub(crate) fn caller(&self, pipeline: &str, plugin: &str, settings: &CallSettings) -> Arc<Caller> {
         let mut all = self.callers.all.lock();
         all.retain(|_, caller| caller.strong_count() > 0);
@@ -244,7 +251,7 @@ fn explained(Failure { error, line }: Failure, job: &Job) -> CallError {
             format!("the response of {target} has more than {} MiB", RESPONSE_BYTES_MAX >> 20)
         }
         Error::ConnectionLimitReached => {
-            format!("the calls of this node's plugins use all {CONNECTIONS_MAX} connections")
+            format!("the calls of this node's plugins use all their connections ({CONNECTIONS_MAX}, or fewer if open files are short)")
         }
         Error::DnsError { rcode: Some(why), .. } => format!("can't resolve the name of {target}: {why}"),
         error => format!("can't call {target}: {error}"),
