@@ -193,6 +193,8 @@ fn calls_get_the_answers_of_the_stage_and_are_never_sent() {
             json!({"value.a": 20, "value.b": 20})
         );
         assert_ne!(live(&node, &["--config", &config("new", "a")], 4)["new_calls"], 0);
+        let silent = json!({"url": format!("{host}/{{value.none}}"), "missing": "keep"}).to_string();
+        assert!(live(&node, &["--config", &silent], 4)["fields"]["calls that are left out"].is_u64());
     });
     assert!(until(|| stored(&node, "out") == sent));
     assert_eq!(requests.load(Ordering::Relaxed), sent);

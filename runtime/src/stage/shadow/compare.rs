@@ -223,7 +223,7 @@ pub(super) fn note_calls(diff: &mut StageDiff, partition: i32, target: &str, cou
     add_example(diff, DiffExample { place: format!("partition {partition}"), input: None, changes });
 }
 
-fn count_field(diff: &mut StageDiff, field: &str, count: u64) {
+pub(super) fn count_field(diff: &mut StageDiff, field: &str, count: u64) {
     let has_room = diff.fields.len() < FIELDS_MAX || diff.fields.contains_key(field);
     *diff.fields.entry(if has_room { field } else { "other fields" }.to_owned()).or_default() += count;
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millstream_api::diff::StageDiff;
 
-use super::compare::{compare, note_calls};
+use super::compare::{compare, count_field, note_calls};
 use super::feed::{Step, Work};
 use super::twin::Twin;
 use super::{Gap, Shadow};
@@ -102,10 +102,11 @@ impl Pair {
         self.new.run(step).await?;
         step.snapshot.unpin_tables();
         let mut calls = self.replay.take_calls();
-        if known.keys().any(|request| !calls.contains_key(request)) {
-            diff.notes.insert("the new version leaves out calls that the running one makes".into());
-        }
+        let left_out = known.keys().filter(|request| !calls.contains_key(*request)).count();
         calls.retain(|request, _| !known.contains_key(request));
+        if calls.is_empty() && left_out > 0 {
+            count_field(diff, "calls that are left out", left_out as u64);
+        }
         let Some(call) = calls.values().next() else { return Ok(()) };
         note_calls(diff, step.partition, &call.target, calls.len());
         Err(Gap::NewCalls)
