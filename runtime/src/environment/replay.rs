@@ -82,6 +82,10 @@ impl Replay {
         wasi.insecure_random_seed(self.random.last_chunk().copied().map_or(0, u128::from_le_bytes));
     }
 
+    pub(crate) fn has_answers(&self) -> bool {
+        self.answers.lock().bytes > 0
+    }
+
     /// True if further answers are not recorded.
     pub(crate) fn is_full(&self) -> bool {
         self.answers.lock().bytes > ANSWER_BYTES_MAX

@@ -94,8 +94,10 @@ impl Shadow {
         self.check(&running, diff.source).map_err(Gap::Impossible)?;
         let (feed, mut steps) = Feed::new(sample.records);
         let mut pair = Pair::start(self, running.clone(), &feed.replay).await?;
+        // A batch may wait longer for its service than the diff waits for records.
+        let more_time = if makes_calls(&running) { WORK_TIME_MAX * 9 / 10 } else { Duration::ZERO };
         match diff.source {
-            DiffSource::Live => self.stage.open_feed(&feed, sample.wait),
+            DiffSource::Live => self.stage.open_feed(&feed, sample.wait + more_time),
             DiffSource::Recent => self.read_recent(&feed, sample.records).await?,
         }
         if diff.source == DiffSource::Recent && running.has_state() {
@@ -107,6 +109,15 @@ impl Shadow {
         let deadline = tokio::time::Instant::now() + sample.wait;
         // Queued steps are returned after the deadline, too.
         while let Ok(Some(step)) = tokio::time::timeout_at(deadline, steps.recv()).await {
+            if tokio::time::Instant::now() > deadline {
+                feed.close();
+            }
+            pair.step(step, diff).await?;
+        }
+        while diff.records == 0
+            && feed.replay.has_answers()
+            && let Ok(Some(step)) = tokio::time::timeout_at(deadline + more_time, steps.recv()).await
+        {
             pair.step(step, diff).await?;
         }
         feed.close();

@@ -25,6 +25,8 @@ const RESULT_BYTES_MAX: usize = 64 << 20;
 const STATE_BYTES_MAX: usize = 128 << 20;
 /// About the memory of a result beside its bytes, also while it is compared.
 const RESULT_BYTES: usize = 256;
+/// A slow version must not time out: its next instance would get other random bytes than the other version.
+const CALL_RECORDS_MAX: usize = 64;
 
 pub(super) struct Twin {
     shared: StageShared,
@@ -131,7 +133,9 @@ impl Twin {
 
     /// Maps a batch, and finds the single records at which a plugin fails.
     async fn map(&mut self, input: &InputBatch) -> Result<(), Gap> {
-        let size = self.shared.spec.keys.call_records_max.unwrap_or(input.len());
+        // A request may be made of all records of a batch.
+        let size = if self.chain.records_for_calls.is_some() { input.len() } else { CALL_RECORDS_MAX };
+        let size = size.min(self.shared.spec.keys.call_records_max.unwrap_or(size));
         let parts = (0..input.len()).step_by(size).map(|start| start..input.len().min(start + size));
         let mut halving = Halving::new(parts);
         while !self.has_ended()
