@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 /// A round without progress for this long is stuck.
 const STALL_TIME: Duration = Duration::from_secs(10);
 /// The longest wait for a round if the sink stops. Changes of pipelines and the node's shutdown wait meanwhile.
-const STOP_WAIT_MAX: Duration = Duration::from_secs(20);
+const STOP_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The same if another version is deployed.
 const SWAP_WAIT_MAX: Duration = Duration::from_secs(120);
 /// The time that a round should take if the plugin waits for each record.
@@ -65,6 +65,10 @@ impl Rounds {
         let fitting = round.records as f64 * ROUND_TIME.div_duration_f64(round.began.elapsed());
         // Smaller polls don't help a plugin that waits a few times for all records. It takes several records to recognise one.
         state.records_max = (round.waits > round.records / 2).then_some((fitting as usize).max(8));
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.state.lock().current.is_some()
     }
 
     /// Notes that the plugin has done something that the next instance would repeat.

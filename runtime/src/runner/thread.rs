@@ -220,6 +220,14 @@ impl Runner {
                 rounds.ending.run_until_cancelled(shared.deployments.replaced(generation)).await;
                 rounds.ending.cancel();
                 rounds.until_overdue(&stop).await;
+                if rounds.is_open() {
+                    let StageSpec { pipeline, name: stage, .. } = &shared.spec;
+                    tracing::warn!(
+                        pipeline,
+                        stage,
+                        "the sink has not finished its poll: its uncommitted records will be repeated"
+                    );
+                }
             };
             told.run_until_cancelled(due).await;
             told.cancel();
