@@ -257,6 +257,11 @@ impl Plugin {
         self.instance_pre().is_some_and(|pre| imports(&self.engine, pre, calls::INTERFACES))
     }
 
+    /// True if the plugin's script makes no calls, although its engine imports them. Its build says so with an empty file.
+    pub(crate) fn leaves_calls_unused(&self) -> bool {
+        self.has_data_files() && self.data_files.find(Default::default(), ".millstream/no-calls").is_some()
+    }
+
     pub fn has_data_files(&self) -> bool {
         !self.data_files.is_empty()
     }

@@ -17,7 +17,7 @@ pub(super) fn check_effects(
     let mut uses = uses.filter(|(_, used)| used.name == declared.name);
     let Some(plugin) = uses.clone().next().map(|(_, used)| version.plugin(used)) else { return };
     let is_inline = uses.all(|(stage, _)| stage.position != Position::Stream);
-    let calls = plugin.makes_calls() && !is_inline;
+    let calls = plugin.makes_calls() && !plugin.leaves_calls_unused() && !is_inline;
     let lacks = |capability| !plugin.needs().contains(&capability);
     let grants = &version.grants;
     let no_requests =
