@@ -1,16 +1,12 @@
 //! Asks a service about each record, and adds its answer as a field. `docs/plugins/calls.md` describes the settings.
 
-mod template;
-
-use http_endpoint::{BasicAuth, Headers, Query};
+use http_endpoint::{BasicAuth, Found, Headers, Query, RequestTemplate, is_json, refusal};
 use millstream_sdk::calls::{Calls, Request, Response};
 use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Expected, JsonFields};
 use serde::Deserialize;
 use serde_json::Value;
-
-use self::template::{Place, Template};
 
 /// As much as the host takes.
 const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -72,19 +68,13 @@ enum Unavailable {
 
 struct Http {
     config: Config,
-    method: String,
-    url: Template,
-    /// The body and its content type.
-    body: Option<(Template, &'static str)>,
+    template: RequestTemplate,
     selected: JsonFields,
     answered: Expected,
     calls: Calls,
     /// False if a secret could not be read for a request of the batch. No record is to blame for that.
     has_secrets: bool,
 }
-
-/// A result, or the reason why it is missing.
-type Found<T> = Result<Result<T, String>>;
 
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
@@ -97,38 +87,17 @@ impl Transform for Http {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        if config.url.split(['/', '?']).nth(2).is_some_and(|host| host.contains('{')) {
-            return Err(Error::stop(
-                "`url` has a placeholder in its host: a record must not choose who gets the credentials",
-            ));
-        }
-        let body = match (&config.body, &config.text, &config.form) {
-            (None, None, None) => None,
-            (Some(Value::String(text)), None, None) if !text.starts_with("{value") => {
-                return Err(Error::stop("`body` is a text: write it as a mapping, or use `text` or `form`"));
-            }
-            (Some(json), None, None) => Some((Template::of_json(json)?, "application/json")),
-            (None, Some(text), None) => {
-                Some((Template::of_text(text, Place::Plain)?, "text/plain; charset=utf-8"))
-            }
-            (None, None, Some(form)) => {
-                Some((Template::of_text(form, Place::Url)?, "application/x-www-form-urlencoded"))
-            }
-            _ => return Err(Error::stop("`body`, `text` and `form` exclude each other: keep one of them")),
-        };
-        let method =
-            config.method.as_deref().unwrap_or(if body.is_some() { "POST" } else { "GET" }).to_uppercase();
-        if !["GET", "POST", "PUT", "PATCH", "DELETE"].contains(&method.as_str()) {
-            return Err(Error::stop("`method` must be GET, POST, PUT, PATCH or DELETE"));
-        }
+        let Config { url, method, body, text, form, .. } = &config;
+        let usual = if body.is_some() || text.is_some() || form.is_some() { "POST" } else { "GET" };
+        let method = method.as_deref().unwrap_or(usual);
+        let template = RequestTemplate::new(method, url, body.as_ref(), text.as_deref(), form.as_deref())?;
         if config.select.as_ref().is_some_and(|path| path.contains('[') && !path.starts_with('/')) {
             return Err(Error::stop("`select` has brackets: name an element like choices.0.text"));
         }
         let mut selected = JsonFields::default();
         config.select.as_ref().map(|path| selected.add(path)).transpose().map_err(Error::stop)?;
-        let url = Template::of_text(&config.url, Place::Url)?;
         let answered = Expected::named("an answer of the service");
-        Ok(Self { config, method, url, body, selected, answered, calls: Calls::default(), has_secrets: true })
+        Ok(Self { config, template, selected, answered, calls: Calls::default(), has_secrets: true })
     }
 
     fn begin_batch<'a>(&mut self, records: impl Iterator<Item = Record<'a>>) {
@@ -174,38 +143,16 @@ impl Transform for Http {
 
 impl Http {
     fn request(&self, record: &Record<'_>) -> Found<Request> {
-        let body = self.body.as_ref().map_or(Ok(Ok(String::new())), |(body, _)| body.fill(record))?;
-        let (url, body) = match (self.url.fill(record)?, body) {
-            (Ok(url), Ok(body)) => (url, body),
-            (Err(name), _) | (_, Err(name)) => {
-                return Ok(Err(format!("the record has nothing usable for {{{name}}}")));
-            }
-        };
-        let mut request = self.config.endpoint().request(&url, |url| Request::new(&self.method, url))?;
-        if let Some((_, kind)) = self.body.as_ref().filter(|_| !self.config.headers.has("content-type")) {
-            request = request.header("content-type", *kind);
-        }
-        Ok(Ok(request.body(body).body_bytes_max(RESPONSE_BYTES_MAX)))
+        let request = self.template.fill(&self.config.endpoint(), record)?;
+        Ok(request.map(|request| request.body_bytes_max(RESPONSE_BYTES_MAX)))
     }
 
-    /// Returns the JSON for the field. No error shows the body, in which servers repeat keys.
+    /// Returns the JSON for the field.
     fn answer(&self, response: &Response) -> Found<String> {
-        let status = || format!("the service answers {}", response.status());
         match response.status() {
             200..300 => {}
-            404 | 410 => return Ok(Err(status())),
-            401 | 403 => {
-                return Err(Error::stop(
-                    status() + ": check `token`, `basic_auth`, `headers` or `query`, and their secrets",
-                ));
-            }
-            407 => return Err(Error::stop("the proxy answers 407: check `proxy_secret`")),
-            300..=399 => {
-                return Err(Error::reject(
-                    status() + ", and redirects are not followed: set `url` to the target",
-                ));
-            }
-            _ => return Err(Error::reject(status())),
+            status @ (404 | 410) => return Ok(Err(format!("the service answers {status}"))),
+            status => return Err(refusal(status)),
         }
         let text = str::from_utf8(response.body()).map_err(|_| Error::reject("the answer is not UTF-8"))?;
         let text = text.trim_start_matches('\u{feff}');
@@ -213,7 +160,7 @@ impl Http {
         let is_declared =
             response.header("content-type").is_some_and(|kind| kind.to_lowercase().contains("json"));
         let needs_json = is_declared || self.config.select.is_some();
-        let is_json = serde_json::from_str::<serde::de::IgnoredAny>(json).is_ok();
+        let is_json = is_json(json);
         Ok(match &self.config.select {
             _ if needs_json && !is_json => return Err(Error::reject("the answer is not JSON")),
             Some(path) => {

@@ -1,11 +1,13 @@
-//! The server of `http`, `http-poll` or `webhook`: sends requests with the configured headers and credentials, and follows
+//! The server of the built-in plugins for HTTP: sends requests with the configured headers and credentials, and follows
 //! redirects. This is a library, not a plugin.
 //!
 //! Credentials go only to the origin of the configured URL. No error shows a path, a query or the value of a header,
 //! because each can be a secret.
 
 mod backoff;
+mod request;
 mod settings;
+mod template;
 pub mod url;
 
 use base64::Engine as _;
@@ -14,7 +16,9 @@ use millstream_sdk::run::http::{Request, Response};
 use millstream_sdk::{Error, Result, run};
 
 pub use backoff::{Backoff, is_temporary};
+pub use request::{RequestTemplate, refusal};
 pub use settings::{BasicAuth, Headers, Query};
+pub use template::{Found, Parts, is_json};
 
 use settings::Text;
 

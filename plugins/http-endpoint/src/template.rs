@@ -6,6 +6,41 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{JsonFields, json_text};
 use serde_json::Value;
 
+/// The parts of a transform's record or of a sink's message.
+pub trait Parts {
+    fn key(&self) -> Option<&[u8]>;
+    fn value(&self) -> Option<&[u8]>;
+    fn header(&self, name: &str) -> Option<&[u8]>;
+}
+
+impl Parts for Record<'_> {
+    fn key(&self) -> Option<&[u8]> {
+        Record::key(self)
+    }
+
+    fn value(&self) -> Option<&[u8]> {
+        Record::value(self)
+    }
+
+    fn header(&self, name: &str) -> Option<&[u8]> {
+        Record::header(self, name)?.value
+    }
+}
+
+impl Parts for Message {
+    fn key(&self) -> Option<&[u8]> {
+        Message::key(self)
+    }
+
+    fn value(&self) -> Option<&[u8]> {
+        (!self.is_tombstone()).then(|| Message::value(self))
+    }
+
+    fn header(&self, name: &str) -> Option<&[u8]> {
+        self.headers().filter(|(key, _)| *key == name).last()?.1
+    }
+}
+
 /// A text, or the text of JSON, in pieces.
 #[derive(Default)]
 pub(crate) struct Template {
@@ -37,8 +72,8 @@ pub(crate) enum Place {
     Json,
 }
 
-/// The text, or the placeholder for which the record has nothing.
-pub(crate) type Filled<'a> = Result<String, &'a str>;
+/// A result, or the reason why it is missing.
+pub type Found<T> = Result<Result<T, String>>;
 
 impl Template {
     pub(crate) fn of_text(text: &str, place: Place) -> Result<Self> {
@@ -104,7 +139,7 @@ impl Template {
             let text = found.map_or(rest, |(before, ..)| before).replace("\\{", "{");
             self.add(match place {
                 Place::InString => escaped(&text),
-                Place::Url => http_endpoint::url::in_ascii(&text),
+                Place::Url => crate::url::in_ascii(&text),
                 Place::Plain | Place::Json => text,
             });
             let Some((_, name, after)) = found else { return Ok(()) };
@@ -125,8 +160,9 @@ impl Template {
         }
     }
 
-    pub(crate) fn fill(&self, record: &Record<'_>) -> Result<Filled<'_>> {
+    pub(crate) fn fill(&self, record: &impl Parts) -> Found<String> {
         let fields = self.fields.find(record.value())?;
+        let missing = |name: &str| Ok(Err(format!("the record has nothing usable for {{{name}}}")));
         let mut filled = String::new();
         for piece in &self.pieces {
             let (name, part, place) = match piece {
@@ -139,22 +175,22 @@ impl Template {
             let bytes = match part {
                 Part::Key => record.key(),
                 Part::Value => record.value(),
-                Part::Header(name) => record.header(name).and_then(|header| header.value),
+                Part::Header(name) => record.header(name),
                 Part::Field(field) => {
                     fields[*field].filter(|json| *json != "null" || place == Place::Json).map(str::as_bytes)
                 }
             };
-            let Some(bytes) = bytes else { return Ok(Err(name)) };
+            let Some(bytes) = bytes else { return missing(name) };
             let raw = str::from_utf8(bytes).map_err(|_| Error::reject(format!("{{{name}}} is not UTF-8")))?;
             let raw = raw.trim_start_matches('\u{feff}');
-            let is_json = matches!(part, Part::Value | Part::Field(_));
+            let is_json = matches!(part, Part::Field(_)) || matches!(part, Part::Value) && is_json(raw);
             let text = if is_json { json_text(raw)? } else { None }.unwrap_or(Cow::Borrowed(raw));
             match place {
                 // These would name another resource.
                 Place::Url if filled.ends_with('/') && matches!(&*text, "" | "." | "..") => {
-                    return Ok(Err(name));
+                    return missing(name);
                 }
-                Place::Url => filled += &http_endpoint::url::encoded(text.as_bytes()),
+                Place::Url => filled += &crate::url::encoded(text.as_bytes()),
                 Place::Plain => filled += &text,
                 Place::InString => filled += &escaped(&text),
                 Place::Json if is_json => filled += raw,
@@ -177,6 +213,10 @@ fn first_placeholder(text: &str) -> Option<(&str, &str, &str)> {
             after,
         ))
     })
+}
+
+pub fn is_json(text: &str) -> bool {
+    serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
 fn escaped(text: &str) -> String {
