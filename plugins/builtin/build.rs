@@ -32,6 +32,7 @@ const BUILTIN: Plugins = Plugins {
         "generate",
         "http-call",
         "http-poll",
+        "http-sink",
         "join",
         "jq",
         "mask",

@@ -1,4 +1,4 @@
-"""Calls from stages, with `builtin:http` and services that misbehave."""
+"""Calls from `builtin:http` and `builtin:http-sink`, to services that misbehave."""
 
 import asyncio
 import base64
@@ -8,6 +8,7 @@ import re
 import ssl
 from collections import Counter
 from pathlib import Path
+from urllib.parse import unquote
 
 from service import Service
 
@@ -196,6 +197,37 @@ def test_a_silent_host_delays_no_other_stage_of_its_plugin(node):
     send(node, "two", range(10))
     check(node, "two", range(10))
     node.run("pipeline", "delete", "two")
+
+
+def test_a_sink_copies_a_table_in_the_order_of_each_key(node):
+    dice = random.Random(3)
+    changes = [(f"ä/{dice.randrange(60)}", None if dice.random() < 0.2 else f'{{"n":{n}}}') for n in range(600)]
+    accepted = []
+
+    async def store(request):
+        await asyncio.sleep(0.05 + dice.random() / 20)
+        status = 422 if request.body == b"bad" else 503 if dice.random() < 0.01 else 200
+        if status == 200:
+            accepted.append((unquote(request.target[1:]), request.body.decode() if request.method == "PUT" else None))
+        request.reply("", status)
+
+    service = Service(store)
+    config = {"url": service.url + "/{key}", "method": "PUT", "query": {}, "tombstones": "delete"}
+    copy = pipeline("copy", service, {"concurrency": 10, "retries": 0}, 3, **config)
+    copy["plugins"]["ask"]["file"] = "builtin:http-sink"
+    copy["sinks"] = copy.pop("stages")
+    del copy["sinks"]["ask"]["to"]
+    node.apply(copy)
+    records = [{"key": key, "value": value} for key, value in [("x", "bad"), *changes]]
+    node.request("POST", "topics/copy.in/records?format=records", records)
+    eventually(lambda: len(accepted) > 100, "the first requests")
+    equal((10, 10), (service.busy_max, service.connections))
+    copy["plugins"]["ask"]["config"]["headers"] = {"version": "2"}
+    node.apply(copy)
+    eventually(lambda: len(accepted) >= len(changes) and node.records("copy.bad"), "all requests")
+    equal(sorted(changes, key=lambda change: change[0]), sorted(accepted, key=lambda change: change[0]))
+    equal([("x", "bad")], node.records("copy.bad"))
+    equal(len(records), len({request.headers["idempotency-key"] for request in service.requests}))
 
 
 def test_calls_go_through_a_proxy(node):

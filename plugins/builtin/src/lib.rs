@@ -42,7 +42,7 @@ fn with_prefix<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Err
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 31] = [
+pub static BUILTINS: [Builtin; 32] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -147,6 +147,13 @@ pub static BUILTINS: [Builtin; 31] = [
         description: "requests a URL again and again, and produces the answers",
         compressed: include_bytes!(env!("GUEST_HTTP_POLL")),
         sha256: env!("SHA256_HTTP_POLL"),
+    },
+    Builtin {
+        name: "http-sink",
+        role: "sink",
+        description: "sends a request for each record, many at a time",
+        compressed: include_bytes!(env!("GUEST_HTTP_SINK")),
+        sha256: env!("SHA256_HTTP_SINK"),
     },
     Builtin {
         name: "join",

@@ -52,7 +52,11 @@ pub(super) fn check_effects(
     ] {
         if is_idle {
             let message = format!("{key} of plugin {:?} has no effect: {why}", declared.name);
-            problems.warning(declared.place, message, Some("delete it".to_owned()));
+            let help = match key == "\"calls\"" && !lacks(Capability::Http) {
+                true => "delete it; the sink builtin:http-sink sends many requests at a time",
+                false => "delete it",
+            };
+            problems.warning(declared.place, message, Some(help.to_owned()));
         }
     }
 }

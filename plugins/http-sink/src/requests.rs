@@ -1,0 +1,128 @@
+//! The settings, the request for a record, and the meaning of its response.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use http_endpoint::{BasicAuth, Headers, Query, RequestTemplate, is_json, is_temporary, refusal};
+use millstream_sdk::calls::{Request, Response};
+use millstream_sdk::prelude::*;
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Deserialize, ConfigSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+struct Config {
+    /// Where to send, with placeholders like {key}; its host must be granted.
+    url: String,
+    /// POST by default.
+    method: Option<String>,
+    /// JSON whose texts may have placeholders; the record's value by default.
+    body: Option<Value>,
+    /// A body of plain text, with placeholders.
+    text: Option<String>,
+    /// A body like "q={value.text}&to=de", sent as a form.
+    form: Option<String>,
+    /// The name of a granted secret, sent as a bearer token.
+    token: Option<String>,
+    /// {user, password: {secret: NAME}}: Basic authentication.
+    basic_auth: Option<BasicAuth>,
+    /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
+    #[serde(default)]
+    headers: Headers,
+    /// {PARAMETER: {secret: NAME}}: keys in the URL's query.
+    #[serde(default)]
+    query: Query,
+    /// "reject", the default; "skip"; or "delete": sends DELETE to the URL.
+    #[serde(default)]
+    tombstones: Tombstones,
+}
+
+http_endpoint::impl_endpoint!(Config);
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize, ConfigSchema)]
+#[serde(rename_all = "lowercase")]
+enum Tombstones {
+    #[default]
+    Reject,
+    Skip,
+    Delete,
+}
+
+#[derive(Deserialize, ConfigSchema)]
+#[serde(try_from = "Config")]
+pub(crate) struct Requests {
+    config: Config,
+    method: String,
+    write: RequestTemplate,
+    delete: RequestTemplate,
+}
+
+impl TryFrom<Config> for Requests {
+    type Error = String;
+
+    fn try_from(config: Config) -> Result<Self, String> {
+        let Config { url, method, body, text, form, tombstones, .. } = &config;
+        if *tombstones == Tombstones::Delete && (!url.contains("{key}") || url.contains("{value")) {
+            return Err("`tombstones: delete` needs a `url` with {key}, and without {value}".to_owned());
+        }
+        let reason = |error: Error| error.reason().to_owned();
+        let method = method.as_deref().unwrap_or("POST").to_uppercase();
+        let write = RequestTemplate::new(&method, url, body.as_ref(), text.as_deref(), form.as_deref())
+            .map_err(reason)?;
+        let delete = RequestTemplate::new("DELETE", url, None, None, None).map_err(reason)?;
+        Ok(Self { config, method, write, delete })
+    }
+}
+
+impl Requests {
+    /// Returns the URL whose content the record replaces.
+    pub(crate) fn resource(&self, message: &Message) -> Option<String> {
+        matches!(self.method.as_str(), "PUT" | "PATCH").then(|| self.write.url(message).ok()?.ok())?
+    }
+
+    /// Returns none for a record that is skipped.
+    pub(crate) fn of(&self, message: &Message) -> Result<Option<Request>> {
+        let template = match self.config.tombstones {
+            _ if !message.is_tombstone() => &self.write,
+            Tombstones::Reject => {
+                return Err(Error::reject("it is a tombstone: set `tombstones` to skip or delete"));
+            }
+            Tombstones::Skip => return Ok(None),
+            Tombstones::Delete => &self.delete,
+        };
+        let mut request = template.fill(&self.config.endpoint(), message)?.map_err(Error::reject)?;
+        if !template.has_body() && !matches!(request.method(), "GET" | "DELETE") {
+            request = self.with_default(request.body(message.value()), "content-type", content_type(message));
+        }
+        // The timestamp tells a topic from an earlier one of the same name.
+        let mut hash = DefaultHasher::new();
+        (&self.config.url, &self.method, &message.topic, message.timestamp, request.sent_body())
+            .hash(&mut hash);
+        let key = format!("{:016x}-{}-{}", hash.finish(), message.partition, message.offset);
+        Ok(Some(self.with_default(request, "idempotency-key", &key)))
+    }
+
+    fn with_default(&self, request: Request, name: &str, value: &str) -> Request {
+        if self.config.headers.has(name) { request } else { request.header(name, value) }
+    }
+
+    pub(crate) fn check(&self, message: &Message, response: &Response) -> Result<()> {
+        match response.status() {
+            200..300 => Ok(()),
+            // A delete may be repeated.
+            404 | 410 if message.is_tombstone() || self.method == "DELETE" => Ok(()),
+            403 if is_temporary(response) => Err(Error::retry("the service answers 403 for its rate limit")),
+            status @ (300..400 | 404 | 405) if !self.config.url.contains('{') => {
+                Err(Error::stop(format!("the service answers {status}: check `url` and `method`")))
+            }
+            status => Err(refusal(status)),
+        }
+    }
+}
+
+fn content_type(message: &Message) -> &'static str {
+    match message.text() {
+        Ok(text) if is_json(text) => "application/json",
+        Ok(_) => "text/plain; charset=utf-8",
+        Err(_) => "application/octet-stream",
+    }
+}
