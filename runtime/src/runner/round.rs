@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use crate::stage::StagePlugin;
+
 /// A round without progress for this long is stuck.
 const STALL_TIME: Duration = Duration::from_secs(10);
 /// The longest wait for a round if the sink stops. Changes of pipelines and the node's shutdown wait meanwhile.
@@ -33,6 +35,8 @@ pub(crate) struct Rounds {
 struct State {
     current: Option<Round>,
     records_max: Option<usize>,
+    /// Fewer records than this take no less time.
+    concurrency: usize,
 }
 
 struct Round {
@@ -44,8 +48,14 @@ struct Round {
 }
 
 impl Rounds {
-    pub(super) fn new(ending: CancellationToken, has_http: bool) -> Self {
-        let state = State { current: None, records_max: has_http.then_some(FIRST_RECORDS_MAX) };
+    pub(super) fn new(ending: CancellationToken, plugin: &StagePlugin) -> Self {
+        let has_http = !plugin.grants.http.is_empty();
+        let concurrency = if plugin.plugin.makes_calls() && has_http {
+            plugin.limits.calls.concurrency as usize
+        } else {
+            1
+        };
+        let state = State { current: None, records_max: has_http.then_some(FIRST_RECORDS_MAX), concurrency };
         Self { ending, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -64,7 +74,8 @@ impl Rounds {
         let Some(round) = state.current.take().filter(|round| round.records > 0) else { return };
         let fitting = round.records as f64 * ROUND_TIME.div_duration_f64(round.began.elapsed());
         // Smaller polls don't help a plugin that waits a few times for all records. It takes several records to recognise one.
-        state.records_max = (round.waits > round.records / 2).then_some((fitting as usize).max(8));
+        state.records_max =
+            (round.waits > round.records / 2).then_some((fitting as usize).max(8).max(state.concurrency));
     }
 
     pub(super) fn is_open(&self) -> bool {
