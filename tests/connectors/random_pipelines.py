@@ -16,6 +16,8 @@ from contextlib import closing
 from threading import Semaphore
 from typing import Any
 
+from service import Request, Service
+
 from captured import Row
 from changing_rows import builtin
 from checks import IS_GATE, equal, eventually, run_tests
@@ -36,6 +38,14 @@ SCHEMA = {"type": "record", "name": "Row", "fields": [{"name": name, "type": ["n
 COLUMNS = "k TEXT, t INT, n INT, g INT, h INT, x INT"
 # A node refuses a fifth export at a time.
 EXPORTS = Semaphore(4)
+
+
+async def negate(request: Request) -> None:
+    number = json.loads(request.target[1:])
+    request.reply(-number, 200 if number % 5 else 404)
+
+
+SERVICE = Service(negate)
 
 
 def pseudonym(text: str | None) -> str | None:
@@ -78,11 +88,16 @@ class Case:
         self.truncates = keeps_rows and "kind" in draft.topics[f"{draft.name}.input"]
         self.uses_crc32 = draft.happens(0.3)
         stages = {f"s{number}": stage for number, stage in enumerate(draft.stages)}
-        pipeline: Row = {"pipeline": draft.name, "topics": draft.topics, "stages": stages}
+        declared: Row = {}
+        pipeline: Row = {"pipeline": draft.name, "topics": draft.topics, "plugins": declared, "stages": stages}
         for plugin in (plugin for stage in draft.stages for plugin in stage["plugins"]):
             if plugin["plugin"] == "builtin:pseudonymize":
-                pipeline["plugins"] = {"keyed": {"file": plugin["plugin"], "grants": {"secrets": "pseudonyms"}}}
+                declared["keyed"] = {"file": plugin["plugin"], "grants": {"secrets": "pseudonyms"}}
                 plugin["plugin"] = "keyed"
+            elif plugin["plugin"] == "builtin:http":
+                declared["ask"] = {"file": plugin["plugin"], "grants": {"http": [SERVICE.url]}}
+                plugin["config"]["url"] = SERVICE.url + plugin["config"]["url"]
+                plugin["plugin"] = "ask"
         share_of_files = draft.chance.choice([0, 0.5, 1])
         self.text = json.dumps(files.rewrite(pipeline, lambda: draft.happens(share_of_files)))
         self.hashes = {path: sha256 for path, sha256 in files.hashes.items() if path in self.text}
@@ -252,8 +267,6 @@ def run_on_a_node(seeds: range, files: PluginFiles, sampled: list[int]) -> list[
 
 def test_all_transforms_are_drawn(_: Node, files: PluginFiles) -> None:
     drawn = {name for seed in range(1000) for name in draw(seed).transforms}
-    # Random pipelines have no service to call: calls.py tests this one.
-    drawn.add("builtin:http")
     equal(sorted(name for name, role in files.roles.items() if role == "transform"), sorted(drawn))
 
 

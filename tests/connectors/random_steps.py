@@ -165,6 +165,13 @@ def pseudonymize(draft: Draft) -> None:
     draft.select(h="unicode(pseudonym('h' || char(0) || h))")
 
 
+def ask(draft: Draft) -> None:
+    """The service negates a number, and knows no multiple of 5."""
+    missing = draft.chance.choice(["keep", "drop"])
+    draft.add(builtin("http", url="/{value.x}", missing=missing, **{"as": "x"}))
+    draft.select("rows" if missing == "keep" else "rows WHERE x % 5", x="iif(x % 5, -x, NULL)")
+
+
 def sample(draft: Draft) -> None:
     draft.add(jq(".x = ((.x // 0) % 20 + 20) % 20"), builtin("sample", share="70%", by="x"))
     draft.select(x="(coalesce(x, 0) % 20 + 20) % 20")
@@ -377,7 +384,7 @@ def join_as_of(draft: Draft) -> None:
 
 Step = Callable[[Draft], None]
 
-FOR_BOTH: list[Step] = [filter_rows, compute, mask, pseudonymize, sample, csv_lines, parse, avro, enrich]
+FOR_BOTH: list[Step] = [filter_rows, compute, mask, pseudonymize, sample, csv_lines, parse, avro, enrich, ask]
 FOR_BOTH += [filter_rows, top, top, totals, totals, totals]
 BY_TIME: list[Step] = [windows, windows, dedupe, throttle, join_events, join_as_of]
 RIGHT: dict[str, list[Step]] = {
