@@ -1,5 +1,6 @@
 """A job that works through a backlog, and the measurement of one run of it."""
 
+import json
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -25,6 +26,7 @@ RATE = "records/s"
 STEADY_RATE = "records/s after the start"
 SECONDS = "seconds"
 CPU = "CPU µs a record"
+PLUGIN_CPU = "of that, in the plugin"
 MEMORY = "peak MB"
 DISK = "MB on disk"
 INPUT = "MB of input"
@@ -51,9 +53,12 @@ class Job:
     input_bytes: int = 0
     # The options with which an input topic is created.
     options: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    # The `plugins:` of its pipeline file.
+    plugins: Mapping[str, object] = field(default_factory=dict)
 
     def pipeline(self, name: str) -> str:
-        return f"pipeline: {name}\nstages:\n" + "".join(f"  {stage}\n" for stage in self.stages)
+        plugins = f"plugins: {json.dumps(self.plugins)}\n" if self.plugins else ""
+        return f"pipeline: {name}\n{plugins}stages:\n" + "".join(f"  {stage}\n" for stage in self.stages)
 
     def fill(self, broker: Broker) -> None:
         for topic, records in self.inputs.items():

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from frame.broker import Broker
 from frame.java import FLINK, JAVA, STREAMS, classpath
-from frame.job import DISK, INPUT, MEMORY, STORES, THREADS, Job, Stopwatch
+from frame.job import DISK, INPUT, MEMORY, PLUGIN_CPU, STORES, THREADS, Job, Stopwatch
 from frame.kafka import topics_removed, warm_kafka
 from frame.lab import Lab
 from frame.model import OURS, Figures, Run, Side
-from frame.node import new_node, node_in, plugin_cache
+from frame.node import Node, new_node, node_in, plugin_cache
 from frame.process import Command, call, disk_bytes, running
 
 WORKER = "Millstream on Kafka"
@@ -34,7 +34,11 @@ def sizes(job: Job, stores: Path) -> Figures:
     return {STORES: disk_bytes(stores) / 1e6} | ({INPUT: job.input_bytes / 1e6} if job.input_bytes else {})
 
 
-def on_node(make_job: MakeJob, name: str = OURS) -> Side:
+def plugin_microseconds(node: Node) -> float:
+    return sum(plugin["usage"]["cpu_us"] for stage in node.control("status")["stages"] for plugin in stage["plugins"])
+
+
+def on_node(make_job: MakeJob, name: str = OURS, before: Callable[[Node], None] = lambda _: None) -> Side:
     """Each run has a new node with a copy of the same input, so that its memory and its files are its own."""
 
     @contextlib.contextmanager
@@ -47,11 +51,14 @@ def on_node(make_job: MakeJob, name: str = OURS) -> Side:
                 call(["cp", "-a", filled.data, directory])
                 with node_in(lab, directory) as node:
                     job.create_outputs(node)
+                    before(node)
                     stopwatch = Stopwatch(job, node)
                     node.apply(job.pipeline("job"))
                     stopwatch.watch()
                     memory = node.process.peak_megabytes()
                     figures = stopwatch.checked_figures()
+                    if job.plugins:
+                        figures[PLUGIN_CPU] = plugin_microseconds(node) / job.records
                     node.process.stop()
                     return (
                         figures | {MEMORY: memory, DISK: disk_bytes(node.data) / 1e6} | sizes(job, node.data / "state")
