@@ -52,6 +52,12 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
     if project.release.is_some() {
         output::remark("built quickly, to be tried; for full speed: millstream plugin build --release");
     }
+    if project.build.iter().flatten().any(|word| word.ends_with("componentize-qjs")) {
+        output::remark(
+            "warning: this project does not use the SDK, so Math.random() repeats in each instance, and an output \
+             like {index, value} writes the record unchanged: move its code to a project of `millstream plugin new --lang ts`",
+        );
+    }
     Ok(())
 }
 
