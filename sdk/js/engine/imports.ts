@@ -2,7 +2,7 @@
 
 import type { Contract } from "../src/contract.ts";
 import type { Variant } from "../src/errors.ts";
-import { type Platform, platform } from "../src/platform.ts";
+import { type Native, platform } from "../src/platform.ts";
 
 export interface CallRequest {
   method: string;
@@ -27,7 +27,7 @@ export interface Descriptor extends Disposable {
 }
 
 export interface Imports extends Partial<Contract> {
-  "millstream:js/text": Pick<Platform, "decode" | "encode" | "hasLongInteger">;
+  "millstream:js/text": Native;
   "millstream:plugin/log@0.2.0": { log(level: string, message: string): void };
   "millstream:calls/calls@0.6.0": {
     start(request: CallRequest): number;

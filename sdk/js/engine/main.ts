@@ -17,11 +17,10 @@ let plugin: Plugin | undefined;
 
 /** Runs before the snapshot is taken, so it must not call an import. */
 export function connect(host: Imports): void {
-  const { decode, encode, hasLongInteger } = host["millstream:js/text"];
-  Object.assign(platform, {
+  const { encode, ...native } = host["millstream:js/text"];
+  Object.assign(platform, native, {
     host: host as Contract,
-    decode,
-    hasLongInteger,
+    allowsProxies: true,
     locate,
     run,
     claimState,

@@ -3,9 +3,10 @@
 // Only the head, the first record that has not ended, may use state. In a plugin with state, the other records start their
 // calls, and get the answers when they are the head. One that uses state before that is abandoned, and starts again as the head.
 
-import { isThenable, Retry, Stop, tagOf } from "../src/errors.ts";
+import { Retry, Stop, tagOf } from "../src/errors.ts";
 import { type Job, platform } from "../src/platform.ts";
 import type { InputRecord } from "../src/record.ts";
+import { keepShapes } from "../src/shapes.ts";
 import {
   CALL_IS_OPEN,
   deliver,
@@ -27,6 +28,8 @@ interface Scheduled extends Task {
   usesState?: boolean;
   isAbandoned?: boolean;
 }
+
+keepShapes({ record: 0, hasEnded: 0, result: 0 });
 
 let head: Scheduled | undefined;
 
@@ -71,8 +74,8 @@ function start(job: Job, record: InputRecord, isHead: boolean): Scheduled {
   else if (platform.hasState) task.held = [];
   platform.attempt = task;
   try {
-    const result = job.handle(record);
-    if (isThenable(result)) follow(task, result);
+    const result = job.handle(record, job.context) as PromiseLike<unknown> | undefined;
+    if (typeof result?.then === "function") follow(task, result);
     else task.result = result;
   } catch (error) {
     fail(task, error);
@@ -105,7 +108,8 @@ function advance(job: Job, queue: Scheduled[]): void {
     if (task.hasWritten)
       throw new Stop("a request would be sent twice: await it before you use state, or set the option concurrency: 1");
     abandon(task, undefined);
-    queue[0] = start(job, task.record, true);
+    // The class is part of the plugin's script, not of the engine.
+    queue[0] = start(job, (task.record.constructor as typeof InputRecord).renew(task.record), true);
     return;
   }
   head = task;

@@ -21,7 +21,7 @@ export function parseJson<T = unknown>(text: string): T {
   );
 }
 
-/** Like `JSON.stringify`, but writes bigints, and refuses promises, maps and sets. */
+/** Like `JSON.stringify`, but writes bigints, and refuses promises, maps, sets and bytes. */
 export function stringifyJson(value: unknown): string {
   let text: string | undefined;
   platform.isWritingJson = true;
@@ -50,7 +50,7 @@ export function refuseLossyJson(): void {
   function refuse(this: unknown): never {
     throw new TypeError(`JSON can't hold ${kindOf(this)}`);
   }
-  for (const { prototype } of [Promise, Map, Set]) {
+  for (const { prototype } of [Promise, Map, Set, Uint8Array]) {
     Object.defineProperty(prototype, "toJSON", {
       configurable: true,
       get: () => (platform.isWritingJson ? refuse : undefined),

@@ -1,5 +1,6 @@
 // Checks the outputs of a plugin, and packs them for the host.
 
+import { END, HEADERS, KEY, KEY_END } from "./batch.ts";
 import { checkFields, kindOf, natural } from "./errors.ts";
 import { stringifyJson } from "./json.ts";
 import { fieldSize, Writer } from "./packed.ts";
@@ -65,13 +66,12 @@ export function writeOutput(writer: Writer, flags: number, output: Output, input
   if (flags & TIMESTAMP) writer.varint(natural("the timestamp", output.timestamp));
   if (!(flags & BODY)) return;
 
-  const view = input && InputRecord.viewOf(input);
-  const keptKey = view && output.key === undefined && view.bytes.subarray(view.key, view.keyEnd);
+  const keptKey = input && output.key === undefined && InputRecord.part(input, KEY, KEY_END);
   const key = keptKey ? null : toBytes("the key", output.key ?? null);
   const value = valueBytes(output, input);
   let headers: Uint8Array | undefined;
   if (output.headers !== undefined) headers = packHeaders(output.headers, input);
-  else if (view?.bytes[view.headers]) headers = view.bytes.subarray(view.headers, view.end);
+  else if (input && InputRecord.hasHeaders(input)) headers = InputRecord.part(input, HEADERS, END);
 
   writer.varint((keptKey ? keptKey.length : fieldSize(key)) + fieldSize(value) + (headers ? headers.length : 1));
   if (keptKey) writer.append(keptKey);
@@ -82,7 +82,8 @@ export function writeOutput(writer: Writer, flags: number, output: Output, input
 }
 
 function valueBytes({ value, json }: Output, input?: InputRecord): Uint8Array | null {
-  if (json === undefined) return value === undefined ? (input?.value ?? null) : toBytes("the value", value);
+  if (json === undefined)
+    return value === undefined ? (input ? InputRecord.original(input) : null) : toBytes("the value", value);
   if (value !== undefined) throw new TypeError("an output has both value and json: use one of them");
   return platform.encode(stringifyJson(json));
 }

@@ -23,14 +23,31 @@ export interface Job {
   readonly concurrency: number;
   /** Returns the next record, or undefined at the end. */
   next(): InputRecord | undefined;
-  handle(record: InputRecord): unknown;
+  readonly context: unknown;
+  handle(record: InputRecord, context: unknown): unknown;
   /** Takes the result of `handle`. If it throws, `reject` is called. */
   accept(attempt: Attempt, result: unknown): void;
   /** Takes an error. If it throws, the job ends. */
   reject(attempt: Attempt, error: unknown): void;
 }
 
-export interface Platform {
+/** The functions of engine/text.wat. */
+export interface Native {
+  /** Returns null if the bytes are not UTF-8. */
+  decode(bytes: Uint8Array): string | null;
+  encode(text: string): Uint8Array;
+  /** Returns true if 16 digits follow another character than a digit, a point or a quote. */
+  hasLongInteger(json: string): boolean;
+  equal(a: Uint8Array, b: Uint8Array): boolean;
+  /** Returns a character for the lower seven bits of each byte. */
+  ascii(bytes: Uint8Array): string;
+  /** Returns a row for each record: see batch.ts. */
+  index(records: Uint8Array): Uint8Array;
+  /** Returns the outputs for a step of each record: see results.ts. `delta` is the index delta of the first record. */
+  pack(records: Uint8Array, steps: string, delta: number): Uint8Array;
+}
+
+export interface Platform extends Native {
   /** The imported interfaces. The build imports those whose names are in the bundle, so always write a name in full. */
   host: Contract;
   /** The attempt to which the running code belongs. */
@@ -39,11 +56,8 @@ export interface Platform {
   hasState: boolean;
   /** True while the SDK writes JSON. */
   isWritingJson: boolean;
-  /** Returns null if the bytes are not UTF-8. */
-  decode(bytes: Uint8Array): string | null;
-  encode(text: string): Uint8Array;
-  /** Returns true if 16 digits follow another character than a digit, a point or a quote. */
-  hasLongInteger(json: string): boolean;
+  /** True if all built-in functions take proxies. The `structuredClone` of Node.js does not. */
+  allowsProxies?: boolean;
   /** Returns the innermost place of a stack trace that is in the author's files, like `plugin.ts:7`. */
   locate(stack: string): string | undefined;
   run(job: Job): void | Promise<void>;

@@ -1,23 +1,13 @@
 // A record that a plugin gets. It is a view of its batch, and decodes only the parts that are used.
 
-import type { BatchInfo } from "./contract.ts";
+import { HEADERS, IndexedBatch, KEY, KEY_END, LONG_INTEGER, NOT_ASCII, NULL, ROW, VALUE } from "./batch.ts";
+import type { Batch } from "./contract.ts";
+import { type Copy, watch, watching } from "./copies.ts";
 import { parseJson } from "./json.ts";
-import { Reader } from "./packed.ts";
+import type { Reader } from "./packed.ts";
 import { platform } from "./platform.ts";
 
 export type Header = readonly [name: string, value: Uint8Array | null];
-
-/** The places of a record's parts in `bytes`. The key begins with its length, and the headers with their count. */
-interface View {
-  batch: BatchInfo;
-  bytes: Uint8Array;
-  deltas: number;
-  key: number;
-  keyEnd: number;
-  valueLength: number;
-  headers: number;
-  end: number;
-}
 
 export function decodeText(subject: string, bytes: Uint8Array | null): string {
   const text = bytes && platform.decode(bytes);
@@ -27,57 +17,63 @@ export function decodeText(subject: string, bytes: Uint8Array | null): string {
 
 /** A record, or a due timer. It can't be changed: return an `Output` instead. */
 export class InputRecord {
-  /** One object, because the engine creates it faster than as many private fields. */
-  readonly #view: View;
+  readonly #batch: IndexedBatch;
+  readonly #row: number;
+  /** The last of the copies that the plugin has got. */
+  #copy: Copy | undefined;
 
-  /** Reads the next record of a batch. */
-  constructor(batch: BatchInfo, reader: Reader) {
-    const bytes = reader.bytes;
-    const end = reader.varint() + reader.at;
-    const deltas = reader.at + 1;
-    let key = deltas;
-    // Skips the deltas of the timestamp and the offset.
-    while (bytes[key++] >= 128);
-    while (bytes[key++] >= 128);
-    reader.at = key;
-    const keyLength = reader.varint();
-    if (keyLength > 0) reader.at += keyLength;
-    const keyEnd = reader.at;
-    const valueLength = reader.varint();
-    const headers = valueLength < 0 ? reader.at : reader.at + valueLength;
-    this.#view = { batch, bytes, deltas, key, keyEnd, valueLength, headers, end };
-    reader.at = end;
+  constructor(batch: IndexedBatch, row: number) {
+    this.#batch = batch;
+    this.#row = row;
   }
 
-  /** Lets an output copy the parts that it keeps. */
-  static viewOf(record: InputRecord): View {
-    return record.#view;
+  /** Returns the record without the copies that an abandoned attempt may have changed. */
+  static renew(record: InputRecord): InputRecord {
+    return new InputRecord(record.#batch, record.#row);
+  }
+
+  /** Returns the bytes of the batch between two columns of the record's row. */
+  static part(record: InputRecord, from: number, until: number): Uint8Array {
+    const { bytes, rows } = record.#batch;
+    return bytes.subarray(rows[record.#row + from], rows[record.#row + until]);
+  }
+
+  /** Returns the value without copying it. */
+  static original(record: InputRecord): Uint8Array | null {
+    return record.#batch.rows[record.#row] & NULL ? null : InputRecord.part(record, VALUE, HEADERS);
+  }
+
+  static hasHeaders(record: InputRecord): boolean {
+    return record.#batch.bytes[record.#batch.rows[record.#row + HEADERS]] !== 0;
+  }
+
+  static lastCopy(record: InputRecord): Copy | undefined {
+    return record.#copy;
   }
 
   get topic(): string {
-    return this.#view.batch.topic;
+    return this.#batch.info.topic;
   }
 
   get partition(): number {
-    return this.#view.batch.partition;
+    return this.#batch.info.partition;
   }
 
   /** The place where the plugin runs. */
   get position(): "stream" | "ingest" | "view" {
-    return this.#view.batch.position ?? "stream";
+    return this.#batch.info.position ?? "stream";
   }
 
   get offset(): number {
-    const { batch, bytes, deltas } = this.#view;
-    const reader = new Reader(bytes, deltas);
+    const reader = this.#batch.deltas(this.#row);
     reader.varint();
-    return batch.baseOffset + reader.varint();
+    return this.#batch.info.baseOffset + reader.varint();
   }
 
   /** Milliseconds since the Unix epoch. */
   get timestamp(): number {
-    const { batch, bytes, deltas } = this.#view;
-    return batch.appendTime ?? batch.baseTimestamp + new Reader(bytes, deltas).varint();
+    const { info } = this.#batch;
+    return info.appendTime ?? info.baseTimestamp + this.#batch.deltas(this.#row).varint();
   }
 
   /** The clock of a due timer, or null for a record. */
@@ -86,42 +82,52 @@ export class InputRecord {
     return this.topic === "timer:wall" ? "wall" : null;
   }
 
-  /** A copy of the key. */
+  /** A copy of the key, the same one each time. */
   get key(): Uint8Array | null {
-    return new Reader(this.#view.bytes, this.#view.key).field();
+    this.#copy = withPart(this.#copy, "key", this.#batch, this.#row + KEY);
+    return findPart(this.#copy, "key") as Uint8Array | null;
   }
 
-  /** A copy of the value. */
+  /** A copy of the value, the same one each time. */
   get value(): Uint8Array | null {
-    const { bytes, valueLength, headers } = this.#view;
-    return valueLength < 0 ? null : bytes.slice(headers - valueLength, headers);
+    this.#copy = withPart(this.#copy, "value", this.#batch, this.#row + KEY_END);
+    return findPart(this.#copy, "value") as Uint8Array | null;
   }
 
   /** All headers, in their order. Names may repeat. */
   get headers(): readonly Header[] {
-    return Object.freeze(readHeaders(new Reader(this.#view.bytes, this.#view.headers)));
+    this.#copy = withPart(this.#copy, "headers", this.#batch, this.#row + HEADERS);
+    return findPart(this.#copy, "headers") as Header[];
   }
 
   /** Returns the last header of this name as text. */
   header(name: string): string | null | undefined {
-    const value = this.headers.findLast((header) => header[0] === name)?.[1];
+    const value = readHeaders(this.#batch.readerAt(this.#row + HEADERS)).findLast((header) => header[0] === name)?.[1];
     return value && decodeText(`the header "${name}"`, value);
   }
 
   /** Returns the key as text. Throws if it is null or not UTF-8. */
   keyText(): string {
-    return decodeText("the key", this.key);
+    return decodeText("the key", this.#batch.readerAt(this.#row + KEY).field());
   }
 
   /** Returns the value as text. Throws if it is null or not UTF-8. */
   text(): string {
-    const { bytes, valueLength, headers } = this.#view;
-    return decodeText("the value", valueLength < 0 ? null : bytes.subarray(headers - valueLength, headers));
+    const batch = this.#batch;
+    const row = this.#row;
+    const rows = batch.rows;
+    const ascii = rows[row] & (NOT_ASCII | NULL) ? "" : (batch.ascii ?? batch.readAscii());
+    return ascii
+      ? ascii.slice(rows[row + VALUE], rows[row + HEADERS])
+      : decodeText("the value", InputRecord.original(this));
   }
 
   /** Parses the value into a new object. Integers beyond 2^53 are bigints. `T` is not checked. */
   json<T = Record<string, unknown>>(): T {
-    return parseJson(this.text());
+    const data = this.#batch.rows[this.#row] & LONG_INTEGER ? parseJson(this.text()) : JSON.parse(this.text());
+    if (typeof data !== "object" || data === null) return data;
+    this.#copy = watching.isOn ? watch(data, this.#copy) : { data, earlier: this.#copy };
+    return this.#copy.data as T;
   }
 
   toJSON(): never {
@@ -136,6 +142,23 @@ for (const name of ["key", "value", "headers", "topic", "partition", "timestamp"
 
 export function refuseChange(name: string): never {
   throw new TypeError(`record.${name} can't be set: return an output, like { value } or { json }`);
+}
+
+export function recordsOf(source: Batch): InputRecord[] {
+  const batch = new IndexedBatch(source, source.records);
+  return Array.from({ length: batch.rows.length / ROW }, (_, index) => new InputRecord(batch, index * ROW));
+}
+
+function findPart(last: Copy | undefined, part: Copy["part"]): unknown {
+  for (let copy = last; copy; copy = copy.earlier) if (copy.part === part) return copy.data;
+  return undefined;
+}
+
+/** Adds a copy of a part, unless there is one. */
+function withPart(earlier: Copy | undefined, part: Copy["part"], batch: IndexedBatch, cell: number): Copy | undefined {
+  if (earlier && findPart(earlier, part) !== undefined) return earlier;
+  const reader = batch.readerAt(cell);
+  return { data: part === "headers" ? Object.freeze(readHeaders(reader)) : reader.field(), earlier, part };
 }
 
 function readHeaders(reader: Reader): Header[] {

@@ -4,9 +4,9 @@ import { type ConfigOf, type ConfigSchema, type ContextOf, define, type NoConfig
 import type { PartitionOffset } from "./contract.ts";
 import { type Duration, milliseconds } from "./duration.ts";
 import { endsBatch, explain, kindOf, natural, Stop, tagOf } from "./errors.ts";
-import { Reader, Writer } from "./packed.ts";
+import { Writer } from "./packed.ts";
 import { type Attempt, type Plugin, platform } from "./platform.ts";
-import { InputRecord } from "./record.ts";
+import { type InputRecord, recordsOf } from "./record.ts";
 import { isStopping, outlet, runner } from "./run.ts";
 
 export interface Consumer {
@@ -68,6 +68,7 @@ async function processPoll(records: InputRecord[], concurrency: number, handle: 
     await platform.run({
       concurrency,
       next: () => (isStopping() ? undefined : records[started++]),
+      context: undefined,
       handle,
       accept(attempt, result) {
         if (result != null)
@@ -104,12 +105,7 @@ function host() {
 }
 
 function poll(maxRecords = POLL_RECORDS, timeout: Duration = 1000): InputRecord[] {
-  const records = [];
-  for (const batch of host().pollBatch(natural("maxRecords", maxRecords), milliseconds("the timeout", timeout))) {
-    const reader = new Reader(batch.records);
-    while (reader.at < batch.records.length) records.push(new InputRecord(batch, reader));
-  }
-  return records;
+  return host().pollBatch(natural("maxRecords", maxRecords), milliseconds("the timeout", timeout)).flatMap(recordsOf);
 }
 
 function commit(offsets?: PartitionOffset[]): boolean {

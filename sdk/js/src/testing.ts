@@ -1,15 +1,16 @@
 // Runs a plugin in Node.js, for unit tests with any runner. Records run one after the other.
 
-import { isUtf8 } from "node:buffer";
+import { END, KEY } from "./batch.ts";
 import type { Batch, BatchOutput, Rejection } from "./contract.ts";
 import { type Duration, milliseconds } from "./duration.ts";
 import { Retry, Stop, type Variant } from "./errors.ts";
 import { parseJson, refuseLossyJson, stringifyJson } from "./json.ts";
 import { MemoryHost } from "./memory-host.ts";
+import { native } from "./node-native.ts";
 import { BODY, type Output, PARTITION, TIMESTAMP, TOPIC, writeOutput } from "./output.ts";
 import { Reader, Writer } from "./packed.ts";
 import { type Plugin, platform } from "./platform.ts";
-import { decodeText, InputRecord } from "./record.ts";
+import { decodeText, InputRecord, recordsOf } from "./record.ts";
 
 /** A text stands for `{ value }`. */
 export type Input = string | Omit<Output, "topic" | "partition">;
@@ -44,9 +45,7 @@ interface Exports {
 const sdkDirectory = decodeURI(new URL(".", import.meta.url).pathname);
 
 refuseLossyJson();
-platform.decode = (bytes) => (isUtf8(bytes) ? Buffer.from(bytes).toString() : null);
-platform.encode = (text) => new TextEncoder().encode(text);
-platform.hasLongInteger = (json) => /(?<![\d."])\d{16}/.test(json);
+Object.assign(platform, native);
 platform.claimState = () => {
   if (!platform.attempt) throw new Stop("state can be used only while a record is processed: is an await missing?");
 };
@@ -60,7 +59,7 @@ platform.run = async (job) => {
     const attempt = { record, hasEnded: false };
     platform.attempt = attempt;
     try {
-      job.accept(attempt, await job.handle(record));
+      job.accept(attempt, await job.handle(record, job.context));
     } catch (error) {
       job.reject(attempt, error);
     } finally {
@@ -209,13 +208,6 @@ function writeRecord(records: Writer, timestamp: number, offset: number, body: U
   records.field(record.finish());
 }
 
-function recordsOf(batch: Batch): InputRecord[] {
-  const records = [];
-  for (const reader = new Reader(batch.records); reader.at < batch.records.length; )
-    records.push(new InputRecord(batch, reader));
-  return records;
-}
-
 /** Reads the outputs of a transform that had these inputs, or else sent messages. */
 function unpack(packed: Uint8Array, inputs?: InputRecord[]): InputRecord[] {
   const outputs: InputRecord[] = [];
@@ -224,14 +216,13 @@ function unpack(packed: Uint8Array, inputs?: InputRecord[]): InputRecord[] {
     const flags = packed[reader.at++];
     if (inputs) index += reader.varint();
     const input = inputs?.[index];
-    const view = input && InputRecord.viewOf(input);
     const topic = flags & TOPIC ? decodeText("the topic", reader.field()) : "output";
     const partition = flags & PARTITION ? reader.varint() : 0;
     const timestamp = flags & TIMESTAMP ? reader.varint() : (input?.timestamp ?? Date.now());
-    const body = flags & BODY ? reader.field() : view?.bytes.subarray(view.key, view.end);
+    const body = flags & BODY ? reader.field() : input && InputRecord.part(input, KEY, END);
     const record = new Writer();
     writeRecord(record, timestamp, outputs.length, body as Uint8Array);
-    outputs.push(new InputRecord({ topic, partition, baseOffset: 0, baseTimestamp: 0 }, new Reader(record.finish())));
+    outputs.push(...recordsOf({ topic, partition, baseOffset: 0, baseTimestamp: 0, records: record.finish() }));
   }
   return outputs;
 }

@@ -1,13 +1,14 @@
 // Transforms: a function of one record.
 
-import { clearParts, endRecord, openParts, writeParts } from "./changes.ts";
+import { IndexedBatch, ROW } from "./batch.ts";
+import { clearParts, openParts, writeParts } from "./changes.ts";
 import { type ConfigOf, type ConfigSchema, type ContextOf, define, type NoConfig, type Options } from "./config.ts";
-import type { BatchInfo, BatchOutput, Rejection } from "./contract.ts";
-import { endsBatch, explain, Stop, toFailure } from "./errors.ts";
-import { flagsOf, type Output, writeOutput } from "./output.ts";
-import { Reader, Writer } from "./packed.ts";
+import type { BatchInfo } from "./contract.ts";
+import { Stop, toFailure } from "./errors.ts";
+import type { Output } from "./output.ts";
 import { type Plugin, platform } from "./platform.ts";
-import { InputRecord, refuseChange } from "./record.ts";
+import { InputRecord } from "./record.ts";
+import { collectResults } from "./results.ts";
 
 /** The record itself keeps it, null drops it, and outputs replace it. */
 export type Result = InputRecord | Output | null | readonly (InputRecord | Output | null)[];
@@ -40,11 +41,21 @@ export function transform(...args: unknown[]): Plugin {
         hasParts = openParts();
       });
     },
-    async transform(batch: BatchInfo, records: Uint8Array) {
+    async transform(info: BatchInfo, records: Uint8Array) {
       try {
-        const handle = batch.topic.startsWith("timer:") ? options.onTimer : handler;
+        const handle = info.topic.startsWith("timer:") ? options.onTimer : handler;
         if (!handle) throw new Stop("a timer is due, but the transform has no onTimer");
-        return await runBatch(batch, records, (record) => handle(record, context), hasParts, options.concurrency);
+        const batch = new IndexedBatch(info, records);
+        const { accept, reject, finish } = collectResults(batch, hasParts);
+        const end = batch.rows.length;
+        let row = -ROW;
+        const next = () => {
+          row += ROW;
+          return row < end ? new InputRecord(batch, row) : undefined;
+        };
+        await platform.run({ concurrency: options.concurrency ?? Infinity, next, context, handle, accept, reject });
+        writeParts();
+        return finish();
       } catch (error) {
         throw toFailure(error);
       } finally {
@@ -53,58 +64,4 @@ export function transform(...args: unknown[]): Plugin {
     },
   };
   return { exports: { "millstream:plugin/transform-batch@0.2.0": functions }, readConfig };
-}
-
-async function runBatch(
-  batch: BatchInfo,
-  records: Uint8Array,
-  handle: (record: InputRecord) => unknown,
-  hasParts: boolean,
-  concurrency = Infinity,
-): Promise<BatchOutput> {
-  const size = records.length;
-  const reader = new Reader(records);
-  const writer = new Writer(size);
-  const rejected: Rejection[] = [];
-  let index = 0;
-  /** The index of the last record with an output, and the end of that output. */
-  let writtenIndex = -1;
-  let writtenLength = 0;
-
-  function write(record: InputRecord, output: unknown): void {
-    if (output === null) return;
-    if (output === undefined) {
-      throw new TypeError(
-        "the function returned undefined: return the record, an output like { value }, or null to drop it",
-      );
-    }
-    if (output === record) for (const name in record) refuseChange(name);
-    const flags = output === record ? 0 : flagsOf(output);
-    const delta = writer.length === writtenLength ? index - writtenIndex : 0;
-    writer.byte(flags);
-    writer.varint(delta);
-    if (flags) writeOutput(writer, flags, output as Output, record);
-  }
-
-  await platform.run({
-    concurrency,
-    next: () => (reader.at < size ? new InputRecord(batch, reader) : undefined),
-    handle,
-    accept({ record }, result) {
-      if (Array.isArray(result)) for (const output of result) write(record, output);
-      else write(record, result);
-      if (hasParts) endRecord(true);
-      if (writer.length > writtenLength) writtenIndex = index;
-      writtenLength = writer.length;
-      index++;
-    },
-    reject(_, error) {
-      if (endsBatch(error)) throw error;
-      writer.length = writtenLength;
-      endRecord(false);
-      rejected.push({ index: index++, reason: explain(error) });
-    },
-  });
-  writeParts();
-  return { outputs: writer.finish(), rejected };
 }

@@ -3,16 +3,16 @@
 import assert from "node:assert/strict";
 import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { createContext, runInContext } from "node:vm";
 import { buildSync } from "esbuild";
-import { compile } from "watr";
 import type { CallRequest } from "../engine/imports.ts";
 import { TextDecoder as EngineDecoder } from "../engine/web/encoding.ts";
 import { Retry, Stop } from "../src/errors.ts";
+import { native } from "../src/node-native.ts";
 import { platform } from "../src/platform.ts";
 import { Harness } from "../src/testing.ts";
 import { bundle, FOR_ENGINE } from "../tool/bundle.js";
@@ -54,7 +54,7 @@ async function run(source: string, inputs: string[]) {
     return { stat: () => ({ size: bytes.length }), read: () => [bytes], [dispose]() {} };
   };
   const host = {
-    "millstream:js/text": platform,
+    "millstream:js/text": native,
     "wasi:random/random@0.2.12": { getRandomBytes: randomBytes },
     "wasi:filesystem/preopens@0.2.12": { getDirectories: () => [[{ openAt }]] },
     "wasi:clocks/monotonic-clock@0.2.12": { subscribeDuration: () => ({ block() {}, [dispose]() {} }) },
@@ -178,14 +178,7 @@ test("a plugin imports only the interfaces that it uses", async () => {
 });
 
 test("text.wat and TextDecoder agree with Node.js on all kinds of bytes", () => {
-  const { Instance, Module } = Reflect.get(globalThis, "WebAssembly");
-  const { exports } = new Instance(new Module(compile(readFileSync(join(SDK, "engine/text.wat"), "utf8"))));
-  const isValid = (bytes: Uint8Array) => {
-    const at = exports.realloc(0, 0, 1, bytes.length);
-    const memory = new Uint8Array(exports.memory.buffer);
-    memory.set(bytes, at);
-    return memory[exports.decode(at, bytes.length)] === 1;
-  };
+  const isValid = (bytes: Uint8Array) => native.decode(bytes) !== null;
   const edges = [0x41, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc2];
   const tails = [[], [0x41], [0x80], [0x80, 0x41], [0xbf, 0xbf]];
   for (let lead = 0x7f; lead < 256; lead++) {

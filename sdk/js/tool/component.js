@@ -50,6 +50,19 @@ function sectionsOf(component) {
   return sections;
 }
 
+const [BYTES, OPTIONAL_STRING, STRING, U32, BOOL] = [0, 1, 0x73, 0x79, 0x7f];
+
+/** @type {[name: string, parameters: Record<string, number>, result: number][]} As in engine.wit. */
+const TEXT_FUNCTIONS = [
+  ["decode", { bytes: BYTES }, OPTIONAL_STRING],
+  ["encode", { text: STRING }, BYTES],
+  ["has-long-integer", { json: STRING }, BOOL],
+  ["equal", { a: BYTES, b: BYTES }, BOOL],
+  ["ascii", { bytes: BYTES }, STRING],
+  ["index", { records: BYTES }, BYTES],
+  ["pack", { records: BYTES, steps: STRING, delta: U32 }, BYTES],
+];
+
 /**
  * Wraps the module of text.wat in a component with the functions of the interface `text`.
  * @param {Uint8Array} module
@@ -67,25 +80,19 @@ function textComponent(module) {
       SECTION.alias,
       coreExport(2, "memory"),
       coreExport(0, "realloc"),
-      coreExport(0, "decode"),
-      coreExport(0, "encode"),
-      coreExport(0, "has-long-integer"),
+      ...TEXT_FUNCTIONS.map(([field]) => coreExport(0, field)),
     ),
     listSection(
       SECTION.type,
-      [0x70, 0x7d], // 0: list<u8>
-      [0x6b, 0x73], // 1: option<string>
-      [0x40, 1, ...name("bytes"), 0, 0, 1], // 2: func(bytes: 0) -> 1
-      [0x40, 1, ...name("text"), 0x73, 0, 0], // 3: func(text: string) -> 0
-      [0x40, 1, ...name("json"), 0x73, 0, 0x7f], // 4: func(json: string) -> bool
+      [0x70, 0x7d], // BYTES
+      [0x6b, STRING], // OPTIONAL_STRING
+      ...TEXT_FUNCTIONS.map(([, parameters, result]) => {
+        const items = Object.entries(parameters).map(([field, type]) => [...name(field), type]);
+        return [0x40, items.length, ...items.flat(), 0, result];
+      }),
     ),
-    listSection(SECTION.canon, lift(1, 2), lift(2, 3), lift(3, 4)),
-    listSection(
-      SECTION.export,
-      [0, ...name("decode"), 1, 0, 0],
-      [0, ...name("encode"), 1, 1, 0],
-      [0, ...name("has-long-integer"), 1, 2, 0],
-    ),
+    listSection(SECTION.canon, ...TEXT_FUNCTIONS.map((_, index) => lift(index + 1, index + 2))),
+    listSection(SECTION.export, ...TEXT_FUNCTIONS.map(([field], index) => [0, ...name(field), 1, index, 0])),
   ]);
 }
 

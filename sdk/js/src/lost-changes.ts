@@ -1,0 +1,69 @@
+// Finds the mistake of changing a copy and then writing the original, which would leak what the plugin meant to mask.
+
+import { type Copy, watching } from "./copies.ts";
+import { parseJson, stringifyJson } from "./json.ts";
+import type { Output } from "./output.ts";
+import { platform } from "./platform.ts";
+import { type Header, InputRecord } from "./record.ts";
+
+const JSON_ADVICE =
+  "the object from record.json() was changed, but the original value would be written: " +
+  "return { json: object } to write the change, or { value: record.value } to keep the original";
+
+/** Throws if the original of a changed copy is written, and the copy is not. `outputs` are those besides the record itself. */
+export function refuseLostChanges(record: InputRecord, isKept: boolean, outputs: readonly Output[]): void {
+  for (let copy = InputRecord.lastCopy(record); copy; copy = copy.earlier) {
+    const { part } = copy;
+    const writesOriginal = isKept || outputs.some((output) => keeps(record, output, copy as Copy));
+    if (!part) watching.isOn = writesOriginal && platform.allowsProxies === true;
+    if (!writesOriginal || !isChanged(record, copy) || outputs.some((output) => writes(output, copy as Copy))) continue;
+    if (!part) throw new TypeError(JSON_ADVICE);
+    throw new TypeError(
+      `the bytes of record.${part} were changed, but the original would be written: ` +
+        `return { ${part}: record.${part} } to write the change, or change a slice() of the bytes`,
+    );
+  }
+}
+
+function keeps(record: InputRecord, output: Output, { part, data }: Copy): boolean {
+  if (part === "key" || part === "headers") return output[part] === undefined;
+  if (output.json === undefined) return output.value === undefined;
+  // Each call of json() parses the original again.
+  for (let other = InputRecord.lastCopy(record); other; other = other.earlier) {
+    if (other.data === output.json && other.data !== data && !other.part) return !isChanged(record, other);
+  }
+  return false;
+}
+
+function isChanged(record: InputRecord, { part, data, watcher }: Copy): boolean {
+  if (watcher && !watcher.isTouched) return false;
+  if (part === "headers") {
+    return InputRecord.renew(record).headers.some(([, value], index) => !isEqual(value, (data as Header[])[index][1]));
+  }
+  if (part) return !isEqual(data, part === "key" ? InputRecord.renew(record).key : InputRecord.original(record));
+  const text = jsonOf(data);
+  return text !== record.text() && text !== stringifyJson(parseJson(record.text()));
+}
+
+function writes(output: Output, { part, data }: Copy): boolean {
+  if (part === "headers") return output.headers !== undefined;
+  if (part) return isEqual(output.key, data) || isEqual(output.value, data);
+  const { json, value } = output;
+  if (json === data) return true;
+  const written = value instanceof Uint8Array ? platform.decode(value) : (value ?? jsonOf(json));
+  const text = jsonOf(data);
+  // Without its braces, an object is also found where it was spread into another one.
+  return Boolean(text && written?.includes(text.slice(1, -1) || text));
+}
+
+function isEqual(a: unknown, b: unknown): boolean {
+  return a === b || (a instanceof Uint8Array && b instanceof Uint8Array && platform.equal(a, b));
+}
+
+function jsonOf(data: unknown): string | undefined {
+  try {
+    return stringifyJson(data);
+  } catch {
+    return undefined;
+  }
+}
