@@ -1,9 +1,7 @@
 // The settings with which the windows of a partition were made. Changes follow the rules of the Rust SDK.
 
-export interface Span {
-  size: number;
-  every: number;
-}
+import { type Bounds, firstStart, isSameSpan, type Span, windowsAt } from "./spans.ts";
+import { zoneNamed } from "./zones.ts";
 
 /** A span, for the windows that begin before the next era. */
 interface Era extends Span {
@@ -28,7 +26,9 @@ export function newSettings(span: Span | undefined, grace: number): Settings {
 /** Changes the settings at the event time `now`. Returns false if they were equal. */
 export function changeSettings(settings: Settings, span: Span | undefined, grace: number, now: number | null): boolean {
   const { eras, graces, latestEnd } = settings;
-  const hasSpan = () => eras.at(-1)?.size === span?.size && eras.at(-1)?.every === span?.every;
+  const hasSpan = () => isSameSpan(eras.at(-1), span);
+  // A version that lacks the rules of an earlier zone stops at once, and not at some late record.
+  for (const era of eras) zoneNamed(era.zone);
   if (graces[0] === grace && hasSpan()) return false;
   if (graces[0] !== grace) {
     settings.closedUntil = Math.max(settings.closedUntil, (now ?? 0) - graces[0]);
@@ -36,8 +36,9 @@ export function changeSettings(settings: Settings, span: Span | undefined, grace
   }
   // An era that has no window yet is replaced, unless its start is the end of a shortened window with records.
   const [before, last] = eras.slice(-2);
-  if (last && (last.from > latestEnd || (last.from === latestEnd && last.from % before.every === 0))) eras.pop();
-  if (span && !hasSpan()) eras.push({ ...span, from: Math.ceil(latestEnd / span.every) * span.every });
+  if (last && (last.from > latestEnd || (last.from === latestEnd && firstStart(before, last.from) === last.from)))
+    eras.pop();
+  if (span && !hasSpan()) eras.push({ ...span, from: firstStart(span, latestEnd) });
   return true;
 }
 
@@ -46,17 +47,20 @@ export function isOpen(settings: Settings, end: number, now: number | null): boo
 }
 
 /** Returns the bounds of the windows that have this time, in their order. */
-export function boundsAt({ eras }: Settings, time: number): { start: number; end: number }[] {
+export function boundsAt({ eras }: Settings, time: number): Bounds[] {
   const bounds = [];
   let until = Infinity;
   for (let index = eras.length - 1; index >= 0; index--) {
-    const { size, every, from } = eras[index];
-    for (let start = time - (time % every); start >= from && time - start < size; start -= every) {
+    const era = eras[index];
+    const found = windowsAt(era, time);
+    // The first era has no beginning: by the calendar, a window may start before 1970.
+    for (let at = 0; at < found.length && (index === 0 || found[at].start >= era.from); at++) {
+      const window = found[at];
       // The last tumbling window of an era ends where the next era begins, so that no record counts twice.
-      const end = size === every ? Math.min(start + size, until) : start + size;
-      if (time < end && start < until) bounds.push({ start, end });
+      if (era.size === era.every && window.end > until) window.end = until;
+      if (time < window.end && window.start < until) bounds.push(window);
     }
-    until = from;
+    until = era.from;
   }
   return bounds.reverse();
 }

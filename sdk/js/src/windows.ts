@@ -6,9 +6,11 @@ import { checkFields, natural } from "./errors.ts";
 import { counter } from "./host.ts";
 import { platform } from "./platform.ts";
 import type { InputRecord } from "./record.ts";
+import { type Period, type Span, spanOf } from "./spans.ts";
 import { type Key, keyBytes, state } from "./state.ts";
 import { timers } from "./timers.ts";
-import { boundsAt, changeSettings, isOpen, newSettings, type Settings, type Span } from "./window-settings.ts";
+import { boundsAt, changeSettings, isOpen, newSettings, type Settings } from "./window-settings.ts";
+import type { TimeZone } from "./zones.ts";
 
 export interface Window<T> {
   start: number;
@@ -34,18 +36,16 @@ interface WindowOptions {
 // The formats differ from each other and from Rust's, so the host refuses a version that would misread the state.
 const FIXED_FORMAT = 101;
 const SESSIONS_FORMAT = 102;
-const WINDOWS_MAX = 1000;
 
-/** Declares tumbling windows, or hopping ones, of which one begins `every` so often. */
-export function windows<T>(name: string, options: WindowOptions & { size: Duration; every?: Duration }): Windows<T> {
-  checkFields(`the window "${name}"`, options, ["size", "every", "grace", "late"]);
-  const size = milliseconds("size", options.size);
-  const every = milliseconds("every", options.every ?? size);
-  if (size === 0 || every === 0) throw new RangeError("a window is at least a millisecond long");
-  if (every > size) throw new RangeError("every is longer than size, which would leave records out");
-  if (size / every > WINDOWS_MAX) throw new RangeError("a record would belong to more than 1000 windows: raise every");
+/** Declares tumbling windows, or hopping ones, of which one begins `every` so often. They follow the clocks of the `zone`. */
+export function windows<T>(
+  name: string,
+  options: WindowOptions & { size: Period; every?: Period; zone?: TimeZone },
+): Windows<T> {
+  checkFields(`the window "${name}"`, options, ["size", "every", "zone", "grace", "late"]);
+  const span = spanOf(options.size, options.every ?? options.size, options.zone);
   const entries = state<Window<T>[]>(name, { format: FIXED_FORMAT });
-  const { grace, clock, readSettings, saveSettings, noteLate } = common(name, FIXED_FORMAT, options, { size, every });
+  const { grace, clock, readSettings, saveSettings, noteLate } = common(name, FIXED_FORMAT, options, span);
 
   return {
     update(key, timestamp, change) {
