@@ -29,7 +29,7 @@ export interface Descriptor extends Disposable {
 export interface Imports extends Partial<Contract> {
   "millstream:js/text": Native;
   "millstream:plugin/log@0.2.0": { log(level: string, message: string): void };
-  "millstream:calls/calls@0.6.0": {
+  "millstream:calls/calls@0.6.0"?: {
     start(request: CallRequest): number;
     next(): { call: number; outcome: CallOutcome } | null;
   };

@@ -1,6 +1,6 @@
 // The event loop: open calls, and the timers of `setTimeout`.
 
-import { isThenable, Stop } from "../src/errors.ts";
+import { isThenable, Stop, tagOf } from "../src/errors.ts";
 import { type Attempt, platform } from "../src/platform.ts";
 import { type CallOutcome, type CallRequest, imports } from "./imports.ts";
 import { drain, unhandled } from "./promise.ts";
@@ -36,7 +36,14 @@ export function startCall(request: CallRequest, answer: (outcome: CallOutcome) =
   const owner: Task | undefined = platform.attempt;
   if (owner?.fault) throw owner.fault.error;
   if (owner && !owner.hasEnded) request.offset = owner.record.offset;
-  const id = imports()["millstream:calls/calls@0.6.0"].start(request);
+  const host = imports()["millstream:calls/calls@0.6.0"];
+  if (!host) {
+    const error = new Stop("the build has left out fetch, as no code names it: add the line `globalThis.fetch;`");
+    // A fallback for failed calls must not hide it.
+    if (owner) owner.fault = { error };
+    throw error;
+  }
+  const id = host.start(request);
   let isOpen = true;
   const close = () => {
     if (isOpen && owner?.openCalls) owner.openCalls--;
@@ -116,9 +123,9 @@ export function mayWake(task: Task): boolean {
 }
 
 /** Waits for an event, and runs it. Returns false if none can come. The host's wait for an answer delays timeouts. */
-export function step(): boolean {
+export function step(isForRecord = false): boolean {
   if (runDueTimeouts()) return true;
-  const answer = calls.size > 0 && imports()["millstream:calls/calls@0.6.0"].next();
+  const answer = calls.size > 0 && imports()["millstream:calls/calls@0.6.0"]?.next();
   if (answer) {
     const call = calls.get(answer.call);
     calls.delete(answer.call);
@@ -127,18 +134,32 @@ export function step(): boolean {
   }
   findEarliest();
   if (earliest === Infinity) return false;
-  sleep(Math.max(0, Math.ceil(earliest - performance.now())));
+  sleep(Math.max(0, Math.ceil(earliest - performance.now())), isForRecord);
   return true;
 }
 
 let isInRun = false;
 
-function sleep(milliseconds: number): void {
+/** After a sink was told to stop, its begun records may sleep this long, so that their calls are not repeated. */
+let spareMilliseconds = 2000;
+
+function sleep(milliseconds: number, isForRecord: boolean): void {
   const timers = isInRun && imports()["millstream:plugin/timers@0.2.0"];
-  if (timers) {
-    timers.sleep(milliseconds);
-    return;
+  if (!timers) block(milliseconds);
+  else if (isForRecord && milliseconds <= spareMilliseconds && timers.stopping()) {
+    spareMilliseconds -= milliseconds;
+    block(milliseconds);
+  } else {
+    const mayGoOn = isForRecord && !timers.stopping();
+    try {
+      timers.sleep(milliseconds);
+    } catch (error) {
+      if (!mayGoOn || tagOf(error) !== "stopping") throw error;
+    }
   }
+}
+
+function block(milliseconds: number): void {
   const pollable = imports()["wasi:clocks/monotonic-clock@0.2.12"].subscribeDuration(milliseconds * 1e6);
   pollable.block();
   pollable[Symbol.dispose]();
@@ -147,10 +168,11 @@ function sleep(milliseconds: number): void {
 export const NEVER_SETTLES = "it waits for a promise that nothing will settle";
 export const CALL_IS_OPEN = "a fetch has not ended: is an await missing?";
 
-/** Runs the loop until the result of an exported function is there. */
-export function complete(result: unknown, isRun: boolean): unknown {
-  if (!isThenable(result)) return result;
+/** Calls an exported function, and runs the loop until its result is there. */
+export function complete(call: () => unknown, isRun: boolean): unknown {
   isInRun = isRun;
+  const result = call();
+  if (!isThenable(result)) return result;
   let finish: (() => unknown) | undefined;
   result.then(
     (value) => {

@@ -56,7 +56,7 @@ function call(name: string, key: string, args: unknown[]): unknown {
       throw new Error(
         `the default export lacks "${key}" of ${name}: export the result of describe, compare or implement`,
       );
-    return complete(functions[key](...args), key === "run");
+    return complete(() => functions[key](...args), key === "run");
   } catch (error) {
     // The SDK throws the errors of the contract as they are.
     if (!(error instanceof Error) && plugin) throw error;

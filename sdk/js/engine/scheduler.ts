@@ -122,7 +122,7 @@ function advance(job: Job, queue: Scheduled[]): void {
   // The head may wait for a promise of a later record, such as a cached response.
   const holder = mayWake(task) ? undefined : queue.find(({ held }) => held?.length);
   if (holder) release(holder);
-  else if (!step()) fail(task, new Error(NEVER_SETTLES));
+  else if (!step(true)) fail(task, new Error(NEVER_SETTLES));
 }
 
 function release(task: Scheduled): void {

@@ -14,7 +14,8 @@ const JSON_ADVICE =
 export function refuseLostChanges(record: InputRecord, isKept: boolean, outputs: readonly Output[]): void {
   for (let copy = InputRecord.lastCopy(record); copy; copy = copy.earlier) {
     const { part } = copy;
-    const writesOriginal = isKept || outputs.some((output) => keeps(record, output, copy as Copy));
+    let writesOriginal = isKept;
+    for (let at = 0; at < outputs.length; at++) writesOriginal ||= keeps(record, outputs[at], copy);
     if (!part) watching.isOn = writesOriginal && platform.allowsProxies === true;
     if (!writesOriginal || !isChanged(record, copy) || outputs.some((output) => writes(output, copy as Copy))) continue;
     if (!part) throw new TypeError(JSON_ADVICE);
@@ -28,9 +29,10 @@ export function refuseLostChanges(record: InputRecord, isKept: boolean, outputs:
 function keeps(record: InputRecord, output: Output, { part, data }: Copy): boolean {
   if (part === "key" || part === "headers") return output[part] === undefined;
   if (output.json === undefined) return output.value === undefined;
+  if (output.json === data) return false;
   // Each call of json() parses the original again.
   for (let other = InputRecord.lastCopy(record); other; other = other.earlier) {
-    if (other.data === output.json && other.data !== data && !other.part) return !isChanged(record, other);
+    if (other.data === output.json && !other.part) return !isChanged(record, other);
   }
   return false;
 }
@@ -40,7 +42,7 @@ function isChanged(record: InputRecord, { part, data, watcher }: Copy): boolean 
   if (part === "headers") {
     return InputRecord.renew(record).headers.some(([, value], index) => !isEqual(value, (data as Header[])[index][1]));
   }
-  if (part) return !isEqual(data, part === "key" ? InputRecord.renew(record).key : InputRecord.original(record));
+  if (part) return !isEqual(data, part === "key" ? InputRecord.originalKey(record) : InputRecord.original(record));
   const text = jsonOf(data);
   return text !== record.text() && text !== stringifyJson(parseJson(record.text()));
 }

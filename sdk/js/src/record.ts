@@ -43,6 +43,10 @@ export class InputRecord {
     return record.#batch.rows[record.#row] & NULL ? null : InputRecord.part(record, VALUE, HEADERS);
   }
 
+  static originalKey(record: InputRecord): Uint8Array | null {
+    return record.#batch.readerAt(record.#row + KEY).field();
+  }
+
   static hasHeaders(record: InputRecord): boolean {
     return record.#batch.bytes[record.#batch.rows[record.#row + HEADERS]] !== 0;
   }
@@ -108,7 +112,7 @@ export class InputRecord {
 
   /** Returns the key as text. Throws if it is null or not UTF-8. */
   keyText(): string {
-    return decodeText("the key", this.#batch.readerAt(this.#row + KEY).field());
+    return decodeText("the key", InputRecord.originalKey(this));
   }
 
   /** Returns the value as text. Throws if it is null or not UTF-8. */
@@ -130,6 +134,11 @@ export class InputRecord {
     return this.#copy.data as T;
   }
 
+  /** The form that the engine's console shows. */
+  [Symbol.for("millstream.inspect")](): object {
+    return readable(this);
+  }
+
   toJSON(): never {
     throw new TypeError("JSON can't hold a record: use record.json() or record.text()");
   }
@@ -142,6 +151,20 @@ for (const name of ["key", "value", "headers", "topic", "partition", "timestamp"
 
 export function refuseChange(name: string): never {
   throw new TypeError(`record.${name} can't be set: return an output, like { value } or { json }`);
+}
+
+/** Returns the fields of a record, with texts in the place of UTF-8. */
+export function readable({ topic, partition, offset, timestamp, key, value, headers }: InputRecord) {
+  const text = (bytes: Uint8Array | null) => bytes && (platform.decode(bytes) ?? bytes);
+  return {
+    topic,
+    partition,
+    offset,
+    timestamp,
+    key: text(key),
+    value: text(value),
+    headers: headers.map(([name, bytes]) => [name, text(bytes)]),
+  };
 }
 
 export function recordsOf(source: Batch): InputRecord[] {

@@ -10,7 +10,7 @@ import { native } from "./node-native.ts";
 import { BODY, type Output, PARTITION, TIMESTAMP, TOPIC, writeOutput } from "./output.ts";
 import { Reader, Writer } from "./packed.ts";
 import { type Plugin, platform } from "./platform.ts";
-import { decodeText, InputRecord, recordsOf } from "./record.ts";
+import { decodeText, InputRecord, readable, recordsOf } from "./record.ts";
 
 /** A text stands for `{ value }`. */
 export type Input = string | Omit<Output, "topic" | "partition">;
@@ -224,5 +224,13 @@ function unpack(packed: Uint8Array, inputs?: InputRecord[]): InputRecord[] {
     writeRecord(record, timestamp, outputs.length, body as Uint8Array);
     outputs.push(...recordsOf({ topic, partition, baseOffset: 0, baseTimestamp: 0, records: record.finish() }));
   }
-  return outputs;
+  return outputs.map(comparable);
+}
+
+/** Test runners compare only own fields, without which all records would be equal. They print the result of `toJSON`. */
+function comparable(record: InputRecord): InputRecord {
+  for (const name of Object.keys(readable(record))) {
+    Object.defineProperty(record, name, { value: Reflect.get(record, name), enumerable: true });
+  }
+  return Object.defineProperty(record, "toJSON", { value: () => readable(record) });
 }

@@ -10,10 +10,12 @@ import { after, test } from "node:test";
 import { createContext, runInContext } from "node:vm";
 import { buildSync } from "esbuild";
 import type { CallRequest } from "../engine/imports.ts";
+import { inspect } from "../engine/web/console.ts";
 import { TextDecoder as EngineDecoder } from "../engine/web/encoding.ts";
 import { Retry, Stop } from "../src/errors.ts";
 import { native } from "../src/node-native.ts";
 import { platform } from "../src/platform.ts";
+import { InputRecord } from "../src/record.ts";
 import { Harness } from "../src/testing.ts";
 import { bundle, FOR_ENGINE } from "../tool/bundle.js";
 import { SDK } from "../tool/install.js";
@@ -25,7 +27,7 @@ const engine = buildSync({ ...FOR_ENGINE, entryPoints: [join(SDK, "engine/main.t
   .outputFiles[0].text;
 
 function bundled(source: string) {
-  const prelude = `import { consumer, send, sink, state, transform } from ${JSON.stringify(join(SDK, "src/index.ts"))};
+  const prelude = `import { consumer, send, sink, state, timeZone, transform, windows } from ${JSON.stringify(join(SDK, "src/index.ts"))};
     const get = async (path, init) => (await fetch("http://service.test/" + path, init)).text();`;
   writeFileSync(join(directory, "plugin.js"), prelude + source);
   return bundle(join(directory, "plugin.js"));
@@ -40,7 +42,9 @@ function answer({ url }: CallRequest) {
   return { tag: "ok", val: { status: path === "moved" ? 302 : 200, headers, body: platform.encode(path) } };
 }
 
-async function run(source: string, inputs: string[]) {
+const pause = (milliseconds: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
+
+async function run(source: string, inputs: string[], options = {}) {
   const { script, lines } = await bundled(source);
   const context = createContext({ performance, atob, btoa, DOMException, Uint8Array, ArrayBuffer });
   runInContext('Symbol.dispose ??= Symbol.for("nodejs.dispose");', context);
@@ -57,7 +61,9 @@ async function run(source: string, inputs: string[]) {
     "millstream:js/text": native,
     "wasi:random/random@0.2.12": { getRandomBytes: randomBytes },
     "wasi:filesystem/preopens@0.2.12": { getDirectories: () => [[{ openAt }]] },
-    "wasi:clocks/monotonic-clock@0.2.12": { subscribeDuration: () => ({ block() {}, [dispose]() {} }) },
+    "wasi:clocks/monotonic-clock@0.2.12": {
+      subscribeDuration: (nanoseconds: number) => ({ block: () => pause(nanoseconds / 1e6), [dispose]() {} }),
+    },
     "millstream:calls/calls@0.6.0": {
       start(request: CallRequest) {
         openMax = Math.max(openMax, open.push(requests.length));
@@ -69,14 +75,20 @@ async function run(source: string, inputs: string[]) {
       },
     },
   };
-  const [name] = worldOf(script).exports;
+  const { imports, exports } = worldOf(script);
+  const [name] = exports;
+  for (const each in host) if (!imports.includes(each)) Reflect.deleteProperty(host, each);
   const exported = context.engine.exported(name);
   const main = name.includes("run") ? "run" : "transform";
   const init = (config: string) => {
+    // The engine knows only the errors of its own context.
+    const timers = platform.host["millstream:plugin/timers@0.2.0"];
+    timers.sleep = () =>
+      timers.stopping() && runInContext('throw Object.assign(new Error(), { payload: { tag: "stopping" } })', context);
     context.engine.connect({ ...platform.host, ...host });
     exported.init(config);
   };
-  const harness = new Harness({ exports: { [name]: { init, [main]: exported[main] } }, readConfig() {} });
+  const harness = new Harness({ exports: { [name]: { init, [main]: exported[main] } }, readConfig() {} }, options);
   return { ...(await harness.run(inputs)), requests, openMax, harness };
 }
 
@@ -165,13 +177,49 @@ test("a stopping sink commits no record whose call was cut off", async () => {
   assert.deepEqual([values, harness.committed], [["a", "b"], 2]);
 });
 
+test("a stopping sink lets its begun records sleep for a short time", async () => {
+  const source = `export default sink(async (record) => {
+    if (record.offset === 0) return send({ value: await get("a") });
+    await new Promise((resolve) => setTimeout(resolve, record.json()));
+  });`;
+  assert.equal((await run(source, ["0", "50", "5000"], { stopAfter: 1 })).harness.committed, 2);
+});
+
+test("a record that starts again gets its bytes unchanged", async () => {
+  const source = `const seen = state("seen");
+    export default transform(async ({ offset, value }) => {
+      value[0]++;
+      await (offset === 0 ? get("a") : seen.get("k"));
+      return { value };
+    });`;
+  assert.deepEqual((await run(source, ["a", "a"])).values, ["b", "b"]);
+});
+
+test("a hidden use of fetch stops the plugin, and says what to write", async () => {
+  const source =
+    'export default transform((record) => self[record.text()]("http://service.test/a").then(() => record, () => null));';
+  await assert.rejects(run(source, ["fetch"]), /add the line `globalThis.fetch;`/);
+  assert.deepEqual((await run(`globalThis.fetch; ${source}`, ["fetch"])).values, ["fetch"]);
+});
+
+test("only windows with a zone need Intl", async () => {
+  const locales = async (zone: string) =>
+    worldOf((await bundled(`windows("w", { size: "1mo", ${zone} }); ${ECHO}`)).script).locales;
+  assert.deepEqual([await locales(""), await locales('zone: timeZone("UTC")')], [[], ["en", "en-US"]]);
+});
+
+test("the console shows a record", async () => {
+  const [output] = (await run(ECHO, ["a"])).outputs;
+  assert.match(inspect(InputRecord.renew(output)), /offset: 0, .*key: null, value: "a"/);
+});
+
 test("a plugin imports only the interfaces that it uses", async () => {
   const needs = async (source: string) =>
     worldOf((await bundled(source)).script)
       .imports.join()
-      .match(/state\/\w+|secrets|producer|consumer|positions/g);
-  assert.equal(await needs(ECHO), null);
-  assert.deepEqual(await needs(`state("s"); ${ECHO}`), ["state/stores"]);
+      .match(/state\/\w+|secrets|producer|consumer|positions|calls@/g);
+  assert.deepEqual(await needs(ECHO), ["calls@"]);
+  assert.deepEqual(await needs(`state("s"); ${ECHO}`), ["calls@", "state/stores"]);
   assert.deepEqual(await needs("export default sink(() => {});"), ["consumer"]);
   await assert.rejects(needs("export default transform(send);"), /can't use send/);
   await assert.rejects(needs('require("./addon.node");'), /has native code/);

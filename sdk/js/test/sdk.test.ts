@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as sdk from "../src/index.ts";
 import { Reader, Writer } from "../src/packed.ts";
+import { platform } from "../src/platform.ts";
+import { spanOf, windowsAt } from "../src/spans.ts";
 import { Harness } from "../src/testing.ts";
 
 test("numbers survive packing", () => {
@@ -40,6 +42,13 @@ test("an output keeps the fields that it leaves out", async () => {
   assert.deepEqual(shown, ["output,1,v,1,2,7", "t,1,v,1,3,7", "output,,,,,9"]);
 });
 
+test("test runners can compare and print outputs", async () => {
+  const run = async (value: string) => (await new Harness(sdk.transform((record) => record)).run([value])).outputs;
+  assert.deepEqual(await run("a"), await run("a"));
+  assert.notDeepEqual(await run("a"), await run("b"));
+  assert.match(JSON.stringify(await run("a")), /"value":"a"/);
+});
+
 test("mistakes are named, and write nothing", async () => {
   const mistakes: [(record: sdk.InputRecord) => unknown, RegExp][] = [
     [() => undefined, /returned undefined/],
@@ -50,6 +59,8 @@ test("mistakes are named, and write nothing", async () => {
     [() => true, /an output is a boolean/],
     [() => [Promise.resolve(null)], /await missing/],
     [() => ({ json: { tags: new Set() } }), /can't hold an instance of Set/],
+    [({ value }) => ({ json: { value } }), /can't hold an instance of Uint8Array/],
+    [(record) => Object.assign(record, { card: "" }) && { topic: "t" }, /record.card can't be set/],
     [() => ({ partition: -1 }), /partition is -1/],
     [(record) => Object.assign(record, { json: {} }), /record.json can't be set/],
     [(record) => record.json(), /^sdk.test.ts:\d+: SyntaxError/],
@@ -59,6 +70,91 @@ test("mistakes are named, and write nothing", async () => {
     const { values, rejected } = await new Harness(plugin).run(["a", "b", "c"]);
     assert.deepEqual(values, ["a", "c"]);
     assert.match(rejected[0].reason, reason);
+  }
+});
+
+test("all kinds of results mix in one batch", async () => {
+  const texts = [
+    "",
+    "\x01",
+    "\x02",
+    "a\0b",
+    "Größe 😀",
+    ...[63, 64, 8191, 8192, 70_000].map((size) => "x".repeat(size)),
+  ];
+  const kinds: [(record: sdk.InputRecord) => sdk.Result, (text: string) => string[]][] = [
+    [() => null, () => []],
+    [(record) => record, (text) => [text]],
+    [(record) => ({ value: record.text() }), (text) => [text]],
+    [(record) => ({ json: [record.text()] }), (text) => [JSON.stringify([text])]],
+    [(record) => [record, { value: "2" }], (text) => [text, "2"]],
+    [(record) => [record, {}], () => []],
+    [() => ({ value: "\ud800" }), () => ["\ufffd"]],
+  ];
+  const kindAt = (index: number) => kinds[(index ** 3 % 1009) % kinds.length];
+  for (const length of [0, 200, 400]) {
+    const inputs = Array.from({ length }, (_, index) => ({
+      key: index % 3 ? String(index) : null,
+      value: texts[index % texts.length],
+      headers: index % 7 ? {} : { h: String(index) },
+      timestamp: index * 1e10,
+    }));
+    const { outputs } = await new Harness(sdk.transform((record) => kindAt(record.offset)[0](record))).run(inputs);
+    assert.deepEqual(
+      outputs.map((each) => [each.timestamp, each.key && each.keyText(), each.header("h"), each.text()]),
+      inputs.flatMap(({ timestamp, key, headers, value }, index) =>
+        kindAt(index)[1](value).map((text) => [timestamp, key, headers.h, text]),
+      ),
+    );
+  }
+});
+
+test("a long integer is found whatever length is before it", async () => {
+  const inputs = Array.from({ length: 30 }, (_, zeros) => `9007199254740993${"0".repeat(zeros)}`);
+  assert.deepEqual(
+    (await new Harness(sdk.transform((record) => ({ json: record.json() }))).run(inputs)).values,
+    inputs,
+  );
+});
+
+test("a change that would be lost rejects the record, with and without proxies", async () => {
+  type Order = { card?: string; items: { n: number }[] };
+  const mask = (order: object) => Object.assign(order, { card: "***" });
+  type Case = (record: sdk.InputRecord, order: Order) => unknown;
+  const lost: Case[] = [
+    (record, order) => mask(order) && record,
+    (_, order) => mask(order) && { key: "k" },
+    (_, order) => delete order.card && { topic: "t" },
+    (record, order) => mask(order) && [record, { value: "masked", topic: "audit" }],
+    (record, order) => mask(order) && { json: record.json() },
+    (record, order) => Array.from(order.items)[0].n++ && record,
+    (record, order) => Object.getOwnPropertyDescriptor(order, "items")?.value.pop() && record,
+    (record, order) => Object.freeze(order).items.reverse() && record,
+    (record) => record.value?.fill(42) && record,
+    (record) => record.value?.fill(42) && { key: "k" },
+    (record) => record.key?.fill(42) && { value: "v" },
+    (record) => record.headers[0][1]?.fill(42) && record,
+  ];
+  const fine: Case[] = [
+    (record, order) => order.items.includes(order.items[1]) && record.value && record.key && record.headers && record,
+    (record, order) => order.items.reverse().reverse() && record,
+    (record, order) => order.items.reverse() && { value: record.value },
+    (record, order) => [record, { json: mask(order) }],
+    (record, order) => [record, { json: { ...mask(order), more: 1 } }],
+    (record, order) => [{ topic: "raw" }, { value: sdk.stringifyJson({ order: mask(order) }) }, record],
+    (record) => [{ key: "k" }, { value: record.value?.fill(42) }],
+  ];
+  const value = '{"card": "4111", "items": [{"n": 1.0}, {"n": 9007199254740993}]}';
+  for (const allowsProxies of [true, false]) {
+    platform.allowsProxies = allowsProxies;
+    for (const each of [...lost, ...fine]) {
+      const plugin = sdk.transform((record) =>
+        record.offset ? (each(record, record.json()) as null) : record.json() && record,
+      );
+      const { values, rejected } = await new Harness(plugin).run(["{}", { key: "k", value, headers: { h: "1" } }]);
+      assert.equal(values[1], fine.includes(each) ? value : undefined, String(each));
+      if (lost.includes(each)) assert.match(rejected[0].reason, /changed, but the original.*: return/);
+    }
   }
 });
 
@@ -150,6 +246,44 @@ test("after a change of size and grace, each record counts once", async () => {
   const { values, rejected } = await harness.run(at(2, 13, 22, 26));
   assert.deepEqual([values, rejected.length], [[], 1]);
   assert.deepEqual((await harness.run(at(14, 60))).values, ["10-20:3", "20-25:1", "25-50:1"]);
+});
+
+test("windows follow the calendar of their zone", () => {
+  // The zone, size, every, a time, and the start and hours of its windows.
+  const cases = [
+    "Europe/Berlin 1d 1d 2026-03-29T12:00 2026-03-28T23:00+23",
+    "Europe/Berlin 1d 1d 2026-10-25T12:00 2026-10-24T22:00+25",
+    "Europe/Berlin 1h 1h 2026-10-25T01:30 2026-10-25T01:00+1",
+    "Europe/Berlin 2h 2h 2026-10-25T01:30 2026-10-25T00:00+3",
+    "America/Sao_Paulo 1d 1d 2018-11-04T12:00 2018-11-04T03:00+23",
+    "Australia/Lord_Howe 1h 1h 2026-04-04T15:10 2026-04-04T14:00+1.5",
+    "Pacific/Apia 1d 1d 2011-12-30T10:00 2011-12-30T10:00+24",
+    "-03:30 1w 1w 2026-01-01T00:00 2025-12-29T03:30+168",
+    "Asia/Tokyo 3mo 3mo 1970-01-01T00:00 1969-12-31T15:00+2160",
+    "UTC 2mo 1mo 2024-02-29T23:59 2024-02-01T00:00+1440 2024-01-01T00:00+1440",
+  ];
+  for (const [zone, size, every, time, ...expected] of cases.map((line) => line.split(" "))) {
+    const found = windowsAt(
+      spanOf(size as sdk.Period, every as sdk.Period, sdk.timeZone(zone)),
+      Date.parse(`${time}Z`),
+    );
+    assert.deepEqual(
+      found.map(({ start, end }) => `${new Date(start).toISOString().slice(0, 16)}+${(end - start) / 36e5}`),
+      expected,
+    );
+  }
+  assert.throws(() => sdk.timeZone("Mars/Base"), /not a time zone/);
+  assert.throws(() => spanOf("1mo", "1d", undefined), /months differ/);
+  assert.throws(() => spanOf("1d", "1d", "Asia/Tokyo" as never), /like timeZone/);
+});
+
+test("after a change of the zone, each record counts once", async () => {
+  const days = (zone: string) => counting(() => sdk.windows("days", { size: "1d", zone: sdk.timeZone(zone) }));
+  const harness = new Harness(days("Asia/Tokyo"));
+  await harness.run(at(0));
+  harness.upgrade(days("UTC"));
+  const { values } = await harness.run(at(1, 6e7, 9e7, 2e8));
+  assert.deepEqual(values, ["-32400000-54000000:2", "54000000-86400000:1", "86400000-172800000:1"]);
 });
 
 test("a record between two sessions joins them", async () => {

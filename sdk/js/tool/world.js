@@ -11,7 +11,6 @@ const EXPORT = /\/(transform-batch|run|description|comparison|diagnostics|tables
 /** They need no grant. With them in each engine, fewer edits need another one. */
 const ALWAYS = [
   "millstream:js/text",
-  "millstream:calls/calls@0.6.0",
   "millstream:plugin/log@0.2.0",
   "millstream:plugin/metrics@0.2.0",
   "wasi:clocks/monotonic-clock@0.2.12",
@@ -34,6 +33,8 @@ export function worldOf(script) {
     throw new Error("a transform can't use send or flush: return its outputs");
   }
   if (names.has(RUN)) names.add("millstream:plugin/timers@0.2.0");
+  // Without this import, the host can report an idle `http` grant. engine/loop.ts explains a use that hides the name.
+  if (/\bfetch\b/.test(script)) names.add("millstream:calls/calls@0.6.0");
   const sorted = [...names].sort();
   const usesIntl = /\bIntl\b|\.toLocale(Date|Time)?String\(/.test(script);
   const locales = JSON.parse(readIfThere("package.json") || "{}").millstream?.locales ?? [];

@@ -13,6 +13,8 @@ export function inspect(value: unknown, depth = 0): string {
   if (value instanceof Error) return explain(value);
   if (value instanceof Date || value instanceof URL) return String(value.toJSON());
   if (depth === DEPTH_MAX) return "…";
+  const custom = Reflect.get(value, Symbol.for("millstream.inspect"));
+  if (typeof custom === "function") return inspect(custom.call(value), depth + 1);
   const name = value.constructor?.name ?? "Object";
   const prefix = name === "Object" || name === "Array" ? "" : `${name} `;
   const isList = Array.isArray(value) || value instanceof Uint8Array || value instanceof Set || value instanceof Map;

@@ -23,6 +23,9 @@ const attempts = {
   noAwait: () => ({ json: { name: Promise.resolve("Ada") } }),
   assign: (record) => Object.assign(record, { value: "masked" }),
   json: (record) => ({ json: { ...record.json(), seen: true } }),
+  read: (record) => (structuredClone(record.json()).cards.concat(record.json().cards).length === 2 ? record : null),
+  mask: (record) => record.json().cards.fill("***") && record,
+  maskBytes: (record) => record.value.fill(42) && { key: "other" },
   // It differs between instances, which a case can't compare.
   random: () => ({ value: `${firstRandom} ${crypto.randomUUID()}` }),
   clock: () => ({

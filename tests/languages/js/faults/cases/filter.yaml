@@ -16,6 +16,18 @@
     - { index: 3, reason: is an await missing }
     - { index: 4, reason: record.value can't be set }
 
+- name: a change that would be lost is named
+  input:
+    - { key: mask, value: { cards: ["4111"] } }
+    - { key: read, value: { cards: ["none"] } }
+    - { key: mask, value: { cards: ["4111"] } }
+    - { key: maskBytes, value: "4111" }
+  output: [{ key: read }]
+  rejected:
+    - { index: 0, reason: record.json() was changed }
+    - { index: 2, reason: record.json() was changed }
+    - { index: 3, reason: record.value were changed }
+
 - name: large integers stay exact
   input: [{ key: json, value: '{"id":9007199254740993,"name":"Größe 😀"}' }]
   output: [{ value: '{"id":9007199254740993,"name":"Größe 😀","seen":true}' }]
