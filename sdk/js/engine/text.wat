@@ -112,7 +112,7 @@
           (i32.store (local.get $row)
             (select
               (i32.const 4)
-              (call $traits (local.get $value) (global.get $at))
+              (i32.or (call $traits (local.get $value) (global.get $at)) (i32.gt_s (local.get $length) (i32.const 1024)))
               (i32.lt_s (local.get $length) (i32.const 0))))
           (global.set $at (local.get $end))
           (br $next))))

@@ -5,7 +5,8 @@ import { Reader } from "./packed.ts";
 import { platform } from "./platform.ts";
 
 // The row of a record begins with these flags of its value.
-export const NOT_ASCII = 1;
+/** It is not ASCII, or above 1 KiB: a long slice of a string may keep all of that string in memory. */
+export const NEEDS_DECODING = 1;
 export const LONG_INTEGER = 2;
 export const NULL = 4;
 

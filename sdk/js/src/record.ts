@@ -1,6 +1,6 @@
 // A record that a plugin gets. It is a view of its batch, and decodes only the parts that are used.
 
-import { HEADERS, IndexedBatch, KEY, KEY_END, LONG_INTEGER, NOT_ASCII, NULL, ROW, VALUE } from "./batch.ts";
+import { HEADERS, IndexedBatch, KEY, KEY_END, LONG_INTEGER, NEEDS_DECODING, NULL, ROW, VALUE } from "./batch.ts";
 import type { Batch } from "./contract.ts";
 import { type Copy, watch, watching } from "./copies.ts";
 import { parseJson } from "./json.ts";
@@ -120,7 +120,7 @@ export class InputRecord {
     const batch = this.#batch;
     const row = this.#row;
     const rows = batch.rows;
-    const ascii = rows[row] & (NOT_ASCII | NULL) ? "" : (batch.ascii ?? batch.readAscii());
+    const ascii = rows[row] & (NEEDS_DECODING | NULL) ? "" : (batch.ascii ?? batch.readAscii());
     return ascii
       ? ascii.slice(rows[row + VALUE], rows[row + HEADERS])
       : decodeText("the value", InputRecord.original(this));

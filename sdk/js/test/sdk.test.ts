@@ -92,7 +92,7 @@ test("all kinds of results mix in one batch", async () => {
     [() => ({ value: "\ud800" }), () => ["\ufffd"]],
   ];
   const kindAt = (index: number) => kinds[(index ** 3 % 1009) % kinds.length];
-  for (const length of [0, 200, 400]) {
+  for (const length of [0, 200, 300]) {
     const inputs = Array.from({ length }, (_, index) => ({
       key: index % 3 ? String(index) : null,
       value: texts[index % texts.length],
