@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 )
 
+const module = "build/module.core.wasm"
+
 // A goPackage is an entry of `go list`.
 type goPackage struct {
 	ImportPath, Dir string
@@ -46,11 +48,11 @@ func build(tags string) error {
 		return err
 	}
 	_, err = runGo("CGO_ENABLED=0", "build", "-buildmode=c-shared", "-trimpath", "-buildvcs=false", "-tags="+tags,
-		"-overlay="+overlay, "-ldflags=-s -w -checklinkname=0", "-o", "build/module.core.wasm", ".")
+		"-overlay="+overlay, "-ldflags=-s -w -checklinkname=0", "-o", module, ".")
 	if err != nil {
 		return errors.Join(err, explainCgo(tags))
 	}
-	return writeWorld(packages)
+	return errors.Join(shortenJumps(module), writeWorld(packages))
 }
 
 // dependencies returns all packages of the plugin by their paths. It leaves their errors to the compiler.
