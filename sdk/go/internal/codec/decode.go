@@ -15,6 +15,15 @@ import (
 // Deeper values are left to encoding/json, which has the limits and finds cycles.
 const fastDepthMax = 32
 
+// The strings of an untyped value up to this size are parts of one copy. A string that is kept holds all of it.
+const sharedBytesMax = 512
+
+// Guesses that spare maps and buffers their growth. A map with 16 slots holds 14 fields.
+const (
+	usualFields     = 14
+	usualFieldBytes = 28
+)
+
 // Decode reads JSON into a pointer. A number in an `any` becomes a [json.Number].
 func Decode(text []byte, target any) error {
 	if pointer := reflect.ValueOf(target); pointer.Kind() == reflect.Pointer && !pointer.IsNil() {
@@ -54,7 +63,11 @@ func (p *plan) decode(text []byte, i int, v reflect.Value, depth int) int {
 		v.Set(reflect.New(v.Type().Elem()))
 		return p.element.decode(text, i, v.Elem(), depth+1)
 	case (first == '{' && p.kind == reflect.Map || p.kind == reflect.Interface) && v.IsNil():
-		value, end := decodeAny(text, i, depth)
+		isShared := depth == 0 && len(text) <= sharedBytesMax
+		if isShared {
+			text = bytes.Clone(text)
+		}
+		value, end := decodeAny(text, i, depth, isShared)
 		if value != nil && end >= 0 {
 			v.Set(reflect.ValueOf(value))
 		}
@@ -114,20 +127,30 @@ func (p *plan) decodeScalar(token []byte, v reflect.Value) bool {
 	return true
 }
 
-func decodeAny(text []byte, i, depth int) (any, int) {
+// decodeAny makes strings that share memory with the text, if that is allowed.
+func decodeAny(text []byte, i, depth int, isShared bool) (any, int) {
 	switch first := at(text, i); {
 	case depth > fastDepthMax:
-		return nil, -1
+		var value any
+		end := skipValue(text, i, depth)
+		if end < 0 || decodeSlowly(text[i:end], &value) != nil {
+			return nil, -1
+		}
+		return value, end
 	case first == '{':
-		object := map[string]any{}
+		size := 0
+		if depth == 0 {
+			size = min(len(text)/usualFieldBytes*2, usualFields)
+		}
+		object := make(map[string]any, size)
 		return object, walk(text, i, func(name []byte, start int) (end int) {
-			object[Unquote(name)], end = decodeAny(text, start, depth+1)
+			object[unquote(name, isShared)], end = decodeAny(text, start, depth+1, isShared)
 			return end
 		})
 	case first == '[':
-		list := []any{}
+		list := make([]any, 0, 2)
 		end := walk(text, i, func(_ []byte, start int) int {
-			element, end := decodeAny(text, start, depth+1)
+			element, end := decodeAny(text, start, depth+1, isShared)
 			list = append(list, element)
 			return end
 		})
@@ -137,17 +160,19 @@ func decodeAny(text []byte, i, depth int) (any, int) {
 	case end < 0 || text[i] == 'n':
 		return nil, end
 	case text[i] == '"':
-		return Unquote(text[i:end]), end
+		return unquote(text[i:end], isShared), end
 	case text[i] == 't' || text[i] == 'f':
 		return text[i] == 't', end
 	default:
-		return json.Number(text[i:end]), end
+		return json.Number(asString(text[i:end], isShared)), end
 	}
 }
 
 // Unquote returns the text of a valid JSON string.
-func Unquote(quoted []byte) string {
-	if inner := string(quoted[1 : len(quoted)-1]); isPlain(inner) {
+func Unquote(quoted []byte) string { return unquote(quoted, false) }
+
+func unquote(quoted []byte, isShared bool) string {
+	if inner := asString(quoted[1:len(quoted)-1], isShared); isPlain(inner) {
 		return inner
 	}
 	var text string
@@ -155,5 +180,12 @@ func Unquote(quoted []byte) string {
 	return text
 }
 
-// view returns a string without a copy, for a function that does not keep it.
-func view(token []byte) string { return unsafe.String(&token[0], len(token)) }
+func asString(token []byte, isShared bool) string {
+	if isShared {
+		return view(token)
+	}
+	return string(token)
+}
+
+// view returns a string without a copy. The bytes must not change while it is in use.
+func view(token []byte) string { return unsafe.String(unsafe.SliceData(token), len(token)) }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+	"unsafe"
 )
 
 // Encode returns JSON in which <, > and & are not escaped.
@@ -102,7 +103,8 @@ func (e *encoder) fields(p *plan, v reflect.Value, depth int) {
 }
 
 func (e *encoder) object(object map[string]any, depth int) {
-	names := make([]string, 0, len(object))
+	e.text = slices.Grow(e.text, len(object)*usualFieldBytes)
+	names := make([]string, 0, usualFields)
 	for name := range object {
 		names = append(names, name)
 	}
@@ -145,6 +147,12 @@ func (e *encoder) slowly(value any) {
 
 // isPlain returns true if a text is the same in JSON.
 func isPlain(text string) bool {
+	for len(text) >= 8 {
+		if word := wordAt(unsafe.StringData(text)); specials(word)|word&highBits != 0 {
+			break
+		}
+		text = text[8:]
+	}
 	var all byte
 	for _, c := range []byte(text) {
 		if all |= c; c < ' ' || c == '"' || c == '\\' {

@@ -87,6 +87,8 @@ func (begun planner) planFields(t reflect.Type, p *plan) (isFast bool) {
 		tag := field.Tag.Get("json")
 		if field.Anonymous {
 			isFast = false
+		} else if !field.IsExported() && field.Name != "_" && tag != "" && tag != "-" {
+			p.mistake = fmt.Errorf("JSON can't reach a field of %v: begin %q with a capital letter", t, field.Name)
 		} else if field.IsExported() && tag != "-" {
 			name, option, _ := strings.Cut(tag, ",")
 			planned := plannedField{begun.plan(field.Type), field.Index[0], cmp.Or(name, field.Name), option == "omitempty"}

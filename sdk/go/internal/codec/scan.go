@@ -7,9 +7,13 @@ package codec
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
+	"math/bits"
+	"runtime"
 	"strings"
+	"unsafe"
 )
 
 // Field is the JSON of a field's name and of its value.
@@ -125,7 +129,8 @@ func skipString(text []byte, i int) int {
 		return -1
 	}
 	for i++; uint(i) < uint(len(text)); i++ {
-		switch c := text[i]; {
+		i = skipPlain(text, i)
+		switch c := at(text, i); {
 		case c > '"' && c != '\\':
 		case c == '"':
 			return i + 1
@@ -136,6 +141,35 @@ func skipString(text []byte, i int) int {
 		}
 	}
 	return -1
+}
+
+// skipPlain skips bytes up to a quote, a backslash or a control character, but may end up to 7 bytes before the text
+// does. It takes eight at a time, because each round of a loop is slow in Wasm.
+func skipPlain(text []byte, i int) int {
+	for ; i+8 <= len(text); i += 8 {
+		if found := specials(wordAt(&text[i])); found != 0 {
+			return i + bits.TrailingZeros64(found)/8
+		}
+	}
+	return i
+}
+
+const (
+	eachByte = 0x0101010101010101
+	highBits = eachByte * 0x80
+)
+
+// specials returns 0, or a number whose lowest bit is in the first quote, backslash or control character.
+func specials(word uint64) uint64 {
+	return ((word - eachByte*' ') | ((word ^ eachByte*'"') - eachByte) | ((word ^ eachByte*'\\') - eachByte)) &^ word & highBits
+}
+
+// wordAt reads eight bytes. For Wasm, the compiler makes eight loads of the portable form.
+func wordAt(first *byte) uint64 {
+	if runtime.GOARCH == "wasm" {
+		return *(*uint64)(unsafe.Pointer(first))
+	}
+	return binary.LittleEndian.Uint64(unsafe.Slice(first, 8))
 }
 
 func skipEscape(text []byte, i int) int {
