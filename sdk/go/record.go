@@ -62,13 +62,13 @@ func (m *Message) Text() (string, error) {
 }
 
 // JSON reads the value into a pointer, like json.Unmarshal. A number in an `any` becomes a json.Number, so none is
-// rounded.
+// rounded. The target is a copy: write its changes with [Record.WithJSON].
 func (m *Message) JSON(target any) (err error) {
 	if m.Value == nil {
 		return guest.Errorf("the value is null")
 	}
 	if object, ok := target.(*Object); ok {
-		object.fields, err = codec.Split(m.Value)
+		err = object.read(m.Value)
 	} else {
 		err = codec.Decode(m.Value, target)
 	}
@@ -81,7 +81,10 @@ func (m *Message) JSON(target any) (err error) {
 // Object returns the value as a JSON object, which shares memory with it.
 func (m *Message) Object() (*Object, error) {
 	object := &Object{}
-	return object, m.JSON(object)
+	if err := m.JSON(object); err != nil {
+		return &Object{&content{err: err}}, err
+	}
+	return object, nil
 }
 
 // SetJSON sets the value to the JSON of an [Object], or of anything that json.Marshal takes.
@@ -128,16 +131,17 @@ func (r *Record) Keep() ([]Message, error) { return []Message{r.Message}, nil }
 func (r *Record) WithValue(value []byte) ([]Message, error) {
 	output := r.Message
 	output.Value = value
+	r.Task.NoteReplacement(value)
 	return []Message{output}, nil
 }
 
 // WithJSON is [Record.WithValue] for a value that [Message.SetJSON] takes.
 func (r *Record) WithJSON(value any) ([]Message, error) {
-	output := r.Message
+	var output Message
 	if err := output.SetJSON(value); err != nil {
 		return nil, err
 	}
-	return []Message{output}, nil
+	return r.WithValue(output.Value)
 }
 
 // AwaitSameKey waits until the earlier records with this key are processed. Call it before a request that must not

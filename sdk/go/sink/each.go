@@ -28,7 +28,7 @@ func Each(function func(r *millstream.Record) error) {
 // Forward is [Each] for a sink with `to:`. The outputs are written in the order of their records, before the commit.
 func Forward(function millstream.Transform) {
 	process := func(t *task.Task) error {
-		outputs, err := function(t.Record.(*millstream.Record))
+		outputs, err := packed.Apply(function, t)
 		if err == nil {
 			t.Outputs, err = packed.Messages(outputs)
 		}

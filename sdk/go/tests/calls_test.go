@@ -149,3 +149,9 @@ func TestASourceIsRunAgainAfterAnOutage(t *testing.T) {
 	}, "null").Produce(1)
 	prints(t, errors.Is(result.Err, contract.Retry), "true")
 }
+
+func TestErrorsOfCallsNameOnlyTheHost(t *testing.T) {
+	serve(t)
+	contains(t, each(t, ask).Transform(text("", "unavailable")).Err, `Get "http://service.invalid": unavailable`)
+	prints(t, each(t, ask).Transform(text("", "invalid")).Rejected[0], `Get "http://service.invalid": invalid`)
+}

@@ -39,7 +39,7 @@ func transform(info transformbatch.BatchInfo, records []byte) (result transformb
 			AppendTime: info.AppendTime, RecordCount: info.RecordCount, Records: records,
 		}),
 		Process: func(t *task.Task) error {
-			outputs, err := function(t.Record.(*millstream.Record))
+			outputs, err := packed.Apply(function, t)
 			if err == nil {
 				t.Outputs, err = packed.Outputs(outputs, t.Time)
 			}

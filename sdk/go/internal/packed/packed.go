@@ -2,6 +2,7 @@
 package packed
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -98,12 +99,27 @@ func decodeGroup(batch *consumer.Batch) (first *task.Task) {
 		r.Time = time.UnixMilli(t.Time).UTC()
 		t.Topic = batch.Topic
 		t.Partition = batch.Partition
-		t.Key = r.Key
+		// The plugin may overwrite the key, by which later records find this one.
+		t.Key = bytes.Clone(r.Key)
+		t.Value = r.Value
 		t.Record = r
 		*link = t
 		link = &t.Next
 	}
 	return first
+}
+
+// Apply calls a function for the record of a task, and checks that its outputs lose no change.
+func Apply(function millstream.Transform, t *task.Task) ([]millstream.Message, error) {
+	outputs, err := function(t.Record.(*millstream.Record))
+	if err != nil {
+		return nil, err
+	}
+	values := make([][]byte, 0, 2)
+	for index := range outputs {
+		values = append(values, outputs[index].Value)
+	}
+	return outputs, t.LostChange(values)
 }
 
 // Outputs packs the outputs of one record. Each has the index delta 0, in its second byte.

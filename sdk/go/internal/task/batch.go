@@ -85,6 +85,8 @@ func (b *Batch) end(t *Task) (isLeader bool) {
 	defer b.lock.Unlock()
 	t.isEnded = true
 	t.atEnd = nil
+	t.changes = nil
+	t.replacement = nil
 	// A record whose call a stop has cut off is not finished, even if its function has a fallback.
 	if t.failedCall != nil && guest.Effect(t.failedCall) == contract.Stopping {
 		t.Err = t.failedCall

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"unsafe"
 
@@ -41,6 +42,8 @@ type Task struct {
 	Offset    int64
 	Time      int64
 	Key       []byte
+	// Value shares memory with that of the record.
+	Value []byte
 	// Record is the *millstream.Record.
 	Record any
 	// Next is the following task, if its record is decoded already.
@@ -56,9 +59,12 @@ type Task struct {
 	turn    Turn
 	isEnded bool
 	// The channel exists from the first wait on.
-	ended      chan struct{}
-	failedCall error
-	atEnd      []func(succeeded bool)
+	ended       chan struct{}
+	failedCall  error
+	atEnd       []func(succeeded bool)
+	changes     []*Change
+	replacement []byte
+	isReplaced  bool
 }
 
 // http.Get takes no context, so the profiler label, which new goroutines inherit, is the only link from a request to its
@@ -160,10 +166,27 @@ func (t *Task) NoteFailedCall(err error) {
 // Blame gives an error the kind of a call that has failed before it. Many libraries keep only the text of an error,
 // and an outage must not reject records.
 func Blame(err, failedCall error) error {
-	if err == nil || failedCall == nil || errors.As(err, new(contract.Kind)) {
-		return err
+	if err == nil {
+		return nil
 	}
-	return fmt.Errorf("%v (after a failed call: %w)", err, failedCall)
+	if failedCall != nil && !errors.As(err, new(contract.Kind)) {
+		err = fmt.Errorf("%v (after a failed call: %w)", err, failedCall)
+	}
+	return &contract.Error{Kind: guest.Effect(err), Message: withoutPaths(err.Error())}
+}
+
+// withoutPaths leaves only the host of each URL that net/http has put into an error, as in `Get "URL": reason`. Paths and
+// queries can have secrets.
+func withoutPaths(text string) string {
+	parts := strings.Split(text, ` "http`)
+	for index, part := range parts[1:] {
+		address, reason, hasReason := strings.Cut(part, `": `)
+		if scheme, rest, isURL := strings.Cut(address, "://"); hasReason && isURL {
+			host := rest[:strings.IndexAny(rest+"/", "/?#")]
+			parts[index+1] = scheme + "://" + host[strings.LastIndex(host, "@")+1:] + `": ` + reason
+		}
+	}
+	return strings.Join(parts, ` "http`)
 }
 
 // LastCall has the outcome of the last call that was made for no record, as in a source.
