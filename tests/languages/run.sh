@@ -26,7 +26,7 @@ if [ "${1:-}" = --gate ]; then
   set -- rust-transform js-sink python-count c-source go-transform
 fi
 wanted=("$@")
-[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-{webhook,schemas,faults,libraries} python python-{webhook,redis,faults,libraries} c go go-faults)
+[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-{webhook,schemas,faults,libraries} python python-{webhook,redis,faults,libraries} c go go-{faults,libraries})
 plugins=()
 for one in "${wanted[@]}"; do
   case $one in

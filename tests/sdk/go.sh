@@ -18,7 +18,15 @@ project=$(mktemp -d)
 trap 'rm -rf "$project"' EXIT
 cp -r sdk/templates/go/{any/go.mod,transform,count,source,sink} tests/languages/go/* "$project"
 cd "$project"
+rm -r libraries # It needs downloads.
 go mod edit -replace "millstream=$root/sdk/go"
+
+# The host can report an idle grant only if the component does not import the calls.
+linked=$(GOOS=wasip1 GOARCH=wasm go list -deps ./{transform,count,source,sink,window,consumer,faults})
+if grep -xE 'net/http|millstream/contract/(calls|http)' <<< "$linked"; then
+  echo "a plugin that makes no calls must not link these packages"
+  exit 1
+fi
 
 go vet millstream/... ./...
 go test -vet=off millstream/... ./... | grep -v 'no test files'
