@@ -41,6 +41,13 @@ diff -r sdk/wit "$work/wheel/millstream_build/wit"
 test -f "$work/wheel/millstream/py.typed"
 echo "ok   the packages have their license, their types and the contract"
 
+sources=$(cat sdk/python/native/{abi.h,speedups.c} | sha256sum | cut -d ' ' -f 1)
+if ! grep -qa "$sources" <(base64 -d "$work/wheel/millstream_build/speedups.wasm.base64"); then
+  echo "the fast paths are stale: run sdk/python/native/build.sh" >&2
+  exit 1
+fi
+cc -shared -fPIC -Wall -Werror -DSOURCES='""' sdk/python/native/speedups.c -o "$work/wheel/_millstream.so"
+
 cp sdk/python/tests/*.py "$work/tests"
-(cd "$work/tests" && PYTHONPATH=$work/wheel pytest --quiet)
+(cd "$work/tests" && PYTHONPATH=$work/wheel pytest --quiet -p _millstream)
 echo "ok   the wheel passes the unit tests"

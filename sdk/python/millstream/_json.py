@@ -9,6 +9,8 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from ._native import with_fast_path
+
 
 @functools.cache
 def _field_names(kind: Any) -> list[str] | None:
@@ -44,6 +46,7 @@ _encode = vars(json.encoder)["c_make_encoder"](
 )
 
 
+@with_fast_path(vars(json.decoder)["scanstring"])
 def loads(data: bytes) -> Any:
     text = data.decode()
     try:
@@ -55,6 +58,7 @@ def loads(data: bytes) -> Any:
     return _decoder.decode(text)
 
 
+@with_fast_path(_plain)
 def dumps(value: object) -> bytes:
     try:
         # The replacement of a lone surrogate is its JSON escape.

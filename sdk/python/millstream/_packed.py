@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
+from ._native import with_fast_path
 from ._record import Record
 
 BODY = 0x01
@@ -10,6 +11,7 @@ TOPIC = 0x02
 PARTITION = 0x04
 TIMESTAMP = 0x08
 NULL = b"\x01"
+_UNPACKED_MAX = 64
 
 
 def varint(number: int) -> bytes:
@@ -55,71 +57,28 @@ def read_headers(data: bytes, at: int) -> tuple[tuple[tuple[str, bytes | None], 
 
 
 def unpack(batch: Any, data: bytes) -> Iterator[Record]:
-    """Yields the records of a batch. Short varints are read inline, because a call costs more than they do."""
-    topic = batch.topic
-    partition = batch.partition
-    base_offset = batch.base_offset
-    base_timestamp = batch.base_timestamp
-    append_time = batch.append_time
-    short = _SHORT
-    new = tuple.__new__
+    """Yields the records of a batch. Only a few of them are in memory at a time."""
+    shared = (batch.topic, batch.partition, batch.base_offset, batch.base_timestamp, batch.append_time)
     at = 0
-    for _ in range(batch.record_count):
-        # Skips the length and the attributes.
-        while data[at] > 0x7F:
-            at += 1
-        at += 2
+    for left in range(batch.record_count, 0, -_UNPACKED_MAX):
+        records, at = read_records(data, at, min(left, _UNPACKED_MAX), *shared)
+        yield from records
 
-        if (byte := data[at]) < 0x80:
-            delay = short[byte]
-            at += 1
-        else:
-            delay, at = read_varint(data, at)
+
+@with_fast_path(Record)
+def read_records(data: bytes, at: int, count: int, *shared: Any) -> tuple[list[Record], int]:
+    topic, partition, base_offset, base_timestamp, append_time = shared
+    records = []
+    for _ in range(count):
+        _length, attributes = read_varint(data, at)
+        delay, at = read_varint(data, attributes + 1)
+        distance, at = read_varint(data, at)
+        key, at = read_bytes(data, at)
+        value, at = read_bytes(data, at)
+        headers, at = read_headers(data, at)
         timestamp = base_timestamp + delay if append_time is None else append_time
-
-        if (byte := data[at]) < 0x80:
-            distance = short[byte]
-            at += 1
-        elif (high := data[at + 1]) < 0x80:
-            distance = short[byte] + high * 64
-            at += 2
-        else:
-            distance, at = read_varint(data, at)
-
-        if (byte := data[at]) == 1:
-            key = None
-            at += 1
-        elif byte < 0x80:
-            start = at + 1
-            at = start + short[byte]
-            key = data[start:at]
-        else:
-            key, at = read_bytes(data, at)
-
-        if (byte := data[at]) == 1:
-            value = None
-            at += 1
-        elif byte < 0x80:
-            start = at + 1
-            at = start + short[byte]
-            value = data[start:at]
-        elif (high := data[at + 1]) < 0x80:
-            start = at + 2
-            at = start + short[byte] + high * 64
-            value = data[start:at]
-        else:
-            value, at = read_bytes(data, at)
-
-        if data[at]:
-            headers, at = read_headers(data, at)
-        else:
-            headers = ()
-            at += 1
-        yield new(Record, (key, value, headers, timestamp, base_offset + distance, topic, partition, None))
-
-
-# The number in the first seven bits of a varint.
-_SHORT = [(byte >> 1) ^ -(byte & 1) for byte in range(0x80)] * 2
+        records.append(Record._make((key, value, headers, timestamp, base_offset + distance, topic, partition, None)))
+    return records, at
 
 
 def with_length(data: bytes | None) -> bytes:
@@ -129,17 +88,10 @@ def with_length(data: bytes | None) -> bytes:
     return (_SMALL[size] if size < _SMALL_END else varint(size)) + data
 
 
+@with_fast_path()
 def pack(record: Record, index: bytes = b"") -> bytes:
     """Returns an output with this encoded index, or without one a message for the producer."""
     key, value, pairs, _, _, _, _, destination = record[:]
-    # Most outputs are short, and have only a key and a value.
-    if value is not None and not pairs and destination is None:
-        head = with_length(key)
-        size = len(value)
-        total = len(head) + size + (2 if size < 64 else 3)
-        if total < _SMALL_END:
-            return b"".join((b"\x01", index, _SMALL[total], head, _SMALL[size], value, b"\0"))
-
     body = with_length(key) + with_length(value) + varint(len(pairs))
     for name, data in pairs:
         body += with_length(name.encode()) + with_length(data)

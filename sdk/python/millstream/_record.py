@@ -6,6 +6,7 @@ from typing import Any, Final, Literal, NamedTuple, NoReturn, TypeVar, overload
 from ._errors import Reject
 from ._host import natural
 from ._json import dumps, loads
+from ._native import with_fast_path
 from ._types import convert
 
 T = TypeVar("T")
@@ -94,6 +95,7 @@ class Record(_Fields):
         """Returns a copy in which this header replaces all others of its name."""
         return self.replace(headers=[*(header for header in self.headers if header[0] != name), (name, value)])
 
+    @with_fast_path(dumps)
     def replace(
         self,
         *,

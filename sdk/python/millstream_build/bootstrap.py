@@ -21,7 +21,7 @@ ROOT = "/.millstream"
 # Most plugins use these modules. In the snapshot, they cost an instance no time.
 PRELOADED = """
     __future__ asyncio base64 bisect contextvars dataclasses datetime decimal encodings.idna hashlib http.client
-    importlib.resources json logging random re traceback typing urllib.request uuid
+    importlib.resources json logging random re traceback typing urllib.request uuid _millstream
 """
 # These packages need a terminal, a display or a native module.
 LEFT_OUT = {"_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo", "venv"}

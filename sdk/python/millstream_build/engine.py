@@ -1,5 +1,6 @@
 """Builds an engine: CPython as a component of one world, with its standard library."""
 
+import base64
 import re
 import shutil
 import tempfile
@@ -11,6 +12,7 @@ from . import tools
 HERE = Path(__file__).resolve().parent
 # A wheel has the contract inside of this package.
 CONTRACT = HERE / "wit" if (HERE / "wit").is_dir() else HERE.parent / "wit"
+SPEEDUPS = HERE / "speedups.wasm.base64"
 
 
 def provide(venv: Path, world: str) -> Path:
@@ -25,6 +27,7 @@ def provide(venv: Path, world: str) -> Path:
                 shutil.copytree(package, work / "wit/deps" / package.name)
             (work / "wit/engine.wit").write_text(world)
             shutil.copy(HERE / "bootstrap.py", work)
+            (work / "_millstream.cpython-314-wasm32-wasi.so").write_bytes(base64.b64decode(SPEEDUPS.read_bytes()))
             tool = (venv / "bin/componentize-py", "--quiet", f"--wit-path={work / 'wit'}", "--world=engine")
             output = f"--output={directory / 'engine.wasm'}"
             tools.run("build the engine", *tool, "componentize", f"--python-path={work}", output, "bootstrap")
@@ -32,7 +35,8 @@ def provide(venv: Path, world: str) -> Path:
             compress(work / "stdlib.zip", directory / "stdlib.zip")
 
     definitions = " ".join(re.sub("//.*", "", file.read_text("utf-8")) for file in contract).split()
-    version = tools.digest(world, (HERE / "bootstrap.py").read_text("utf-8"), *definitions, *tools.TOOLS)
+    own = ((HERE / "bootstrap.py").read_text("utf-8"), SPEEDUPS.read_text("utf-8"))
+    version = tools.digest(world, *own, *definitions, *tools.TOOLS)
     return tools.cached(tools.cache_dir() / f"engine-{version}", version, fill)
 
 
