@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from . import engine, packages, tools, world
+from . import engine, leak, packages, tools, world
 
 SDK = engine.HERE.parent / "millstream"
 NOT_SOURCES = {"build", "tests", "millstream-sdk", "conftest.py"}
@@ -36,11 +36,16 @@ def build(project: Path) -> None:
         raise tools.BuildError(packages.advice(installed, report.missing or []) or report.error)
     write_tree(work / "bytecode", report.bytecode)
 
+    trees = {name: read_tree(directory) for name, directory in mounts.items()}
+    modules = [*own.values(), *(content for path, content in trees["packages"].items() if path.endswith(".py"))]
     with (work / "plugin.wasm").open("wb") as output:
-        output.write((engine_dir / "engine.wasm").read_bytes())
+        output.write(leak.mend((engine_dir / "engine.wasm").read_bytes()))
         output.write(section("millstream:file:.millstream/stdlib.zip", (engine_dir / "stdlib.zip").read_bytes()))
-        for name, directory in mounts.items():
-            for path, content in read_tree(directory).items():
+        if not any(map(world.may_call, modules)):
+            # Each engine imports the interface for calls, so only this tells the host that a grant of HTTP is idle.
+            output.write(section("millstream:file:.millstream/no-calls", b""))
+        for name, tree in trees.items():
+            for path, content in tree.items():
                 output.write(section(f"millstream:file:.millstream/{name}/{path}", content))
         # Behind the first file, the schema is no part of the code that the host compiles.
         if report.schema:

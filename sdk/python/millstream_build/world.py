@@ -1,6 +1,7 @@
 """Derives the plugin's world from the imports of its code, because the host derives grants and state from it."""
 
 import ast
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -46,6 +47,26 @@ NEEDS = {
     "captured": "tables",
     "refusal": "tables",
 }
+# Code that sends requests through the standard library has one of these texts.
+CLIENTS = (
+    b"http.client",
+    b"from http ",
+    b"urllib.request",
+    b"from urllib ",
+    b"urlopen",
+    b"robotparser",
+    b"xmlrpc",
+    b"HTTPHandler",
+)
+
+
+def may_call(source: bytes) -> bool:
+    """Returns true if a module may send requests. A comment can mislead it, which costs only a warning of the host."""
+    return bool(
+        any(client in source for client in CLIENTS)
+        or (b"millstream" in source and re.search(rb"\bhttp\b(?!://)", source))
+        or (b"wit_world" in source and re.search(rb"\b(http|calls)\b", source))
+    )
 
 
 def derive(project: Path) -> str:

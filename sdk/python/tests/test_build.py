@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from millstream_build import packages, tools, world
+from millstream_build import leak, packages, tools, world
 
 
 def interfaces(project, **modules):
@@ -51,3 +51,24 @@ def test_a_native_package_is_named(tmp_path):
     (info / "RECORD").write_text("orjson.abi3.so,,")
     (tmp_path / "orjson.abi3.so").touch()
     assert re.fullmatch(r"orjson 3\.0 needs native code.*use json", packages.advice(tmp_path, ["orjson"]))
+
+
+def test_code_that_may_send_requests_is_told_from_other_code():
+    for source in (
+        b"from millstream import (\n http as h)",
+        b"import millstream as ms; ms.http.get",
+        b"from urllib import parse, request",
+        b"from http.client import HTTPConnection",
+        b"from wit_world.imports import calls",
+    ):
+        assert world.may_call(source)
+    assert not world.may_call(b"import millstream, urllib.parse  # calls no http://service.invalid")
+
+
+def test_the_leak_is_mended_in_place_or_named(capsys):
+    export = b"\x17wit_dylib_dealloc_bytes\x00\x8a\x01"
+    old = bytes.fromhex("2003 280234 2200 417f 4c 0d08 10eb82808000 2000 4101 10e782808000 2104")
+    new = bytes.fromhex("2000 2003 280234 2200 4101 10e782808000 2204 2000 4101 4101 108a01 01 01")
+    assert leak.mend(export + old + b"rest") == export + new + b"rest"
+    assert leak.mend(old) == old
+    assert capsys.readouterr().err.count("warning") == 1
