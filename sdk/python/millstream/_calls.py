@@ -1,5 +1,6 @@
 """Starts HTTP calls in the host, and hands each answer to the code that waits for it."""
 
+import logging
 import math
 from collections.abc import Callable
 from typing import Any
@@ -10,6 +11,9 @@ from ._scope import current
 
 # The receiver of each open call's outcome.
 waiting: dict[int, Callable[[Any], None]] = {}
+# The first records that have made a blocking call. One alone may only have fetched a token.
+_blocked: set[tuple[str, int, int]] = set()
+_BLOCKED_MAX = 2
 
 
 def start(method: str, url: str, headers: list[tuple[str, str]], body: bytes | None, timeout: float | None) -> int:
@@ -41,8 +45,20 @@ def response(outcome: Any) -> Any:
 
 def wait(number: int) -> Any:
     """Blocks until a call has its response."""
+    _warn_of_blocking()
     outcomes: list[Any] = []
     waiting[number] = outcomes.append
     while not outcomes:
         receive()
     return response(outcomes[0])
+
+
+def _warn_of_blocking() -> None:
+    """Without threads, other records could go on only if this one's code ran twice, and so did its side effects."""
+    if len(_blocked) < _BLOCKED_MAX and (scope := current.get()) and (record := scope.record):
+        _blocked.add((record.topic, record.partition, record.offset))
+        if len(_blocked) == _BLOCKED_MAX:
+            logging.getLogger("millstream").warning(
+                "requests and urllib make one call at a time, so each record waits for the one before. For many calls "
+                "at a time, use `from millstream import http`, `async def` and `await http.get(url)`"
+            )

@@ -43,7 +43,11 @@ def install() -> None:
         (asyncio.events, "new_event_loop", _loop.Loop),
         (socket.socket, "__init__", _refusal(OSError, _NO_SOCKETS)),
         (_loop.Loop, "getaddrinfo", _refusal(OSError, _NO_SOCKETS)),
-        (threading.Thread, "start", _refusal(RuntimeError, "a plugin has no threads: use async def")),
+        (
+            threading.Thread,
+            "start",
+            _refusal(RuntimeError, "a plugin has no threads: use async def and millstream.http"),
+        ),
         (subprocess.Popen, "__init__", _refusal(OSError, "a plugin can't start processes")),
     ]
     for name in ("getaddrinfo", "getnameinfo", "gethostbyname", "gethostbyname_ex", "gethostbyaddr"):

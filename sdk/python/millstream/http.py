@@ -19,9 +19,20 @@ class StatusError(Reject):
     """A response has a status other than 2xx."""
 
 
+class _Headers(dict[str, str]):
+    def __getitem__(self, name: str) -> str:
+        return super().__getitem__(name.lower())
+
+    def __contains__(self, name: object) -> bool:
+        return super().__contains__(str(name).lower())
+
+    def get(self, name: str, default: Any = None) -> Any:
+        return super().get(name.lower(), default)
+
+
 @dataclass
 class Response:
-    """A response. The names of its headers are in lower case."""
+    """A response. The names of its headers are in lower case, and are found in any case."""
 
     status_code: int
     content: bytes = b""
@@ -64,13 +75,13 @@ async def request(
     json: object = UNSET,
     timeout: float | None = None,
 ) -> Response:
-    """Sends a request, and follows no redirect. `timeout` is in seconds, for each attempt.
+    """Sends a request, and follows no redirect. `timeout` is in seconds, for each attempt. `params` leaves None out.
 
     Raises `Unavailable` when the host's attempts are used up, and `NotGranted` or `Invalid`.
     """
     url = quote(url.partition("#")[0], safe="!$%&'()*+,/:;=?@[]~")
-    if params:
-        url += ("&" if "?" in url else "?") + urlencode(params, doseq=True)
+    if params and (query := urlencode({name: item for name, item in params.items() if item is not None}, doseq=True)):
+        url += ("&" if "?" in url else "?") + query
     lines = {name.lower(): value for name, value in headers.items()} if headers else {}
     for name, value in lines.items():
         if not isinstance(value, str):
@@ -91,7 +102,7 @@ async def request(
     joined: dict[str, str] = {}
     for name, value in response.headers:
         joined[name] = f"{joined[name]}, {value}" if name in joined else value
-    return Response(response.status, response.body, joined)
+    return Response(response.status, response.body, _Headers(joined))
 
 
 async def get(url: str, **options: "Unpack[Options]") -> Response:

@@ -103,3 +103,23 @@ def test_requests_keeps_chunks_redirects_cookies_and_gzip():
 
     plugin = transform(lambda record: Record(requests.post(URL, iter([b"a", b"b"])).text))
     assert Harness(plugin, http=service).run("a").outputs[0].value == b"got=ab"
+
+
+@pytest.mark.parametrize(
+    ("plugin", "records", "warnings"), [(with_requests, 5, 1), (with_urllib, 1, 0), (with_sdk, 5, 0)]
+)
+def test_blocking_calls_warn_once(plugin, records, warnings, caplog, monkeypatch):
+    monkeypatch.setattr("millstream._calls._blocked", set())
+    Harness(plugin, http=echo).run(*"a" * records)
+    assert caplog.text.count("await http.get") == warnings
+
+
+def test_params_and_headers_act_as_in_requests():
+    @transform
+    async def ask(record):
+        headers = (await http.get(URL, params={"a": None, "b": 0})).headers
+        assert "X-Url" in headers
+        return Record(headers.get("X-Url"), key=headers["X-URL"])
+
+    harness = Harness(ask, http=lambda request: Response(200, headers={"x-url": request.url}))
+    assert harness.run("a").outputs[0].text() == URL + "?b=0"
