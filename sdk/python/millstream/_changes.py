@@ -1,10 +1,12 @@
 """Collects the changes of state and timers. Those of a record reach the host only if the record succeeds."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Any
 
 from ._errors import HostError, Reject, Stop
 from ._host import call, host
+from ._record import Record
 from ._scope import current
 
 # The host takes 1,000,000 bytes, which include the store's name and a header.
@@ -12,6 +14,8 @@ ENTRY_BYTES_MAX = 999_000
 _CACHE_BYTES_MAX = 4 << 20
 _ENTRY_OVERHEAD_BYTES = 200
 _SCAN_ENTRIES_MAX = 512
+_AHEAD_RECORDS = 32
+_AHEAD_BYTES_MAX = 16 << 10
 
 # A store and a key.
 Slot = tuple[str, bytes]
@@ -32,6 +36,8 @@ class Changes:
     """The state of the present batch."""
 
     def __init__(self) -> None:
+        # The stores whose values are too large to be read ahead.
+        self._large: set[str] = set()
         self.clear()
 
     def clear(self) -> None:
@@ -45,17 +51,21 @@ class Changes:
         self._timers: dict[tuple[str, int, bytes], bool] = {}
         self._cache: dict[Slot, Entry] = {}
         self._bytes = 0
+        self._group: list[Record] = []
+        # The stores that were read ahead for that group.
+        self._read_ahead: set[str] = set()
+
+    def groups(self, records: Iterable[Record]) -> Iterator[list[Record]]:
+        """Yields the records in groups, for each of which a store is read with one call."""
+        rest = iter(records)
+        while group := list(islice(rest, _AHEAD_RECORDS)):
+            self._group = group
+            self._read_ahead.clear()
+            yield group
 
     def get(self, store: str, key: bytes) -> Entry:
         slot = (store, key)
-        entry = self._of_record.get(slot) or self._cache.get(slot)
-        if entry is None:
-            (value,) = _stopping_call(host.stores.get, store, [key])
-            entry = self._cache[slot] = ABSENT if value is None else (value.bytes, value.format, None)
-            self._bytes += len(key) + len(entry[0] or b"") + _ENTRY_OVERHEAD_BYTES
-            if self._bytes > _CACHE_BYTES_MAX:
-                self._shrink()
-        return entry
+        return self._of_record.get(slot) or self._cache.get(slot) or self._fetch(store, key)
 
     def put(self, store: str, key: bytes, entry: Entry) -> None:
         self._count_change(len(key) + len(entry[0] or b""))
@@ -119,6 +129,30 @@ class Changes:
             self.memo["event time"] = _stopping_call(host.timers.event_time)
         time: int | None = self.memo["event time"]
         return time
+
+    def _fetch(self, store: str, key: bytes) -> Entry:
+        keys = [key, *self._likely_keys(store, key)]
+        for one, value in zip(keys, _stopping_call(host.stores.get, store, keys), strict=True):
+            self._cache[store, one] = ABSENT if value is None else (value.bytes, value.format, None)
+            size = len(one) if value is None else len(one) + len(value.bytes)
+            self._bytes += size + _ENTRY_OVERHEAD_BYTES
+            if size > _AHEAD_BYTES_MAX:
+                self._large.add(store)
+        entry = self._cache[store, key]
+        if self._bytes > _CACHE_BYTES_MAX:
+            self._shrink()
+        return entry
+
+    def _likely_keys(self, store: str, key: bytes) -> set[bytes]:
+        """If a key begins with that of its record, the other records of the group will ask for similar ones."""
+        scope = current.get()
+        own = scope.record.key if scope and scope.record else None
+        if not own or not key.startswith(own) or store in self._read_ahead or store in self._large:
+            return set()
+        self._read_ahead.add(store)
+        suffix = key[len(own) :]
+        keys = [record.key + suffix for record in self._group if record.key and record.key != own]
+        return {other for other in keys if (store, other) not in self._cache and len(other) <= _AHEAD_BYTES_MAX}
 
     def _count_change(self, size: int) -> None:
         if size > ENTRY_BYTES_MAX:

@@ -17,7 +17,7 @@ def _field_names(kind: Any) -> list[str] | None:
     return [field.name for field in dataclasses.fields(kind)] if dataclasses.is_dataclass(kind) else None
 
 
-def _plain(value: Any) -> Any:
+def plain(value: Any) -> Any:
     if (names := _field_names(value.__class__)) is not None:
         return {name: getattr(value, name) for name in names}
     if isinstance(value, date | time):
@@ -42,7 +42,7 @@ _scan = _decoder.scan_once
 # The containers that are being written, to find cycles.
 _open: dict[int, object] = {}
 _encode = vars(json.encoder)["c_make_encoder"](
-    _open, _plain, json.encoder.encode_basestring, None, ":", ",", False, False, False
+    _open, plain, json.encoder.encode_basestring, None, ":", ",", False, False, False
 )
 
 
@@ -58,7 +58,7 @@ def loads(data: bytes) -> Any:
     return _decoder.decode(text)
 
 
-@with_fast_path(_plain)
+@with_fast_path(plain)
 def dumps(value: object) -> bytes:
     try:
         # The replacement of a lone surrogate is its JSON escape.

@@ -66,7 +66,7 @@ def run(main: Coroutine[Any, Any, Any]) -> Any:
 
 async def for_each(
     records: Iterable[Record],
-    function: Callable[[Record], Awaitable[Any]],
+    function: Callable[[Record, Scope], Awaitable[Any]],
     code: CodeType,
     finish: Callable[[Record, Scope, Any, BaseException | None], None],
 ) -> None:
@@ -75,7 +75,8 @@ async def for_each(
     async def work(scope: Scope, record: Record) -> tuple[Any, BaseException | None]:
         current.set(scope)
         try:
-            result = await function(record)
+            result = await function(record, scope)
+            scope.copies.clear()
             await _join(scope.tasks)
             scope.check()
         except BaseException as error:

@@ -3,10 +3,12 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Literal, NamedTuple, NoReturn, TypeVar, overload
 
+from ._copies import COPIES_MAX, snapshot
 from ._errors import Reject
 from ._host import natural
 from ._json import dumps, loads
 from ._native import with_fast_path
+from ._scope import current
 from ._types import convert
 
 T = TypeVar("T")
@@ -55,6 +57,9 @@ class Record(_Fields):
     def __setattr__(self, name: str, value: object) -> NoReturn:
         raise AttributeError(f"a record can't be changed: return record.replace({name}=...)")
 
+    def __contains__(self, _: object) -> NoReturn:
+        raise TypeError("`in` can't search a record: search record.text() or record.json()")
+
     def __reduce__(self) -> tuple[Any, ...]:
         return Record._make, (tuple(self),)
 
@@ -77,7 +82,7 @@ class Record(_Fields):
     @overload
     def json(self, kind: type[T]) -> T: ...
     def json(self, kind: Any = None) -> Any:
-        """Parses the value, optionally as a type like a dataclass. Changes of the result don't reach the record."""
+        """Parses the value, optionally as a type like a dataclass. To write a changed result, pass it to `replace`."""
         data = self.value
         if data is None:
             raise Reject("the value is null")
@@ -85,7 +90,15 @@ class Record(_Fields):
             value = loads(data)
         except ValueError as error:
             raise Reject(f"the value is not JSON: {error}") from None
-        return value if kind is None else convert(value, kind, "value")
+        if kind is not None:
+            value = convert(value, kind, "value")
+        scope = current.get()
+        if scope is not None and scope.record is not None:
+            copies = scope.copies
+            if len(copies) == COPIES_MAX:
+                copies.pop()
+            copies.append((data, value, None if kind is None else snapshot(value)))
+        return value
 
     def header(self, name: str) -> bytes | None:
         """Returns the value of the last header with this name."""

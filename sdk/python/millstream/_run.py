@@ -5,7 +5,7 @@ from collections.abc import Callable
 from itertools import takewhile
 from typing import Any
 
-from . import _loop, consumer
+from . import _copies, _loop, consumer
 from ._errors import Invalid, Reject, Stop, Stopping, verdict
 from ._host import call, host
 from ._plugin import Marked
@@ -76,17 +76,21 @@ class _Poll:
             for record in started:
                 scope.record = record
                 scope.sent.clear()
+                scope.sent_values.clear()
+                scope.copies.clear()
                 failure = None
                 try:
                     _expect_none(self._function(record))
+                    _copies.check(scope.copies, scope.sent_values)
                     scope.check()
                 except BaseException as error:
                     failure = scope.fail(error, self._plugin.code)
                 self._finish(record, scope, None, failure)
 
-    async def _call_async(self, record: Record) -> None:
+    async def _call_async(self, record: Record, scope: Scope) -> None:
         result = self._function(record)
         _expect_none(result if inspect.isasyncgen(result) else await result)
+        _copies.check(scope.copies, scope.sent_values)
 
     def _finish(self, record: Record, scope: Scope, _: None, failure: BaseException | None) -> None:
         if failure is None and scope.sent:

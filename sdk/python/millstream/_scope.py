@@ -7,10 +7,13 @@ import warnings
 from collections.abc import Iterator
 from contextvars import ContextVar
 from types import CodeType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from ._copies import Copy
 from ._errors import Reject, Stopping, verdict
-from ._record import Record
+
+if TYPE_CHECKING:
+    from ._record import Record
 
 
 class Scope:
@@ -22,8 +25,10 @@ class Scope:
         self.turn: asyncio.Event | None = None
         self.is_in_order = True
         self.tasks: list[asyncio.Task[Any]] = []
-        # The packed messages that a sink has sent for the record.
+        # The packed messages that a sink has sent for the record, and their values.
         self.sent: list[bytes] = []
+        self.sent_values: list[bytes | None] = []
+        self.copies: list[Copy] = []
         self.mistake: str | None = None
         # A stop has cut a call off, so the record is not finished, whatever its code does about that.
         self.is_cut_off = False
@@ -44,6 +49,7 @@ class Scope:
         if self.mistake and isinstance(effect, Reject) and self.mistake not in str(effect):
             effect = Reject(f"{self.mistake}: {effect}")
         self.mistake = None
+        self.copies.clear()
         return effect
 
 

@@ -5,12 +5,13 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Generic, TypeVar, overload
 
 from ._changes import ABSENT, Entry, changes, require_turn
+from ._codec import Codec, dumps
 from ._errors import Reject, Stop
 from ._host import call, host, natural
-from ._json import dumps, loads
+from ._json import loads
 from ._record import Data, to_bytes
 from ._scope import current
-from ._types import Duration, convert, milliseconds, plainly_fits
+from ._types import Duration, milliseconds
 
 T = TypeVar("T")
 D = TypeVar("D")
@@ -39,6 +40,7 @@ class Table(Generic[T]):
             raise ValueError(f"{name!r} can't name a store: use 1 to 100 letters, digits, _, - and .")
         self.name = name
         self._kind: Any = kind
+        self._codec = Codec(name, kind)
 
     @overload
     def get(self, key: Data) -> T | None: ...
@@ -78,7 +80,7 @@ class Table(Generic[T]):
             raise Stop(f"store {self.name!r}, key {key[:100]!r}: the value can't be read: {error}") from None
 
     def _decode(self, data: bytes, number: int) -> Any:
-        return data if self._kind is bytes else convert(loads(data), self._kind, "value")
+        return data if self._kind is bytes else self._codec.read(loads(data))
 
 
 class State(Table[T]):
@@ -100,20 +102,14 @@ class State(Table[T]):
     def put(self, key: Data, value: T, *, lifetime: Duration | None = None) -> None:
         """Sets a value. With a lifetime, it is deleted after that time."""
         require_turn()
-        if self._kind is bytes:
-            data = to_bytes(self.name, value)
-        else:
-            data = dumps(value)
-            # A value that can't be read would stop the stage later, and far from the mistake.
-            if not plainly_fits(value, self._kind):
-                convert(loads(data), self._kind, self.name)
+        data = to_bytes(self.name, value) if self._kind is bytes else dumps(self._codec.checked(value))
         entry: Entry = (data, self._format, None if lifetime is None else milliseconds(lifetime))
         changes.put(self.name, key_bytes(key), entry)
 
-    def update(self, key: Data, change: Callable[[T | None], T]) -> T:
+    def update(self, key: Data, change: Callable[[T | None], T], *, lifetime: Duration | None = None) -> T:
         """Sets a value by the one before, and returns the new one."""
         value = change(self.get(key))
-        self.put(key, value)
+        self.put(key, value, lifetime=lifetime)
         return value
 
     def delete(self, key: Data) -> None:

@@ -2,10 +2,11 @@
 
 import inspect
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
 from types import GeneratorType
 from typing import Any
 
-from . import _loop
+from . import _copies, _loop
 from ._changes import changes
 from ._errors import Reject
 from ._packed import pack, varint
@@ -36,19 +37,23 @@ class Batch:
         outputs = self.outputs
         last = -1
         with entered() as scope:
-            for index, record in enumerate(records):
+            copies = scope.copies
+            for index, record in enumerate(chain.from_iterable(changes.groups(records))):
                 scope.record = record
                 try:
                     result = function(record)
                     distance = b"\x02" if index - last == 1 else varint(index - last)
-                    if result is record:
-                        packed = b"\0" + distance
-                    elif type(result) is Record:
-                        packed = pack(result, distance)
-                    elif result is DROP:
-                        packed = b""
+                    if type(result) is Record:
+                        packed = b"\0" + distance if result is record else pack(result, distance)
+                        for copy in copies:
+                            if copy[0] is result.value:
+                                _copies.check(copies, (copy[0],))
+                                break
+                    elif result is not DROP and (results := _records(result, copies)):
+                        packed = _pack_all(record, results, index - last)
                     else:
-                        packed = _pack_all(record, _records(result), index - last)
+                        packed = b""
+                    copies.clear()
                     if scope.mistake:
                         scope.check()
                 except BaseException as error:
@@ -64,9 +69,10 @@ class Batch:
     def _run_async(self, records: Iterable[Record]) -> None:
         index = last = -1
 
-        async def results(record: Record) -> list[Record]:
+        async def results(record: Record, scope: Scope) -> list[Record]:
             result = self._function(record)
-            return _records([output async for output in result] if inspect.isasyncgen(result) else await result)
+            result = [output async for output in result] if inspect.isasyncgen(result) else await result
+            return _records(result, scope.copies)
 
         def finish(record: Record, scope: Scope, outputs: list[Record], failure: BaseException | None) -> None:
             nonlocal index, last
@@ -99,14 +105,14 @@ def _pack_all(record: Record, outputs: list[Record], distance: int) -> bytes:
     return b"".join(packed)
 
 
-def _records(result: Any) -> list[Record]:
+def _records(result: Any, copies: list[_copies.Copy]) -> list[Record]:
     """Returns the outputs in a transform's result, or raises an error that names the mistake."""
-    if type(result) is Record:
-        return [result]
-    if type(result) in (list, tuple):
+    if type(result) is GeneratorType:
+        outputs = [*_yielded(result)]
+    elif type(result) is Record:
+        outputs = [result]
+    elif type(result) in (list, tuple):
         outputs = list(result)
-    elif type(result) is GeneratorType:
-        outputs = list(_yielded(result))
     elif isinstance(result, str | bytes | dict) or not isinstance(result, Iterable) or inspect.isawaitable(result):
         raise _not_a_record(result)
     else:
@@ -114,11 +120,14 @@ def _records(result: Any) -> list[Record]:
     for output in outputs:
         if type(output) is not Record:
             raise _not_a_record(output)
+    if outputs and copies:
+        _copies.check(copies, [output.value for output in outputs])
     return outputs
 
 
 def _yielded(result: Any) -> Iterator[Any]:
-    if (yield from result) not in (None, (), []):
+    returned = yield from result
+    if returned is not None and returned not in ((), []):
         raise TypeError("the transform yields, so the value that it returns would be lost: yield that, too")
 
 

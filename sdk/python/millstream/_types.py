@@ -13,7 +13,6 @@ from uuid import UUID
 
 Duration = timedelta | str
 
-_JSON_TYPES = {int, float, str, bool, list, dict}
 _UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
@@ -108,16 +107,6 @@ def convert(value: Any, kind: Any, path: str, strict: bool = False) -> Any:
         except (ValueError, ArithmeticError):
             pass
     raise Mismatch(f"`{path}` must be {_NAMES[origin]}")
-
-
-def plainly_fits(value: Any, kind: Any) -> bool:
-    """A quick test for the most common values: if it is true, their JSON can be converted to `kind` again."""
-    if kind in _JSON_TYPES:
-        return type(value) is kind
-    known = fields(kind)
-    if known is None or type(value) is not kind:
-        return False
-    return all(plainly_fits(getattr(value, name), hint) for name, (hint, _) in known.items())
 
 
 def _arguments(value: dict[str, Any], known: dict[str, tuple[Any, bool]], path: str, strict: bool) -> dict[str, Any]:

@@ -29,6 +29,12 @@ class Settings:
     # After a change of the grace: the first key, in hexadecimal, whose timer is not set again yet.
     review_from: str | None = None
 
+    def __post_init__(self) -> None:
+        span = self.eras[0].span
+        is_plain = len(self.eras) == 1 and span.size == span.every and span.unit == "ms" and span.zone == "UTC"
+        # The size of all windows if they follow each other from the epoch on, or else 0.
+        self.only_size = span.size if is_plain else 0
+
     def change(self, span: Span, grace_ms: int, now: int) -> None:
         if grace_ms != self.grace_ms:
             self.closed_until = max(self.closed_until, now - self.grace_ms)
@@ -43,6 +49,7 @@ class Settings:
             last.span = span
         elif last.span != span:
             self.eras.append(Era(span.first_start(self.latest_end), span))
+        self.__post_init__()
 
     def is_open(self, end: int, now: int) -> bool:
         return end + self.grace_ms > now and end > self.closed_until
@@ -52,10 +59,6 @@ class Settings:
 
     def fixed_windows(self, time: int) -> list[tuple[int, int]]:
         """Returns the bounds of the windows that have this time, in their order."""
-        span = self.eras[0].span
-        if len(self.eras) == 1 and span.size == span.every and span.unit == "ms" and span.zone == "UTC":
-            start = time - time % span.size
-            return [(start, start + span.size)]
         bounds = []
         for era, until in self._eras_at(time):
             for start, end in era.span.windows(time):

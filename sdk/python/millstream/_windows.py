@@ -13,12 +13,13 @@ from typing import Any, Generic, TypeVar
 
 from . import metrics, timers
 from ._changes import changes, require_turn
+from ._codec import Codec, dumps
 from ._errors import Reject, Stop
-from ._json import dumps, loads
+from ._json import loads
 from ._record import Data, Record
 from ._spans import Span
 from ._state import State, key_bytes
-from ._types import Duration, Mismatch, convert, milliseconds, plainly_fits
+from ._types import Duration, Mismatch, milliseconds
 from ._window_settings import EARLIEST, Era, Settings
 
 T = TypeVar("T")
@@ -48,7 +49,8 @@ class Windows(Generic[T]):
     def __init__(
         self, name: str, kind: type[T], span: Span, grace: Duration, drop_late: bool, join: Callable[[T, T], T] | None
     ) -> None:
-        self._kind = kind
+        self._name = name
+        self._codec = Codec(name, kind)
         self._span = span
         self._grace_ms = milliseconds(grace)
         self._drop_late = drop_late
@@ -98,6 +100,11 @@ class Windows(Generic[T]):
             raise Reject("it has no timestamp, so it belongs to no window")
         key = key_bytes(key)
         settings, now = self._settings(key)
+        if size := settings.only_size:
+            # Most records belong to one window, which is open and not the first of its end.
+            end = timestamp - timestamp % size + size
+            if end <= settings.latest_end and settings.is_open(end, now):
+                return [self._update_fixed(key, end - size, end, change)]
         changed = []
         is_late = False
         for start, end in settings.fixed_windows(timestamp):
@@ -122,7 +129,7 @@ class Windows(Generic[T]):
 
     def closed(self, record: Record) -> list[Window[T]]:
         """Deletes and returns the windows that a timer closes. Returns none for other records."""
-        if record.timer != "event":
+        if record.topic != "timer:event":
             return []
         key = record.key or b""
         settings, _ = self._settings(key)
@@ -143,11 +150,19 @@ class Windows(Generic[T]):
 
     def _update_fixed(self, key: bytes, start: int, end: int, change: Callable[[T | None], T]) -> Window[T]:
         entry_key = _fixed_key(key, end)
-        values = dict(self._entries.get(entry_key) or ())
-        if not values:
+        data = changes.get(self._name, entry_key)[0]
+        if data is None:
             self._set_timer(key, end)
-        value = change(self._read(values.pop(start)) if start in values else None)
-        self._entries.put(entry_key, [*values.items(), (start, self._checked(value))])
+        entry = loads(data) if data else []
+        for window in entry:
+            if window[0] == start:
+                value = change(self._read(window[1]))
+                window[1] = self._codec.checked(value)
+                break
+        else:
+            value = change(None)
+            entry.append((start, self._codec.checked(value)))
+        changes.put(self._name, entry_key, (dumps(entry), _FORMAT, None))
         return Window(start, end, value)
 
     def _update_session(
@@ -175,7 +190,7 @@ class Windows(Generic[T]):
             self._set_timer(key, reach)
         else:
             return None
-        self._entries.put(_session_key(key, joined.end), [(joined.start, self._checked(joined.value))])
+        self._entries.put(_session_key(key, joined.end), [(joined.start, self._codec.checked(joined.value))])
         return joined
 
     def _close_sessions(self, key: bytes, until: int, settings: Settings) -> list[Window[T]]:
@@ -236,17 +251,11 @@ class Windows(Generic[T]):
     def _set_timer(self, key: bytes, end: int) -> None:
         timers.set("event", key, end + self._grace_ms)
 
-    def _checked(self, value: T) -> T:
-        """Makes sure that a value can be read again."""
-        if not plainly_fits(value, self._kind):
-            convert(loads(dumps(value)), self._kind, self._entries.name)
-        return value
-
     def _read(self, plain: Any) -> Any:
         try:
-            return convert(plain, self._kind, "value")
+            return self._codec.read(plain)
         except Mismatch as error:
-            raise Stop(f"store {self._entries.name!r}: an open window can't be read: {error}") from None
+            raise Stop(f"store {self._name!r}: an open window can't be read: {error}") from None
 
 
 def _fixed_key(key: bytes, end: int) -> bytes:

@@ -18,6 +18,7 @@ def send(*records: Record) -> None:
     scope = current.get()
     if scope and scope.record:
         scope.sent.append(packed)
+        scope.sent_values += [record.value for record in records]
     else:
         call(host.producer.send_packed, packed)
 

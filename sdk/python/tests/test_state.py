@@ -2,7 +2,9 @@
 
 import operator
 import random
+from dataclasses import dataclass, field
 from datetime import datetime
+from unittest import mock
 
 import pytest
 from millstream import DROP, Invalid, Record, State, Windows, _changes, _windows, timers, transform
@@ -68,6 +70,65 @@ def test_older_formats_are_converted_or_refused():
     new = State("s", list[int], format=1, older={0: lambda data: [int(data)]})
     harness.upgrade(read)
     assert harness.run("a").outputs[0].json() == [7]
+
+
+@dataclass
+class Opened:
+    at: float
+
+
+@dataclass
+class Closed:
+    at: float
+
+
+@dataclass
+class Hidden:
+    count: int = field(default=0, init=False)
+
+    def counted(self):
+        self.count += 1
+        return self
+
+
+@pytest.mark.parametrize(
+    ("kind", "good", "bad", "reason"),
+    [
+        (dict, {"a": [{"404": 1}]}, {"a": [{404: 1}]}, "use str(key)"),
+        (Hidden, Hidden(), Hidden().counted(), "as another value"),
+        (Opened | Closed, Opened(1), Closed(1), "as another value"),
+        (Opened, Opened(1.5), Opened("1"), "must be a number"),
+    ],
+)
+def test_a_value_comes_back_as_it_was_or_is_refused(kind, good, bad, reason):
+    store = State("s", kind)
+    windows = Windows.tumbling("w", kind, "1s")
+    seen = []
+
+    @transform
+    def keep(record):
+        def change(old):
+            seen.append(old)
+            return good if record.value else bad
+
+        store.update("k", change) if record.offset < 3 else windows.update("k", 0, change)
+        return DROP
+
+    rejected = Harness(keep).run(*["a", None, "a"] * 2).rejected
+    assert [index for index, text in rejected.items() if reason in text] == [1, 4]
+    assert seen == [None, good, good] * 2
+
+
+@pytest.mark.parametrize("cache_bytes", [0, 5000, 1 << 20])
+def test_reading_ahead_saves_calls_and_changes_no_result(cache_bytes, monkeypatch):
+    monkeypatch.setattr(_changes, "_CACHE_BYTES_MAX", cache_bytes)
+    store = State("s", int)
+    harness = Harness(transform(lambda record: Record(json=store.update(record.key, lambda old: (old or 0) + 1))))
+    keys = [str(number) for number in random.Random(1).choices(range(90), k=300)]
+    with mock.patch.object(harness._stores, "get", wraps=harness._stores.get) as get:
+        outputs = harness.run(*(Record(key=key) for key in keys), Record()).outputs
+    assert [output.json() for output in outputs] == [keys[: index + 1].count(key) for index, key in enumerate(keys)]
+    assert get.call_count <= 10 or cache_bytes < 1 << 20
 
 
 def counter(windows):

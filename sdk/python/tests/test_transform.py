@@ -60,6 +60,7 @@ def yields_and_returns(record):
         (lambda record: http.get("url"), "await it"),
         (lambda record: http.get("url").text, "never awaited"),
         (lambda record: http.post("url") and record, "never awaited"),
+        (lambda record: record if "a" in record else DROP, "search record.text()"),
         (yields_and_returns, "would be lost"),
     ],
 )

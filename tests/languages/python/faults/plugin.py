@@ -28,6 +28,7 @@ def tokyo(text):
 
 
 ACTIONS = {
+    "copy": lambda record: record.json().update(card="***") or record,
     "dict": lambda record: {"value": "masked"},
     "none": lambda record: None,
     "field": lambda record: record.replace(valeu="masked"),
@@ -44,6 +45,7 @@ ACTIONS = {
     "requests": lambda record: Record(requests.post(URL, json=[7]).text),
     "urllib": lambda record: Record(urllib.request.urlopen(URL).read()),
     "random": lambda record: Record(f"{random.random()} {uuid.uuid4()}"),
+    "upload": lambda record: Record(max(urllib.request.urlopen(URL, bytes(2_000_000)).read() for _ in range(35))),
     "clock": lambda record: Record(json=time.time() > 1_700_000_000),
 }
 

@@ -35,3 +35,13 @@
 - name: reads a data file
   input: [{key: file}]
   output: [{value: "hello from a file, 17 bytes"}]
+
+- name: a changed copy is not lost
+  input: [{key: copy, value: {card: "4111"}}]
+  output: []
+  rejected: [{index: 0, reason: "record.replace(json=changed)"}]
+
+- name: memory does not grow with the bytes that are passed to the host
+  calls: [{url: "https://service.invalid/", body: taken}]
+  input: [{key: upload}]
+  output: [{value: taken}]
