@@ -12,6 +12,7 @@ from zoneinfo import ZoneInfo
 
 import requests
 from millstream import Record, http, transform
+from wit_world.imports import calls
 
 GREETING = Path(__file__).with_name("greeting.txt").read_text()
 # The cases give its answers.
@@ -25,6 +26,15 @@ def half_done(record):
 
 def tokyo(text):
     return datetime.strptime(text, "%Y-%m-%d %H:%M%z").astimezone(ZoneInfo("Asia/Tokyo")).isoformat()
+
+
+def upload(record):
+    """Passes more to the host than the instance can hold. The host refuses the requests, which is quick."""
+    request = calls.Request("GET", "no URL", [], bytes(1_000_000), None, None)
+    for _ in range(60):
+        calls.start(request)
+        calls.next()
+    return Record("taken")
 
 
 ACTIONS = {
@@ -45,7 +55,7 @@ ACTIONS = {
     "requests": lambda record: Record(requests.post(URL, json=[7]).text),
     "urllib": lambda record: Record(urllib.request.urlopen(URL).read()),
     "random": lambda record: Record(f"{random.random()} {uuid.uuid4()}"),
-    "upload": lambda record: Record(max(urllib.request.urlopen(URL, bytes(2_000_000)).read() for _ in range(35))),
+    "upload": upload,
     "clock": lambda record: Record(json=time.time() > 1_700_000_000),
 }
 

@@ -7,7 +7,7 @@
     - {index: 2, reason: unexpected keyword argument 'valeu'}
     - {index: 3, reason: "return record.replace(value=...)"}
     - {index: 4, reason: coroutine 'post' was never awaited}
-    - {index: 5, reason: "KeyError: 'card' (plugin.py:23)"}
+    - {index: 5, reason: "KeyError: 'card' (plugin.py:24)"}
 
 - name: what can't work says why
   input: [{key: socket}, {key: thread}, {key: ssl}]
@@ -42,6 +42,5 @@
   rejected: [{index: 0, reason: "record.replace(json=changed)"}]
 
 - name: memory does not grow with the bytes that are passed to the host
-  calls: [{url: "https://service.invalid/", body: taken}]
   input: [{key: upload}]
   output: [{value: taken}]
