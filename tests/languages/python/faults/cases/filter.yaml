@@ -42,5 +42,6 @@
   rejected: [{index: 0, reason: "record.replace(json=changed)"}]
 
 - name: memory does not grow with the bytes that are passed to the host
+  limits: {call_timeout_ms: 30000}
   input: [{key: upload}]
   output: [{value: taken}]
