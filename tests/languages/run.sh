@@ -137,6 +137,21 @@ assert found == [len(lines), sum(lengths)], found
 assert max(poll["longest"] for poll in polls) == max(lengths)' "$input"
 }
 
+# Two instances of one component share no random number.
+does_faults() {
+  local round
+  sed -i '/config:\|contains:\|mask:/d' pipeline.yaml
+  "$MILLSTREAM" plugin deploy
+  for round in 1 2; do
+    "$MILLSTREAM" produce --topic "$name.in" --key-separator : <<< random:1
+    eventually has_all "$name.out" "$round"
+    "$MILLSTREAM" pipeline pause "$name"
+    "$MILLSTREAM" pipeline resume "$name"
+  done
+  "$MILLSTREAM" consume --topic "$name.out" --from beginning --until-end > "$work/$name.out"
+  [ -z "$(tr ' ,' '\n' < "$work/$name.out" | sort | uniq -d)" ]
+}
+
 # A sink that calls a host, which this is.
 does_webhook() {
   local received=$work/$name.received port
@@ -207,7 +222,7 @@ goes_live() {
   if [ "$language" = rust ]; then mkdir -p "$work/target" && ln -s "$work/target" .; fi
   time "$MILLSTREAM" plugin build
   [[ $role == redis || $role == schemas ]] || "$MILLSTREAM" plugin test
-  if [[ $role == faults || $role == libraries ]]; then return; fi
+  if [ "$role" = libraries ]; then return; fi
   "does_$role"
   "$MILLSTREAM" pipeline delete "$name"
 }
