@@ -53,7 +53,9 @@ pub(super) fn check_effects(
         if is_idle {
             let message = format!("{key} of plugin {:?} has no effect: {why}", declared.name);
             let help = match key == "\"calls\"" && !lacks(Capability::Http) {
-                true => "delete it; the sink builtin:http-sink sends many requests at a time",
+                true => {
+                    "delete it, or choose a plugin that does: docs/plugins/calls.md has a sink with many requests at a time"
+                }
                 false => "delete it",
             };
             problems.warning(declared.place, message, Some(help.to_owned()));
