@@ -89,7 +89,7 @@ pub(crate) struct Caller {
 pub(crate) struct Service {
     retries: u32,
     concurrency: usize,
-    /// Each host has its own, so one that hangs delays no call to another.
+    /// Each host has its own, so one that hangs delays no stage that calls another.
     slots: Mutex<Vec<(Origin, Arc<Semaphore>)>>,
     cache: Option<Cache>,
     pace: Pace,

@@ -74,6 +74,8 @@ struct BatchCalls {
     is_of_timers: bool,
     /// The reason of the last `unavailable`.
     outage: Option<String>,
+    /// The error of a secret that could not be read.
+    secret_error: Option<String>,
 }
 
 impl InstanceCalls {
@@ -103,14 +105,14 @@ impl InstanceCalls {
             // The plugin asks for new answers.
             self.kept.forget(&batch.input);
         }
-        let outage = batch.outage.filter(|_| wants_retry)?;
+        let outage = batch.outage.or(batch.secret_error).filter(|_| wants_retry)?;
         Some(format!("{outage} (at {})", batch.input.place()))
     }
 
     /// Lets a stage that calls a service wait for a secret as it waits for the service.
     pub(super) fn lacks_secret(&mut self, name: &str, error: &impl std::fmt::Display) {
         if let Some(batch) = self.batch.as_mut().filter(|_| self.caller.is_some()) {
-            batch.outage = Some(format!("secret {name:?}: {error}"));
+            batch.secret_error = Some(format!("secret {name:?}: {error}"));
         }
     }
 
@@ -173,7 +175,8 @@ impl HostState {
             }
             self.calls.kept.begin(input);
             let is_of_timers = timers_of(input).is_some();
-            self.calls.batch = Some(BatchCalls { input: input.clone(), is_of_timers, outage: None });
+            self.calls.batch =
+                Some(BatchCalls { input: input.clone(), is_of_timers, outage: None, secret_error: None });
         }
     }
 
