@@ -109,6 +109,11 @@ impl InstanceCalls {
         Some(format!("{outage} (at {})", batch.input.place()))
     }
 
+    /// Returns a number of calls that take about as long as the open ones. It leaves room to find a higher one.
+    pub(crate) fn concurrency(&self) -> usize {
+        (2 * self.running.len()).min(self.settings.concurrency as usize)
+    }
+
     /// Lets a stage that calls a service wait for a secret as it waits for the service.
     pub(super) fn lacks_secret(&mut self, name: &str, error: &impl std::fmt::Display) {
         if let Some(batch) = self.batch.as_mut().filter(|_| self.caller.is_some()) {

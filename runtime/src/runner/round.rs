@@ -10,8 +10,6 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::stage::StagePlugin;
-
 /// A round without progress for this long is stuck.
 const STALL_TIME: Duration = Duration::from_secs(10);
 /// The longest wait for a round if the sink stops. Changes of pipelines and the node's shutdown wait meanwhile.
@@ -35,8 +33,6 @@ pub(crate) struct Rounds {
 struct State {
     current: Option<Round>,
     records_max: Option<usize>,
-    /// Fewer records than this take no less time.
-    concurrency: usize,
 }
 
 struct Round {
@@ -45,17 +41,13 @@ struct Round {
     records: usize,
     /// The number of answered requests and of sleeps.
     waits: usize,
+    /// Fewer records than this take no less time.
+    concurrency: usize,
 }
 
 impl Rounds {
-    pub(super) fn new(ending: CancellationToken, plugin: &StagePlugin) -> Self {
-        let has_http = !plugin.grants.http.is_empty();
-        let concurrency = if plugin.plugin.makes_calls() && has_http {
-            plugin.limits.calls.concurrency as usize
-        } else {
-            1
-        };
-        let state = State { current: None, records_max: has_http.then_some(FIRST_RECORDS_MAX), concurrency };
+    pub(super) fn new(ending: CancellationToken, has_http: bool) -> Self {
+        let state = State { current: None, records_max: has_http.then_some(FIRST_RECORDS_MAX) };
         Self { ending, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -66,7 +58,8 @@ impl Rounds {
 
     pub(super) fn begin(&self, records: usize) {
         let began = Instant::now();
-        self.state.lock().current = Some(Round { began, stuck_at: began + STALL_TIME, records, waits: 0 });
+        self.state.lock().current =
+            Some(Round { began, stuck_at: began + STALL_TIME, records, waits: 0, concurrency: 0 });
     }
 
     pub(super) fn end(&self) {
@@ -75,7 +68,13 @@ impl Rounds {
         let fitting = round.records as f64 * ROUND_TIME.div_duration_f64(round.began.elapsed());
         // Smaller polls don't help a plugin that waits a few times for all records. It takes several records to recognise one.
         state.records_max =
-            (round.waits > round.records / 2).then_some((fitting as usize).max(8).max(state.concurrency));
+            (round.waits > round.records / 2).then_some((fitting as usize).max(8).max(round.concurrency));
+    }
+
+    pub(super) fn note_concurrency(&self, concurrency: usize) {
+        if let Some(round) = &mut self.state.lock().current {
+            round.concurrency = round.concurrency.max(concurrency);
+        }
     }
 
     pub(super) fn is_open(&self) -> bool {

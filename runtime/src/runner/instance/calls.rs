@@ -15,6 +15,7 @@ impl calls::Host for RunnerState {
         self.host.begin_time();
         self.end_turn(false);
         self.pay_cpu_debt().await;
+        self.session.rounds.note_concurrency(self.host.calls.concurrency());
         let answer = self.host.calls.next().await;
         if let Ok(Some(calls::Answer { outcome: Ok(response), .. })) = &answer {
             self.session.rounds.answered(response.status);
