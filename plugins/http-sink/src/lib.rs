@@ -47,9 +47,15 @@ fn deliver(sink: &mut Sink, requests: &Requests, waiting: &mut BTreeMap<usize, W
     let mut backoff = Backoff::default();
     while !waiting.is_empty() {
         let mut outage = None;
+        let mut retry_after = None;
         for (index, call) in start_wave(requests, waiting) {
             let message = waiting[&index].message;
-            match call.and_then(|call| call.map_or(Ok(()), |call| requests.check(message, &call.wait()?))) {
+            let sent = call.and_then(|call| {
+                let Some(response) = call.map(Call::wait).transpose()? else { return Ok(()) };
+                retry_after = retry_after.max(response.retry_after());
+                requests.check(message, &response)
+            });
+            match sent {
                 Ok(()) => {}
                 Err(Error::Reject(reason)) => sink.reject(message, reason)?,
                 Err(Error::Retry(reason)) => {
@@ -61,7 +67,7 @@ fn deliver(sink: &mut Sink, requests: &Requests, waiting: &mut BTreeMap<usize, W
             waiting.remove(&index);
         }
         if let Some(reason) = outage {
-            let wait = backoff.wait(None);
+            let wait = backoff.wait(retry_after);
             log::warn(format!("{reason}: retrying in {wait:?}"));
             sink.sleep(wait)?;
         } else {
