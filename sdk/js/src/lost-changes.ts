@@ -17,7 +17,7 @@ export function refuseLostChanges(record: InputRecord, isKept: boolean, outputs:
     let writesOriginal = isKept;
     for (let at = 0; at < outputs.length; at++) writesOriginal ||= keeps(record, outputs[at], copy);
     if (!part) watching.isOn = writesOriginal && platform.allowsProxies === true;
-    if (!writesOriginal || !isChanged(record, copy) || outputs.some((output) => writes(output, copy as Copy))) continue;
+    if (!writesOriginal || !isChanged(record, copy) || isWritten(record, copy, outputs)) continue;
     if (!part) throw new TypeError(JSON_ADVICE);
     throw new TypeError(
       `the bytes of record.${part} were changed, but the original would be written: ` +
@@ -47,15 +47,24 @@ function isChanged(record: InputRecord, { part, data, watcher }: Copy): boolean 
   return text !== record.text() && text !== stringifyJson(parseJson(record.text()));
 }
 
-function writes(output: Output, { part, data }: Copy): boolean {
-  if (part === "headers") return output.headers !== undefined;
-  if (part) return isEqual(output.key, data) || isEqual(output.value, data);
-  const { json, value } = output;
-  if (json === data) return true;
-  const written = value instanceof Uint8Array ? platform.decode(value) : (value ?? jsonOf(json));
-  const text = jsonOf(data);
+function isWritten(record: InputRecord, { part, data }: Copy, outputs: readonly Output[]): boolean {
+  if (part === "headers") return outputs.some(({ headers }) => headers !== undefined);
+  if (part) return outputs.some(({ key, value }) => isEqual(key, data) || isEqual(value, data));
+  if (outputs.some(({ json }) => json === data)) return true;
+  const textOf = ({ json, value }: Output) =>
+    value instanceof Uint8Array ? platform.decode(value) : (value ?? jsonOf(json));
+  return hasChanges(outputs.map(textOf).join("\n"), parseJson(record.text()), data);
+}
+
+/** Returns true if the text has the changed value, or each object in it that was changed. */
+function hasChanges(written: string, before: unknown, after: unknown): boolean {
+  const text = jsonOf(after);
+  if (text === jsonOf(before)) return true;
+  if (!text || !(before instanceof Object && after instanceof Object)) return false;
   // Without its braces, an object is also found where it was spread into another one.
-  return Boolean(text && written?.includes(text.slice(1, -1) || text));
+  if (written.includes(text.slice(1, -1) || text)) return true;
+  const names = Object.keys({ ...before, ...after });
+  return names.every((name) => hasChanges(written, Reflect.get(before, name), Reflect.get(after, name)));
 }
 
 function isEqual(a: unknown, b: unknown): boolean {
