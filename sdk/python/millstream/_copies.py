@@ -40,9 +40,11 @@ def _has_changes(written: bytes, before: bytes, after: bytes) -> bool:
     """An output may have only a part of the copy, and in another format. So one of its new values is enough."""
     if after in written:
         return True
-    new = set(_leaves(loads(after))) - set(_leaves(loads(before)))
+    leaves = set(_leaves(loads(after)))
+    # After a mere deletion, any remaining value counts.
+    new = leaves - set(_leaves(loads(before))) or leaves
     forms = (form for leaf in new for form in (str(leaf), json.dumps(leaf), json.dumps(leaf, ensure_ascii=False)))
-    return not new or any(form.encode(errors="replace") in written for form in forms)
+    return any(form.encode(errors="replace") in written for form in forms)
 
 
 def _leaves(value: object) -> Iterator[object]:

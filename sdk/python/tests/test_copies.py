@@ -72,6 +72,15 @@ def test_other_uses_of_a_changed_copy_work(result):
     assert not any(outcome.rejected for outcome in outcomes(result))
 
 
+def test_an_unrelated_output_does_not_excuse_a_lost_deletion():
+    @transform
+    def remove(record):
+        del record.json()["cards"]
+        return [record, Record("removed")]
+
+    assert list(Harness(remove).run(ORDER).rejected) == [0]
+
+
 @dataclass(eq=False)
 class Order:
     id: int
