@@ -36,8 +36,8 @@ class Changes:
     """The state of the present batch."""
 
     def __init__(self) -> None:
-        # The stores whose values are too large to be read ahead.
-        self._large: set[str] = set()
+        # The stores that are not read ahead: those with large values, and tables, whose keys the host checks.
+        self.read_singly: set[str] = set()
         self.clear()
 
     def clear(self) -> None:
@@ -137,7 +137,7 @@ class Changes:
             size = len(one) if value is None else len(one) + len(value.bytes)
             self._bytes += size + _ENTRY_OVERHEAD_BYTES
             if size > _AHEAD_BYTES_MAX:
-                self._large.add(store)
+                self.read_singly.add(store)
         entry = self._cache[store, key]
         if self._bytes > _CACHE_BYTES_MAX:
             self._shrink()
@@ -147,7 +147,7 @@ class Changes:
         """If a key begins with that of its record, the other records of the group will ask for similar ones."""
         scope = current.get()
         own = scope.record.key if scope and scope.record else None
-        if not own or not key.startswith(own) or store in self._read_ahead or store in self._large:
+        if not own or not key.startswith(own) or store in self._read_ahead or store in self.read_singly:
             return set()
         self._read_ahead.add(store)
         suffix = key[len(own) :]

@@ -41,6 +41,8 @@ class Table(Generic[T]):
         self.name = name
         self._kind: Any = kind
         self._codec = Codec(name, kind)
+        if not isinstance(self, State):
+            changes.read_singly.add(name)
 
     @overload
     def get(self, key: Data) -> T | None: ...
