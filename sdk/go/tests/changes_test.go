@@ -70,7 +70,7 @@ func TestCorrectChangesPass(t *testing.T) {
 		},
 		order: func(r record, o object) (messages, error) {
 			o.Set("card", 1)
-			o.Delete("none")
+			o.Delete("card")
 			_, _ = r.WithJSON(0)
 			return r.WithValue(r.Value)
 		},

@@ -37,6 +37,9 @@ func (t *Task) NoteReplacement(value []byte) {
 
 // LostChange returns an error if the values of the outputs have old data in the place of changed data.
 func (t *Task) LostChange(values [][]byte) error {
+	if t.isReplaced && t.isOriginal(t.replacement) {
+		return nil
+	}
 	hasOriginal, hasOther := false, false
 	for _, value := range values {
 		for _, change := range t.changes {
@@ -45,7 +48,7 @@ func (t *Task) LostChange(values [][]byte) error {
 					"and Set an inner object in its parent", change.Field)
 			}
 		}
-		if len(value) > 0 && len(value) == len(t.Value) && &value[0] == &t.Value[0] {
+		if t.isOriginal(value) {
 			hasOriginal = true
 		} else {
 			hasOther = true
@@ -55,4 +58,8 @@ func (t *Task) LostChange(values [][]byte) error {
 		return errors.New("WithValue and WithJSON don't change the record: return their result, or r.WithValue(r.Value) for the old value")
 	}
 	return nil
+}
+
+func (t *Task) isOriginal(value []byte) bool {
+	return len(value) > 0 && len(value) == len(t.Value) && &value[0] == &t.Value[0]
 }
