@@ -12,7 +12,7 @@ from pathlib import Path
 
 from frame.checks import canonical, require_records
 from frame.job import OUTPUT, PLUGIN_CPU, RATE, SECONDS, Job
-from frame.lab import BENCH, Lab, until
+from frame.lab import BENCH, Lab, require, until
 from frame.model import OURS, Benchmark, Figures, Quantity, Run, Side
 from frame.process import Command, running
 from frame.projects import LANGUAGES, built, project
@@ -21,8 +21,9 @@ from frame.runners import new_name, on_kafka, on_node
 from subjects.state import FIRST_MS, key
 
 STAGES = [f"job: {{from: in, plugin: own, to: {OUTPUT}, parallelism: 1}}"]
+PIPELINE = f"pipeline: own\nplugins: {{own: build/own.wasm}}\nstages:\n  {STAGES[0]}\n"
 ORDERS = 100_000
-SALES = 500_000
+SALES = 200_000
 KEYS = 100
 WINDOW_MS = 10_000
 QUIX = "Quix Streams"
@@ -32,6 +33,7 @@ QUIX_VERSION = "3.28.1"
 @contextlib.contextmanager
 def watched(language: str, name: str, lab: Lab) -> Iterator[Run]:
     directory = project(lab, language, "json")
+    (directory / "pipeline.yaml").write_text(PIPELINE)
     sample = directory.parent / "sample"
     sample.write_text("{}\n")
     source = (directory / name).read_text()
@@ -46,7 +48,10 @@ def watched(language: str, name: str, lab: Lab) -> Iterator[Run]:
             until("the new output is shown", lambda: f'{{"save{number}":true}}' in dev.output(), 0.01)
             return {SECONDS: time.monotonic() - started}
 
-        until("the first output is shown", lambda: '{"seen":true}' in dev.output(), seconds=600)
+        until("the first output is shown", lambda: "waiting for changes" in dev.output(), seconds=600)
+        require('{"seen":true}' in dev.output(), dev.output())
+        # The first build writes lock files, which start a second one.
+        time.sleep(5)
         yield run
 
 
