@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millstream_port::FetchedPartition;
 use millstream_record::RecordBatch;
@@ -22,6 +23,7 @@ impl BatchProcessor {
     pub(super) fn append(&mut self, input: &InputBatch) -> Result<usize, Box<StageFailure>> {
         self.shared.feed_batch(input);
         self.chains.of_mut(input.partition).forget_answers(input);
+        self.outage_wait = Duration::ZERO;
         let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {

@@ -21,6 +21,9 @@ const JOINED_BYTES_MAX: usize = 1024 * 1024;
 /// The time for which a stop, a new version or a rebalance waits for the answers of a batch, unless its calls are stuck.
 const GRACE: Duration = Duration::from_secs(20);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The waits before a batch is repeated. Each attempt has hundreds of requests, whose CPU time other stages would lack.
+const OUTAGE_WAIT_MIN: Duration = Duration::from_secs(1);
+const OUTAGE_WAIT_MAX: Duration = Duration::from_secs(16);
 
 impl BatchProcessor {
     /// Removes the headers that are not for plugins.
@@ -72,6 +75,20 @@ impl BatchProcessor {
             *input = input.joined(&parts);
         }
         taken
+    }
+
+    /// Waits longer after each failed attempt. A new version or a rebalance ends the wait.
+    pub(super) async fn wait_for_service(&mut self, reason: String) -> Result<(), Halt> {
+        self.outage_wait = (self.outage_wait * 2).clamp(OUTAGE_WAIT_MIN, OUTAGE_WAIT_MAX);
+        for _ in 0..self.outage_wait.as_secs() {
+            self.wait(reason.clone(), Duration::from_secs(1)).await?;
+            if !self.owned.revoked.lock().is_empty()
+                || !self.shared.deployments.is_current(self.chains.generation())
+            {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Maps records through the chain. Returns none if their calls were given up for a new version or a rebalance.

@@ -49,6 +49,8 @@ pub(in crate::stage) struct BatchProcessor {
     pub(super) checked: Moment,
     /// True if the event time was found to follow all producers, after the last job was fetched.
     pub(super) has_all_clocks: bool,
+    /// The last wait for a service, until a batch succeeds.
+    pub(super) outage_wait: Duration,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,
 }
@@ -97,6 +99,7 @@ impl BatchProcessor {
             reading,
             checked,
             has_all_clocks: false,
+            outage_wait: Duration::ZERO,
             units,
             finish,
         })
@@ -445,7 +448,10 @@ impl BatchProcessor {
         }
         // Restarted before the wait, because other plugins may need the memory of this instance.
         self.restart_crashed(partition, index, error).await?;
-        self.wait(reason, NODE_WAIT).await?;
+        match error {
+            PluginError::Service { .. } => self.wait_for_service(reason).await?,
+            _ => self.wait(reason, NODE_WAIT).await?,
+        }
         self.switch_deployment().await
     }
 
