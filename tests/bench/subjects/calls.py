@@ -88,8 +88,9 @@ CALLS = Benchmark(
     "Calls to a service",
     f"""
 A stage asks a service about each of {RECORDS:,} records of one partition, {CONCURRENCY} at a time. The service takes
-100 ms, so {10 * CONCURRENCY:,} records a second are possible. It runs in Python, on the same cores. **Check:** the
-outputs have the answers, in the order of the input.
+100 ms, so {10 * CONCURRENCY:,} records a second are possible. It runs in Python, on the same cores. Connections are
+idle at the end of each batch, and while the plugin starts the calls of the next one, which takes longest in scripts.
+**Check:** the outputs have the answers, in the order of the input.
 """,
     tuple(on_node(partial(job, side), side) for side in (BUILTIN, "TypeScript", "Python", "Go")),
     (
