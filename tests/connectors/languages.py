@@ -121,6 +121,21 @@ def test_calls_keep_their_order_while_a_service_fails_now_and_then(node):
     node.run("pipeline", "delete", "calls")
 
 
+def test_instances_free_their_records(node):
+    """Far more bytes pass through an instance than it has memory."""
+    for language in sorted(set(LANGUAGES) - {"rust"}):
+        name = f"memory-{language}"
+        stage = {"from": name, "plugin": "own", "to": f"{name}.out"}
+        plugins = {"own": build(node, project(node, language, "json"))}
+        topics = {name: {"partitions": 1}, stage["to"]: {}}
+        node.apply({"pipeline": name, "topics": topics, "plugins": plugins, "stages": {"s": stage}})
+        send(node, name, [("k", json.dumps({"pad": "x" * 10_000}), 0)] * 10_000)
+        node.run("pipeline", "flush", name)
+        (usage,) = [one["plugins"][0]["usage"] for one in node.status()["stages"] if one["pipeline"] == name]
+        equal((10_000, 0), (usage["records_out"], usage["failed_calls"]))
+        node.run("pipeline", "delete", name)
+
+
 def test_a_data_file_of_100_mb_reaches_every_broker_and_worker(node):
     directory = project(node, "rust", "data")
     numbers = random.Random(2).randbytes(100_000_000)

@@ -1,6 +1,7 @@
 // The event loop: open calls, and the timers of `setTimeout`.
 
 import { isThenable, Stop, tagOf } from "../src/errors.ts";
+import { noteBuffers } from "../src/garbage.ts";
 import { type Attempt, platform } from "../src/platform.ts";
 import { type CallOutcome, type CallRequest, imports } from "./imports.ts";
 import { drain, unhandled } from "./promise.ts";
@@ -33,6 +34,7 @@ let lastId = 0;
 
 /** Starts a call. The returned function abandons it. */
 export function startCall(request: CallRequest, answer: (outcome: CallOutcome) => void): () => void {
+  noteBuffers(request.body?.length ?? 0);
   const owner: Task | undefined = platform.attempt;
   if (owner?.fault) throw owner.fault.error;
   if (owner && !owner.hasEnded) request.offset = owner.record.offset;
@@ -129,6 +131,7 @@ export function step(isForRecord = false): boolean {
   if (answer) {
     const call = calls.get(answer.call);
     calls.delete(answer.call);
+    if (answer.outcome.tag === "ok") noteBuffers(2 * answer.outcome.val.body.length);
     if (call) deliver(call.owner, () => call.answer(answer.outcome));
     return true;
   }

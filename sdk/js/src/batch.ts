@@ -1,6 +1,7 @@
 // The records of a batch, with an index that engine/text.wat makes in one call.
 
 import type { BatchInfo } from "./contract.ts";
+import { noteBuffers } from "./garbage.ts";
 import { Reader } from "./packed.ts";
 import { platform } from "./platform.ts";
 
@@ -34,6 +35,8 @@ export class IndexedBatch {
     this.bytes = bytes;
     this.rows = new Int32Array(platform.index(bytes).buffer);
     this.#reader = new Reader(bytes);
+    // The records, their text, and the room for their outputs.
+    noteBuffers(3 * bytes.length + this.rows.byteLength);
   }
 
   readAscii(): string {

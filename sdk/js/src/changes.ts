@@ -1,6 +1,7 @@
 // Collects the changes of stores and timers, so that those of a rejected record can be rolled back.
 
 import { Stop } from "./errors.ts";
+import { noteBuffers } from "./garbage.ts";
 import { platform } from "./platform.ts";
 
 /** A store, or the timers. */
@@ -51,6 +52,7 @@ export function writeParts(): void {
 }
 
 export function clearParts(): void {
-  cachedBytes = 0;
   for (const part of parts) part.clear();
+  noteBuffers(cachedBytes);
+  cachedBytes = 0;
 }

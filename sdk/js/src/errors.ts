@@ -24,6 +24,9 @@ export class Reject extends Error {
 }
 
 const CAUSES_MAX = 8;
+/** The contract lacks this error, so the engine traps. The host then passes fewer records to a new instance. */
+const OUT_OF_MEMORY = "out of memory";
+const ENDING_TAGS = ["retry", "unavailable", "stop", "not-granted", "full", "stopping", OUT_OF_MEMORY];
 
 /** Returns the error and its causes. Libraries wrap the errors of `fetch` in their own. */
 function chain(error: unknown): (Error & { payload?: Variant })[] {
@@ -34,7 +37,10 @@ function chain(error: unknown): (Error & { payload?: Variant })[] {
 
 /** Returns the contract's name for an error, such as `unavailable`. */
 export function tagOf(error: unknown): string | undefined {
+  // QuickJS throws null if it has no room for the error.
+  if (error === null) return OUT_OF_MEMORY;
   for (const each of chain(error)) {
+    if (each.name === "InternalError" && each.message === OUT_OF_MEMORY) return OUT_OF_MEMORY;
     if (each.payload?.tag) return each.payload.tag;
     if (each.name === "TimeoutError") return "unavailable";
   }
@@ -43,7 +49,7 @@ export function tagOf(error: unknown): string | undefined {
 
 /** Returns true if the error concerns more than one record. */
 export function endsBatch(error: unknown): boolean {
-  return ["retry", "unavailable", "stop", "not-granted", "full", "stopping"].includes(tagOf(error) ?? "");
+  return ENDING_TAGS.includes(tagOf(error) ?? "");
 }
 
 /** Returns the text of an error. The line comes first, because the host cuts long reasons. */
@@ -66,6 +72,7 @@ function textOf(thrown: unknown): string {
 /** Returns the error that `transform` or `run` gives to the host. */
 export function toFailure(error: unknown): Variant {
   const tag = tagOf(error);
+  if (tag === OUT_OF_MEMORY) return { tag };
   return { tag: tag === "retry" || tag === "unavailable" ? "retry" : "stop", val: explain(error) };
 }
 

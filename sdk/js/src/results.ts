@@ -7,6 +7,7 @@ import { endRecord } from "./changes.ts";
 import type { BatchOutput, Rejection } from "./contract.ts";
 import { watching } from "./copies.ts";
 import { endsBatch, explain } from "./errors.ts";
+import { noteBuffers } from "./garbage.ts";
 import { stringifyJson } from "./json.ts";
 import { refuseLostChanges } from "./lost-changes.ts";
 import { flagsOf, type Output, writeOutput } from "./output.ts";
@@ -113,6 +114,7 @@ export function collectResults(batch: IndexedBatch, hasParts: boolean) {
 
   function finish(): BatchOutput {
     packSteps();
+    noteBuffers(writer.length);
     return { outputs: writer.finish(), rejected };
   }
   return { accept, reject, finish };
