@@ -12,6 +12,8 @@ import (
 	"millstream/internal/task"
 )
 
+const tombstone = "the value is null (a tombstone): handle it, or add `read: table` to the stage, which passes deletes on"
+
 // Transform returns the outputs of one record. Without any, the record is dropped.
 type Transform = func(r *Record) ([]Message, error)
 
@@ -53,7 +55,7 @@ func (m *Message) SetHeader(key string, value []byte) {
 // Text returns the value, which must be UTF-8.
 func (m *Message) Text() (string, error) {
 	if m.Value == nil {
-		return "", guest.Errorf("the value is null")
+		return "", guest.Errorf(tombstone)
 	}
 	if !utf8.Valid(m.Value) {
 		return "", guest.Errorf("the value is not UTF-8")
@@ -65,7 +67,7 @@ func (m *Message) Text() (string, error) {
 // rounded. The target is a copy: write its changes with [Record.WithJSON].
 func (m *Message) JSON(target any) (err error) {
 	if m.Value == nil {
-		return guest.Errorf("the value is null")
+		return guest.Errorf(tombstone)
 	}
 	if object, ok := target.(*Object); ok {
 		err = object.read(m.Value)

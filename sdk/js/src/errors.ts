@@ -58,7 +58,8 @@ export function explain(error: unknown): string {
   const errors = chain(error);
   const place = platform.locate(errors.map((each) => each.stack).join("\n"));
   const messages = new Set(errors.map((each) => each.payload?.val ?? each.message));
-  return [place, error.name !== "Error" && error.name, ...messages].filter(Boolean).join(": ").toWellFormed();
+  const text = [place, error.name !== "Error" && error.name, ...messages].filter(Boolean).join(": ");
+  return text.replace(/\n\s*/g, " ").toWellFormed();
 }
 
 function textOf(thrown: unknown): string {

@@ -9,6 +9,9 @@ import { platform } from "./platform.ts";
 
 export type Header = readonly [name: string, value: Uint8Array | null];
 
+const TOMBSTONE =
+  "the value is null (a tombstone): handle it, or add `read: table` to the stage, which passes deletes on";
+
 export function decodeText(subject: string, bytes: Uint8Array | null): string {
   const text = bytes && platform.decode(bytes);
   if (typeof text !== "string") throw new Error(`${subject} is ${bytes ? "not UTF-8" : "null"}`);
@@ -120,7 +123,8 @@ export class InputRecord {
     const batch = this.#batch;
     const row = this.#row;
     const rows = batch.rows;
-    const ascii = rows[row] & (NEEDS_DECODING | NULL) ? "" : (batch.ascii ?? batch.readAscii());
+    if (rows[row] & NULL) throw new Error(TOMBSTONE);
+    const ascii = rows[row] & NEEDS_DECODING ? "" : (batch.ascii ?? batch.readAscii());
     return ascii
       ? ascii.slice(rows[row + VALUE], rows[row + HEADERS])
       : decodeText("the value", InputRecord.original(this));

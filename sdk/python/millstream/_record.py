@@ -19,6 +19,7 @@ Clock = Literal["event", "wall"]
 # The default of arguments for which None means null.
 UNSET: Any = object()
 _CLOCKS: dict[str, Clock] = {"timer:event": "event", "timer:wall": "wall"}
+_TOMBSTONE = "the value is null (a tombstone): handle it, or add `read: table` to the stage, which passes deletes on"
 _new = tuple.__new__
 
 
@@ -71,7 +72,7 @@ class Record(_Fields):
     def text(self) -> str:
         """Returns the value as text, or rejects the record."""
         if self.value is None:
-            raise Reject("the value is null")
+            raise Reject(_TOMBSTONE)
         try:
             return self.value.decode()
         except UnicodeDecodeError:
@@ -85,7 +86,7 @@ class Record(_Fields):
         """Parses the value, optionally as a type like a dataclass. To write a changed result, pass it to `replace`."""
         data = self.value
         if data is None:
-            raise Reject("the value is null")
+            raise Reject(_TOMBSTONE)
         try:
             value = loads(data)
         except ValueError as error:
