@@ -170,6 +170,7 @@ delivered() { [ "$(wc -l < "$1")" -ge "$(wc -l < "$input")" ] && cmp "$input" "$
 
 # A transform that reads the registry.
 does_schemas() {
+  sed -i '/config:\|contains:\|mask:/d' pipeline.yaml
   echo '"long"' > number.avsc
   "$MILLSTREAM" schema register "$name-value" number.avsc
   "$MILLSTREAM" plugin deploy
