@@ -66,6 +66,11 @@ pub(crate) fn under_load_of(
         // A fault before the first records would prove nothing.
         journal.begin_fault();
         journal.wait_until_recovered();
+        // librdkafka never fetches if its coordinator moves just before its first OffsetFetch (its issue 5586).
+        let member_reads = journal.wait_until(super::node::PATIENCE, |state| {
+            state.history.seen.iter().any(|seen| seen.consumer == "member")
+        });
+        assert!(member_reads, "the member of the group reads nothing");
         during(cluster, journal);
         journal.change(|state| state.phase = Phase::Finishing);
         producing.join().expect("everything is answered for");
