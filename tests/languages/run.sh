@@ -140,7 +140,7 @@ assert max(poll["longest"] for poll in polls) == max(lengths)' "$input"
 # Two instances of one component share no random number.
 does_faults() {
   local round
-  sed -i "/config:\|contains:\|mask:/d; s|file: .*|file: $(echo build/*.wasm)|" pipeline.yaml
+  sed -i "/config:\|contains:\|mask:/d; s|file: .*|file: $(sed -n 's/^component = //p' plugin.toml)|" pipeline.yaml
   "$MILLSTREAM" apply pipeline.yaml
   for round in 1 2; do
     "$MILLSTREAM" produce --topic "$name.in" --key-separator : <<< random:1
