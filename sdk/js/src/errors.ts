@@ -58,8 +58,7 @@ export function explain(error: unknown): string {
   const errors = chain(error);
   const place = platform.locate(errors.map((each) => each.stack).join("\n"));
   const messages = new Set(errors.map((each) => each.payload?.val ?? each.message));
-  const text = [place, error.name !== "Error" && error.name, ...messages].filter(Boolean).join(": ");
-  return text.replace(/\n\s*/g, " ").toWellFormed();
+  return [place, error.name !== "Error" && error.name, ...messages].filter(Boolean).join(": ").toWellFormed();
 }
 
 function textOf(thrown: unknown): string {
