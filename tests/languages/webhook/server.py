@@ -8,7 +8,7 @@ import sys
 class Hook(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["content-length"]))
-        assert self.path == "/hook" and self.headers["content-type"].split(";")[0] == "text/plain", self.headers
+        assert self.path == "/hook" and self.headers["content-type"] == "text/plain", self.headers
         with open(sys.argv[1], "ab") as received:
             received.write(body)
         self.send_response(204)

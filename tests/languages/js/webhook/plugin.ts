@@ -6,7 +6,8 @@ export default consumer({ config: { url: "string" } }, async ({ poll, commit }, 
   for (;;) {
     const lines = poll(500).map((record) => `${record.text()}\n`);
     if (lines.length === 0) continue;
-    const response = await fetch(url, { method: "POST", body: lines.join("") });
+    const headers = { "content-type": "text/plain" };
+    const response = await fetch(url, { method: "POST", headers, body: lines.join("") });
     if (!response.ok) throw new Retry(`${url} answers ${response.status}`);
     commit();
   }
