@@ -32,6 +32,10 @@ pub(super) const INTERFACES: &str = "millstream:calls/";
 /// About the memory that the host needs for an open call, and for each of its headers, beside their bytes.
 const CALL_BYTES: usize = 2048;
 const HEADER_BYTES: usize = 128;
+/// Limits of the answers that an instance has not taken. A plugin takes none while it starts the calls of a batch, and the
+/// connections must not be idle for that time.
+const ANSWERS_PER_SLOT: usize = 4;
+const ANSWERS_MAX: usize = 1024;
 /// A wait extends the time limit of a transform in steps of this size.
 const WAIT_STEP: Duration = Duration::from_secs(1);
 
@@ -272,9 +276,8 @@ impl HostState {
         );
         let metrics = Arc::clone(&self.capabilities.metrics);
         let count = Box::new(move |outcome| metrics.http_request(outcome));
-        let concurrency = self.calls.settings.concurrency as usize;
-        let answers =
-            Arc::clone(self.calls.answers.get_or_insert_with(|| Semaphore::new(concurrency).into()));
+        let room = (ANSWERS_PER_SLOT * self.calls.settings.concurrency as usize).min(ANSWERS_MAX);
+        let answers = Arc::clone(self.calls.answers.get_or_insert_with(|| Semaphore::new(room).into()));
         Ok(Job { origin, request, digest, timeout, answers, proxy: self.proxy()?, count })
     }
 
