@@ -172,11 +172,13 @@ impl Transformed {
     }
 }
 
-/// Shortens a plugin's text to the length that is kept, and removes characters that could control a terminal.
+/// Shortens a plugin's text to one line, without characters that could control a terminal. Mask secrets before: they may
+/// have several lines.
 pub(crate) fn cut(text: &str) -> String {
-    // No character becomes shorter, so the rest of the text, which can have any size, need not be processed.
+    // The whole text can have any size.
     let head = &text[..text.floor_char_boundary(REASON_BYTES_MAX)];
-    printable(head.trim_end(), REASON_BYTES_MAX)
+    let lines: Vec<_> = head.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    printable(&lines.join(" "), REASON_BYTES_MAX)
 }
 
 /// Returns the index of `name` in the stage's output topics, or `None` if the stage does not declare it.
@@ -204,6 +206,7 @@ mod tests {
         let gap = " ".repeat(REASON_BYTES_MAX);
         assert_eq!(cut(&format!("because{gap}of")), "because");
         assert_eq!(cut("because\r\n"), "because");
+        assert_eq!(cut("[\r\n  too small\n\n]"), "[ too small ]");
         assert_eq!(cut(&"\u{20ac}".repeat(1000)), "\u{20ac}".repeat(341));
     }
 }
