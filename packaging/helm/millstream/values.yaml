@@ -90,7 +90,7 @@ podDisruptionBudget:
   maxUnavailable: 1
 
 # A broker that stops hands its partitions over first.
-terminationGracePeriodSeconds: 60
+terminationGracePeriodSeconds: 90
 
 # The timing of the probes.
 startupProbe: {periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 150}
