@@ -95,6 +95,8 @@ def test_a_stage_waits_for_a_failing_service_and_keeps_its_other_answers(node):
     node.apply(pipeline("fail", service, {"retries": 1}))
     send(node, "fail", range(50))
     eventually(lambda: len(service.requests) > 53, "the batch is repeated")
+    attempts = [request.at for request in service.requests if number_of(request) == 49]
+    assert attempts[4] - attempts[3] >= 2, "the second wait is twice the first"
     status_says(node, "answers 500")
     assert TOKEN not in node.run("status", "--json") + node.log()
     service.answer = square
