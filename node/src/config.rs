@@ -1,5 +1,5 @@
 //! The node's own settings: the keys `plugin.*` and `state.*`. They are loaded and checked with the broker's keys, and
-//! `docs/CONFIG.md` describes them.
+//! `docs/reference/configuration.md` describes them.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -44,7 +44,7 @@ pub(super) fn check(
         for OpenListener { setting, .. } in open {
             tracing::warn!(
                 "{setting} needs no authentication: everyone who reaches it may read, change and delete all data. \
-                 docs/SECURITY.md says how to secure a cluster while it runs"
+                 docs/guides/security.md says how to secure a cluster while it runs"
             );
         }
         return Ok(());

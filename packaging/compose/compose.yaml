@@ -8,7 +8,7 @@
 #   console, HTTP   http://localhost:9644    http://millstream:9644
 #
 # KAFKA_PORT and ADMIN_PORT choose other ports on this machine. The node applies the files in pipelines/ when they change.
-# `docker compose down` keeps the records, and `down --volumes` deletes them. docs/INSTALL.md says how to get the image.
+# `docker compose down` keeps the records, and `down --volumes` deletes them. docs/guides/install.md says how to get the image.
 name: millstream
 
 services:

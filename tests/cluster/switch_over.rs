@@ -1,4 +1,4 @@
-//! A running cluster gets TLS, logins and permissions, broker after broker. The steps are those of docs/SECURITY.md, in
+//! A running cluster gets TLS, logins and permissions, broker after broker. The steps are those of docs/guides/security.md, in
 //! the section "Switch a running cluster over".
 
 use std::fs;

@@ -150,7 +150,7 @@ def test_masks_and_unchanged_values(node: Node, server: Postgres) -> None:
 
 def test_totals_and_look_ups(node: Node, server: Postgres) -> None:
     """The stages of the manual give the totals of SQL. An aggregate that reads the changes as events stops."""
-    manual = (Path(__file__).parents[2] / "docs/plugins/postgres.md").read_text()
+    manual = (Path(__file__).parents[2] / "docs/guides/postgres.md").read_text()
     stages = yaml.safe_load(manual.split("### Totals and look-ups")[1].split("```")[1].removeprefix("yaml"))["stages"]
     schema = """CREATE TABLE users AS SELECT n AS id, 'user ' || n AS name FROM generate_series(0, 6) n;
         ALTER TABLE users ADD PRIMARY KEY (id);

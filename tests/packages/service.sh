@@ -79,7 +79,7 @@ inside systemctl restart millstream
 wait_for is ActiveState failed
 same "a wrong configuration is not tried again" "2 0" "$(property ExecMainStatus) $(property NRestarts)"
 
-# The steps of docs/INSTALL.md for a secured broker.
+# The steps of docs/guides/install.md for a secured broker.
 sed -i '/^no.such.key/d' root/etc/millstream/server.properties
 find root/var/lib/millstream -mindepth 1 -delete
 start_node inside runuser -u millstream -- millstream up --config /etc/millstream/server.properties --secure \

@@ -17,7 +17,7 @@
 //! (`in_flight.rs`).
 //! **Invariant**: a log dir that has failed is fenced until it is opened again.
 //!
-//! `docs/FORMAT.md` describes the format. To read the code, follow the order of the modules below.
+//! `docs/internals/format.md` describes the format. To read the code, follow the order of the modules below.
 
 pub mod batch;
 pub mod leader_epochs;

@@ -1,6 +1,6 @@
 //! The format of a segment: its tables, their keys, and the packed rows in them.
 //!
-//! `docs/FORMAT.md` describes every byte. A change of layout raises a row's version, or
+//! `docs/internals/format.md` describes every byte. A change of layout raises a row's version, or
 //! [`FORMAT_VERSION`] when an older release could misread the file.
 
 mod aborted;

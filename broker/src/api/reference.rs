@@ -1,4 +1,4 @@
-//! Writes `docs/PROTOCOL.md` from the APIs that are served. The test fails if the file differs from them.
+//! Writes `docs/reference/protocol.md` from the APIs that are served. The test fails if the file differs from them.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -137,7 +137,7 @@ const NOTES: &str = "\n## Notes\n\n\
       changes of configurations are refused with INVALID_TOPIC_EXCEPTION. A topic that has views can't be deleted \
       (POLICY_VIOLATION).\n\
     - A **Fetch** whose first partition has the `log_start_offset` -27 gets INVALID_RECORD where a \
-      [view](plugins/ingests-and-views.md#views) without `on_error` would skip a rejected record. Pipelines send that.\n\
+      [view](../concepts/ingests-and-views.md#views) without `on_error` would skip a rejected record. Pipelines send that.\n\
     - **Fetch** leaves out a batch that has no record at the requested offset or behind it, because a plugin or \
       compaction has dropped its last records. If no other batch has a record, the response has a transaction marker \
       at their last offset, which every client skips. librdkafka would take batches without records for a response \
@@ -150,15 +150,15 @@ const NOTES: &str = "\n## Notes\n\n\
     - A transactional producer may begin its next transaction at once. If the last one is not complete, the request \
       waits for that, up to 5 s. Kafka returns CONCURRENT_TRANSACTIONS at once, and clients try again.\n\
     - **UpdateFeatures** changes two features. At `transaction.version` 2, the default, clients that know version 2 of \
-      transactions use it (KIP-890). `group.version` is 1 from [cluster level](UPGRADING.md#the-cluster-level) 3 on, and \
+      transactions use it (KIP-890). `group.version` is 1 from [cluster level](../guides/upgrading.md#the-cluster-level) 3 on, and \
       0 before.\n\
     - **ConsumerGroupHeartbeat** and **ConsumerGroupDescribe** are listed in ApiVersions only at `group.version` 1, and \
       if `group.coordinator.rebalance.protocols` has `consumer`. Otherwise they get UNSUPPORTED_VERSION with the remedy. \
-      [Consumer groups](GROUPS.md) describes the protocol.\n\
+      [Consumer groups](../concepts/consumer-groups.md) describes the protocol.\n\
     - **ConsumerGroupHeartbeat** takes a pattern in RE2's syntax, which must match a whole name. Of Unicode's classes, it \
       knows `L`, `Ll`, `Lu`, `Latin`, `N` and `Nd`. Each member gets the matching topics that its own user may describe; \
       Kafka uses the permissions of one member for all. A request gets COORDINATOR_LOAD_IN_PROGRESS while its pattern is \
-      being matched, and INVALID_REGULAR_EXPRESSION if the pattern exceeds [a limit](internals/limits.md).\n\
+      being matched, and INVALID_REGULAR_EXPRESSION if the pattern exceeds [a limit](../internals/limits.md).\n\
     - **ConsumerGroupDescribe** leaves out the subscribed names that the client may not describe. Kafka shows them.\n\
     - **ListTransactions** reads a pattern as Rust's regex crate does, which has RE2's syntax. Classes such as \
       `\\w` and `\\d` match ASCII characters only.\n\
@@ -199,5 +199,5 @@ fn purpose(api: ApiKey) -> String {
 
 #[test]
 fn the_page_matches_the_apis() {
-    check_page("PROTOCOL.md", &page());
+    check_page("reference/protocol.md", &page());
 }

@@ -41,7 +41,7 @@ config_table! {
     inter_broker_listener: Option<HostPort>, "inter.broker.listener" = null, Valid::Any, Served, [],
         "Address on which other brokers of the cluster are served. By default, this is the host of the first listener, and its port + 100.";
     inter_broker_ssl_migration_enable: bool, "inter.broker.ssl.migration.enable" = "false", Valid::Any, Served, [],
-        "If true, this broker uses TLS with the brokers that have it, and plain text with the others. So a running cluster can switch to INTER_BROKER:SSL, as SECURITY.md describes.";
+        "If true, this broker uses TLS with the brokers that have it, and plain text with the others. So a running cluster can switch to INTER_BROKER:SSL, as docs/guides/security.md describes.";
     cluster_join: Option<Vec<HostPort>>, "cluster.join" = null, Valid::Any, Served, [],
         "Addresses (host:port) of brokers whose cluster a new broker joins. If unset, a new broker starts a new cluster. A broker that is in a cluster already stays in it.";
     cluster_seeds: Option<Vec<HostPort>>, "cluster.seeds" = null, Valid::Any, Served, [],

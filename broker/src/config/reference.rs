@@ -1,4 +1,4 @@
-//! Writes `docs/CONFIG.md` from the table. The test fails if the file differs from it.
+//! Writes `docs/reference/configuration.md` from the table. The test fails if the file differs from it.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -32,18 +32,18 @@ fn reference() -> String {
          millstream-broker config::reference` writes it again.\n\n\
          A broker reads its configuration from these places; a later one wins:\n\n\
          1. the defaults below\n\
-         2. `security/broker.properties` in the data directory, which `--secure` writes ([SECURITY.md](SECURITY.md))\n\
+         2. `security/broker.properties` in the data directory, which `--secure` writes ([Security](../guides/security.md))\n\
          3. a file of `key=value` lines, the format of Kafka's `server.properties` (`--config FILE`)\n\
          4. the environment: `log.retention.ms` is `{ENVIRONMENT_PREFIX}LOG_RETENTION_MS`\n\
          5. the command line\n\n\
          A key that only Kafka's brokers use is ignored with a warning, unless it is about security \
-         ([SECURITY.md](SECURITY.md#settings-that-stop-the-start)). Any other unknown key is an error. In the name of a \
+         ([Security](../guides/security.md#settings-that-stop-the-start)). Any other unknown key is an error. In the name of a \
          variable, `__` stands for `_`, and `___` for `-`.\n\n\
-         A key with a unit in its name also takes a [time or a size](plugins/pipeline.md#values) in the file and \
+         A key with a unit in its name also takes a [time or a size](pipeline-file.md#values) in the file and \
          in the environment, like `log.retention.ms=7d` or `tail.cache.bytes=50MiB`. DescribeConfigs \
          shows the number.\n\n\
          `listener.name.NAME.KEY` sets an `ssl.…` or `sasl.…` key for one listener \
-         ([SECURITY.md](SECURITY.md#listeners)).\n\n\
+         ([Security](../guides/security.md#listeners)).\n\n\
          ## The keys that people set\n\n\
          | key | default | meaning |\n| --- | --- | --- |\n"
     );
@@ -80,7 +80,7 @@ fn tables(page: &mut String) {
     table(page, BROKER_CONFIGS);
     page.push_str("\n## Broker, while it runs\n\nSet through AlterConfigs (`kafka-configs.sh --entity-type brokers`) for one broker or for all, and kept in the cluster's metadata.\n\n");
     table(page, DYNAMIC_BROKER_CONFIGS);
-    page.push_str("\n## Defaults of topics\n\nThese keys of brokers can be [set for the whole cluster while it runs](OPERATING.md#defaults-of-topics). The cluster's value outranks each broker's configuration.\n\n");
+    page.push_str("\n## Defaults of topics\n\nThese keys of brokers can be [set for the whole cluster while it runs](../guides/production.md#defaults-of-topics). The cluster's value outranks each broker's configuration.\n\n");
     for def in default_configs().filter(|def| def.effect == Effect::Served) {
         writeln!(page, "- `{}`", def.name).unwrap();
     }
@@ -154,5 +154,5 @@ pub(crate) fn check_page(name: &str, expected: &str) {
 
 #[test]
 fn the_reference_matches_the_table() {
-    check_page("CONFIG.md", &reference());
+    check_page("reference/configuration.md", &reference());
 }

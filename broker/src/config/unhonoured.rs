@@ -69,7 +69,7 @@ const RESTRICTED: [Restricted; 17] = [
     restricted(
         "sasl.oauthbearer.jwt.validator.class",
         &["DefaultJwtValidator", "BrokerJwtValidator"],
-        "tokens are checked only with the sasl.oauthbearer keys of docs/CONFIG.md",
+        "tokens are checked only with the sasl.oauthbearer keys of docs/reference/configuration.md",
     ),
     restricted(
         "sasl.server.callback.handler.class",
@@ -184,9 +184,10 @@ pub(super) fn of_ignored(key: &str, setting: &Setting, config: &BrokerConfig) ->
     let begins_with = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
     if begins_with(&OF_SECURITY) && !begins_with(&HARMLESS) {
         return match def {
-            Ok(_) => {
-                found("has no effect with this prefix", &format!("set {name} as docs/SECURITY.md describes"))
-            }
+            Ok(_) => found(
+                "has no effect with this prefix",
+                &format!("set {name} as docs/guides/security.md describes"),
+            ),
             Err(_) => found("is not honoured", "remove the key if the cluster is safe without it"),
         };
     }
@@ -264,7 +265,7 @@ pub(super) fn inter_broker_security(
         config.inter_broker()
     );
     let remedy = format!(
-        "add {INTER_BROKER}:SSL to listener.security.protocol.map, as docs/SECURITY.md describes, or remove the key"
+        "add {INTER_BROKER}:SSL to listener.security.protocol.map, as docs/guides/security.md describes, or remove the key"
     );
     let is_weaker = protocol != SecurityProtocol::Plaintext && !config.inter_broker_has_tls();
     is_weaker.then(|| Unhonoured::new(key, Some(&setting.origin), &what, &remedy))

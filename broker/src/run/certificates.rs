@@ -95,7 +95,7 @@ impl Certificates {
 /// Returns each problem once, with the listeners that have it.
 fn problems(states: &[(String, CertificateState)], now_ms: i64) -> Vec<Problem> {
     const CORRECT: &str = "correct the file before the broker restarts: it is read again within seconds";
-    const RENEW: &str = "replace the certificate: docs/SECURITY.md says how";
+    const RENEW: &str = "replace the certificate: docs/guides/security.md says how";
     let mut found: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (listener, state) in states {
         let invalid = state.validity.check(now_ms, &state.place).err().map(|error| error.to_string());
@@ -135,7 +135,7 @@ fn warning(certificates: &[(&str, i64)]) -> Option<String> {
         days => format!("expires in {days} days"),
     };
     let listeners = listeners.join(", ");
-    Some(format!("the certificate of {listeners} {when}: docs/SECURITY.md says how to renew it"))
+    Some(format!("the certificate of {listeners} {when}: docs/guides/security.md says how to renew it"))
 }
 
 #[cfg(test)]

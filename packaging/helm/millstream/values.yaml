@@ -1,4 +1,4 @@
-# The values of the chart. docs/KUBERNETES.md explains how to install, connect, scale and repair.
+# The values of the chart. docs/guides/kubernetes.md explains how to install, connect, scale and repair.
 
 # The number of brokers, at least 3. Pods 0, 1 and 2 form the cluster, and further pods join it.
 # Before you lower it, move the replicas away from the last brokers.
@@ -14,7 +14,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Keys of docs/CONFIG.md. A change restarts the brokers, one after the other. They go into a ConfigMap, so put
+# Keys of docs/reference/configuration.md. A change restarts the brokers, one after the other. They go into a ConfigMap, so put
 # passwords into extraEnv.
 config:
   default.replication.factor: 3

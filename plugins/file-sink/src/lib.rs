@@ -1,4 +1,4 @@
-//! Writes records to files in a granted directory, each record exactly once. `docs/plugins/files.md` is the manual.
+//! Writes records to files in a granted directory, each record exactly once. `docs/guides/files.md` is the manual.
 //!
 //! Each partition has a `Writer`, which appends to unfinished files in a hidden directory, notes their sizes and the
 //! records in a journal, and later renames the files to their final names. Offsets are committed after each poll, when

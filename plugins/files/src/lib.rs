@@ -1,4 +1,4 @@
-//! Produces the lines of all files that match a pattern, each line exactly once. `docs/plugins/files.md` is the manual.
+//! Produces the lines of all files that match a pattern, each line exactly once. `docs/guides/files.md` is the manual.
 //!
 //! The position has a mark for each file, which tells how far the file is read, and recognises the file by
 //! a checksum of that part, under any name.

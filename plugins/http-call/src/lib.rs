@@ -1,4 +1,4 @@
-//! Asks a service about each record, and adds its answer as a field. `docs/plugins/calls.md` describes the settings.
+//! Asks a service about each record, and adds its answer as a field. `docs/guides/calls.md` describes the settings.
 
 use http_endpoint::{BasicAuth, Found, Headers, Query, RequestTemplate, is_json, refusal};
 use millstream_sdk::calls::{Calls, Request, Response};

@@ -1,4 +1,4 @@
-//! Sends a request for each record, many at a time. `docs/plugins/calls.md` describes the settings.
+//! Sends a request for each record, many at a time. `docs/guides/calls.md` describes the settings.
 //!
 //! This is not a mode of `webhook`, because brokers of 0.3 can't load a plugin that imports calls.
 

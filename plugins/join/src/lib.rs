@@ -1,4 +1,4 @@
-//! Joins two topics. `docs/plugins/joins.md` is the manual.
+//! Joins two topics. `docs/guides/joins.md` is the manual.
 //!
 //! | configuration | module | joins |
 //! | --- | --- | --- |

@@ -6,7 +6,7 @@
 //!   args: {min: 100}
 //! ```
 //!
-//! `docs/plugins/jq.md` is the manual. jaq-core parses and runs the program. The values and the functions are ours,
+//! `docs/reference/jq.md` is the manual. jaq-core parses and runs the program. The values and the functions are ours,
 //! because those of jaq-json and jaq-std differ from jq's in results, and parse all of each record.
 
 mod config;

@@ -1,4 +1,4 @@
-//! Inserts, upserts and deletes rows in PostgreSQL, each record exactly once. `docs/plugins/postgres.md` is the manual.
+//! Inserts, upserts and deletes rows in PostgreSQL, each record exactly once. `docs/guides/postgres.md` is the manual.
 //!
 //! Each poll is one transaction, which also stores the offsets of its records. While the server works on it, the sink
 //! commits the group's offsets of the poll before, and encodes the next one.

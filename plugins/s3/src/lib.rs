@@ -1,4 +1,4 @@
-//! Writes records to an S3 bucket, as JSON lines or Parquet, each record exactly once. `docs/plugins/s3.md` is the manual.
+//! Writes records to an S3 bucket, as JSON lines or Parquet, each record exactly once. `docs/guides/s3.md` is the manual.
 //!
 //! The records of each partition wait in memory as a range of offsets. A range is claimed, written as one object for each
 //! of its folders, and then committed. The module `claim` explains why no record is written twice.

@@ -54,7 +54,7 @@ pub(super) fn check_effects(
             let message = format!("{key} of plugin {:?} has no effect: {why}", declared.name);
             let help = match key == "\"calls\"" && !lacks(Capability::Http) {
                 true => {
-                    "delete it, or choose a plugin that does: docs/plugins/calls.md has a sink with many requests at a time"
+                    "delete it, or choose a plugin that does: docs/guides/calls.md has a sink with many requests at a time"
                 }
                 false => "delete it",
             };

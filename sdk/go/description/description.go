@@ -34,7 +34,7 @@ func init() {
 	}
 }
 
-// Description is the behaviour of a plugin with one configuration. docs/plugins/descriptions.md explains each field.
+// Description is the behaviour of a plugin with one configuration. docs/reference/descriptions.md explains each field.
 type Description struct {
 	Groups          Groups   `json:"groups,omitzero"`
 	Keys            Keys     `json:"keys,omitzero"`

@@ -1,4 +1,4 @@
-// The optional exports of a plugin. docs/plugins/descriptions.md explains the fields.
+// The optional exports of a plugin. docs/reference/descriptions.md explains the fields.
 
 import { explain } from "./errors.ts";
 import { parseJson, stringifyJson } from "./json.ts";

@@ -1,4 +1,4 @@
-// The public interface of the SDK. The manual is docs/plugins/typescript.md in Millstream's repository.
+// The public interface of the SDK. The manual is docs/guides/typescript.md in Millstream's repository.
 
 export type { ConfigOf, ConfigSchema, Options } from "./config.ts";
 export type { PartitionOffset } from "./contract.ts";

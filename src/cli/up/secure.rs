@@ -294,7 +294,7 @@ fn check_new(config: &BrokerConfig, token: Option<&str>, is_own: bool) -> Result
                 "{} has data of a cluster without security, whose clients and brokers could not connect any more. Switch it \
                  over in three steps, each on one broker after another: (1) start with --secure, a second listener and \
                  inter.broker.ssl.migration.enable=true; (2) move the clients to that listener; (3) take the first listener \
-                 and that key out. docs/SECURITY.md has the commands",
+                 and that key out. docs/guides/security.md has the commands",
                 dir.display()
             ))),
         };

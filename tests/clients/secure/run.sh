@@ -69,7 +69,7 @@ prepare() {
   as admin acls --add --allow-principal User:compat --allow-principal User:robot --operation all \
     --topic compat- --group compat- --resource-pattern-type prefixed
   as admin m topic create "$PRIVATE"
-  # As docs/SECURITY.md says.
+  # As docs/guides/security.md says.
   cd "$work"
   openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=alice -keyout alice.key -out alice.csr
   echo extendedKeyUsage=clientAuth > client.ext

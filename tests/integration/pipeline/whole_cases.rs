@@ -23,7 +23,7 @@ fn assert_passes(pipeline: &str, cases: &str, count: usize) {
 
 #[test]
 fn the_case_in_the_manual_passes() {
-    let manual = include_str!("../../../docs/plugins/testing.md");
+    let manual = include_str!("../../../docs/guides/testing.md");
     let block = |first: &str| {
         manual.split(first).nth(1).and_then(|rest| rest.split("```").next()).expect("it is there")
     };

@@ -167,5 +167,5 @@ fn nothing_is_secured_if_that_would_lock_users_out() {
     fs::create_dir(&old).unwrap();
     fs::write(old.join("meta.redb"), "").unwrap();
     let mut up = command(&old, ANY_PORT, ANY_PORT);
-    assert_refused(up.arg("--secure"), USAGE, &["without security", "docs/SECURITY.md"]);
+    assert_refused(up.arg("--secure"), USAGE, &["without security", "docs/guides/security.md"]);
 }

@@ -1,4 +1,4 @@
-//! A block: the entries of one range of keys, as one value of redb. docs/FORMAT.md describes it.
+//! A block: the entries of one range of keys, as one value of redb. docs/internals/format.md describes it.
 //!
 //! The ranges of a store's blocks follow each other without a gap, and each block knows its own range. redb does not verify
 //! its pages when it reads, but a block with the right checksum and range is the right one, however it was found.

@@ -1,4 +1,4 @@
-//! The redb file of a local store. docs/FORMAT.md describes it.
+//! The redb file of a local store. docs/internals/format.md describes it.
 
 use std::path::Path;
 

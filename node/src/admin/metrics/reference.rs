@@ -1,4 +1,4 @@
-//! Writes `docs/METRICS.md` from the metrics of a new node, and fails when the page has drifted from them.
+//! Writes `docs/reference/metrics.md` from the metrics of a new node, and fails when the page has drifted from them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,7 +12,7 @@ const INTRODUCTION: &str = "\
 
 This page is written from the metrics of a new node by a test: `MILLSTREAM_UPDATE=1 cargo test -p millstream-node --lib metrics::reference` writes it again.
 
-`GET /metrics` on the admin listener shows the metrics of one broker, and `promtool check metrics` accepts all of them. [OPERATING.md](OPERATING.md#alerts) names those to alert on. A metric without a unit counts the things that its meaning names. A histogram has a series for each bucket (`_bucket`), the sum (`_sum`) and the number of observations (`_count`).
+`GET /metrics` on the admin listener shows the metrics of one broker, and `promtool check metrics` accepts all of them. [Production](../guides/production.md#alerts) names those to alert on. A metric without a unit counts the things that its meaning names. A histogram has a series for each bucket (`_bucket`), the sum (`_sum`) and the number of observations (`_count`).
 
 | metrics | labels |
 | --- | --- |
@@ -147,13 +147,13 @@ async fn the_reference_matches_the_metrics() {
     let node = new_node(dir.path()).await;
     let expected = reference(&node.parts.metrics.text().await.unwrap(), &node.parts.metrics.registered());
     node.stop().await;
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/METRICS.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
     if std::env::var_os("MILLSTREAM_UPDATE").is_some() {
         std::fs::write(&path, &expected).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         found == expected,
-        "docs/METRICS.md has drifted from the code: run this test with MILLSTREAM_UPDATE=1"
+        "docs/reference/metrics.md has drifted from the code: run this test with MILLSTREAM_UPDATE=1"
     );
 }

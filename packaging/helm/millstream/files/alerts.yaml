@@ -53,7 +53,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} has less than two weeks left.
-          description: Renew it, as "Certificates that expire" in docs/SECURITY.md describes.
+          description: Renew it, as "Certificates that expire" in docs/guides/security.md describes.
 
   - name: millstream-disks
     rules:

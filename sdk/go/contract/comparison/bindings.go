@@ -12,7 +12,7 @@ import (
 // Exports has the plugin's functions. A plugin that imports this package sets them in `func init`.
 var Exports struct {
 	// Returns the effects on the state as a JSON array of at most 8,192 bytes. `earlier` is a JSON object about the version
-	// that has made the state. docs/plugins/descriptions.md lists the fields of both.
+	// that has made the state. docs/reference/descriptions.md lists the fields of both.
 	Compare func(config string, earlier string) (string, error)
 }
 

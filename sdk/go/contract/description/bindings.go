@@ -11,7 +11,7 @@ import (
 
 // Exports has the plugin's functions. A plugin that imports this package sets them in `func init`.
 var Exports struct {
-	// Returns a JSON object of at most 8,192 bytes, whose fields are listed in docs/plugins/descriptions.md. It must follow
+	// Returns a JSON object of at most 8,192 bytes, whose fields are listed in docs/reference/descriptions.md. It must follow
 	// from `config` alone, which is the text that `init` gets. An error refuses the pipeline.
 	Describe func(config string) (string, error)
 }

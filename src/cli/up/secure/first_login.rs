@@ -138,7 +138,7 @@ Python          from confluent_kafka import Producer
                 producer.produce(\"orders\", b\"hello\")
                 producer.flush()
 
-docs/SECURITY.md says how to create users and to give them permissions."
+docs/guides/security.md says how to create users and to give them permissions."
         )
     }
 }

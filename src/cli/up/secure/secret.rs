@@ -62,7 +62,7 @@ pub(super) fn read(config: &BrokerConfig, dir: &Path, is_own: bool) -> Result<Ve
     if !is_known && is_member_dir(&config.data_dir) {
         return Err(Failure::Usage(format!(
             "{} is not the secret with which {} was secured: start with the old secret, or change it as \
-             docs/SECURITY.md says. If it is lost, stop all brokers, and delete {} on each",
+             docs/guides/security.md says. If it is lost, stop all brokers, and delete {} on each",
             files[0].display(),
             config.data_dir.display(),
             path.display()

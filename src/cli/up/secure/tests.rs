@@ -82,7 +82,7 @@ fn a_node_that_would_lose_its_clients_is_refused() {
     fs::write(home.path().join("meta.redb"), "").unwrap();
     let refused = secure(home.path(), &[]).unwrap_err();
     assert_eq!(refused.exit_code(), 2);
-    assert!(refused.to_string().contains("docs/SECURITY.md"), "{refused}");
+    assert!(refused.to_string().contains("docs/guides/security.md"), "{refused}");
     assert!(!home.path().join(SECURITY_DIR).exists());
     secure(home.path(), &[("inter.broker.ssl.migration.enable", "true")]).unwrap();
 

@@ -1,4 +1,4 @@
-// Passes each value through the library that its key names. docs/plugins/go.md lists them.
+// Passes each value through the library that its key names. docs/guides/go.md lists them.
 package main
 
 import (

@@ -106,7 +106,7 @@ pub mod exports {
                 }
                 pub trait Guest {
                     /// Returns the effects on the state as a JSON array of at most 8,192 bytes. `earlier` is a JSON object about the version
-                    /// that has made the state. docs/plugins/descriptions.md lists the fields of both.
+                    /// that has made the state. docs/reference/descriptions.md lists the fields of both.
                     #[allow(async_fn_in_trait)]
                     fn compare(
                         config: _rt::String,

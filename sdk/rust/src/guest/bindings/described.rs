@@ -94,7 +94,7 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Returns a JSON object of at most 8,192 bytes, whose fields are listed in docs/plugins/descriptions.md. It must follow
+                    /// Returns a JSON object of at most 8,192 bytes, whose fields are listed in docs/reference/descriptions.md. It must follow
                     /// from `config` alone, which is the text that `init` gets. An error refuses the pipeline.
                     #[allow(async_fn_in_trait)]
                     fn describe(
