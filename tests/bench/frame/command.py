@@ -13,9 +13,9 @@ from pathlib import Path
 
 from frame import java, page, results, rounds
 from frame.lab import BENCH, ROOT, Failure, Lab, Shared
-from frame.model import Benchmark
+from frame.model import Benchmark, Quantity, Samples
 from frame.process import call
-from frame.tables import quantities_table
+from frame.tables import figures_table, quantities_table
 
 ROUNDS_MIN = 3
 
@@ -67,6 +67,16 @@ def checkout_commit() -> str:
     return call([*git, "rev-parse", "--short=7", "HEAD"]).strip() + (" with changes" if changes else "")
 
 
+def beside_binary(benchmark: Benchmark, label: str, samples: Samples) -> str:
+    """Compares the first figure of each side with that of the other binary."""
+    ratios = []
+    for side in (side.name for side in benchmark.sides if side.name in samples):
+        column = next(iter(samples[side]))
+        other = rounds.beside(side, label)
+        ratios.append(Quantity(f"{side}: {column} vs {label}", (side, column), (other, column)))
+    return quantities_table(ratios, samples)
+
+
 def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directory: Path) -> None:
     started = time.monotonic()
     sides = rounds.lineup(benchmark, lab, not options.no_peers, options.other)
@@ -90,7 +100,8 @@ def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directo
     result.save(directory / f"{benchmark.name}{f'.beside-{options.other[0]}' if options.other else ''}.json")
     print(quantities_table(benchmark.quantities, samples))
     if options.other:
-        print(page.beside_binary(benchmark, options.other[0], samples))
+        print(figures_table(samples))
+        print(beside_binary(benchmark, options.other[0], samples))
 
 
 def measure_all(benchmarks: Sequence[Benchmark], options: argparse.Namespace, directory: Path) -> list[str]:

@@ -35,7 +35,7 @@ def simple_side(name: str, run: Callable[[Lab], Figures], needs_kafka: bool = Fa
 
 @dataclass(frozen=True)
 class Quantity:
-    """A figure, or the ratio of two figures of the same round. With a bound, it is a goal."""
+    """A figure, or the ratio of two figures of the same round. With a bound, it is a goal, which only a run prints."""
 
     text: str
     # A side and a column.

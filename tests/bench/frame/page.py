@@ -1,6 +1,5 @@
 """Writes BENCHMARKS.md and its chart from the results."""
 
-import re
 import statistics
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -9,11 +8,11 @@ from frame.chart import chart
 from frame.lab import BENCH
 from frame.model import Benchmark, Quantity, Samples
 from frame.results import Result
-from frame.rounds import beside
-from frame.tables import NOT_MEASURED, bound, figures_table, measured, quantities_table, table, verdict
+from frame.tables import NOT_MEASURED, figures_table, number, table
 
 CHART = "docs/benchmarks.svg"
-GROUPS = {"goals": "Figures", "tenfold": "Ten times the size", "more": "More figures"}
+# The benchmarks of this group share one table.
+TENFOLD = "tenfold"
 
 Results = Mapping[str, Result]
 
@@ -22,75 +21,68 @@ def samples_of(benchmark: Benchmark, results: Results) -> Samples:
     return results[benchmark.name].samples if benchmark.name in results else {}
 
 
-def anchor(title: str) -> str:
-    return re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")
-
-
 def distinct(texts: Iterable[str]) -> str:
     return "; ".join(dict.fromkeys(filter(None, texts))) or NOT_MEASURED
 
 
-def goals_table(benchmarks: Sequence[Benchmark], results: Results) -> str:
-    rows = []
-    for benchmark in benchmarks:
-        samples = samples_of(benchmark, results)
-        for goal in (quantity for quantity in benchmark.quantities if quantity.is_goal):
-            link = f"[{goal.text}](#{anchor(benchmark.title)})"
-            rows.append([link, bound(goal), measured(goal, samples), verdict(goal, samples)])
-    return table(["what", "goal", "measured", "met"], rows)
+def ratio(quantity: Quantity, samples: Samples) -> str:
+    """Returns the median, with the lowest and the highest round if they differ."""
+    values = quantity.values(samples)
+    lowest = number(min(values))
+    highest = number(max(values))
+    spread = f" ({lowest}-{highest})" if lowest != highest else ""
+    return f"**{number(statistics.median(values))} {quantity.unit}**{spread}"
 
 
-def origin(name: str, result: Result, shows_hardware: bool) -> str:
-    rounds = max(len(values) for figures in result.samples.values() for values in figures.values())
-    facts = [f"commit {result.commit}", result.date, f"{rounds} round{'s' * (rounds > 1)} in {result.seconds} s"]
-    facts += [f"access log: {result.access_log}"] if result.access_log else []
-    facts += [result.hardware] if shows_hardware else []
-    warning = " **Smoke sizes: these figures mean nothing.**" if result.is_smoke else ""
-    return f"`run.py --only {name}`: {', '.join(facts)}.{warning}"
+def ratios(benchmark: Benchmark, samples: Samples) -> list[str]:
+    """Leaves out the quantities that only repeat a figure of the table."""
+    measured = (each for each in benchmark.quantities if each.over and each.values(samples))
+    return [f"{each.text}: {ratio(each, samples)}" for each in measured]
 
 
-def beside_binary(benchmark: Benchmark, label: str, samples: Samples) -> str:
-    """Compares the first figure of each side with that of the other binary."""
-    ratios = []
-    for side in (side.name for side in benchmark.sides if side.name in samples):
-        column = next(iter(samples[side]))
-        ratios.append(Quantity(f"{side}: {column} beside {label}", (side, column), (beside(side, label), column)))
-    return quantities_table(ratios, samples)
-
-
-def section(benchmark: Benchmark, results: Results) -> Iterator[str]:
-    shows_hardware = len({result.hardware for result in results.values()}) > 1
+def section(benchmark: Benchmark, samples: Samples) -> Iterator[str]:
     yield f"### {benchmark.title}"
     yield benchmark.method.strip()
-    if result := results.get(benchmark.name):
-        yield figures_table(result.samples)
-        yield quantities_table(benchmark.quantities, result.samples)
-        yield origin(benchmark.name, result, shows_hardware)
-    else:
-        yield f"`run.py --only {benchmark.name}`: {NOT_MEASURED}."
+    yield figures_table(samples)
+    yield "\n".join(f"- {line}" for line in ratios(benchmark, samples))
+
+
+def tenfold_section(benchmarks: Sequence[Benchmark], results: Results) -> Iterator[str]:
+    rows = [[each.title, each.method, ", ".join(ratios(each, results[each.name].samples))] for each in benchmarks]
+    if rows:
+        yield "### Ten times the size"
+        yield "Each benchmark runs on a node at two sizes, with the same check."
+        yield table(["benchmark", "larger run", "growth"], rows)
+
+
+def runs_table(results: Results) -> str:
+    """Has one row for all benchmarks that were measured under the same conditions."""
+    names: dict[tuple[str, ...], list[str]] = {}
     for name, result in results.items():
-        of, _, label = name.partition(".beside-")
-        if label and of == benchmark.name:
-            yield f"**Beside the binary {label}.**"
-            yield figures_table(result.samples)
-            yield beside_binary(benchmark, label, result.samples)
-            yield origin(f"{of} --peer-binary {label}=PATH", result, shows_hardware)
+        rounds = max(len(values) for figures in result.samples.values() for values in figures.values())
+        log = f" (log: {result.access_log})" if result.access_log else ""
+        names.setdefault((result.date, result.commit, str(rounds), result.hardware), []).append(f"`{name}`{log}")
+    rows = [[", ".join(names[conditions]), *conditions] for conditions in sorted(names)]
+    return table(["benchmarks", "date", "commit", "rounds", "hardware"], rows)
 
 
 def page(benchmarks: Sequence[Benchmark], results: Results) -> str:
-    sections = []
-    for group, title in GROUPS.items():
-        sections.append(f"## {title}")
-        sections += [part for each in benchmarks if each.group == group for part in section(each, results)]
+    """Leaves out goals, comparisons with other binaries, and benchmarks without a result."""
+    measured = [each for each in benchmarks if samples_of(each, results)]
+    shown = {each.name: results[each.name] for each in measured}
+    parts = []
+    if any(result.is_smoke for result in shown.values()):
+        parts.append("**Smoke sizes: these figures mean nothing.**")
+    parts += [part for each in measured if each.group != TENFOLD for part in section(each, shown[each.name].samples)]
+    parts += tenfold_section([each for each in measured if each.group == TENFOLD], shown)
     return (
         (BENCH / "page.template")
         .read_text("utf-8")
         .format(
             chart=CHART,
-            goals=goals_table(benchmarks, results),
-            hardware=distinct(result.hardware for result in results.values()),
-            peers=distinct(result.peers for result in results.values()),
-            sections="\n\n".join(filter(None, sections)),
+            peers=distinct(result.peers for result in shown.values()),
+            sections="\n\n".join(filter(None, parts)),
+            runs=runs_table(shown),
         )
     )
 

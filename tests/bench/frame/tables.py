@@ -33,11 +33,6 @@ def bound(goal: Quantity) -> str:
     return f"{limit} {goal.unit}".strip() + (" in every round" if goal.in_every_round else "")
 
 
-def measured(quantity: Quantity, samples: Samples) -> str:
-    values = quantity.values(samples)
-    return f"{number(quantity.decisive(values))} {quantity.unit}".strip() if values else ""
-
-
 def verdict(goal: Quantity, samples: Samples) -> str:
     values = goal.values(samples)
     return NOT_MEASURED if not values else "yes" if goal.is_met(values) else "**no**"

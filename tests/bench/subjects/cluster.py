@@ -89,7 +89,7 @@ acknowledgement takes the time of one sync. All brokers share one machine and on
 system copes with little hardware, and not what a real cluster does.
 """,
     (simple_side(OURS, on_nodes), Side(KAFKA, on_kafka, needs_kafka=True)),
-    (Quantity("produce to three brokers beside Kafka", (OURS, SPEED), (KAFKA, SPEED)),),
+    (Quantity("produce to three brokers vs Kafka", (OURS, SPEED), (KAFKA, SPEED)),),
     "more",
 )
 

@@ -27,8 +27,8 @@ page cache. Both brokers hand pages of their files to the socket, so the client'
 """,
     (node_side(consume), kafka_side(consume)),
     (
-        Quantity("the first consumer of a topic beside a later one", (OURS, FIRST), (OURS, LATER), at_least=0.8),
-        Quantity("the first consumer beside Kafka", (OURS, FIRST), (KAFKA, FIRST)),
-        Quantity("a later consumer beside Kafka", (OURS, LATER), (KAFKA, LATER), chart="Consume, beside Kafka"),
+        Quantity("the first consumer of a topic vs a later one", (OURS, FIRST), (OURS, LATER), at_least=0.8),
+        Quantity("the first consumer vs Kafka", (OURS, FIRST), (KAFKA, FIRST)),
+        Quantity("a later consumer vs Kafka", (OURS, LATER), (KAFKA, LATER), chart="Consume vs Kafka"),
     ),
 )

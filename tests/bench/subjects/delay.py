@@ -50,9 +50,7 @@ def stages(name: str, count: int, rate: int = RATE) -> Side:
 
 
 def beside_plain(text: str, side: str, at_most: float | None = None) -> Quantity:
-    return Quantity(
-        f"median delay through {text} beside a plain topic", (side, MEDIAN), (PLAIN, MEDIAN), at_most=at_most
-    )
+    return Quantity(f"median delay through {text} vs a plain topic", (side, MEDIAN), (PLAIN, MEDIAN), at_most=at_most)
 
 
 STAGES = Benchmark(
@@ -62,7 +60,7 @@ STAGES = Benchmark(
 `millstream bench latency` sends {RATE:,} records of 100 bytes a second to {PARTITIONS} partitions, for {SECONDS} s,
 with an idempotent producer and `linger.ms=0`. A consumer of committed records reads them from the same topic, or behind
 exactly-once stages with `builtin:filter` and default settings. The time runs from the moment when a record is due. The
-first 30 % of a run are left out. Each stage adds a way through the broker, and at least one synced commit. **Check:**
+first 30 % of a run are left out. Each stage adds a trip through the broker, and at least one synced commit. **Check:**
 the last topic has as many records as were sent, and the consumer got them.
 """,
     (through(PLAIN, ""), stages("one stage", 1), stages("three stages", 3)),
@@ -102,9 +100,7 @@ then requests queue. **Check:** the consumer gets as many records as were sent.
         for name, side in ((OURS, node_side), (KAFKA, kafka_side))
     ),
     tuple(
-        Quantity(
-            f"p99 beside Kafka, linger {ms} ms", (f"{OURS}, linger {ms} ms", P99), (f"{KAFKA}, linger {ms} ms", P99)
-        )
+        Quantity(f"p99 vs Kafka, linger {ms} ms", (f"{OURS}, linger {ms} ms", P99), (f"{KAFKA}, linger {ms} ms", P99))
         for ms in (5, 1)
     ),
     "more",

@@ -87,7 +87,8 @@ BENCHMARK = Benchmark(
 {PIPELINES} pipelines of {STAGES} stages are applied one after the other. Each stage counts by key with
 `builtin:aggregate`, has an input with one partition, and gets one record. After {REST_SECONDS} s of rest, the CPU time
 is that of {MEASURED_SECONDS} s. Memory is the resident set (`VmRSS`). It includes pages of the binary, whose number
-depends on the page cache, too. The time of `apply` is that of the command, which also creates the topics. **Check:**
+depends on the page cache, too, and counts a plugin's shared memory image once for each instance. An idle stage still
+sends heartbeats and fetches. The time of `apply` is that of the command, which also creates the topics. **Check:**
 afterwards, each stage gets a second record, and writes the count 2.
 """,
     (simple_side(EMPTY, empty_node), simple_side(FULL, partial(idle_stages, PIPELINES))),
@@ -96,7 +97,7 @@ afterwards, each stage gets a second record, and writes the count 2.
         Quantity("threads of 200 idle stages", (FULL, THREADS), unit="", at_most=50),
         Quantity("memory of 200 idle stages", (FULL, MEMORY), unit="MB", at_most=120),
         Quantity(
-            "`apply` of 10 stages when 190 run, beside when 10 run",
+            "`apply` of 10 stages when 190 run vs when 10 run",
             (FULL, LATE_APPLY),
             (FULL, EARLY_APPLY),
             at_most=1.5,

@@ -38,7 +38,7 @@ def job(plugin: str, lab: Lab, times: int = 1) -> Job:
 
 
 METHOD = f"""
-One stage reads {RECORDS:,} parsed lines of the access log, and keeps the errors: `{CONFIGS[JQ]}` beside
+One stage reads {RECORDS:,} parsed lines of the access log, and keeps the errors: `{CONFIGS[JQ]}` or
 `{CONFIGS[FILTER]}`. CPU time is that of the whole node. **Check:** the outputs are the records that Python keeps.
 """
 
@@ -47,6 +47,6 @@ BENCHMARK = Benchmark(
     "A select in jq",
     METHOD,
     tuple(on_node(partial(job, plugin), plugin) for plugin in CONFIGS),
-    (Quantity("CPU time of a `select` in `builtin:jq` beside `builtin:filter`", (JQ, CPU), (FILTER, CPU), at_most=2),),
+    (Quantity("CPU time of a `select` in `builtin:jq` vs `builtin:filter`", (JQ, CPU), (FILTER, CPU), at_most=2),),
     reads_access_log=True,
 )

@@ -141,9 +141,7 @@ compare the CPU time of the plugins alone. **Check:** the outputs are those of a
 """,
     tuple(on_node(partial(json_job, language), language) for language in LANGUAGES),
     tuple(
-        Quantity(
-            f"CPU time for JSON in {language} beside Rust", (language, PLUGIN_CPU), ("Rust", PLUGIN_CPU), at_most=10
-        )
+        Quantity(f"CPU time for JSON in {language} vs Rust", (language, PLUGIN_CPU), ("Rust", PLUGIN_CPU), at_most=10)
         for language in list(LANGUAGES)[1:]
     ),
 )
@@ -156,5 +154,5 @@ Quix Streams {QUIX_VERSION} uses its `Count` and `Sum`, exactly once, and commit
 **Check:** the windows are those of a plain computation.
 """,
     (on_node(python_window_job), on_kafka(QUIX, window_job, quix)),
-    (Quantity("windows in Python beside Quix Streams, with the start", (OURS, RATE), (QUIX, RATE), at_least=2),),
+    (Quantity("throughput vs Quix Streams, with the start", (OURS, RATE), (QUIX, RATE), at_least=2),),
 )

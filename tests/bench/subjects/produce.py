@@ -74,15 +74,15 @@ the kernel's work after the run is not counted. **Check:** all records are ackno
         kafka_side(partial(produce, topic_flags=("--config", "flush.messages=1")), SYNCED_KAFKA),
     ),
     (
-        beside("produce beside the disk's synced writes", DISK, unit="%", at_least=90),
+        beside("produce vs the disk's synced writes", DISK, unit="%", at_least=90),
         Quantity("the node's CPU time for a GB that is produced", (OURS, CPU), unit="s", at_most=1.75),
         beside(
-            "produce beside Kafka that does not sync",
+            "produce vs Kafka that does not sync",
             KAFKA,
             at_least=1.3,
-            chart="Produce, beside Kafka that does not sync",
+            chart="Produce vs Kafka that does not sync",
         ),
-        beside("produce beside Kafka that syncs", SYNCED_KAFKA, at_least=3, chart="Produce, beside Kafka that syncs"),
+        beside("produce vs Kafka that syncs", SYNCED_KAFKA, at_least=3, chart="Produce vs Kafka that syncs"),
     ),
 )
 
@@ -97,10 +97,10 @@ with the number of partitions.
     (node_side(spread), kafka_side(spread)),
     (
         beside(
-            "produce to 2,000 partitions beside Kafka",
+            "produce to 2,000 partitions vs Kafka",
             KAFKA,
             at_least=8,
-            chart="Produce to 2,000 partitions, beside Kafka",
+            chart="Produce to 2,000 partitions vs Kafka",
         ),
     ),
 )
@@ -121,7 +121,7 @@ idempotent, and has the same buffer. **Check:** a consumer of committed records 
     ),
     (
         Quantity(
-            "transactions of 100 ms beside no transactions",
+            "transactions of 100 ms vs no transactions",
             (IN_TRANSACTIONS, SPEED),
             (IDEMPOTENT, SPEED),
             "%",

@@ -189,26 +189,27 @@ The group is stable when that member has its partitions and the coordinator list
 from the start of its client, and is the median of the joins. The delay runs from the producer to the consumer, in the
 partitions that don't move. Both brokers have their default settings. Members learn of a rebalance by their heartbeats,
 so the time depends mostly on `group.consumer.heartbeat.interval.ms`: 5 s in Kafka, and
-[less in Millstream](docs/concepts/consumer-groups.md#settings). **Check:** no partition has two owners, only the new member's partitions
+[less in Millstream](docs/concepts/consumer-groups.md#settings). **Check:** no partition has two owners,
+only the new member's partitions
 move, and each record is read once.
 """,
     (node_side(rebalance), kafka_side(rebalance)),
     (
         Quantity(
-            "a member joins a group of 100: time until it is stable, beside Kafka",
+            "time until the group is stable vs Kafka",
             (OURS, STABLE),
             (KAFKA, STABLE),
             at_most=0.5,
         ),
         Quantity(
-            "a member joins a group of 100: partitions that are revoked without moving",
+            "partitions that are revoked without moving",
             (OURS, REVOKED),
             unit="",
             at_most=0,
             in_every_round=True,
         ),
         Quantity(
-            "a member joins a group of 100: longest delay in the partitions that don't move",
+            "longest delay in the partitions that don't move",
             (OURS, DELAY),
             unit="ms",
             at_most=500,

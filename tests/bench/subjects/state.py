@@ -1,4 +1,4 @@
-"""Jobs with state beside Kafka Streams: windows, stream joins, table look-ups, and counting many keys."""
+"""Jobs with state beside Kafka Streams: windows, stream joins, table lookups, and counting many keys."""
 
 import hashlib
 import time
@@ -138,13 +138,13 @@ def benchmark(name: str, title: str, job: MakeJob, method: str, is_goal: bool = 
     goal = {"at_least": 6, "in_every_round": True} if is_goal else {}
     quantities = (
         beside(
-            f"{title.lower()} beside Kafka Streams, after the start",
+            "throughput vs Kafka Streams, after the start",
             STEADY_RATE,
-            chart=f"{title}, beside Kafka Streams",
+            chart=f"{title} vs Kafka Streams",
             **goal,
         ),
         beside("the same with the start", RATE),
-        beside("the size of local stores beside RocksDB", STORES),
+        beside("the size of local stores vs RocksDB", STORES),
     )
     return Benchmark(
         name, title, method, (on_node(job), kafka_streams(job)), quantities, "goals" if is_goal else "more"
@@ -175,7 +175,7 @@ DSL, with RocksDB. The rate counts the records of both topics. **Check:** each p
 )
 LOOKUPS = benchmark(
     "lookups",
-    "Table look-ups",
+    "Table lookups",
     lookup_job,
     f"""
 `builtin:enrich` adds a row of a table with {ROWS:,} rows to each of {RECORDS:,} records. Both have 100 bytes. Kafka

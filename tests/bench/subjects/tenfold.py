@@ -12,14 +12,8 @@ from subjects import access_log, delay, idle, jq, state
 def growth(of: Benchmark, sides: tuple[Side, Side], columns: dict[str, str], sizes: str) -> Benchmark:
     """`columns` has the columns whose figures may grow tenfold at most, by the names of the figures."""
     small, large = (side.name for side in sides)
-    quantities = tuple(
-        Quantity(f"{of.name} at ten times the size: {what}", (large, column), (small, column), at_most=10)
-        for what, column in columns.items()
-    )
-    method = f"The benchmark `{of.name}` on a node, with the same check. {sizes}"
-    return Benchmark(
-        f"{of.name}-x10", f"{of.title}, tenfold", method, sides, quantities, "tenfold", of.reads_access_log
-    )
+    quantities = tuple(Quantity(what, (large, column), (small, column), at_most=10) for what, column in columns.items())
+    return Benchmark(f"{of.name}-x10", of.title, sizes, sides, quantities, "tenfold", of.reads_access_log)
 
 
 def of_job(of: Benchmark, job: Callable[..., Job], sizes: str) -> Benchmark:
@@ -28,17 +22,17 @@ def of_job(of: Benchmark, job: Callable[..., Job], sizes: str) -> Benchmark:
 
 
 BENCHMARKS = (
-    of_job(access_log.BENCHMARK, access_log.job, "It has ten times the lines."),
-    of_job(state.WINDOWS, state.window_job, "It has ten times the records and windows."),
-    of_job(state.JOINS, state.join_job, "It has ten times the orders and payments."),
-    of_job(state.LOOKUPS, state.lookup_job, "It has ten times the records and rows."),
-    of_job(state.COUNTS, state.count_job, "It has ten times the keys."),
-    of_job(jq.BENCHMARK, partial(jq.job, jq.JQ), "It has ten times the records."),
+    of_job(access_log.BENCHMARK, access_log.job, "ten times the lines"),
+    of_job(state.WINDOWS, state.window_job, "ten times the records and windows"),
+    of_job(state.JOINS, state.join_job, "ten times the orders and payments"),
+    of_job(state.LOOKUPS, state.lookup_job, "ten times the records and rows"),
+    of_job(state.COUNTS, state.count_job, "10,000,000 keys in `builtin:aggregate`, each with one record"),
+    of_job(jq.BENCHMARK, partial(jq.job, jq.JQ), "ten times the records"),
     growth(
         delay.STAGES,
         (delay.stages("1 ×", 1), delay.stages("10 ×", 1, 10 * delay.RATE)),
         {"median delay": delay.MEDIAN, "memory": MEMORY},
-        "One stage gets ten times the records a second.",
+        "ten times the records a second, through one stage",
     ),
     growth(
         idle.BENCHMARK,
@@ -47,6 +41,6 @@ BENCHMARKS = (
             simple_side(idle.FULL, partial(idle.idle_stages, idle.PIPELINES)),
         ),
         {"time of `apply`": idle.LATE_APPLY, "memory": idle.MEMORY},
-        "Its 200 stages are compared with 20.",
+        "200 stages in place of 20",
     ),
 )

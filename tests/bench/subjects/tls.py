@@ -84,6 +84,6 @@ the client [produces](#produce) {RECORDS:,} records, and measures the [latency](
 **Check:** all records are acknowledged, and the consumer gets as many as were sent to it.
 """,
     (Side(OURS, on_node), Side(KAFKA, on_kafka, needs_kafka=True)),
-    (Quantity("produce with TLS beside Kafka that does not sync", (OURS, SPEED), (KAFKA, SPEED)),),
+    (Quantity("produce with TLS vs Kafka that does not sync", (OURS, SPEED), (KAFKA, SPEED)),),
     "more",
 )
