@@ -31,9 +31,10 @@ const NO_COUNT: &str = "uncounted: give it its own stage";
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, default)]
 struct Config {
-    /// The lowest status that is an error; 400 by default.
+    /// The lowest status that is an error, from 100 to 999. Default: `400`.
     min_status: u16,
-    /// Pairs of status and path that are counted one by one; 10000 by default. All others count as `(other)`.
+    /// The most pairs of status and path that are counted one by one, from 1 to 50000. The other paths of a status
+    /// count as `(other)`. Default: `10000`.
     paths_max: usize,
 }
 

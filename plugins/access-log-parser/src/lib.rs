@@ -38,7 +38,7 @@ use serde::Deserialize;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// "request" gives each record the time of its request.
+    /// The output's timestamp: that of the `record`, or the time of the `request`. Default: `record`.
     #[serde(default)]
     timestamp: Timestamp,
 }

@@ -19,24 +19,30 @@ const TOP_MAX: usize = 1000;
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    /// The fields that make a group, also {first: 10, of: FIELD}; by default, the record's key.
+    /// The fields that make a group. `{first: 10, of: time}` takes the first 10 characters of a text, such as the day
+    /// of a time. `[]` makes one group of all records. Default: the record's key.
     #[schema(Option<OneOrMany<Either<String, GroupByFields>>>)]
     by: Option<Value>,
-    /// 1m, 1d, 1w, 1mo, {hopping: 5m, every: 1m} or {session: 30s}; by default, since the beginning.
+    /// `1m` gives tumbling windows. `1d`, `1w` and `1mo`, or `day`, `week` and `month`, follow the calendar.
+    /// `{hopping: 5m, every: 1m}` begins a window of five minutes each minute. `{session: 30s}` ends when a group has
+    /// had no record for 30 s. Default: none, so totals run from the beginning.
     #[schema(Option<Either<String, WindowFields>>)]
     window: Option<Value>,
-    /// Where days and hours begin, like Asia/Tokyo or +09:00; UTC by default.
+    /// The time zone in which windows begin, like `Asia/Tokyo` or `+09:00`. Default: `UTC`.
     zone: Option<Value>,
-    /// How long a window waits for late records; 0s by default.
+    /// The time for which a window stays open for late records. Default: `0s`.
     grace: Option<Value>,
-    /// "close" writes a window once, "change" a result for each record.
+    /// `close` writes one result when the window closes, and `change` writes a result for each record. Default: `close`
+    /// with a window, otherwise `change`.
     emit: Option<Emit>,
-    /// "drop", the default, or "reject": records whose window is closed.
+    /// The handling of a record whose windows are all closed. It is counted as late. So is one that misses only some
+    /// hopping windows, but it stays in the others. Default: `drop`.
     late: Option<Late>,
-    /// "count" takes each change of a table as a record. With "stop", the default, the totals are the table's, or the stage stops.
+    /// `count` adds each update and delete like any other record. With `stop`, the totals are those of the table, or
+    /// the stage stops. Default: `count` if `by` has the field `op`, otherwise `stop`.
     changes: Option<Changes>,
-    /// Names, each with count, or {sum: FIELD}, or min, max, average, count, distinct, first, last, or {percentile: 99,
-    /// of: FIELD}, or {top: 10, of: FIELD}.
+    /// The fields of the output, each with `count` or a function like `{sum: FIELD}`, `{percentile: 99, of: FIELD}` or
+    /// `{top: 10, of: FIELD}`. Other functions are min, max, average, count, distinct, first and last. Required.
     #[serde(default)]
     #[schema(BTreeMap<String, Either<String, FunctionFields>>)]
     values: BTreeMap<String, Value>,

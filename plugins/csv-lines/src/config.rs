@@ -8,26 +8,32 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    /// The names of the fields, which are found in the file's header line; by default all of its names.
+    /// The fields of the output, in order. They are found by name in the file's header line. Default: all names of the
+    /// header line.
     pub(crate) columns: Option<Vec<String>>,
-    /// The columns that hold numbers.
+    /// The columns that hold numbers. An empty field is null.
     #[serde(default)]
     pub(crate) numbers: Vec<String>,
-    /// The character between fields; by default that of the file: a comma, a semicolon, a tab or `|`.
+    /// The character between fields. A comma, a semicolon, a tab and `|` are detected. Set it for a file without a
+    /// header line whose values contain one of the others. Default: that of the file.
     pub(crate) separator: Option<char>,
-    /// True if the file has a header line, whatever its names; false if all lines are rows. By default, the names decide.
+    /// True if the file has a header line, whatever its names; false if all lines are rows. Default: the names decide.
     pub(crate) header: Option<bool>,
-    /// "," for numbers like 1.234,50.
+    /// The decimal point, `.` or `,`, of numbers that may have groups of three digits, like `1.234,50`.
+    /// Default: numbers are like `1234.50`.
     pub(crate) decimal: Option<char>,
-    /// "json", the default, or "line" to pass lines on as they are.
+    /// `json` writes an object. `line` only checks the line, and passes it on unchanged. Default: `json`.
     #[serde(default)]
     pub(crate) output: Form,
-    /// The column that becomes the record's key.
+    /// The column that becomes the record's key. Default: the key stays.
     pub(crate) key: Option<String>,
-    /// A list of {column, gte, to}: the first that holds names the topic.
+    /// The first route whose `column`, one of `numbers`, is at least `gte` sends the record to `to`, one of the stage's
+    /// topics. Other records go to the stage's first topic.
     #[serde(default)]
     routes: Vec<Route>,
-    /// "reject", the default, "drop" or "keep": rows like Total,12.
+    /// The handling of a row with a label like `Total` or `Sum`, and otherwise only numbers. `auto` keeps it with a
+    /// warning, unless a column outside `numbers` is empty, or the label is like `Subtotal` or `Total:`.
+    /// Default: `reject`.
     #[serde(default)]
     pub(crate) totals: Totals,
 }

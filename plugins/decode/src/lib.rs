@@ -25,18 +25,18 @@ use version::Wanted;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// The subject of the values' schemas. The default is TOPIC-value.
+    /// The subject of the values' schemas. Default: `TOPIC-value`.
     subject: Option<String>,
     /// The version whose fields and names all values get: a number, `latest`, or `writer` for each record's own schema.
-    /// Without it the latest, and the plugin stops if a version has renamed a field.
+    /// Default: the latest, but a renamed field stops the plugin.
     version: Option<Wanted>,
-    /// False leaves the values as they are.
+    /// False leaves the values as they are. Default: `true`.
     value: Option<bool>,
-    /// True decodes keys, and false leaves them. Without it, they are decoded if the subject TOPIC-key exists.
+    /// Decodes keys that have a schema id. Default: true if their subject exists, or a header names the key's schema.
     key: Option<bool>,
-    /// The subject of the keys' schemas. The default is TOPIC-key.
+    /// The subject of the keys' schemas. Default: `TOPIC-key`.
     key_subject: Option<String>,
-    /// The version whose fields and names all keys get.
+    /// The version whose fields and names all keys get. Default: as for `version`.
     key_version: Option<Wanted>,
     /// For nested Protobuf messages after a map: true if the producers count its entries in message indexes, as Python's
     /// serializer does. Without it, a record that can be two messages is rejected.

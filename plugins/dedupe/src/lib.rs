@@ -18,21 +18,25 @@ use xxhash_rust::xxh64::xxh64;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// The fields that equal records have in common. `$key`, the default, is the key, and `$value` the whole value.
+    /// The fields that equal records have in common. `$key` is the key, and `$value` the whole value. Default: `$key`.
     by: Option<By>,
     /// The time after a record in which equal ones are duplicates, like 1h.
     within: Value,
-    /// Lets records wait so long for earlier ones, like 30s; 0s by default. With `none`, the first to arrive wins.
+    /// The time for which records wait for earlier ones, like 30s. With `none`, the first to arrive wins.
+    /// Default: `0s`.
     grace: Option<Value>,
-    /// `drop`, the default, `reject`, or `{to: TOPIC}`.
+    /// `drop` counts them in `dropped_records`. `reject` needs `grace: none`. `{to: TOPIC}` writes them to another
+    /// topic. Default: `drop`.
     #[serde(default)]
     duplicates: Failing,
-    /// For records that lack a part of `by`: `reject`, the default, `keep`, or `group`.
+    /// The handling of a record in which a part of `by` is missing or null. `keep` passes it on, and `group` takes null
+    /// as a value. Default: `reject`.
     #[serde(default)]
     missing: Missing,
-    /// For records whose time is forgotten: `keep`, the default, `drop`, or `reject`.
+    /// The handling of a record so late that the records of its time are forgotten. It is always counted as late.
+    /// Default: `keep`.
     late: Option<Late>,
-    /// `key`, the default, keeps the order of each key's records. `any` lets several tasks share the groups.
+    /// `key` keeps the order of each key's records. `any` lets several tasks share the groups. Default: `key`.
     #[serde(default)]
     order: Order,
 }

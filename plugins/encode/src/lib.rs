@@ -20,21 +20,21 @@ use serde::Deserialize;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// The subject of the values' schema. The default is TOPIC-value, of the output topic.
+    /// The subject of the values' schema. Default: `TOPIC-value`, of the output topic or the view.
     subject: Option<String>,
-    /// The version of the subject. The default is the latest.
+    /// The version of the subject. Default: the latest.
     version: Option<u32>,
-    /// The name of the Protobuf message. The default is the first one.
+    /// The name of the Protobuf message. Default: the first.
     message: Option<String>,
-    /// False leaves the values as they are.
+    /// False leaves the values as they are. Default: `true`.
     value: Option<bool>,
-    /// True encodes keys, and false leaves them. Without it, they are encoded if their subject exists.
+    /// Encodes keys. Default: true if their subject exists.
     key: Option<bool>,
-    /// The subject of the keys' schema. The default is TOPIC-key, of the output topic.
+    /// The subject of the keys' schema. Default: `TOPIC-key`, of the output topic or the view.
     key_subject: Option<String>,
-    /// The version of the keys' subject.
+    /// The version of the keys' subject. Default: the latest.
     key_version: Option<u32>,
-    /// The name of the keys' Protobuf message.
+    /// The name of the keys' Protobuf message. Default: the first.
     key_message: Option<String>,
     /// For a nested Protobuf message after a map: true if the consumers count its entries in message indexes. Without it,
     /// the plugin stops if a consumer could read another message.

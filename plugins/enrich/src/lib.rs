@@ -28,12 +28,13 @@ use serde::Deserialize;
 struct Config {
     /// The name of the table in the stage's `tables`.
     table: String,
-    /// The field that has the key in the table; the record's key by default.
+    /// The field that has the key in the table: a text, a number or a boolean. 7.0 finds the key `7`, and `{"id":7}` in
+    /// a captured table. Default: the record's key.
     by: Option<String>,
-    /// The field that gets the value; by default it has the table's name.
+    /// The field that gets the value. It is replaced if the record has it. Default: the table's name.
     #[serde(rename = "as")]
     field: Option<String>,
-    /// "keep", the default, "drop" or "reject": records that the table has no value for.
+    /// The handling of a record that the table has no value for. `keep` sets the field to null. Default: `keep`.
     #[serde(default)]
     missing: Missing,
 }

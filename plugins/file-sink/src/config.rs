@@ -12,36 +12,39 @@ const OPEN_FILES_MAX: usize = 1000;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    /// The name of the directory in `grants.write`. By default, the only one.
+    /// The name of the directory in `grants.write`. Default: the only one.
     pub(crate) dir: Option<String>,
     /// The path of the files, to which the partition and a number are added. It may have {topic}, {key}, {value.FIELD},
-    /// {header.NAME}, {date}, {year}, {month}, {day}, {hour} and {minute}.
+    /// {header.NAME}, {date}, {year}, {month}, {day}, {hour} and {minute}. Default: `{topic}`.
     #[serde(default = "default_name", deserialize_with = "name")]
     pub(crate) name: String,
-    /// The format of the files. By default, csv if there are `columns` or `name` ends with .csv or .tsv; otherwise jsonl.
+    /// `jsonl` writes a JSON value with its own digits on each line, `csv` a row, and `lines` each value as it is.
+    /// Default: `csv` with `columns`, or if `name` ends with .csv or .tsv; otherwise `jsonl`.
     pub(crate) format: Option<Format>,
-    /// The fields that become the columns of CSV, like `id` or `customer.name`. By default, all fields of a record.
+    /// The fields that become the columns of CSV, like `id`, `customer.name` or `items.0`. Default: all fields.
     #[serde(default)]
     pub(crate) columns: Vec<String>,
-    /// The handling of a record with a field that is not in `columns`.
+    /// The handling of a record with a field that is not in `columns`. `drop` leaves the field out. Default: `reject`.
     #[serde(default)]
     pub(crate) other_fields: OtherFields,
-    /// If false, CSV files have no header line.
+    /// If false, CSV files have no header line. That needs `columns`. Default: `true`.
     #[serde(default = "default_header")]
     pub(crate) header: bool,
-    /// The character between the cells of CSV: a comma, a semicolon, a tab or `|`.
+    /// The character between the cells of CSV: a comma, a semicolon, a tab or `|`. Default: a comma.
     #[serde(default, deserialize_with = "separator")]
     pub(crate) separator: Option<char>,
-    /// The handling of a cell of CSV that a spreadsheet would run as a formula.
+    /// The handling of a cell of CSV that a spreadsheet would run as a formula. `escape` puts an apostrophe in front.
+    /// Default: `escape`.
     #[serde(default)]
     pub(crate) formulas: Formulas,
-    /// The size at which a file is finished, like 64MiB.
+    /// A file is finished before it exceeds this size, unless it has only one record. Default: `128MiB`.
     #[serde(default = "default_roll_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) roll_bytes: usize,
-    /// The time after its first record at which a file is finished, like 10m.
+    /// The time after its first record at which a file is finished, like 10m. Default: `1m`.
     #[serde(default = "default_roll_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     pub(crate) roll_ms: u64,
-    /// The most unfinished files of a partition. Beyond it, the file that was written least recently is finished.
+    /// The most unfinished files of a partition, up to 1000. Beyond it, the file that was written least recently is
+    /// finished. Default: `100`.
     #[serde(default = "default_max_open_files", deserialize_with = "max_open_files")]
     pub(crate) max_open_files: usize,
 }

@@ -18,7 +18,7 @@ pub(crate) struct Config {
     header: Option<String>,
     /// The field that is compared: a dotted path, or a JSON pointer.
     pub(crate) field: Option<String>,
-    /// "keep", the default, or "drop": what happens to records that match.
+    /// The handling of records that match. The opposite happens to the others. Default: `keep`.
     #[serde(default)]
     pub(crate) action: Action,
     /// Matches this value, which may be null.
@@ -32,9 +32,9 @@ pub(crate) struct Config {
     one_of: Option<Vec<Value>>,
     /// Matches text that begins with this.
     starts_with: Option<String>,
-    /// The same as starts_with: it takes no pattern.
+    /// The same as starts_with: it takes no pattern. `validate` and `apply` warn if it looks like one.
     pub(crate) matches: Option<String>,
-    /// Matches text in which this regular expression is found.
+    /// Matches text in which this regular expression is found. `^` and `$` anchor it.
     regex: Option<String>,
     /// `true` matches a field that is there, `false` one that is missing.
     exists: Option<bool>,

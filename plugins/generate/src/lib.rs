@@ -37,20 +37,22 @@ const BEHIND_MAX: Duration = Duration::from_secs(1);
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 struct Config {
-    /// The template of the value. By default, it is `{id: $sequence, time: $time}`.
+    /// The template of the value. A template that makes a text is sent without quotes.
+    /// Default: `{id: $sequence, time: $time}`.
     value: Option<Value>,
-    /// The field of the value that is the key, or a template. By default, the key is null.
+    /// The field of the value that is the key, or a template. Default: null.
     key: Option<Value>,
-    /// The source ends after so many records. By default, it never does.
+    /// The source ends after so many records. Default: it never ends.
     count: Option<u64>,
-    /// Records in a second. By default, there is no limit with a `count`, and otherwise it is 1.
+    /// Records per second, like 0.1 or 5000. Default: no limit with `count`, otherwise 1.
     rate: Option<f64>,
-    /// Another seed gives other random values. It is 0 by default.
+    /// Another seed gives other random values. Default: `0`.
     #[serde(default)]
     seed: u64,
-    /// The time of the first record, like 2026-03-01T00:00:00Z. By default, records have the present time.
+    /// The timestamp of the first record, like 2026-03-01T00:00:00Z. For the past, give the topic `retention.ms: -1`.
+    /// Default: the present time.
     start: Option<String>,
-    /// The time from one record to the next, with `start`. It is 1s by default.
+    /// The time from one record to the next, with `start`. Default: `1s`.
     step: Option<Value>,
 }
 

@@ -14,9 +14,9 @@ const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 struct Config {
-    /// Where to ask, with placeholders like {value.id}; its host must be granted.
+    /// The URL, with placeholders like {value.id} after the host. The host must be granted.
     url: String,
-    /// GET by default, and POST with a body.
+    /// GET, POST, PUT, PATCH or DELETE. Default: POST with a body, otherwise GET.
     method: Option<String>,
     /// JSON whose texts may have placeholders.
     body: Option<Value>,
@@ -26,23 +26,25 @@ struct Config {
     form: Option<String>,
     /// The name of a granted secret, sent as a bearer token.
     token: Option<String>,
-    /// {user, password: {secret: NAME}}: Basic authentication.
+    /// {user, password: {secret: NAME}}: Basic authentication. `user` can be a secret too, and `password` is optional.
     basic_auth: Option<BasicAuth>,
-    /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
+    /// {NAME: VALUE}; a value is a text, {secret: NAME}, or {secret: NAME, prefix: "Token "}. They replace the default
+    /// User-Agent and Content-Type.
     #[serde(default)]
     headers: Headers,
     /// {PARAMETER: {secret: NAME}}: keys in the URL's query.
     #[serde(default)]
     query: Query,
-    /// The field of the answer that is wanted; all of it by default.
+    /// The path of the wanted field in the response. Default: the whole response.
     select: Option<String>,
-    /// The field that gets the answer; "response" by default.
+    /// The field that gets the response. A response that is not JSON becomes a text. Default: `response`.
     #[serde(rename = "as")]
     field: Option<String>,
-    /// "reject", the default, "keep" or "drop": records without a field for the request, with 404, or without `select`.
+    /// The handling of a record if a placeholder has no value, the status is 404 or 410, or `select` finds nothing.
+    /// `keep` sets the field to null. Default: `reject`.
     #[serde(default)]
     missing: Missing,
-    /// "wait", the default, or "reject": records whose calls fail after all retries.
+    /// The handling of a record whose call fails after all retries. Default: `wait`.
     #[serde(default)]
     unavailable: Unavailable,
 }

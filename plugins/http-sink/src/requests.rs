@@ -11,11 +11,11 @@ use serde_json::Value;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 struct Config {
-    /// Where to send, with placeholders like {key}; its host must be granted.
+    /// The URL, with placeholders like {key} after the host. The host must be granted.
     url: String,
-    /// POST by default.
+    /// GET, POST, PUT, PATCH or DELETE. Default: POST.
     method: Option<String>,
-    /// JSON whose texts may have placeholders; the record's value by default.
+    /// JSON whose texts may have placeholders. Default: the record's value.
     body: Option<Value>,
     /// A body of plain text, with placeholders.
     text: Option<String>,
@@ -23,15 +23,17 @@ struct Config {
     form: Option<String>,
     /// The name of a granted secret, sent as a bearer token.
     token: Option<String>,
-    /// {user, password: {secret: NAME}}: Basic authentication.
+    /// {user, password: {secret: NAME}}: Basic authentication. `user` can be a secret too, and `password` is optional.
     basic_auth: Option<BasicAuth>,
-    /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
+    /// {NAME: VALUE}; a value is a text, {secret: NAME}, or {secret: NAME, prefix: "Token "}. They replace the default
+    /// User-Agent and Content-Type.
     #[serde(default)]
     headers: Headers,
     /// {PARAMETER: {secret: NAME}}: keys in the URL's query.
     #[serde(default)]
     query: Query,
-    /// "reject", the default; "skip"; or "delete": sends DELETE to the URL.
+    /// The handling of a record without a value. `delete` sends DELETE to the URL, and accepts 404 and 410.
+    /// Default: `reject`.
     #[serde(default)]
     tombstones: Tombstones,
 }

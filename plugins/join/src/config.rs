@@ -23,16 +23,19 @@ pub(crate) struct Config {
     #[schema(Option<String>)]
     within: Option<Value>,
     /// For tables: {NAME: FIELD}, the foreign key with which the rows of one refer to the other. It can be a list.
+    /// Default: the keys are joined.
     by: Option<BTreeMap<String, By>>,
     /// The name whose records are versions of rows. Each record of the other topic gets the version of its time.
     as_of: Option<String>,
-    /// How far records may be out of order; 0s by default.
+    /// The time by which a record may be out of order in the partition that its producer wrote. Default: `0s`.
     #[schema(Option<String>)]
     grace: Option<Value>,
-    /// The names whose records are also written without a partner.
+    /// The names whose records are also written without a partner, with null in its place. One name makes a left join,
+    /// and both make an outer join.
     #[schema(Option<OneOrMany<String>>)]
     unmatched: Option<Value>,
-    /// "join", the default, "drop" or "reject": records that may have missed a partner.
+    /// The handling of a record that may have missed a partner. `join` pairs it with the partners that still wait.
+    /// Default: `join`.
     #[serde(default)]
     late: Late,
 }

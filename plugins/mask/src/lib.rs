@@ -31,12 +31,13 @@ struct Config {
     /// Fields that are left out.
     #[serde(default)]
     remove: Vec<String>,
-    /// Numbers, and the decimal places that each keeps, like {price: 0}.
+    /// Numbers, and the decimal places that each keeps, from 0 to 15, like {price: 0}.
     #[serde(default)]
     round: BTreeMap<String, u32>,
-    /// "keep" or "remove". Without it, a key that shows one of the fields stops a stage, and a view leaves it out.
+    /// The handling of the keys of all records. Without it, a key that shows one of the fields stops a stage, and a
+    /// view leaves it out.
     record_key: Option<RecordKey>,
-    /// True lets a path in `before` leave the same column of `after` readable.
+    /// True lets a path in `before` leave the same column of `after` readable. Default: `false`.
     #[serde(default)]
     only_before: bool,
 }

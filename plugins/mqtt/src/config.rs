@@ -16,17 +16,18 @@ pub(crate) struct Config {
     #[serde(deserialize_with = "server_login::connection")]
     #[schema(Settings)]
     pub(crate) connection: Settings,
-    /// For a source: topic filters, like sensors/+/temperature or sensors/#.
+    /// For a source: topic filters, like sensors/+/temperature or sensors/#. A filter that another one covers is left
+    /// out.
     #[serde(default)]
     pub(crate) subscribe: Vec<String>,
-    /// For a source: the id of its lasting session; by default it is made of the cluster's, pipeline's and source's names.
+    /// For a source: the id of its persistent session. Default: `millstream-CLUSTER-PIPELINE-SOURCE`.
     pub(crate) client_id: Option<String>,
     /// For a sink: the MQTT topic; {key} stands for the record's key, and {topic} for its Kafka topic.
     pub(crate) publish: Option<String>,
-    /// For a sink: makes the broker keep the last message of each topic.
+    /// For a sink: makes the broker keep the last message of each topic. A tombstone removes it. Default: `false`.
     #[serde(default)]
     pub(crate) retain: bool,
-    /// Turns the properties of MQTT 5 into headers, and headers into properties; true by default.
+    /// Turns the properties of MQTT 5 into headers, and headers into properties. Default: `true`.
     headers: Option<bool>,
 }
 
@@ -35,20 +36,21 @@ pub(crate) struct Config {
 pub(crate) struct Settings {
     /// The broker's name or address; host and port must be granted.
     pub(crate) host: String,
-    /// The broker's port; 8883 with TLS, and 1883 without.
+    /// The broker's port. Default: 8883 with TLS, otherwise 1883.
     port: Option<u16>,
     /// The name of the user.
     pub(crate) user: Option<String>,
     /// {secret: NAME}: the granted secret with the user's password.
     pub(crate) password: Option<Password>,
-    /// Encrypts the connection and checks the broker's certificate; true by default, except for localhost and port 1883.
+    /// Encrypts the connection and checks the broker's certificate. Default: true, except for loopback and port 1883.
     #[serde(default, deserialize_with = "server_login::tls")]
     #[schema(Option<bool>)]
     tls: Option<bool>,
-    /// Speaks MQTT 3.1.1 in place of MQTT 5. A broker then can't report that it refuses a message.
+    /// Speaks MQTT 3.1.1 in place of MQTT 5. A broker then can't report that it refuses a message, and may drop it.
+    /// Default: `false`.
     #[serde(default)]
     pub(crate) legacy: bool,
-    /// The longest wait for the broker, like 10s; 30000 by default.
+    /// The plugin reconnects if the broker is silent for this time. Default: `30s`.
     #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     timeout_ms: u64,
 }

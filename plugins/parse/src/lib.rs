@@ -28,19 +28,22 @@ const EMPTY_LINES: &str = "empty_lines";
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// `logfmt`, `syslog` or `regex`. With a `pattern`, it is `regex`.
+    /// The format of the lines: `logfmt`, `syslog` or `regex`. Default: `regex` with a `pattern`.
     format: Option<Format>,
-    /// A regular expression whose named groups become fields, or a list of them: the first one that matches counts.
+    /// A regular expression, or a list of them, of which the first that is found in the line is used. Each named group
+    /// becomes a field, which is null if the group has not matched.
     pattern: Option<Texts>,
-    /// The field of the JSON value that has the line. The new fields are added to that value. By default, the value is
-    /// the line.
+    /// The field of the JSON value that has the line. The new fields are added to that value, and replace those with
+    /// their names. Default: the value is the line.
     field: Option<String>,
-    /// The types of fields that are not text: `integer`, `number`, `boolean` or `json`.
+    /// The types of fields that are not text: `integer`, `number`, `boolean` or `json`. Numbers lose no digit. An empty
+    /// text, `-` and `null` become null; anything else that does not fit rejects the line.
     #[serde(default)]
     types: BTreeMap<String, Type>,
-    /// The parsed field that becomes the record's key.
+    /// The parsed field that becomes the record's key. A line without it is rejected. Default: the key stays.
     key: Option<String>,
-    /// The year of syslog's times that have none. By default, it follows from the record's timestamp.
+    /// The year of syslog times that have none. Default: the latest year that puts the time at most 7 days after the
+    /// record's timestamp.
     year: Option<u16>,
 }
 

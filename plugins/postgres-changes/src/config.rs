@@ -19,34 +19,41 @@ pub(crate) struct Config {
     #[serde(deserialize_with = "postgres_client::read_settings")]
     #[schema(Settings)]
     pub(crate) connection: Settings,
-    /// Tables as SQL names them, like public.orders, or {name, topic, exclude, only}.
+    /// Up to 400 tables as SQL names them, like public.orders, or {name, topic, exclude, only}.
     #[schema(Vec<Either<String, TableConfig>>)]
     #[serde(deserialize_with = "tables")]
     pub(crate) tables: Vec<TableConfig>,
-    /// The topic of a table, like "shop.{schema}.{table}"; the first topic of `to` by default.
+    /// The topic of a table, like "shop.{schema}.{table}". `to` must list the results. Default: the first topic of
+    /// `to`.
     pub(crate) topic: Option<String>,
-    /// "debezium", the default: {before, after, source, op}; or "rows".
+    /// `debezium` writes {before, after, source, op}. With `rows`, the value is the new row, and a delete is a
+    /// tombstone. Default: `debezium`.
     #[serde(default)]
     pub(crate) format: Format,
-    /// Produces the existing rows first; true by default.
+    /// Produces the existing rows first. Default: `true`.
     #[serde(default = "yes")]
     pub(crate) snapshot: bool,
-    /// "record", "skip" or "stop" at a TRUNCATE; "record" by default, and "stop" for plain rows.
+    /// The handling of a TRUNCATE. `skip` logs a warning. Default: `record`, but `stop` with `format: rows`.
     on_truncate: Option<OnTruncate>,
-    /// "read", the default, "placeholder" or "stop", for large values that an UPDATE leaves unchanged.
+    /// The handling of large (TOAST) values that an UPDATE leaves unchanged. Default: `read`.
     #[serde(default)]
     pub(crate) unchanged_values: Unchanged,
-    /// Produces rows again after ALTER TABLE has changed them, or has attached them; true by default.
+    /// Produces rows again after ALTER TABLE has changed or attached them, also with `snapshot: false`.
+    /// Default: `true`.
     #[serde(default = "yes")]
     pub(crate) read_again: bool,
-    /// "stop", the default, "skip" or "reload", when rows vanish without changes, as with a dropped partition.
+    /// The handling of rows that vanish without a DELETE, as with a dropped partition. `stop` stops the source until
+    /// you apply another value. `reload` produces a TRUNCATE and all rows. `skip` leaves them in the topic, logs a
+    /// warning, and counts `alterations_skipped`. Default: `stop`.
     #[serde(default)]
     pub(crate) on_stale_rows: OnStaleRows,
-    /// The name of the replication slot; by default, it is made from the names of pipeline and source.
+    /// The replication slot, which the source creates if it is missing. Two sources can't share one.
+    /// Default: `millstream_PIPELINE_SOURCE_HASH`.
     slot: Option<String>,
-    /// A publication that you keep yourself; by default, the source keeps one with the slot's name.
+    /// A publication that you keep yourself, and that the source never changes. Default: the source keeps one with the
+    /// slot's name.
     pub(crate) publication: Option<String>,
-    /// The largest row or change, as text, like 16MiB; 4 MiB by default.
+    /// The largest row or change, as text. The plugin needs up to 16 times as much memory. Default: `4MiB`.
     #[serde(default = "default_max_row_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_row_bytes: usize,
 }
@@ -61,7 +68,7 @@ pub(crate) struct TableConfig {
     /// Columns to leave out.
     #[serde(default)]
     pub(crate) exclude: Vec<String>,
-    /// Leaves out the rows of tables that inherit from it, like ONLY in SQL.
+    /// Leaves out the rows of tables that inherit from it, like ONLY in SQL. Default: `false`.
     #[serde(default)]
     pub(crate) only: bool,
 }

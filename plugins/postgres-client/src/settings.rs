@@ -12,20 +12,22 @@ use server_login::{Password, default_timeout_ms};
 pub struct Settings {
     /// The server's name or address; host and port must be granted.
     pub host: String,
-    /// The server's port; 5432 by default.
+    /// The server's port. Default: `5432`.
     #[serde(default = "default_port")]
     pub port: u16,
     /// The name of the database.
     pub database: String,
     /// The name of the user.
     pub user: String,
-    /// {secret: NAME}: the granted secret with the user's password.
+    /// {secret: NAME}: the granted secret with the user's password. The server may ask for scram-sha-256, md5 or
+    /// password.
     pub(crate) password: Option<Password>,
-    /// Encrypts the connection and checks the server's certificate; true by default, except for localhost.
+    /// Encrypts the connection and checks the server's certificate, like `sslmode=verify-full`. SCRAM then uses channel
+    /// binding. Default: true, except for localhost and loopback addresses.
     #[serde(default, deserialize_with = "server_login::tls")]
     #[schema(Option<bool>)]
     tls: Option<bool>,
-    /// The longest wait for the server, like 10s; 30000 by default.
+    /// The plugin reconnects if the server is silent for this time. Default: `30s`.
     #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     timeout_ms: u64,
 }

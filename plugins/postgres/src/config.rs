@@ -20,47 +20,55 @@ pub(crate) struct Config {
     #[serde(deserialize_with = "postgres_client::read_settings")]
     #[schema(Settings)]
     pub(crate) connection: Settings,
-    /// The table, as NAME or SCHEMA.NAME, without quotes. NAME may have {topic}, and {schema} and {table} of the captured table.
+    /// The table, as NAME or SCHEMA.NAME, spelt exactly and without quotes. NAME may have {topic}, and {schema} and
+    /// {table} of the captured table. The sink stops if {table} would merge tables of two schemas.
     table: String,
     /// The schema of the table. With it, `table` may have dots.
     schema: Option<String>,
-    /// The way to write a row. By default, captured changes are applied, and other rows are inserted unless there is a `key`.
+    /// `insert` only adds rows, and rejects updates and deletes. `upsert` updates the row with the same key.
+    /// Default: captured changes are applied, and other rows are inserted unless there is a `key`.
     pub(crate) mode: Option<Mode>,
-    /// The columns that identify a row. By default, the table's primary key.
+    /// The columns that identify a row. They need a unique index. Default: the primary key.
     #[serde(default, deserialize_with = "one_or_many")]
     #[schema(OneOrMany<String>)]
     pub(crate) key: Vec<String>,
-    /// The form of the records. By default, each record is looked at.
+    /// The form of the records. Default: detected for each record.
     pub(crate) format: Option<Format>,
-    /// Creates the table from the first record if it does not exist.
+    /// Creates the table from the first record if it does not exist. Default: `false`.
     #[serde(default)]
     pub(crate) create_table: bool,
-    /// Adds a column for each new field. By default, true with `create_table`.
+    /// Adds a column for each new field. Default: as `create_table`, unless other fields are dropped.
     pub(crate) add_columns: Option<bool>,
-    /// The handling of a field that has no column.
+    /// The handling of a field that has no column. `drop` leaves it out, and counts `records_with_dropped_fields`.
+    /// Default: `reject`.
     #[serde(default)]
     pub(crate) other_fields: OtherFields,
-    /// Lets a column round a number or a time. Otherwise such a record is rejected.
+    /// Lets a column round a number or a time, and counts `records_with_rounded_values`. Otherwise such a record is
+    /// rejected. Default: `false`.
     #[serde(default)]
     pub(crate) round: bool,
-    /// Writes each empty string as NULL, such as an empty cell of a CSV file.
+    /// Writes each empty string as NULL, such as an empty cell of a CSV file. Default: `false`.
     #[serde(default)]
     pub(crate) empty_as_null: bool,
-    /// The unit of times that are numbers: one for all columns except dates, or one for each column.
+    /// The unit of times that are numbers, or a map like `{created: us, born: days}`. A single unit other than `days`
+    /// does not apply to `date` columns.
     #[schema(Option<Either<Unit, BTreeMap<String, Unit>>>)]
     time_unit: Option<Units>,
     /// The form of decimals that are strings, in records without a schema.
     pub(crate) decimals: Option<Decimals>,
-    /// The handling of a TRUNCATE. By default, it is applied, but rejected if its order with the rows is unknown.
+    /// The handling of a TRUNCATE. `apply` applies it even if its order with the rows is unknown. Default: applied in
+    /// order, or rejected if its order is unknown.
     pub(crate) truncate: Option<Truncate>,
-    /// Writes captured changes without foreign keys and triggers. By default, only where all related tables are copies and no trigger is affected.
+    /// Writes captured changes without foreign keys and triggers. Default: only where all related tables are copies and
+    /// no trigger is affected.
     pub(crate) replica: Option<bool>,
     /// The handling of a foreign key whose ON DELETE or ON UPDATE could act on the wrong rows of a copy.
+    /// Default: `refuse`.
     #[serde(default)]
     pub(crate) cascades: Cascades,
-    /// The table in which the sink stores its offsets. By default, millstream_offsets in the schema of `table`.
+    /// The table that the sink creates for its offsets. Default: `millstream_offsets` in the schema of `table`.
     offsets_table: Option<String>,
-    /// The most records of one transaction; 25000 by default. A slow table gets fewer.
+    /// The most records of one transaction. A slow table gets fewer. Default: `25000`.
     #[serde(default = "default_max_records")]
     pub(crate) max_records: NonZeroU16,
 }

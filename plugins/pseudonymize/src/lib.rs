@@ -38,12 +38,13 @@ const PSEUDONYM_BYTES: usize = 16;
 struct Config {
     /// The fields to replace.
     fields: Vec<String>,
-    /// The name of the granted secret that is the key; "pseudonyms" by default.
+    /// The name of the granted secret that is the key. The secret has 16 bytes or more. Default: `pseudonyms`.
     #[serde(default = "key_name")]
     key: String,
-    /// "replace", "remove" or "keep". Without it, a key that shows one of the fields stops a stage, and a view leaves it out.
+    /// `replace` gives each key, also that of a tombstone, the pseudonym of its bytes as the field `$key`. Without the
+    /// option, a key that shows one of the fields stops a stage, and a view leaves it out.
     record_key: Option<RecordKey>,
-    /// True lets a path in `before` leave the same column of `after` readable.
+    /// True lets a path in `before` leave the same column of `after` readable. Default: `false`.
     #[serde(default)]
     only_before: bool,
 }

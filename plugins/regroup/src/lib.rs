@@ -15,7 +15,7 @@ use table_rows::shuffle::{self, Change};
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// The fields of a group, also {first: 10, of: FIELD}; by default, each row is a group.
+    /// The fields of a group, as in `by` of builtin:aggregate. Default: each row is a group.
     #[schema(Option<Vec<serde_json::Value>>)]
     groups: Option<Vec<GroupField>>,
 }

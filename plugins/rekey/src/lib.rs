@@ -37,7 +37,7 @@ const HOST_HEADERS: [&str; 3] = [KEY_HEADER, "__by.source", ROW_HEADER];
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// The field, a list of fields, $key, or a map from topic to these.
+    /// The field, a list of fields, $key, or a map from topic to these. `$key.id` is a field of the record's own key.
     by: Option<By>,
     /// In place of `by`: the `by` of builtin:aggregate, which takes a missing field as null.
     groups: Option<Vec<Group>>,

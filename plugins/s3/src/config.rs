@@ -19,55 +19,62 @@ const PREFIX_BYTES_MAX: usize = 400;
 pub(crate) struct Config {
     /// The name of the bucket, which must exist.
     pub(crate) bucket: String,
-    /// The URL of the store without the bucket, like http://minio:9000. By default, that of AWS in `region`.
+    /// The URL of the store without the bucket, like `http://minio:9000`. Default: that of AWS in `region`.
     endpoint: Option<String>,
-    /// The region of the bucket; us-east-1 by default.
+    /// The region of the bucket. Default: `us-east-1`.
     #[serde(default = "default_region")]
     pub(crate) region: String,
-    /// The place of the bucket in URLs. By default, path if there is an `endpoint`, otherwise virtual-host.
+    /// The place of the bucket in URLs. Default: `path` with an `endpoint` or a dot in the bucket's name, otherwise
+    /// `virtual-host`.
     style: Option<Style>,
     /// The id of the access key: a text, or {secret: NAME}.
     #[schema(Any)]
     pub(crate) access_key: Credential,
-    /// {secret: NAME}: the secret access key.
+    /// {secret: NAME}: the secret access key. It is read for each request.
     #[schema(Any)]
     pub(crate) secret_key: Credential,
-    /// {secret: NAME}: the token of temporary credentials.
+    /// {secret: NAME}: the token of temporary credentials. It is read for each request.
     #[schema(Any)]
     pub(crate) session_token: Option<Credential>,
-    /// The folder of the bucket below which the sink writes everything. By default, the whole bucket.
+    /// The folder of the bucket below which the sink writes everything. Default: the whole bucket.
     #[serde(default)]
     prefix: String,
-    /// The folder of a record below `prefix`; {topic} by default. It may have {topic}, {partition}, {key}, {value.FIELD},
-    /// {header.NAME}, {date}, {year}, {month}, {day}, {hour} and {minute}.
+    /// The folder of a record below `prefix`. It may have {topic}, {partition}, {key}, {value.FIELD}, {header.NAME},
+    /// {date}, {year}, {month}, {day}, {hour} and {minute}. Default: `{topic}`.
     #[serde(default = "default_folder")]
     pub(crate) folder: String,
-    /// The field with the time for `folder`: ISO 8601, or milliseconds since 1970. By default, the record's timestamp.
+    /// The field with the time for `folder`: ISO 8601, or milliseconds since 1970. Default: the record's timestamp.
     pub(crate) time_field: Option<String>,
-    /// The format of the objects. By default, parquet if there are `columns`; otherwise jsonl.
+    /// The format of the objects. Default: `parquet` with `columns`, otherwise `jsonl`.
     format: Option<Format>,
-    /// The compression of the objects. By default, none for JSON lines, and snappy for Parquet.
+    /// JSON lines take `gzip` or `none`, and Parquet takes `snappy` or `none`. Default: `none` for JSON lines, `snappy`
+    /// for Parquet.
     compression: Option<Compression>,
-    /// {FIELD: TYPE}: the columns of Parquet. By default, they are inferred, and widen with the records.
+    /// {FIELD: TYPE}: the columns of Parquet. Default: they are inferred, and widen with the records.
     #[schema(Any)]
     pub(crate) columns: Option<Columns>,
-    /// The handling of a field that has no column. By default, reject with `columns`; otherwise it gets a column.
+    /// The handling of a field without a column, at any depth. `keep` writes it to the JSON column `_other`. `drop`
+    /// leaves it out, and counts `records_with_dropped_fields`. Default: `reject` with `columns`; otherwise the field
+    /// gets a column.
     pub(crate) other_fields: Option<OtherFields>,
-    /// The handling of a record without a value. By default, reject, except for the deletes of a captured table.
+    /// The handling of a record without a value. `skip` counts it in `tombstones_skipped`. Default: `reject`, except
+    /// for the deletes of a captured table.
     pub(crate) tombstones: Option<Tombstones>,
-    /// The size of a partition's records, as JSON, at which they are written; 8MiB by default, and at most 15MiB.
+    /// The size of a partition's records, as JSON, at which they are written; at most 15MiB. Default: `8MiB`.
     #[serde(default = "default_roll_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) roll_bytes: usize,
-    /// The longest time for which a record waits to be written, like 10m; 1m by default.
+    /// The longest time for which a record waits to be written. Default: `1m`.
     #[serde(default = "default_roll_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     pub(crate) roll_ms: u64,
-    /// The memory for the waiting records of all partitions; 20MiB by default. Raise `memory_bytes_max` with it.
+    /// The memory for the waiting records of all partitions. Raise `memory_bytes_max` by as much as this.
+    /// Default: `20MiB`.
     #[serde(default = "default_buffer_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) buffer_bytes: usize,
-    /// The longest request, like 30s; 1m by default.
+    /// The timeout of a request. Default: `1m`.
     #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     pub(crate) timeout_ms: u64,
     /// Set it to false for a store without If-None-Match. A former owner of a partition can then cause duplicates.
+    /// Default: `true`.
     #[serde(default = "default_conditional_writes")]
     pub(crate) conditional_writes: bool,
 }

@@ -24,13 +24,14 @@ const WATCHED_RECORDS: usize = 1000;
 struct Config {
     /// The share that is kept: from 0 to 1, or like 10%.
     share: Share,
-    /// The fields, or `$key`, whose records are all kept or all dropped. `$offset` tells equal records apart. By
-    /// default, key, value and headers decide.
+    /// The fields, `$key` or `$value` whose records are all kept or all dropped. A key and a field with the same text
+    /// are in the same sample. `$offset` tells equal records apart. Default: key, value and headers.
     by: Option<By>,
-    /// Another seed gives another sample. It is 0 by default.
+    /// Another seed gives another sample. Default: `0`.
     #[serde(default)]
     seed: u64,
-    /// For records that lack a part of `by`: `reject`, the default, `keep`, or `group`.
+    /// The handling of a record in which a part of `by` is missing or null. `keep` passes it on, and `group` takes null
+    /// as a value. Default: `reject`.
     #[serde(default)]
     missing: Missing,
 }

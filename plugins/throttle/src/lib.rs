@@ -18,21 +18,26 @@ use serde_json::Value;
 struct Config {
     /// The most records that pass in a window.
     limit: u64,
-    /// The length of a window, like 1m.
+    /// The length of a window, like 1m. Windows are aligned to 1970, so these are the minutes of the clock. After a
+    /// change, the new windows count from 0.
     per: Value,
-    /// The fields that make a group with a limit of its own, or `$key`. By default, all records are one group.
+    /// The fields, `$key` or `$value` that make a group with a limit of its own. Default: all records are one group.
     by: Option<By>,
-    /// Lets records wait so long for earlier ones, like 30s; 0s by default. With `none`, the first to arrive wins.
+    /// The time for which records wait for earlier ones, like 30s. With `none`, the first to arrive wins.
+    /// Default: `0s`.
     grace: Option<Value>,
-    /// `drop`, the default, `reject`, or `{to: TOPIC}`.
+    /// `drop` counts such records in `dropped_records`. `reject` needs `grace: none`. `{to: TOPIC}` writes them to
+    /// another topic. Default: `drop`.
     #[serde(default)]
     excess: Failing,
-    /// For records that lack a part of `by`: `reject`, the default, `keep`, or `group`.
+    /// The handling of a record in which a part of `by` is missing or null. `keep` passes it on, and `group` takes null
+    /// as a value. Default: `reject`.
     #[serde(default)]
     missing: Missing,
-    /// For records whose window is forgotten: `drop`, the default, `keep`, or `reject`.
+    /// The handling of a record whose window is forgotten, because event time has passed its end by more than twice
+    /// `per` plus `grace`. It is always counted as late. Default: `drop`.
     late: Option<Late>,
-    /// `key`, the default, keeps the order of each key's records. `any` lets several tasks share the groups.
+    /// `key` keeps the order of each key's records. `any` lets several tasks share the groups. Default: `key`.
     #[serde(default)]
     order: Order,
 }

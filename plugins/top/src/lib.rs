@@ -32,13 +32,14 @@ const ROWS: &str = "rows";
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// The fields of a group. By default, all rows are one group.
+    /// The fields of a group. Default: all rows are one group.
     by: Option<By>,
-    /// A list of FIELD or {desc: FIELD}. Later fields decide among rows with equal earlier ones.
+    /// A list of FIELD, {asc: FIELD} or {desc: FIELD}. Later fields decide ties, and after them the key of a row or the
+    /// time of an event.
     order: Vec<Criterion>,
-    /// The number of rows of each group, up to 500.
+    /// The number of rows of each group, from 1 to 500.
     limit: usize,
-    /// The field that gets the rank, from 1; `rank` by default.
+    /// The field that gets the rank, from 1. Default: `rank`.
     #[serde(rename = "as")]
     rank: Option<String>,
 }

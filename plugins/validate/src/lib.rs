@@ -19,13 +19,13 @@ use serde::Deserialize;
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
-    /// The subject of the values' schemas. The default is TOPIC-value.
+    /// The subject of the values' schemas. Default: `TOPIC-value`.
     subject: Option<String>,
-    /// False does not check values.
+    /// Checks values. Default: `true`.
     value: Option<bool>,
-    /// True checks keys, and false does not. Without it, they are checked if their subject exists.
+    /// Checks keys. Default: true if their subject exists.
     key: Option<bool>,
-    /// The subject of the keys' schemas. The default is TOPIC-key.
+    /// The subject of the keys' schemas. Default: `TOPIC-key`.
     key_subject: Option<String>,
 }
 

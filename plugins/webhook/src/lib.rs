@@ -22,26 +22,29 @@ struct Config {
     url: String,
     /// The name of a granted secret, sent as a bearer token.
     token: Option<String>,
-    /// {user, password: {secret: NAME}}: Basic authentication.
+    /// {user, password: {secret: NAME}}: Basic authentication. `user` can be a secret too, and `password` is optional.
     basic_auth: Option<BasicAuth>,
-    /// {NAME: VALUE}; a value is a text, or {secret: NAME}.
+    /// {NAME: VALUE}; a value is a text, {secret: NAME}, or {secret: NAME, prefix: "Token "}. They replace the default
+    /// User-Agent and Content-Type.
     #[serde(default)]
     headers: Headers,
     /// {PARAMETER: {secret: NAME}}: keys in the URL's query.
     #[serde(default)]
     query: Query,
-    /// "json", the default: an array of events; "ndjson"; or "value": a request for each record, with only its value.
+    /// The body: `json` is an array of events, and `ndjson` has one on each line. `value` sends a request for each
+    /// record, with only its value. Default: `json`.
     #[serde(default)]
     format: Format,
-    /// The most records of one request; 100 by default.
+    /// The most records of one request. Default: `100`.
     #[serde(default = "default_max_records")]
     max_records: u32,
-    /// The longest request, like 5s; 10000 by default.
+    /// The timeout of a request. Default: `10s`.
     #[serde(default = "default_timeout_ms", deserialize_with = "millstream_sdk::units::milliseconds")]
     timeout_ms: u64,
-    /// The most requests for a batch while the server fails; no limit by default.
+    /// The most requests for a batch while the server fails. Default: no limit.
     attempts: Option<u32>,
-    /// "stop", the default: a bad record goes to on_error; or "skip".
+    /// With `stop`, a bad record goes to `on_error`. `skip` skips and logs records that can't be delivered, whatever
+    /// `on_error` says. Default: `stop`.
     #[serde(default)]
     on_refused: OnRefused,
 }
