@@ -9,7 +9,7 @@
 //!     grants: {files: {log: app.log, old: app.log.1}}
 //! ```
 //!
-//! `docs/reference/builtin-plugins.md` describes the keys.
+//! `docs/reference/plugin-options.md` describes the keys.
 //!
 //! Each record has the header `line`, which is the line's number in the file, from 0. A renamed file is read to its end
 //! before the new one. If a file is copied and then emptied (`copytruncate`), only the copy has the last lines: name

@@ -30,7 +30,8 @@ pub(crate) struct Config {
     /// If false, CSV files have no header line. That needs `columns`. Default: `true`.
     #[serde(default = "default_header")]
     pub(crate) header: bool,
-    /// The character between the cells of CSV: a comma, a semicolon, a tab or `|`. Default: a comma.
+    /// The character between the cells of CSV: a comma, a semicolon, a tab or `|`.
+    /// Default: a tab if `name` ends with .tsv, otherwise a comma.
     #[serde(default, deserialize_with = "separator")]
     pub(crate) separator: Option<char>,
     /// The handling of a cell of CSV that a spreadsheet would run as a formula. `escape` puts an apostrophe in front.
