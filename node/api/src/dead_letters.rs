@@ -13,11 +13,25 @@ use crate::records::{NewRecord, TopicRecord};
 pub struct LetterTopicsParameters {
     /// Only topics with this text in their name, or in that of a pipeline or a stage.
     pub search: Option<String>,
+    /// Sorts all pages by this field; by name if it is not given. Unknown values come last.
+    pub sort: Option<LetterTopicSort>,
+    /// Puts the largest value first.
+    pub descending: bool,
     /// The number of topics to skip.
     pub offset: usize,
 }
 
-/// A page of the dead letter topics that the client may read, by name.
+/// For any order but that by name, the node counts the letters of all pages.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LetterTopicSort {
+    #[default]
+    Name,
+    Waiting,
+    Newest,
+}
+
+/// A page of the dead letter topics that the client may read.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LetterTopics {

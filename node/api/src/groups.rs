@@ -14,13 +14,29 @@ pub struct GroupListParameters {
     pub search: Option<String>,
     /// Only groups with an offset or an assignment in this topic. `lag` is then their lag in this topic.
     pub topic: Option<String>,
+    /// Sorts all pages by this field; by name if it is not given. Unknown values come last.
+    pub sort: Option<GroupSort>,
+    /// Puts the largest value first.
+    pub descending: Option<bool>,
     /// The number of groups to skip.
     pub offset: Option<usize>,
     /// The number of groups, at most 500; 50 if it is not given.
     pub limit: Option<usize>,
 }
 
-/// A page of the groups that the client may list, sorted by name.
+/// For any order but that by name, the node describes the groups of all pages.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupSort {
+    #[default]
+    Name,
+    State,
+    GroupType,
+    Members,
+    Lag,
+}
+
+/// A page of the groups that the client may list.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct GroupList {

@@ -12,13 +12,30 @@ pub struct TopicListParameters {
     pub search: Option<String>,
     /// Also lists internal topics, and those with the state of pipelines.
     pub internal: Option<bool>,
+    /// Sorts all pages by this field; by name if it is not given. Unknown values come last.
+    pub sort: Option<TopicSort>,
+    /// Puts the largest value first.
+    pub descending: Option<bool>,
     /// The number of topics to skip.
     pub offset: Option<usize>,
     /// The number of topics, at most 500; 50 if it is not given.
     pub limit: Option<usize>,
 }
 
-/// A page of the topics that the client may describe, sorted by name.
+/// For any order but that by name, the node measures the topics of all pages.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TopicSort {
+    #[default]
+    Name,
+    Partitions,
+    ReplicationFactor,
+    RecordsMax,
+    SizeBytes,
+    RecordsIn,
+}
+
+/// A page of the topics that the client may describe.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TopicList {

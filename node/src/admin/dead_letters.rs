@@ -2,10 +2,7 @@
 //! runs the same replay.
 
 mod access;
-mod delivery;
-mod inputs;
-mod letters;
-mod replay;
+mod listed;
 pub(super) mod requests;
 pub(super) mod summary;
 
@@ -15,54 +12,79 @@ use std::sync::Arc;
 use axum::Json;
 use futures_util::future::join_all;
 use millstream_api::dead_letters::{
-    LetterPage, LetterStage, LetterTopic, LetterTopics, LetterTopicsParameters, LettersParameters,
+    LetterPage, LetterStage, LetterTopic, LetterTopicSort, LetterTopics, LetterTopicsParameters,
+    LettersParameters,
 };
 use millstream_api::records::{Direction, ReadParameters};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_runtime::pipeline::OnErrorSpec;
+use millstream_shared::dead_letters::letters::{ReplayGroup, Wanted};
+use millstream_shared::records::lane::lanes;
 
-use self::letters::{Listed, ReplayGroup, Wanted};
+use self::listed::Listed;
 pub(crate) use self::requests::replay_for_kafka_client;
-pub use self::requests::replay_without_node;
 use self::summary::summary;
 use super::Answer;
 use super::extract::{Path, Query};
 use super::gate::Caller;
-use super::page::Page;
+use super::page::{Page, SortValue};
 use super::parts::AdminParts;
-use super::records::lane::lanes;
 use super::records::page::page;
 use super::records::schemas::RecordSchemas;
 use super::records::shown::Shown;
 use super::records::{page_limit, reader};
 
-/// The topics of a page. The letters of each are counted.
+/// The topics of a page. The letters of this many topics are counted at the same time.
 const PAGE_TOPICS: usize = 20;
 
 pub(super) async fn list_topics(
     node: AdminParts,
     caller: Caller,
-    Query(LetterTopicsParameters { search, offset }): Query<LetterTopicsParameters>,
+    Query(LetterTopicsParameters { search, sort, descending, offset }): Query<LetterTopicsParameters>,
 ) -> Answer<LetterTopics> {
-    let wanted = Page::new(search.as_deref(), Some(offset), Some(PAGE_TOPICS))?;
+    let wanted = Page::new(search.as_deref(), Some(offset), Some(PAGE_TOPICS))?.descending(descending);
+    let sort = sort.unwrap_or_default();
     let matches = |name: &str| wanted.matches(name);
     let mut all = letter_topics(&node, &caller);
     all.retain(|topic, stages| {
         caller.may(Operation::Read, Resource::Topic(topic))
             && (matches(topic) || stages.iter().any(|of| matches(&format!("{}.{}", of.pipeline, of.stage))))
     });
-    let (total, mut counts) = (all.len(), Vec::new());
-    for (topic, stages) in wanted.of(all.into_iter().collect::<Vec<_>>()) {
-        let (node, caller) = (&node, &caller);
-        counts.push(async move {
-            let counted = summary(node, caller, &topic).await;
-            let counted =
-                counted.unwrap_or_else(|why| LetterTopic { problem: Some(why.1), ..Default::default() });
-            LetterTopic { topic, stages, ..counted }
-        });
+    let total = all.len();
+    let mut found: Vec<(String, Vec<LetterStage>)> = all.into_iter().collect();
+    if sort == LetterTopicSort::Name {
+        found = wanted.of(found);
     }
-    Ok(Json(LetterTopics { topics: join_all(counts).await, total }))
+    let mut topics: Vec<LetterTopic> = Vec::new();
+    for chunk in found.chunks(PAGE_TOPICS) {
+        let mut counts = Vec::new();
+        for (topic, stages) in chunk {
+            counts.push(row(&node, &caller, topic, stages));
+        }
+        topics.extend(join_all(counts).await);
+    }
+    if sort != LetterTopicSort::Name {
+        topics = wanted.sorted_by(topics, |topic| sort_value(topic, sort));
+    }
+    Ok(Json(LetterTopics { topics, total }))
+}
+
+async fn row(node: &AdminParts, caller: &Caller, topic: &str, stages: &[LetterStage]) -> LetterTopic {
+    let counted = summary(node, caller, topic).await;
+    let counted = counted.unwrap_or_else(|why| LetterTopic { problem: Some(why.1), ..Default::default() });
+    LetterTopic { topic: topic.to_owned(), stages: stages.to_vec(), ..counted }
+}
+
+fn sort_value(topic: &LetterTopic, sort: LetterTopicSort) -> Option<SortValue> {
+    match sort {
+        LetterTopicSort::Name => Some(SortValue::Text(topic.topic.clone())),
+        LetterTopicSort::Waiting if topic.problem.is_some() && topic.waiting == 0 => None,
+        LetterTopicSort::Waiting => Some(SortValue::Count(topic.waiting)),
+        LetterTopicSort::Newest => {
+            topic.causes.iter().map(|cause| cause.newest_ms).max().map(SortValue::Number)
+        }
+    }
 }
 
 pub(super) async fn describe_topic(

@@ -2,18 +2,20 @@
 
 pub(super) mod changes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::http::StatusCode;
-use millstream_api::groups::{Group, GroupList, GroupListParameters, GroupParameters, ListedGroup};
+use millstream_api::groups::{
+    Group, GroupList, GroupListParameters, GroupParameters, GroupSort, ListedGroup,
+};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_client::GroupListing;
 
 use super::extract::Query;
 use super::gate::Caller;
-use super::page::Page;
+use super::page::{LIMIT_MAX, Page, SortValue};
 use super::parts::Host;
 use super::stage_names::StageNames;
 use super::survey::Survey;
@@ -30,7 +32,9 @@ pub(super) async fn list(
     caller: Caller,
     Query(parameters): Query<GroupListParameters>,
 ) -> Answer<GroupList> {
-    let page = Page::new(parameters.search.as_deref(), parameters.offset, parameters.limit)?;
+    let page = Page::new(parameters.search.as_deref(), parameters.offset, parameters.limit)?
+        .descending(parameters.descending == Some(true));
+    let sort = parameters.sort.unwrap_or_default();
     if let Some(topic) = &parameters.topic {
         caller.require_named(&[(Operation::Describe, Resource::Topic(topic))])?;
     }
@@ -38,7 +42,7 @@ pub(super) async fn list(
     let mut found = survey.list_groups().await;
     found.retain(|group| page.matches(&group.name));
     let mut list = GroupList { total: found.len(), ..GroupList::default() };
-    let mut described;
+    let mut described: Vec<Group> = Vec::new();
     if let Some(topic) = &parameters.topic {
         list.not_examined = found.len().saturating_sub(EXAMINED_MAX);
         found.truncate(EXAMINED_MAX);
@@ -47,21 +51,40 @@ pub(super) async fn list(
             group.partitions.retain(|of| of.topic == *topic);
             !group.partitions.is_empty()
         });
-        described.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         list.total = described.len();
-        described = page.of(described);
-        found.retain(|of| described.iter().any(|group| group.name == of.name));
-    } else {
+        let readers: BTreeSet<String> = described.iter().map(|group| group.name.clone()).collect();
+        found.retain(|group| readers.contains(&group.name));
+    }
+    if sort == GroupSort::Name {
         found = page.of(found);
+        described.retain(|group| found.iter().any(|of| of.name == group.name));
+    }
+    if parameters.topic.is_none() {
         described = survey.describe_groups(&found).await;
     }
-    survey.add_lag(&mut described).await?;
+    // No query is larger than that of a page, so that brokers answer in time.
+    for chunk in described.chunks_mut(LIMIT_MAX) {
+        survey.add_lag(chunk).await?;
+    }
     list.groups = rows(found, described, &StageNames::new(&node, &caller));
+    if sort != GroupSort::Name {
+        list.groups = page.sorted_by(list.groups, |group| sort_value(group, sort));
+    }
     list.silent_brokers = survey.silent_brokers();
     list.silent_brokers.extend(dead_coordinators(&node.broker));
     list.silent_brokers.sort_unstable();
     list.silent_brokers.dedup();
     Ok(Json(list))
+}
+
+fn sort_value(group: &ListedGroup, sort: GroupSort) -> Option<SortValue> {
+    Some(match sort {
+        GroupSort::Name => SortValue::Text(group.name.clone()),
+        GroupSort::State => SortValue::Text(group.state.clone()),
+        GroupSort::GroupType => SortValue::Text(group.group_type.clone()),
+        GroupSort::Members => SortValue::Count(group.members? as u64),
+        GroupSort::Lag => SortValue::Number(group.lag?),
+    })
 }
 
 fn rows(found: Vec<GroupListing>, described: Vec<Group>, stages: &StageNames) -> Vec<ListedGroup> {

@@ -1,12 +1,20 @@
-//! Searches and pages the lists of topics and groups.
+//! Searches, sorts and pages the lists of topics and groups.
 
 use super::{Refused, bad_request};
 
 const LIMIT_DEFAULT: usize = 50;
 /// Each row of a page costs queries to brokers.
-const LIMIT_MAX: usize = 500;
+pub(super) const LIMIT_MAX: usize = 500;
 /// Each word is compared with each name.
 const SEARCH_BYTES_MAX: usize = 300;
+
+/// The value of a row in the field by which its list is sorted.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SortValue {
+    Count(u64),
+    Number(i64),
+    Text(String),
+}
 
 /// The part of a list that a client asks for.
 pub(super) struct Page {
@@ -14,6 +22,7 @@ pub(super) struct Page {
     words: Vec<String>,
     offset: usize,
     limit: usize,
+    is_descending: bool,
 }
 
 impl Page {
@@ -33,7 +42,11 @@ impl Page {
             return Err(bad_request(why));
         }
         let words = search.split_whitespace().map(str::to_lowercase).collect();
-        Ok(Self { words, offset: offset.unwrap_or(0), limit })
+        Ok(Self { words, offset: offset.unwrap_or(0), limit, is_descending: false })
+    }
+
+    pub(super) fn descending(self, is_descending: bool) -> Self {
+        Self { is_descending, ..self }
     }
 
     /// Returns true if the name contains each word of the search.
@@ -45,9 +58,30 @@ impl Page {
         self.words.iter().all(|word| name.contains(word))
     }
 
-    /// Returns the rows of this page.
-    pub(super) fn of<T>(&self, rows: Vec<T>) -> Vec<T> {
+    /// Returns the rows of this page, from all rows in ascending order.
+    pub(super) fn of<T>(&self, mut rows: Vec<T>) -> Vec<T> {
+        if self.is_descending {
+            rows.reverse();
+        }
         rows.into_iter().skip(self.offset).take(self.limit).collect()
+    }
+
+    /// Sorts all rows, and returns those of this page.
+    pub(super) fn sorted_by<T>(&self, rows: Vec<T>, value_of: impl Fn(&T) -> Option<SortValue>) -> Vec<T> {
+        let indexes = self.sorted_indexes(rows.iter().map(value_of).collect());
+        let mut rows: Vec<Option<T>> = rows.into_iter().map(Some).collect();
+        indexes.into_iter().filter_map(|index| rows[index].take()).collect()
+    }
+
+    /// Unknown values come last in both directions. Equal rows keep their order, so that no row is on two pages.
+    fn sorted_indexes(&self, values: Vec<Option<SortValue>>) -> Vec<usize> {
+        let mut indexes: Vec<usize> = (0..values.len()).collect();
+        indexes.sort_by(|&a, &b| match (&values[a], &values[b]) {
+            (Some(a), Some(b)) if self.is_descending => b.cmp(a),
+            (Some(a), Some(b)) => a.cmp(b),
+            (a, b) => a.is_none().cmp(&b.is_none()),
+        });
+        indexes.into_iter().skip(self.offset).take(self.limit).collect()
     }
 }
 
@@ -60,6 +94,17 @@ mod tests {
         let page = Page::new(Some(" ORDERS  ä"), None, None).unwrap();
         assert!(page.matches("Ärger.orders"));
         assert!(!page.matches("orders"));
+    }
+
+    #[test]
+    fn all_rows_are_sorted_before_the_page_is_cut() {
+        let names = |offset, is_descending| -> String {
+            let rows = vec![('a', None), ('b', Some(10)), ('c', Some(9)), ('d', Some(10))];
+            let page = Page::new(None, Some(offset), Some(2)).unwrap().descending(is_descending);
+            page.sorted_by(rows, |row| row.1.map(SortValue::Number)).iter().map(|row| row.0).collect()
+        };
+        assert_eq!([names(0, false), names(2, false)], ["cb", "da"]);
+        assert_eq!([names(0, true), names(2, true)], ["bd", "ca"]);
     }
 
     #[test]
