@@ -1,6 +1,5 @@
 // The frame of the console on a node without security: addresses, proxies, a node that dies, and a hidden tab.
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 
 import { ROUTES } from '../../node/console/app/routes.js';
@@ -15,7 +14,7 @@ test('below a path prefix, each view loads, and changes reach the node', async (
   const proxy = await startProxy(node, { prefix, keepHost: false });
   const page = await openConsole(t, proxy, '#/cluster/users');
   t.after(proxy.stop);
-  const views = ROUTES.map(({ view }) => `${proxy.url}views/${view}`);
+  const views = ROUTES.filter(({ view }) => view).map(({ view }) => `${proxy.url}views/${view}`);
   const types = await page.evaluate(
     (urls) => Promise.all(urls.map(async (url) => typeof (await import(url)).default)),
     views,
@@ -128,17 +127,4 @@ test('the keyboard reaches the content, and the choice of dark stays', async (t)
   await page.reload();
   await page.getByRole('button', { name: 'Switch to light' }).waitFor();
   assert.notEqual(await background(), light);
-});
-
-test('the page preloads exactly the modules of the frame and the overview', () => {
-  const app = new URL('../../node/console/app/', import.meta.url);
-  const modules = new Set(['main.js', 'views/overview/overview.js']);
-  for (const module of modules) {
-    const url = new URL(module, app);
-    for (const [, path] of readFileSync(url, 'utf8').matchAll(/ from '(\..*)';/g)) {
-      modules.add(new URL(path, url).href.slice(app.href.length));
-    }
-  }
-  const links = readFileSync(new URL('index.html', app), 'utf8').matchAll(/(?:href|src)="(.*?\.js)"/g);
-  assert.deepEqual([...links].map(([, path]) => path).sort(), [...modules].sort());
 });

@@ -3,14 +3,14 @@
 /**
  * @typedef {object} Route
  * @property {string} path the address after `#/`; `:name` is a parameter
- * @property {string} view the module below views/
+ * @property {string} [view] the module below views/
  * @property {string[]} styles the subjects whose views/SUBJECT/SUBJECT.css the view needs
  */
 
 /** @type {Route[]} A path without parameters outranks one with them. */
 export const ROUTES = [
-  // index.html has the styles of the overview.
-  { path: '', view: 'overview/overview.js', styles: [] },
+  // main.js and main.css have the overview.
+  { path: '', styles: [] },
 
   { path: 'pipelines', view: 'pipelines/list.js', styles: ['pipelines'] },
   { path: 'pipelines/:pipeline', view: 'pipelines/graph.js', styles: ['pipelines', 'editor', 'records'] },
@@ -40,3 +40,6 @@ export const ROUTES = [
   { path: 'cluster/users', view: 'cluster/users.js', styles: ['cluster'] },
   { path: 'cluster/acls', view: 'cluster/acls.js', styles: ['cluster'] },
 ];
+
+/** This file lies beside main.js, so the relative URL also holds in the bundle. @param {string} view */
+export const importView = (view) => import(`./views/${view}`);

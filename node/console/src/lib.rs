@@ -1,4 +1,4 @@
-//! The files of the console: the directory `app`, compressed and embedded by the build script.
+//! The files of the console: the directory `app`, bundled, compressed and embedded by the build script.
 
 use std::io::Read as _;
 
@@ -40,11 +40,17 @@ mod tests {
     #[test]
     fn each_file_is_found_with_the_content_of_its_source() {
         for path in FILES.iter().map(|file| file.path) {
-            let source = std::fs::read(format!("{}/app{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-            assert!(File::at(path).unwrap().decompressed() == source, "{path}");
+            let source =
+                std::fs::read_to_string(format!("{}/app{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+            let served = String::from_utf8(File::at(path).unwrap().decompressed()).unwrap();
+            // The build script changes only imports.
+            match source.rsplit_once(".js';").or_else(|| source.rsplit_once(".css';")) {
+                Some((_, rest)) => assert!(served.contains(rest), "{path}"),
+                None => assert!(served == source, "{path}"),
+            }
         }
         assert_eq!(File::at("/").unwrap().path, "/index.html");
-        for other in ["", "/lib", "/lib/", "/../build.rs", "/vendor/preact.d.ts"] {
+        for other in ["", "/lib", "/lib/", "/lib/api.js", "/../Cargo.toml", "/vendor/preact.d.ts"] {
             assert!(File::at(other).is_none(), "{other}");
         }
     }

@@ -1,5 +1,5 @@
 // Addresses after `#`: reads them, builds them, and loads their views.
-import { ROUTES } from '../routes.js';
+import { importView, ROUTES } from '../routes.js';
 import { useEffect } from '../vendor/preact.js';
 import { Store } from './store.js';
 
@@ -100,10 +100,10 @@ export function loadStyles(subject) {
 }
 
 /**
- * @param {import('../routes.js').Route} route
+ * @param {string} view @param {string[]} styles
  * @returns {Promise<import('preact').ComponentType<ViewProps>>}
  */
-export async function loadView(route) {
-  const [module] = await Promise.all([import(`../views/${route.view}`), ...route.styles.map(loadStyles)]);
+export async function loadView(view, styles) {
+  const [module] = await Promise.all([importView(view), ...styles.map(loadStyles)]);
   return module.default;
 }

@@ -18,14 +18,15 @@ const RETRY_MS = 2000;
 
 /** @typedef {import('../routes.js').Route} Route */
 
-export function Frame() {
+/** @param {{overview: unknown}} props the view of the route that names no module */
+export function Frame({ overview }) {
   const current = useStore(session);
   const error = useStore(sessionError);
   const isExpired = useStore(loginExpired);
   const isReachable = useStore(reachable);
   const { route, section, params, query } = parse(useStore(address));
   // The view loads beside the session.
-  const loaded = useView(route);
+  const loaded = useView(route, overview);
   useLoad(isReachable ? null : probe, [], { every: RETRY_MS });
   useLoad(!current && error ? loadSession : null, [], { every: RETRY_MS });
   // The user's permissions may have changed meanwhile.
@@ -71,16 +72,17 @@ async function failedView(error) {
   return { error: new ApiError(0, 'this view loads as soon as the node answers') };
 }
 
-/** @param {Route | undefined} route */
-function useView(route) {
+/** @param {Route | undefined} route @param {unknown} overview */
+function useView(route, overview) {
+  const module = route?.view;
   const [views, setViews] = useState(/** @type {Record<string, {view?: unknown, error?: Error}>} */ ({}));
   useLayoutEffect(() => {
-    if (!route) return;
-    loadView(route)
+    if (!module) return;
+    loadView(module, route.styles)
       .then((view) => ({ view }), failedView)
-      .then((loaded) => setViews((others) => ({ ...others, [route.view]: loaded })));
+      .then((loaded) => setViews((others) => ({ ...others, [module]: loaded })));
   }, [route]);
-  return (route && views[route.view]) ?? {};
+  return module ? (views[module] ?? {}) : { view: overview };
 }
 
 /** @param {ViewProps & {route?: Route, loaded: ReturnType<typeof useView>}} props */

@@ -61,3 +61,14 @@ export function Icon({ name, size = 16 }) {
     <path d=${PATHS[name]} />
   </svg>`;
 }
+
+/** The picture of logo.svg, without a request. @param {{size: number}} props */
+export function Logo({ size }) {
+  return html`<svg width=${size} height=${size} viewBox="0 0 32 32" aria-hidden="true">
+    <rect width="32" height="32" rx="8" fill="#1d5fd1" />
+    <g fill="none" stroke="#fff" stroke-width="2" stroke-linecap="round">
+      <path d="M9.5 17a6.5 6.5 0 0 1 13 0M16 17V7m0 10 7.1-7.1M16 17 8.9 9.9M6 17h20" />
+      <path d="M6 24c2.2 0 2.8-2 5-2s2.8 2 5 2 2.8-2 5-2 2.8 2 5 2" />
+    </g>
+  </svg>`;
+}

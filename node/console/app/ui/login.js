@@ -5,6 +5,7 @@ import { html, useState } from '../vendor/preact.js';
 import { Button } from './button.js';
 import { useModal } from './dialog.js';
 import { Input } from './form.js';
+import { Logo } from './icon.js';
 import { ErrorNotice } from './states.js';
 
 /** @param {{session: Api<'Session'>}} props */
@@ -36,7 +37,7 @@ export function Login({ session }) {
   // Escape closes a dialog, but there is nothing to go back to.
   return html`<dialog class="login" ref=${element} aria-labelledby="login-title" closedby="none" onClose=${() => element.current?.showModal()}>
     <form class="stack" onSubmit=${submit}>
-      <img src="logo.svg" alt="" width="40" height="40" />
+      <${Logo} size=${40} />
       <h1 id="login-title">Log in to Millstream</h1>
       ${form}
     </form>

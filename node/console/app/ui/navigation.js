@@ -6,7 +6,7 @@ import { switchTheme, theme } from '../lib/theme.js';
 import { html } from '../vendor/preact.js';
 import { Button } from './button.js';
 import { Confirm, showDialog } from './dialog.js';
-import { Icon } from './icon.js';
+import { Icon, Logo } from './icon.js';
 
 /** Returns the sections that the user may see. @param {Api<'Session'>} session */
 export function sectionsOf({ may, worker }) {
@@ -38,7 +38,7 @@ export function Navigation({ session, section }) {
   const isDark = useStore(theme) === 'dark';
   const node = `${session.worker ? 'Worker' : `Broker ${session.node_id}`} · ${session.version}`;
   return html`<header class="sidebar">
-    <a class="brand" href="#/"><img src="logo.svg" alt="" width="24" height="24" />Millstream</a>
+    <a class="brand" href="#/"><${Logo} size=${24} />Millstream</a>
     <nav aria-label="Main">
       ${sectionsOf(session).map(
         ({ id, label, icon }) =>

@@ -15,7 +15,7 @@ import { Welcome } from './welcome.js';
 const CLUSTER_MS = 5000;
 const OWN_TOPICS_MAX = 10;
 
-export default function Overview() {
+export function Overview() {
   const { may, worker } = useSession();
   const status = useLiveStatus();
   const cluster = usePoll(may.describe_cluster && !worker ? '/v1/cluster' : null, {}, { every: CLUSTER_MS });

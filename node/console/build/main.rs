@@ -1,4 +1,6 @@
-//! Compresses the files of `app`, and writes the table that embeds them.
+//! Bundles and compresses the files of `app`, and writes the table that embeds them.
+
+mod bundle;
 
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -9,22 +11,23 @@ use std::{env, fs, io};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use self::bundle::{Files, Result, bundle};
+
 const APP: &str = "app";
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn main() -> Result<()> {
     writeln!(io::stdout(), "cargo::rerun-if-changed={APP}")?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    let mut files = Vec::new();
-    list(Path::new(APP), "", &mut files)?;
-    files.sort_unstable();
+    let mut files = Files::new();
+    read(Path::new(APP), "", &mut files)?;
     let mut table = String::from("&[\n");
-    for (number, (path, media_type)) in files.iter().enumerate() {
-        let content = fs::read(format!("{APP}{path}"))?;
+    for (number, (path, content)) in bundle(files)?.iter().enumerate() {
+        let media_type = media_type(path).ok_or("a file has no media type")?;
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        encoder.write_all(&content)?;
+        encoder.write_all(content.as_bytes())?;
         fs::write(out.join(format!("{number}.gz")), encoder.finish()?)?;
         let mut hasher = DefaultHasher::new();
-        hasher.write(&content);
+        hasher.write(content.as_bytes());
         let etag = format!("W/\"{:016x}\"", hasher.finish());
         let gzip = format!("include_bytes!(\"{number}.gz\")");
         writeln!(
@@ -35,9 +38,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(fs::write(out.join("files.rs"), table + "]\n")?)
 }
 
-/// Adds the path and the media type of each file that browsers need. Others, such as declarations of types and the
+/// Adds the path and the text of each file that browsers need. Others, such as declarations of types and the
 /// backups of editors, are left out.
-fn list(dir: &Path, prefix: &str, files: &mut Vec<(String, &'static str)>) -> io::Result<()> {
+fn read(dir: &Path, prefix: &str, files: &mut Files) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -45,9 +48,9 @@ fn list(dir: &Path, prefix: &str, files: &mut Vec<(String, &'static str)>) -> io
         if name.starts_with('.') {
             continue;
         } else if entry.file_type()?.is_dir() {
-            list(&entry.path(), &path, files)?;
-        } else if let Some(media_type) = media_type(&name) {
-            files.push((path, media_type));
+            read(&entry.path(), &path, files)?;
+        } else if media_type(&name).is_some() {
+            files.insert(path, fs::read_to_string(entry.path())?);
         }
     }
     Ok(())
