@@ -7,6 +7,7 @@ import { href } from '../../lib/router.js';
 import { Async, CopyButton, Icon } from '../../ui.js';
 import { Preview } from '../../ui/record.js';
 import { html, useMemo } from '../../vendor/preact.js';
+import { FieldCells, FieldNames } from './columns.js';
 
 /** @typedef {Api<'TopicRecord'>} TopicRecord */
 
@@ -54,34 +55,39 @@ function cellsOf(record) {
     place: html`<span class="records-time">${dateTime(record.timestamp, { millis: true })}</span>
       <span class="records-partition">${record.partition}</span><span class="records-offset">${record.offset}</span>`,
     key: html`<${Preview} payload=${readableOf(record, 'key')} length=${80} />`,
-    value: html`<span class="records-value mono"><${Preview} payload=${readableOf(record, 'value')} /></span>
-      <span class="records-size">${bytes(size)}</span>`,
+    value: html`<span class="records-value mono"><${Preview} payload=${readableOf(record, 'value')} /></span>`,
+    size: html`<span class="records-size">${bytes(size)}</span>`,
   };
 }
 
-/** @param {{record: TopicRecord, note?: Children, isOpen: boolean, onToggle: () => void, children: Children}} props */
-function Row({ record, note, isOpen, onToggle, children }) {
+/** @param {{record: TopicRecord, columns: string[], note?: Children, isOpen: boolean, onToggle: () => void, children: Children}} props */
+function Row({ record, columns, note, isOpen, onToggle, children }) {
   const cells = useMemo(() => cellsOf(record), [record]);
+  const value =
+    columns.length > 0 ? html`<${FieldCells} record=${record} columns=${columns}>${cells.value}<//>` : cells.value;
   return html`<li>
     <button type="button" class="records-row" aria-expanded=${isOpen} onClick=${onToggle}>
       <${Icon} name=${isOpen ? 'down' : 'right'} size=${12} />${cells.place}
-      <span class="records-key ${note ? '' : 'mono'}">${note ?? cells.key}</span>${cells.value}
+      <span class="records-key ${note ? '' : 'mono'}">${note ?? cells.key}</span>${value}${cells.size}
     </button>
     ${isOpen && html`<div class="records-detail stack">${children}</div>`}
   </li>`;
 }
 
 /**
- * `open` is the id of the open record. With `note`, that column takes the place of the key.
+ * `open` is the id of the open record. With `note`, that column takes the place of the key. The fields in `columns`
+ * take the place of the value.
  * @template {{record: TopicRecord} | {missed: number}} R
  * @param {{label: string, rows: R[], open: string, onOpen: (id: string) => void, detail: (row: R) => Children,
- *   note?: {label: string, cell: (row: R) => Children}, gap?: (missed: number) => Children}} props
+ *   note?: {label: string, cell: (row: R) => Children}, gap?: (missed: number) => Children,
+ *   columns?: string[]}} props
  */
-export function RecordList({ label, rows, open, onOpen, detail, note, gap }) {
+export function RecordList({ label, rows, open, onOpen, detail, note, gap, columns = [] }) {
   return html`<div class="records ${note ? 'with-notes' : ''}">
     <div class="records-row records-head" aria-hidden="true">
       <span /><span>Time</span><span class="records-partition">Partition</span>
-      <span class="records-offset">Offset</span><span>${note?.label ?? 'Key'}</span><span>Value</span>
+      <span class="records-offset">Offset</span><span>${note?.label ?? 'Key'}</span>
+      ${columns.length > 0 ? html`<${FieldNames} columns=${columns} />` : html`<span>Value</span>`}
       <span class="records-size">Size</span>
     </div>
     <ul aria-label=${label}>
@@ -90,7 +96,7 @@ export function RecordList({ label, rows, open, onOpen, detail, note, gap }) {
         const id = idOf(row.record);
         const isOpen = id === open;
         const onToggle = () => onOpen(isOpen ? '' : id);
-        return html`<${Row} key=${id} record=${row.record} note=${note?.cell(row)} ...${{ isOpen, onToggle }}>
+        return html`<${Row} key=${id} record=${row.record} note=${note?.cell(row)} ...${{ columns, isOpen, onToggle }}>
           ${isOpen && detail(row)}
         <//>`;
       })}

@@ -19,6 +19,7 @@ import {
 import { RecordView } from '../../ui/record.js';
 import { html, useState } from '../../vendor/preact.js';
 import { TopicBadges } from '../topics/badges.js';
+import { ChooseColumns, columnsOf } from './columns.js';
 import { ExportDialog } from './export.js';
 import { CopyLink, factsOf, idOf, RecordList, Whole } from './list.js';
 import { maySend, SendDialog } from './send.js';
@@ -26,7 +27,7 @@ import { useLive, useSearch } from './streams.js';
 import { selectionOf, Toolbar } from './toolbar.js';
 
 /** @typedef {Api<'TopicRecord'>} TopicRecord */
-/** @typedef {{selection: ApiParameters, onResend?: (record: TopicRecord) => void}} Listing */
+/** @typedef {{selection: ApiParameters, columns: string[], onResend?: (record: TopicRecord) => void}} Listing */
 
 const TOPIC_POLL_MS = 10_000;
 const EMPTY_POLL_MS = 3000;
@@ -44,7 +45,7 @@ export default function Records({ params: { topic: name }, query }) {
   const onResend = maySend(topic.data) && ((/** @type {TopicRecord} */ record) => setDialog({ send: true, record }));
   const actions = html`${mayRead && html`<${Button} icon="download" onClick=${() => setDialog({ export: true })}>Export<//>`}
   ${onResend && html`<${Button} kind="primary" icon="send" onClick=${() => setDialog({ send: true })}>Send records<//>`}`;
-  const listing = { key: JSON.stringify([selection, round]), selection, onResend };
+  const listing = { key: JSON.stringify([selection, round]), selection, columns: columnsOf(query.columns), onResend };
   const partitions = topic.data?.partitions.length ?? 0;
   const onClose = () => setDialog({});
   const onSent = () => !query.q && !query.live && reload();
@@ -61,7 +62,7 @@ export default function Records({ params: { topic: name }, query }) {
   <//>`;
 }
 
-/** @param {Pick<Listing, 'onResend'> & {rows: import('./streams.js').Row[], open: string, onOpen: (id: string) => void}} props */
+/** @param {Pick<Listing, 'columns' | 'onResend'> & {rows: import('./streams.js').Row[], open: string, onOpen: (id: string) => void}} props */
 function Rows({ onResend, ...rest }) {
   /** @param {TopicRecord} record */
   const whole = (record) =>
@@ -79,7 +80,7 @@ function Rows({ onResend, ...rest }) {
 }
 
 /** @param {Listing & {cursor?: string, isLive: boolean}} props */
-function Pages({ selection, onResend, cursor, isLive }) {
+function Pages({ selection, columns, onResend, cursor, isLive }) {
   const page = useGet('/v1/topics/{name}/records', { ...selection, cursor });
   const [open, onOpen] = useState('');
   const live = useLive(selection, page.data, !isLive || open !== '');
@@ -126,16 +127,17 @@ function Pages({ selection, onResend, cursor, isLive }) {
           <span class="grow muted small" role="status">
             ${isLive && html`<${Badge} tone=${isPaused ? 'neutral' : 'ok'} dot>${isPaused ? 'Paused while a record is open' : 'Live'}<//>`}
           </span>
+          <${ChooseColumns} rows=${rows} columns=${columns} />
           ${hasPages && html`<div class="row">${pager(data)}</div>`}
         </div>
         ${isLive && live.problem && html`<${Notice} tone="warning" title="No new records are shown">${sentence(live.problem)}<//>`}
-        ${rows.length > 0 ? html`<${Rows} ...${{ rows, open, onOpen, onResend }} />` : empty}
+        ${rows.length > 0 ? html`<${Rows} ...${{ rows, columns, open, onOpen, onResend }} />` : empty}
         ${hasPages && rows.length > ROWS_IN_SIGHT && html`<div class="pager">${pager(data)}</div>`}`}
   <//>`;
 }
 
 /** @param {Listing} props */
-function Matches({ selection, onResend }) {
+function Matches({ selection, columns, onResend }) {
   const { rows, progress, isRunning, error, setRunning } = useSearch(selection);
   const [open, onOpen] = useState('');
   if (error instanceof ApiError && error.status === 422 && !progress) {
@@ -163,6 +165,7 @@ function Matches({ selection, onResend }) {
       <span class="grow small records-progress" role="status" aria-busy=${isRunning}>
         ${progress ? html`<b>${count(rows.length, 'match', 'matches')}</b> <span class="muted">in ${read}</span>` : isRunning ? 'Searching…' : 'Stopped'}
       </span>
+      <${ChooseColumns} rows=${rows} columns=${columns} />
       <${Button} small kind="ghost" icon="close" onClick=${() => setQuery({ q: null })}>Clear<//>
     </div>
     <${ErrorNotice} error=${error} />
@@ -172,5 +175,5 @@ function Matches({ selection, onResend }) {
         The first is at ${progress.first_failure}
       <//>`
     }
-    ${rows.length > 0 ? html`<${Rows} ...${{ rows, open, onOpen, onResend }} />` : empty}`;
+    ${rows.length > 0 ? html`<${Rows} ...${{ rows, columns, open, onOpen, onResend }} />` : empty}`;
 }
