@@ -134,7 +134,7 @@ test('the panel pairs records, and shows the log, the state and the usage', asyn
   await shows(page, 'Nothing passes right now');
   await page.getByRole('region', { name: 'Stored records of sales.sums' }).getByText('lima').first().waitFor();
   await screenshots(page, 'stage-stored');
-  await page.getByRole('button', { name: 'State', exact: true }).click();
+  await page.getByRole('navigation').getByRole('button', { name: 'State', exact: true }).click();
   const { entries } = await node.api('GET', '/v1/pipelines/shop/stages/sum/state/totals');
   const keys = async () => (await rowsOf(page, 'Entries')).map((row) => row.Key.replaceAll(' ', ''));
   await eventually(async () =>

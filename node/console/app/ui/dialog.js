@@ -43,6 +43,10 @@ export function Dialog({ title, onClose, onSubmit, action = 'Save', danger, disa
     const first = find('[autofocus]') ?? find('.input:enabled') ?? find('footer button');
     if (first instanceof HTMLElement) first.focus();
   }, []);
+  // In a long form, the error would be out of sight.
+  useLayoutEffect(() => {
+    if (error) element.current?.querySelector('.dialog-body > :last-child')?.scrollIntoView({ block: 'nearest' });
+  }, [error]);
   /** @param {Event} event */
   function submit(event) {
     event.preventDefault();

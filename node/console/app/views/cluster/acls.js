@@ -18,15 +18,24 @@ export default function Acls({ query: { search = '' } }) {
   const [doomed, setDoomed] = useState(/** @type {Entry | null} */ (null));
   /** @type {(import('../../ui/table.js').Column<Entry> | false)[]} */
   const columns = [
-    { label: 'Principal', cell: ({ principal }) => html`<strong>${principal}</strong>` },
+    {
+      label: 'Principal',
+      sort: (entry) => entry.principal,
+      cell: ({ principal }) => html`<strong>${principal}</strong>`,
+    },
     {
       label: 'Permission',
+      sort: (entry) => entry.permission,
       cell: ({ permission }) =>
         html`<${Badge} tone=${permission === 'DENY' ? 'danger' : 'ok'}>${words(permission)}<//>`,
     },
-    { label: 'Operation', cell: ({ operation }) => words(operation) },
-    { label: 'From', cell: ({ host }) => (host === '*' ? html`<span class="muted">Any host</span>` : host) },
-    { label: 'Resource', class: 'full', cell: resourceOf },
+    { label: 'Operation', sort: (entry) => entry.operation, cell: ({ operation }) => words(operation) },
+    {
+      label: 'From',
+      sort: (entry) => entry.host,
+      cell: ({ host }) => (host === '*' ? html`<span class="muted">Any host</span>` : host),
+    },
+    { label: 'Resource', class: 'full', sort: (entry) => resourceText(entry).join(' '), cell: resourceOf },
     may.alter_cluster && {
       label: 'Actions',
       actions: true,

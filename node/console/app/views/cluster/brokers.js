@@ -63,16 +63,21 @@ function BrokerTable({ brokers }) {
   const columns = [
     {
       label: 'Broker',
+      sort: (of) => of.id,
       cell: ({ id, is_controller, is_voter }) =>
         html`<div class="row">
           <strong>Broker ${id}</strong>
           ${is_controller ? html`<${Badge} tone="accent">Controller<//>` : is_voter && html`<${Badge}>Voter<//>`}
         </div>`,
     },
-    { label: 'State', cell: stateOf },
-    { label: 'Leaders', cell: ({ id, leads }) => share(leads, `Leaders on broker ${id}`) },
-    { label: 'Replicas', cell: ({ id, replicas }) => share(replicas, `Replicas on broker ${id}`) },
-    brokers.some(({ rack }) => rack) && { label: 'Rack', cell: ({ rack }) => rack ?? NONE },
+    { label: 'State', sort: (of) => of.state, cell: stateOf },
+    { label: 'Leaders', sort: (of) => of.leads, cell: ({ id, leads }) => share(leads, `Leaders on broker ${id}`) },
+    {
+      label: 'Replicas',
+      sort: (of) => of.replicas,
+      cell: ({ id, replicas }) => share(replicas, `Replicas on broker ${id}`),
+    },
+    brokers.some(({ rack }) => rack) && { label: 'Rack', sort: (of) => of.rack, cell: ({ rack }) => rack ?? NONE },
     { label: 'Address for clients', class: 'mono full', cell: ({ address }) => address ?? NONE },
     { label: 'Address for brokers', class: 'mono', optional: true, cell: ({ inter_broker }) => inter_broker ?? NONE },
   ];

@@ -36,6 +36,7 @@ export default function Users({ query: { search = '' } }) {
   const columns = [
     {
       label: 'User',
+      sort: (of) => of.user,
       cell: ({ user }) =>
         html`<strong>${user}</strong> ${user === session.user && html`<${Badge} tone="accent">You<//>`}`,
     },

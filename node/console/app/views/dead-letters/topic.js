@@ -68,14 +68,15 @@ function Causes({ topic, chosen, begin }) {
   const columns = [
     {
       label: 'Reason',
+      sort: (cause) => cause.reason,
       cell: ({ id, reason }) =>
         html`<button type="button" class="letter-reason" aria-pressed=${id === chosen} onClick=${() => setQuery({ cause: id !== chosen && id, cursor: null })}>
           <${Prose} text=${reason || 'No reason'} />
         </button>`,
     },
-    { label: 'Stage', cell: (cause) => cause.stage },
-    { label: 'Letters', numeric: true, cell: (cause) => number(cause.letters) },
-    { label: 'Newest', class: 'nowrap', cell: (cause) => ago(cause.newest_ms) },
+    { label: 'Stage', sort: (cause) => cause.stage, cell: (cause) => cause.stage },
+    { label: 'Letters', numeric: true, sort: (cause) => cause.letters, cell: (cause) => number(cause.letters) },
+    { label: 'Newest', class: 'nowrap', sort: (cause) => cause.newest_ms, cell: (cause) => ago(cause.newest_ms) },
     !worker && {
       label: 'Actions',
       actions: true,

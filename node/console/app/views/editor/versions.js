@@ -72,6 +72,7 @@ function Plugin(props) {
     {
       label: 'Version',
       class: 'version-number',
+      sort: (version) => version.number,
       cell: (version) => html`<span class="row"><b>${version.number}</b><${State} ...${{ version, listed }} /></span>`,
     },
     {
@@ -83,6 +84,7 @@ function Plugin(props) {
     {
       label: 'Deployed',
       class: 'version-fact',
+      sort: (version) => version.deployed_ms,
       cell: ({ deployed_ms }) => html`<span title=${dateTime(deployed_ms)}>${ago(deployed_ms)}</span>`,
     },
     { label: 'Change', cell: (version) => changesOf(version, versions[versions.indexOf(version) - 1]) },

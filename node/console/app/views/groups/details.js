@@ -18,12 +18,21 @@ export function Offsets({ group: { partitions, members } }) {
   }
   /** @type {(import('../../ui/table.js').Column<Api<'GroupPartition'>> | false)[]} */
   const columns = [
-    { label: 'Topic', cell: (of) => html`<a href=${href('topics', of.topic, 'partitions')}>${of.topic}</a>` },
-    { label: 'Partition', cell: (of) => of.partition },
-    members.length > 0 && { label: 'Member', optional: true, cell: (of) => clients.get(of.member_id ?? '') ?? NONE },
-    { label: 'Committed', numeric: true, cell: (of) => number(of.committed_offset) },
-    { label: 'End', numeric: true, optional: true, cell: (of) => number(of.end_offset) },
-    { label: 'Lag', numeric: true, cell: lagOf },
+    {
+      label: 'Topic',
+      sort: (of) => of.topic,
+      cell: (of) => html`<a href=${href('topics', of.topic, 'partitions')}>${of.topic}</a>`,
+    },
+    { label: 'Partition', sort: (of) => of.partition, cell: (of) => of.partition },
+    members.length > 0 && {
+      label: 'Member',
+      optional: true,
+      sort: (of) => clients.get(of.member_id ?? ''),
+      cell: (of) => clients.get(of.member_id ?? '') ?? NONE,
+    },
+    { label: 'Committed', numeric: true, sort: (of) => of.committed_offset, cell: (of) => number(of.committed_offset) },
+    { label: 'End', numeric: true, optional: true, sort: (of) => of.end_offset, cell: (of) => number(of.end_offset) },
+    { label: 'Lag', numeric: true, sort: (of) => of.lag, cell: lagOf },
   ];
   const empty = html`<p class="groups-none muted">The group has not committed any offsets.</p>`;
   return html`<${Card} title="Offsets" flush>
@@ -62,12 +71,17 @@ export function Members({ group: { members, group_epoch } }) {
   const columns = [
     {
       label: 'Member',
+      sort: (of) => of.client_id,
       cell: (of) => html`${members.indexOf(of) + 1} · ${of.client_id}<div class="mono muted">${of.member_id}</div>`,
     },
-    { label: 'Host', cell: (of) => of.client_host.replace(/^\//, '') },
-    hasEpochs && { label: 'Protocol', cell: (of) => of.member_type ?? NONE },
+    { label: 'Host', sort: (of) => of.client_host, cell: (of) => of.client_host.replace(/^\//, '') },
+    hasEpochs && { label: 'Protocol', sort: (of) => of.member_type, cell: (of) => of.member_type ?? NONE },
     // A static member that has left keeps its partitions, in the epoch -2.
-    hasEpochs && { label: 'Epoch', cell: (of) => (of.member_epoch === -2 ? 'Away' : number(of.member_epoch)) },
+    hasEpochs && {
+      label: 'Epoch',
+      sort: (of) => of.member_epoch,
+      cell: (of) => (of.member_epoch === -2 ? 'Away' : number(of.member_epoch)),
+    },
     { label: 'Assignment', class: 'full', cell: (of) => partitionsOf(of.assignment) },
     !members.every(isAtTarget) && {
       label: 'Target',

@@ -14,6 +14,8 @@ const STATES = {
   Reconciling: ['warning', 'Rebalancing'],
 };
 
+export const SORT_KEYS = ['state', 'group_type', 'members', 'lag'];
+
 /** Kafka allows a group whose name is empty. */
 export const NO_NAME = '(no name)';
 
@@ -32,13 +34,16 @@ function lagOf({ lag, topics }) {
   return html`<span class=${lag > 0 ? '' : 'muted'}>${topics.length > 0 ? number(lag) : NONE}</span>`;
 }
 
-/** `brief` leaves out topics and stages. @param {{groups: Api<'ListedGroup'>[], brief?: boolean}} props */
-export function GroupTable({ groups, brief }) {
+/**
+ * `brief` leaves out topics and stages. Other properties go to the table.
+ * @param {{groups: Api<'ListedGroup'>[], brief?: boolean}} props
+ */
+export function GroupTable({ groups, brief, ...rest }) {
   /** @type {(import('../../ui/table.js').Column<Api<'ListedGroup'>> | false)[]} */
   const columns = [
-    { label: 'Group', cell: (group) => group.name || NO_NAME },
-    { label: 'State', cell: (group) => html`<${GroupState} state=${group.state} />` },
-    !brief && { label: 'Protocol', optional: true, cell: (group) => group.group_type },
+    { label: 'Group', sort: 'name', cell: (group) => group.name || NO_NAME },
+    { label: 'State', sort: 'state', cell: (group) => html`<${GroupState} state=${group.state} />` },
+    !brief && { label: 'Protocol', optional: true, sort: 'group_type', cell: (group) => group.group_type },
     !brief && {
       label: 'Topics',
       optional: true,
@@ -53,8 +58,8 @@ export function GroupTable({ groups, brief }) {
           stage &&
           html`<a href=${href('pipelines', stage.pipeline, 'stages', stage.stage)}>${stage.pipeline}/${stage.stage}</a>`,
       },
-    { label: 'Members', numeric: true, cell: (group) => number(group.members) },
-    { label: 'Lag', numeric: true, cell: lagOf },
+    { label: 'Members', numeric: true, sort: 'members', cell: (group) => number(group.members) },
+    { label: 'Lag', numeric: true, sort: 'lag', cell: lagOf },
   ];
   return html`<${Table}
     label="Groups"
@@ -62,5 +67,6 @@ export function GroupTable({ groups, brief }) {
     rows=${groups}
     rowKey=${(/** @type {Api<'ListedGroup'>} */ group) => group.name}
     href=${(/** @type {Api<'ListedGroup'>} */ group) => addressOf(group.name)}
+    ...${rest}
   />`;
 }

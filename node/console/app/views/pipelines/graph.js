@@ -104,14 +104,35 @@ function StageList({ pipeline, stages }) {
   const [search, setSearch] = useState('');
   /** @type {import('../../ui/table.js').Column<LiveStage>[]} */
   const columns = [
-    { label: 'Name', cell: (stage) => stage.stage },
-    { label: 'Kind', optional: true, cell: (stage) => html`<span class="muted">${kindOf(stage)}</span>` },
-    { label: 'State', cell: (stage) => html`<${StateBadge} state=${stage.state} />` },
-    { label: 'In', numeric: true, cell: (stage) => stage.runner !== 'source' && rate(stage.rates.input) },
-    { label: 'Out', numeric: true, cell: (stage) => rate(stage.rates.output) },
-    { label: 'Lag', numeric: true, cell: (stage) => stage.group && number(stage.lag) },
-    { label: 'Rejected', numeric: true, cell: (stage) => compact(stage.records_rejected) },
-    { label: 'CPU', numeric: true, optional: true, cell: (stage) => percent(stage.rates.cpu) },
+    { label: 'Name', sort: (stage) => stage.stage, cell: (stage) => stage.stage },
+    { label: 'Kind', optional: true, sort: kindOf, cell: (stage) => html`<span class="muted">${kindOf(stage)}</span>` },
+    { label: 'State', sort: (stage) => stage.state, cell: (stage) => html`<${StateBadge} state=${stage.state} />` },
+    {
+      label: 'In',
+      numeric: true,
+      sort: (stage) => (stage.runner === 'source' ? null : stage.rates.input),
+      cell: (stage) => stage.runner !== 'source' && rate(stage.rates.input),
+    },
+    { label: 'Out', numeric: true, sort: (stage) => stage.rates.output, cell: (stage) => rate(stage.rates.output) },
+    {
+      label: 'Lag',
+      numeric: true,
+      sort: (stage) => (stage.group ? stage.lag : null),
+      cell: (stage) => stage.group && number(stage.lag),
+    },
+    {
+      label: 'Rejected',
+      numeric: true,
+      sort: (stage) => stage.records_rejected,
+      cell: (stage) => compact(stage.records_rejected),
+    },
+    {
+      label: 'CPU',
+      numeric: true,
+      optional: true,
+      sort: (stage) => stage.rates.cpu,
+      cell: (stage) => percent(stage.rates.cpu),
+    },
   ];
   const rows = stages.filter((stage) => stage.stage.toLowerCase().includes(search.toLowerCase()));
   rows.sort((a, b) => BY_NAME.compare(a.stage, b.stage));

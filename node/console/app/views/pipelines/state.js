@@ -14,12 +14,16 @@ const VALUE_CHARACTERS = 2000;
 
 /** @type {import('../../ui/table.js').Column<Api<'TableCopy'>>[]} */
 const TABLE_COLUMNS = [
-  { label: 'Table', cell: (copy) => copy.name },
-  { label: 'Topic', cell: (copy) => html`<a href=${href('topics', copy.topic)}>${copy.topic}</a>` },
-  { label: 'Broker', numeric: true, cell: (copy) => copy.broker },
-  { label: 'Keys', numeric: true, cell: (copy) => copy.keys },
-  { label: 'Size', numeric: true, cell: (copy) => bytes(copy.bytes) },
-  { label: 'Behind', numeric: true, cell: (copy) => copy.behind },
+  { label: 'Table', sort: (copy) => copy.name, cell: (copy) => copy.name },
+  {
+    label: 'Topic',
+    sort: (copy) => copy.topic,
+    cell: (copy) => html`<a href=${href('topics', copy.topic)}>${copy.topic}</a>`,
+  },
+  { label: 'Broker', numeric: true, sort: (copy) => copy.broker, cell: (copy) => copy.broker },
+  { label: 'Keys', numeric: true, sort: (copy) => copy.keys, cell: (copy) => copy.keys },
+  { label: 'Size', numeric: true, sort: (copy) => copy.bytes, cell: (copy) => bytes(copy.bytes) },
+  { label: 'Behind', numeric: true, sort: (copy) => copy.behind, cell: (copy) => copy.behind },
 ];
 
 /** @param {{stage: Api<'Stage'>}} props */

@@ -29,25 +29,20 @@ function inflow(stages) {
   return total([...entries.values()]);
 }
 
+/** @param {string} label @param {(row: Row) => number | null} valueOf @param {(value: number | null) => string} format */
+function figure(label, valueOf, format, { optional = false } = {}) {
+  return { label, numeric: true, optional, sort: valueOf, cell: (/** @type {Row} */ row) => format(valueOf(row)) };
+}
+
 /** @type {import('../../ui/table.js').Column<Row>[]} */
 const COLUMNS = [
-  { label: 'Pipeline', cell: (row) => row.name },
+  { label: 'Pipeline', sort: (row) => row.name, cell: (row) => row.name },
   { label: 'State', cell: (row) => html`<${PipelineBadge} stages=${row.stages} isBroken=${row.isBroken} />` },
-  { label: 'Stages', numeric: true, optional: true, cell: (row) => number(row.stages.length) },
-  { label: 'Records in', numeric: true, cell: (row) => rate(inflow(row.stages)) },
-  { label: 'Lag', numeric: true, cell: (row) => number(sum(row.stages.map((stage) => stage.lag))) },
-  {
-    label: 'Rejected',
-    numeric: true,
-    optional: true,
-    cell: (row) => compact(sum(row.stages.map((stage) => stage.records_rejected))),
-  },
-  {
-    label: 'CPU',
-    numeric: true,
-    optional: true,
-    cell: (row) => percent(total(row.stages.map((stage) => stage.rates.cpu))),
-  },
+  figure('Stages', (row) => row.stages.length, number, { optional: true }),
+  figure('Records in', (row) => inflow(row.stages), rate),
+  figure('Lag', (row) => sum(row.stages.map((stage) => stage.lag)), number),
+  figure('Rejected', (row) => sum(row.stages.map((stage) => stage.records_rejected)), compact, { optional: true }),
+  figure('CPU', (row) => total(row.stages.map((stage) => stage.rates.cpu)), percent, { optional: true }),
 ];
 
 /** @param {{status: import('./meter.js').LiveStatus, search?: string, pageSize: number}} props */

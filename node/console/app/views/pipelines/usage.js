@@ -9,16 +9,47 @@ import { sum } from './meter.js';
 
 /** @type {import('../../ui/table.js').Column<Api<'Plugin'>>[]} */
 const COLUMNS = [
-  { label: 'Plugin', cell: ({ name, number }) => html`${name} <span class="muted">${number && `v${number}`}</span>` },
-  { label: 'CPU time', numeric: true, cell: ({ usage }) => duration(usage.cpu_us / 1000) },
-  { label: 'Memory', numeric: true, cell: ({ usage }) => bytes(usage.memory_bytes) },
-  { label: 'Instances', numeric: true, optional: true, cell: ({ usage }) => number(usage.instances) },
-  { label: 'Calls', numeric: true, cell: ({ usage }) => compact(usage.calls) },
-  { label: 'Failed calls', numeric: true, cell: ({ usage }) => compact(usage.failed_calls) },
-  { label: 'Median call', numeric: true, cell: ({ usage }) => duration(usage.calls ? usage.call_us_p50 / 1000 : null) },
+  {
+    label: 'Plugin',
+    sort: (of) => of.name,
+    cell: ({ name, number }) => html`${name} <span class="muted">${number && `v${number}`}</span>`,
+  },
+  {
+    label: 'CPU time',
+    numeric: true,
+    sort: (of) => of.usage.cpu_us,
+    cell: ({ usage }) => duration(usage.cpu_us / 1000),
+  },
+  {
+    label: 'Memory',
+    numeric: true,
+    sort: (of) => of.usage.memory_bytes,
+    cell: ({ usage }) => bytes(usage.memory_bytes),
+  },
+  {
+    label: 'Instances',
+    numeric: true,
+    optional: true,
+    sort: (of) => of.usage.instances,
+    cell: ({ usage }) => number(usage.instances),
+  },
+  { label: 'Calls', numeric: true, sort: (of) => of.usage.calls, cell: ({ usage }) => compact(usage.calls) },
+  {
+    label: 'Failed calls',
+    numeric: true,
+    sort: (of) => of.usage.failed_calls,
+    cell: ({ usage }) => compact(usage.failed_calls),
+  },
+  {
+    label: 'Median call',
+    numeric: true,
+    sort: (of) => of.usage.call_us_p50,
+    cell: ({ usage }) => duration(usage.calls ? usage.call_us_p50 / 1000 : null),
+  },
   {
     label: '99th percentile',
     numeric: true,
+    sort: (of) => of.usage.call_us_p99,
     cell: ({ usage }) => duration(usage.calls ? usage.call_us_p99 / 1000 : null),
   },
 ];

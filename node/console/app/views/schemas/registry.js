@@ -1,4 +1,4 @@
-// Reads the schema registry. It has Confluent's API, which the OpenAPI document does not describe.
+// The client of the schema registry. It has Confluent's API, which the OpenAPI document does not describe.
 import { ApiError, request } from '../../lib/api.js';
 
 /**
@@ -11,13 +11,18 @@ import { ApiError, request } from '../../lib/api.js';
 /** @typedef {{key?: Version, value?: Version}} TopicSchemas */
 
 /** @type {Record<string, string>} */
-const FORMATS = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
+export const FORMATS = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 
 export const formatOf = (type = 'AVRO') => FORMATS[type] ?? type;
 
 /** @param {string} path @param {ApiParameters} [parameters] @param {AbortSignal} [signal] @returns {Promise<any>} */
 export async function read(path, parameters, signal) {
   return (await request('GET', `/registry${path}`, parameters, { signal })).json();
+}
+
+/** @param {string} subject @param {Schema} body @returns {Promise<Version>} */
+export async function register(subject, body) {
+  return (await request('POST', '/registry/subjects/{subject}/versions', { subject }, { body })).json();
 }
 
 /**

@@ -1,9 +1,10 @@
 // A subject: its versions, the text of one, and the differences between two.
 import { useLoad } from '../../lib/load.js';
 import { href, setQuery } from '../../lib/router.js';
-import { Async, Badge, Card, Facts, Page, Select } from '../../ui.js';
-import { html } from '../../vendor/preact.js';
+import { Async, Badge, Button, Card, Facts, Page, Select } from '../../ui.js';
+import { html, useState } from '../../vendor/preact.js';
 import { LIST_POLL_MS } from '../topics/lists.js';
+import { RegisterDialog } from './register.js';
 import { formatOf, read, versionOf } from './registry.js';
 import { CopySchema, Differences, References, SchemaText, versionHref } from './text.js';
 
@@ -31,19 +32,21 @@ export default function Subject({ params: { subject }, query }) {
     badges=${isDeleted && html`<${Badge} tone="warning">Deleted<//>`}
   >
     <${Async} of=${outline}>
-      ${(/** @type {Outline} */ data) => html`<${Versions} subject=${subject} outline=${data} query=${query} />`}
+      ${(/** @type {Outline} */ data) => html`<${Versions} subject=${subject} outline=${data} query=${query} onRegistered=${outline.refresh} />`}
     <//>
   <//>`;
 }
 
-/** @param {{subject: string, outline: Outline, query: ViewProps['query']}} props */
-function Versions({ subject, outline: { all, live, compatibility }, query }) {
+/** @param {{subject: string, outline: Outline, query: ViewProps['query'], onRegistered: () => void}} props */
+function Versions({ subject, outline: { all, live, compatibility }, query, onRegistered }) {
+  const [base, setBase] = useState(/** @type {Version | undefined} */ (undefined));
   const chosen = Number(query.version) || (live.at(-1) ?? all[all.length - 1]);
   const other = Number(query.compare) || 0;
   /** @param {AbortSignal} signal */
   const load = (signal) => Promise.all([chosen, other].filter(Boolean).map((of) => versionOf(subject, of, signal)));
   const versions = useLoad(load, [subject, chosen, other]);
   const others = all.filter((version) => version !== chosen).toReversed();
+  const register = html`<${Button} small icon="plus" onClick=${() => setBase(versions.data?.[0])}>New version<//>`;
   const actions = html`${
     others.length > 0 &&
     html`<${Select}
@@ -53,7 +56,7 @@ function Versions({ subject, outline: { all, live, compatibility }, query }) {
       options=${[['', 'Compare with…'], ...others.map((version) => [String(version), `Compare with version ${version}`])]}
       onChange=${(/** @type {string} */ compare) => setQuery({ version: chosen, compare })}
     />`
-  }${versions.data && html`<${CopySchema} schema=${versions.data[0]} />`}`;
+  }${versions.data && html`<${CopySchema} schema=${versions.data[0]} />${register}`}`;
   /** @param {Version[]} loaded */
   function content(loaded) {
     const [version] = loaded;
@@ -80,5 +83,6 @@ function Versions({ subject, outline: { all, live, compatibility }, query }) {
       )}
     </nav>
     <${Card} title=${title} actions=${actions}><${Async} of=${versions}>${content}<//><//>
+    ${base && html`<${RegisterDialog} base=${base} onRegistered=${onRegistered} onClose=${() => setBase(undefined)} />`}
   </div>`;
 }

@@ -18,7 +18,7 @@ const CONTEXT = 6;
 export const versionHref = (subject, version) => withQuery(href('schemas', subject), { version });
 
 /** @param {Schema} of */
-const textOf = ({ schema }) => (isJson(schema) ? indented(schema) : schema.trimEnd());
+export const textOf = ({ schema }) => (isJson(schema) ? indented(schema) : schema.trimEnd());
 
 /** Another version of a reference changes a schema, too. @param {Schema} of */
 function withReferences(of) {

@@ -1,23 +1,36 @@
-// The list of topics, which the node searches and pages.
+// The list of topics, which the node searches, sorts and pages.
 import { NONE, bytes, count, number, rate } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
+import { sortParameters } from '../../lib/order.js';
 import { href, setQuery } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Button, Card, Checkbox, Empty, Page, SearchBox, Table } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { TopicBadges } from './badges.js';
 import { CreateTopic } from './create.js';
-import { AddressPager, BeyondEnd, FewLinks, LIST_POLL_MS, SilentBrokers, pageOf } from './lists.js';
+import {
+  AddressPager,
+  BeyondEnd,
+  FewLinks,
+  LIST_POLL_MS,
+  SORTED_POLL_MS,
+  SilentBrokers,
+  pageOf,
+  sortingOf,
+} from './lists.js';
 
 const TRAFFIC_POLL_MS = 10_000;
+const SORT_KEYS = ['partitions', 'replication_factor', 'records_max', 'size_bytes', 'records_in'];
 
 /** @param {ViewProps} props */
 export default function Topics({ query }) {
   const { worker, may } = useSession();
   const [isCreating, setCreating] = useState(false);
-  const page = pageOf(query);
+  const sorting = sortingOf(query);
+  const page = { ...pageOf(query), ...sortParameters(sorting.order, SORT_KEYS) };
+  const every = page.sort ? SORTED_POLL_MS : LIST_POLL_MS;
   const internal = query.internal === 'true';
-  const list = usePoll('/v1/topic-list', { ...page, internal }, { every: LIST_POLL_MS, keep: true });
+  const list = usePoll('/v1/topic-list', { ...page, internal }, { every, keep: true });
   const create =
     !worker &&
     may.create_topics &&
@@ -33,15 +46,15 @@ export default function Topics({ query }) {
         ${(/** @type {Api<'TopicList'>} */ data) =>
           data.topics.length === 0
             ? html`<${NoTopics} list=${data} search=${query.search} />`
-            : html`<${TopicTable} topics=${data.topics} /><${AddressPager} offset=${page.offset} total=${data.total} />`}
+            : html`<${TopicTable} topics=${data.topics} ...${sorting} /><${AddressPager} offset=${page.offset} total=${data.total} />`}
       <//>
     <//>
     ${isCreating && html`<${CreateTopic} onClose=${() => setCreating(false)} />`}
   <//>`;
 }
 
-/** @param {{topics: Api<'ListedTopic'>[]}} props */
-function TopicTable({ topics }) {
+/** Other properties go to the table. @param {{topics: Api<'ListedTopic'>[]}} props */
+function TopicTable({ topics, ...rest }) {
   const { worker, may } = useSession();
   const names = topics.map(({ name }) => name).join();
   const traffic = usePoll(worker ? null : '/v1/traffic', { topics: names }, { every: TRAFFIC_POLL_MS, keep: true });
@@ -62,14 +75,26 @@ function TopicTable({ topics }) {
     {
       label: 'Topic',
       class: 'topic-name',
+      sort: 'name',
       cell: (topic) => html`<span>${topic.name}</span><${TopicBadges} topic=${topic} />`,
     },
     may.describe_pipelines && { label: 'Pipelines', optional: true, cell: pipelinesOf },
-    { label: 'Partitions', numeric: true, cell: (topic) => number(topic.partitions) },
-    { label: 'Replicas', numeric: true, optional: true, cell: (topic) => topic.replication_factor },
-    { label: 'Records, at most', numeric: true, cell: (topic) => number(topic.records_max) },
-    may.describe_cluster && { label: 'Size', numeric: true, cell: (topic) => bytes(topic.size_bytes) },
-    !worker && { label: 'Records in', numeric: true, optional: true, cell: rateOf },
+    { label: 'Partitions', numeric: true, sort: 'partitions', cell: (topic) => number(topic.partitions) },
+    {
+      label: 'Replicas',
+      numeric: true,
+      optional: true,
+      sort: 'replication_factor',
+      cell: (topic) => topic.replication_factor,
+    },
+    { label: 'Records, at most', numeric: true, sort: 'records_max', cell: (topic) => number(topic.records_max) },
+    may.describe_cluster && {
+      label: 'Size',
+      numeric: true,
+      sort: 'size_bytes',
+      cell: (topic) => bytes(topic.size_bytes),
+    },
+    !worker && { label: 'Records in', numeric: true, optional: true, sort: 'records_in', cell: rateOf },
   ];
   return html`<${Table}
     label="Topics"
@@ -77,6 +102,7 @@ function TopicTable({ topics }) {
     rows=${topics}
     rowKey=${(/** @type {Api<'ListedTopic'>} */ topic) => topic.name}
     href=${(/** @type {Api<'ListedTopic'>} */ topic) => href('topics', topic.name)}
+    ...${rest}
   />`;
 }
 

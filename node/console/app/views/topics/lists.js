@@ -1,15 +1,22 @@
-// Parts that the lists of topics and groups share: their pages, their cells of links, and silent brokers.
+// Parts that the lists of topics and groups share: their pages and order, their cells of links, and silent brokers.
 import { setQuery } from '../../lib/router.js';
 import { Button, Empty, Notice, Pager } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
 
 export const PAGE_SIZE = 50;
 export const LIST_POLL_MS = 5000;
+/** To sort by a figure, the node has to measure the rows of all pages. */
+export const SORTED_POLL_MS = 15_000;
 const LINKS_MAX = 2;
 
 /** Returns the parameters for the page that the address names. @param {ViewProps['query']} query */
 export function pageOf({ search, offset = '' }) {
   return { search, offset: /^\d{1,9}$/.test(offset) ? Number(offset) : 0, limit: PAGE_SIZE };
+}
+
+/** Returns the properties of a table whose order is in the address. @param {ViewProps['query']} query */
+export function sortingOf({ sort }) {
+  return { order: sort || 'name', onSort: (/** @type {string} */ sort) => setQuery({ sort, offset: null }) };
 }
 
 /** @param {{offset: number, total: number}} props */

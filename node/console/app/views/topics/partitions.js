@@ -1,5 +1,5 @@
 // A topic's partitions, its traffic, and the stages and groups that use it.
-import { NONE, bytes, number, rate } from '../../lib/format.js';
+import { bytes, number, rate } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
@@ -61,19 +61,23 @@ function leaderOf({ leader }) {
 /** @param {{topic: Api<'Topic'>}} props */
 function PartitionTable({ topic: { partitions } }) {
   /** @param {Api<'Partition'>} partition */
-  const offsetsOf = ({ start_offset: start, end_offset: end }) =>
-    start == null || end == null ? NONE : number(end - start);
+  const offsetsOf = ({ start_offset: start, end_offset: end }) => (start == null || end == null ? null : end - start);
   /** @type {(import('../../ui/table.js').Column<Api<'Partition'>> | false)[]} */
   const columns = [
-    { label: 'Partition', cell: (of) => html`<span class="topics-on-phone">Partition </span>${of.partition}` },
-    { label: 'Leader', cell: leaderOf },
+    {
+      label: 'Partition',
+      sort: (of) => of.partition,
+      cell: (of) => html`<span class="topics-on-phone">Partition </span>${of.partition}`,
+    },
+    { label: 'Leader', sort: (of) => of.leader, cell: leaderOf },
     { label: 'On brokers', cell: replicasOf },
-    { label: 'Start offset', numeric: true, cell: (of) => number(of.start_offset) },
-    { label: 'End offset', numeric: true, cell: (of) => number(of.end_offset) },
-    { label: 'Records, at most', numeric: true, cell: offsetsOf },
+    { label: 'Start offset', numeric: true, sort: (of) => of.start_offset, cell: (of) => number(of.start_offset) },
+    { label: 'End offset', numeric: true, sort: (of) => of.end_offset, cell: (of) => number(of.end_offset) },
+    { label: 'Records, at most', numeric: true, sort: offsetsOf, cell: (of) => number(offsetsOf(of)) },
     partitions.some((of) => of.size_bytes != null) && {
       label: 'Size',
       numeric: true,
+      sort: (of) => of.size_bytes,
       cell: (of) => bytes(of.size_bytes),
     },
   ];

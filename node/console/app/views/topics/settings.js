@@ -55,7 +55,7 @@ function SettingsCard({ topic, query, mayChange }) {
     search ? `${name} ${meaning}`.toLowerCase().includes(search) : showsAll || has_effect || is_set;
   /** @type {(import('../../ui/table.js').Column<Api<'TopicSetting'>> | false)[]} */
   const columns = [
-    { label: 'Setting', class: 'setting-name', cell: nameOf },
+    { label: 'Setting', class: 'setting-name', sort: (of) => of.name, cell: nameOf },
     {
       label: 'Value',
       class: 'full setting-value',
@@ -64,6 +64,7 @@ function SettingsCard({ topic, query, mayChange }) {
     {
       label: 'Source',
       optional: true,
+      sort: (of) => Number(of.is_set),
       cell: (of) => (of.is_set ? html`<${Badge} tone="accent">Set<//>` : html`<span class="muted">Default</span>`),
     },
     mayChange && {
