@@ -35,7 +35,7 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use millstream_node::compile_plugin;
+use millstream_shared::compile_plugin;
 use tracing_subscriber::EnvFilter;
 
 use crate::admin::client::AdminConnection;

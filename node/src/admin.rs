@@ -72,9 +72,11 @@ use millstream_api::plan::ApplyParameters;
 use millstream_api::status::{ReadyParameters, Status};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_pipelines::{CheckError, PipelineError, VersionError};
+use millstream_pipelines::{PipelineError, VersionError};
+use millstream_shared::refusal::{
+    Refused, bad_request, check_failed, failed, refused, unavailable, unprocessable,
+};
 use serde_json::Value;
-use tokio::task::JoinError;
 
 use self::extract::{JsonBody, Path, Query};
 use self::gate::{Caller, Gate, Login};
@@ -88,7 +90,6 @@ use self::viewer::Viewer;
 
 pub(crate) use self::caller_schemas::CallerSchemas;
 pub(crate) use self::dead_letters::replay_for_kafka_client;
-pub use self::dead_letters::replay_without_node;
 pub(crate) use self::listener::AdminListener;
 pub(crate) use self::own_names::OwnNames;
 pub use self::owner::Owner;
@@ -284,66 +285,11 @@ fn pipeline_failed(error: PipelineError) -> Response {
     (status, Json(ErrorBody { error: text, problems })).into_response()
 }
 
-impl From<CheckError> for Refused {
-    fn from(error: CheckError) -> Self {
-        refused(check_failed(&error), error)
-    }
-}
-
-/// A task has panicked, or the node stops.
-impl From<JoinError> for Refused {
-    fn from(error: JoinError) -> Self {
-        refused(StatusCode::INTERNAL_SERVER_ERROR, error)
-    }
-}
-
-fn check_failed(error: &CheckError) -> StatusCode {
-    match error {
-        CheckError::Busy | CheckError::Thread(_) => StatusCode::SERVICE_UNAVAILABLE,
-        CheckError::Panicked => StatusCode::INTERNAL_SERVER_ERROR,
-    }
-}
-
-/// The refusal of a request, as errors of functions that are not handlers: a whole response would be larger.
-#[derive(Debug)]
-struct Refused(StatusCode, String);
-
-impl IntoResponse for Refused {
-    fn into_response(self) -> Response {
-        failed(self.0, self.1)
-    }
-}
-
-impl From<Refused> for Response {
-    fn from(refused: Refused) -> Self {
-        refused.into_response()
-    }
-}
-
-fn refused(status: StatusCode, why: impl ToString) -> Refused {
-    Refused(status, why.to_string())
-}
-
-fn bad_request(why: impl ToString) -> Refused {
-    refused(StatusCode::BAD_REQUEST, why)
-}
-
-fn unprocessable(why: impl ToString) -> Refused {
-    refused(StatusCode::UNPROCESSABLE_ENTITY, why)
-}
-
-fn unavailable(why: impl ToString) -> Refused {
-    refused(StatusCode::SERVICE_UNAVAILABLE, why)
-}
-
-fn failed(status: StatusCode, error: impl ToString) -> Response {
-    (status, Json(ErrorBody { error: error.to_string(), problems: Vec::new() })).into_response()
-}
-
 #[cfg(test)]
 mod tests {
     use millstream_broker::admin::TopicError;
     use millstream_broker::metadata::{ProposeError, Rejection};
+    use millstream_pipelines::CheckError;
 
     use super::*;
     use crate::broker_backend::{document_error, topic_error};

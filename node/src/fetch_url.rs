@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use millstream_broker::security::ExpectedName;
+use millstream_http::{REDIRECTS_MAX, agent, tls_config, usual_trust};
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use ureq::Agent;
-
-use crate::https;
 
 const TIME_MAX: Duration = Duration::from_secs(10);
 const BYTES_MAX: u64 = 1024 * 1024;
@@ -14,11 +12,12 @@ const BYTES_MAX: u64 = 1024 * 1024;
 /// Blocks until the whole content is there. A server's certificate must be of one of `authorities`, of one that this
 /// machine trusts, or of a public one.
 pub(super) fn fetch_url(url: &str, authorities: Vec<CertificateDer<'static>>) -> Result<Vec<u8>, String> {
-    let trust = https::usual_trust(authorities);
+    let trust = usual_trust(authorities);
     // A redirect must not leave HTTPS.
     let is_https = url.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https:"));
-    let config = Agent::config_builder().timeout_global(Some(TIME_MAX)).https_only(is_https).build();
-    let response = https::agent(config, https::tls_config(trust, ExpectedName::Host, None)).get(url).call();
+    let config = millstream_http::config(TIME_MAX).max_redirects(REDIRECTS_MAX).https_only(is_https);
+    let config = config.http_status_as_error(true);
+    let response = agent(config, tls_config(trust, ExpectedName::Host, None)).get(url).call();
     let read =
         response.and_then(|response| response.into_body().with_config().limit(BYTES_MAX).read_to_vec());
     read.map_err(|error| error.to_string().replace(url, "the URL"))

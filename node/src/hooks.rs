@@ -17,12 +17,12 @@ use millstream_pipelines::{
 };
 use millstream_registry::Registry;
 use millstream_runtime::state::CHANGELOG_PREFIX;
+use millstream_shared::codecs::query::Query;
 use serde::Serialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::admin::{AdminParts, CallerSchemas, replay_for_kafka_client};
 use super::broker_backend::snapshot_of;
-use super::codecs::query::Query;
 use super::fetch_url::fetch_url;
 use super::inline_hooks::{ingest_hook, view_hook};
 use super::plugin_pieces::{self, Arriving};

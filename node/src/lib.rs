@@ -12,14 +12,11 @@
 
 mod admin;
 mod broker_backend;
-pub mod codecs;
-pub mod compile_plugin;
 mod config;
 mod exposure;
 mod fetch_url;
 mod file_links;
 mod hooks;
-pub mod https;
 mod inline_hooks;
 mod metrics;
 mod open_files;
@@ -53,12 +50,15 @@ use millstream_pipelines::{
     Bindings, Dependencies, NodeFlows, PluginStoreError, Plugins, Services, StateStores, memory,
 };
 use millstream_runtime::clock::SharedClock;
-use millstream_runtime::engine::{EngineConfig, machine_cores, register_metrics};
+use millstream_runtime::engine::{
+    Compiler, EngineConfig, InProcessCompiler, machine_cores, register_metrics,
+};
 use millstream_runtime::environment::Environment;
 use millstream_runtime::http::{HttpClient, TrustError};
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::RuntimeMetrics;
+use millstream_shared::compile_plugin;
 use prometheus_client::registry::Registry;
 use rustix::process::geteuid;
 use tokio::net::TcpListener;
@@ -73,9 +73,8 @@ use self::ports::{LocalPorts, NodeConnector, state_backend};
 use self::schema_sources::{Place, TopicSchemas};
 use crate::admin::{AdminListener, Host, OwnNames};
 
-pub use self::admin::{AdminParts, Owner, replay_without_node};
+pub use self::admin::{AdminParts, Owner};
 pub use self::exposure::{OpenListener, SECURITY_DIR};
-pub use self::schema_sources::RegistryAddress;
 pub use self::worker::{Worker, WorkerError, WorkerRequest};
 
 /// How long the answer to a change waits for the other brokers, which compile the plugins. Clients wait for this time
@@ -332,14 +331,18 @@ fn engine_config(config: &NodeConfig) -> Result<EngineConfig, NodeError> {
     }
     let cores_max = config.plugin_cores_max.unwrap_or(machine_cores() - 1);
     let memory_bytes_max = config.plugin_memory_bytes_max;
-    let compile_time_max = config.plugin_compile_time_max;
+    let compiler: Box<dyn Compiler> = match cfg!(test) {
+        // The test binary has no subcommand that compiles.
+        true => Box::new(InProcessCompiler),
+        false => Box::new(compile_plugin::compiler(config.plugin_compile_time_max)),
+    };
     Ok(EngineConfig {
         cache_dir: Some(shared_dir.map_or_else(|| config.data_dir.join("compiled"), Path::to_path_buf)),
         shares_cache: shared_dir.is_some(),
         cores_max: cores_max.max(1),
         has_spare_core: config.plugin_cores_max.is_none() && cores_max > 0,
         memory_bytes_max: memory_bytes_max.or_else(|| Some(memory::of_process()? / 2)).unwrap_or(u64::MAX),
-        compiler: Box::new(compile_plugin::compiler(compile_time_max)),
+        compiler,
         ..EngineConfig::default()
     })
 }

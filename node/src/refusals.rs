@@ -8,9 +8,8 @@ use futures_util::future::BoxFuture;
 use millstream_broker::hooks::{Ingest, IngestBinding, IngestOutcome, IngestRequest};
 use millstream_broker::ids::{Principal, TopicName};
 use millstream_record::RecordBatch;
+use millstream_shared::codecs::query::Refusal;
 use parking_lot::Mutex;
-
-use crate::codecs::query::Refusal;
 
 const KEPT_MAX: usize = 256;
 

@@ -8,8 +8,6 @@ use millstream_pipelines::parsed_format;
 use millstream_registry::{Reference, Schema, SchemaType};
 use millstream_runtime::schemas::SchemaFormat;
 
-pub use self::http::RegistryAddress;
-
 pub(crate) use self::http::HttpSchemas;
 pub(crate) use self::topic::{Place, TopicSchemas};
 

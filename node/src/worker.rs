@@ -28,6 +28,7 @@ use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::RuntimeMetrics;
 use millstream_runtime::state::StateBackend;
+use millstream_shared::registry_client::RegistryAddress;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -36,7 +37,7 @@ use self::ports::{AnyWorker, KafkaPorts};
 use crate::admin::{AdminListener, AdminParts, Host, Owner};
 use crate::config::NodeConfig;
 use crate::metrics::{self, NodeMetrics};
-use crate::schema_sources::{HttpSchemas, Place, RegistryAddress, TopicSchemas};
+use crate::schema_sources::{HttpSchemas, Place, TopicSchemas};
 use crate::{NodeError, PEER_WAIT_MAX, open_files};
 
 /// The file in the data directory that has its id, and that a running worker locks.

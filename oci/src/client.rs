@@ -1,7 +1,6 @@
 //! Pulls, pushes and signs plugins.
 
-use ureq::Agent;
-use ureq::config::Config;
+use millstream_http::rustls::ClientConfig;
 use ureq::http::Method;
 
 use crate::cache::Cache;
@@ -24,8 +23,8 @@ pub struct Client {
     pub variables: Variables,
     /// A larger plugin is refused before it is downloaded.
     pub plugin_bytes_max: u64,
-    /// Makes an HTTP client that trusts the right authorities.
-    pub agent: Box<dyn Fn(Config) -> Agent>,
+    /// Returns the settings of TLS, which trust the right authorities. A pull from the cache does not call it.
+    pub tls: Box<dyn Fn() -> ClientConfig>,
 }
 
 /// A plugin that was pulled.
@@ -78,7 +77,7 @@ impl Client {
         if let Some(signature) = signature {
             manifest.set_signature(signature);
         }
-        let mut session = Session::open(reference, &self.variables, &*self.agent)?;
+        let mut session = Session::open(reference, &self.variables, &*self.tls)?;
         put_blob(&mut session, wasm)?;
         put_blob(&mut session, &config)?;
         put_manifest(&mut session, &manifest)
@@ -119,7 +118,7 @@ impl<'a> Download<'a> {
     fn session(&mut self) -> Result<&mut Session<'a>, RegistryError> {
         let session = match self.session.take() {
             Some(session) => session,
-            None => Session::open(self.reference, &self.client.variables, &*self.client.agent)?,
+            None => Session::open(self.reference, &self.client.variables, &*self.client.tls)?,
         };
         Ok(self.session.insert(session))
     }

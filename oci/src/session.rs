@@ -1,8 +1,7 @@
 //! The requests to one repository. They have no login until the registry asks for one.
 
+use millstream_http::rustls::ClientConfig;
 use serde_json::Value;
-use ureq::Agent;
-use ureq::config::Config;
 use ureq::http::header::WWW_AUTHENTICATE;
 use ureq::http::{HeaderValue, Method, StatusCode};
 
@@ -35,9 +34,9 @@ impl<'a> Session<'a> {
     pub(crate) fn open(
         reference: &'a Reference,
         variables: &'a Variables,
-        agent: &'a dyn Fn(Config) -> Agent,
+        tls: &'a dyn Fn() -> ClientConfig,
     ) -> Result<Self, RegistryError> {
-        let (transport, api) = Transport::connect(reference, variables, agent)?;
+        let (transport, api) = Transport::connect(reference, variables, tls)?;
         Ok(Self { reference, transport, api, login: None, authorization: None, secrets: Vec::new() })
     }
 

@@ -32,8 +32,7 @@ impl World {
         let mut variables = Variables::default();
         variables.set("HOME", home.path().to_str().unwrap());
         variables.set(variables::TIMEOUT, "10m");
-        let client =
-            Client { variables, plugin_bytes_max: 1000, agent: Box::new(|config| config.new_agent()) };
+        let client = Client { variables, plugin_bytes_max: 1000, tls: Box::new(millstream_http::public_tls) };
         let mut world = Self { mock, home, client, digest: Digest::of(b"") };
         world.digest = world.push(":1", WASM).unwrap();
         world.mock.take_seen();

@@ -3,7 +3,8 @@
 use std::io::{self, Read as _};
 use std::time::Duration;
 
-use ureq::config::Config;
+use millstream_http::rustls::{self, ClientConfig};
+use millstream_http::tls_error;
 use ureq::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
 use ureq::http::{self, HeaderMap, HeaderValue, Method, StatusCode};
 use ureq::{Agent, Body, Proxy};
@@ -72,7 +73,7 @@ enum PlainHosts {
 
 pub(crate) struct Transport<'a> {
     pub(crate) variables: &'a Variables,
-    agent: &'a dyn Fn(Config) -> Agent,
+    tls: &'a dyn Fn() -> ClientConfig,
     timeout: Duration,
     plain_hosts: PlainHosts,
 }
@@ -82,7 +83,7 @@ impl<'a> Transport<'a> {
     pub(crate) fn connect(
         reference: &Reference,
         variables: &'a Variables,
-        agent: &'a dyn Fn(Config) -> Agent,
+        tls: &'a dyn Fn() -> ClientConfig,
     ) -> Result<(Self, Url), RegistryError> {
         let plain = Url::parse(&format!("http://{}/v2/", reference.api_host()))?;
         let secure = Url::parse(&format!("https://{}/v2/", reference.api_host()))?;
@@ -92,7 +93,7 @@ impl<'a> Transport<'a> {
             false if plain.is_loopback() => PlainHosts::Loopback,
             false => PlainHosts::None,
         };
-        let transport = Self { variables, agent, timeout: timeout(variables)?, plain_hosts };
+        let transport = Self { variables, tls, timeout: timeout(variables)?, plain_hosts };
         let is_plain = match plain_hosts {
             PlainHosts::None => false,
             PlainHosts::Loopback => transport.speaks_plain_http(&plain)?,
@@ -143,7 +144,7 @@ impl<'a> Transport<'a> {
         }
         let proxy = proxy_for(url, self.variables)?;
         let failed = |error| self.explain(error, url, proxy.as_ref());
-        let agent = (self.agent)(self.config(request, proxy.clone()));
+        let agent = self.agent(request, proxy.clone());
         let mut head =
             http::Request::builder().method(&request.method).uri(url.uri()).header(ACCEPT, request.accept);
         let authorization = request.authorization.as_ref().filter(|_| url.has_origin_of(&request.url));
@@ -167,30 +168,29 @@ impl<'a> Transport<'a> {
         Ok(Response { url: url.clone(), status: head.status, headers: head.headers, body })
     }
 
-    fn config(&self, request: &Request<'_>, proxy: Option<Proxy>) -> Config {
+    fn agent(&self, request: &Request<'_>, proxy: Option<Proxy>) -> Agent {
         let sent_bytes = request.body.map_or(0, |(_, bytes)| bytes.len() as u64);
         let bytes = sent_bytes.max(request.expected.map_or(0, |(_, bytes_max)| bytes_max));
         let timeouts = u32::try_from(2 + bytes / BYTES_PER_TIMEOUT).unwrap_or(u32::MAX);
-        Agent::config_builder()
+        let config = millstream_http::config(self.timeout * timeouts)
             .user_agent(concat!("millstream/", env!("CARGO_PKG_VERSION")))
             .proxy(proxy)
-            .max_redirects(0)
-            .http_status_as_error(false)
             .timeout_resolve(Some(self.timeout))
             .timeout_connect(Some(self.timeout))
             .timeout_per_read(Some(self.timeout))
-            .timeout_per_write(Some(self.timeout))
-            .timeout_global(Some(self.timeout * timeouts))
-            .build()
+            .timeout_per_write(Some(self.timeout));
+        millstream_http::agent(config, (self.tls)())
     }
 
     fn explain(&self, error: ureq::Error, url: &Url, proxy: Option<&Proxy>) -> RegistryError {
         let host = url.address();
+        let is_untrusted = matches!(tls_error(&error), Some(rustls::Error::InvalidCertificate(_)));
+        let is_unknown = millstream_http::is_unknown_host(&error);
         let reason = match error {
             ureq::Error::Timeout(_) => return RegistryError::Timeout { host, timeout: self.timeout },
             ureq::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData && url.has_tls() => {
                 let reason = error.to_string();
-                return match reason.contains("certificate") {
+                return match is_untrusted {
                     true => RegistryError::Certificate { host, reason },
                     false => RegistryError::Tls { host, reason },
                 };
@@ -205,8 +205,7 @@ impl<'a> Transport<'a> {
                 let reason = format!("through the proxy {}:{}: {reason}", proxy.host(), proxy.port());
                 RegistryError::Unreachable { host, reason }
             }
-            // The standard library has no kind of error for this.
-            None if reason.contains("lookup address") => RegistryError::UnknownHost { host: url.host() },
+            None if is_unknown => RegistryError::UnknownHost { host: url.host() },
             None => RegistryError::Unreachable { host, reason },
         }
     }

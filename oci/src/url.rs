@@ -6,6 +6,8 @@ use ureq::http::Uri;
 
 use crate::error::RegistryError;
 
+const INVALID: RegistryError = RegistryError::Malformed("it has a URL that is not valid");
+
 /// An absolute URL of HTTP or HTTPS, without a login. It has no `Display`, because its query may be a secret.
 #[derive(Clone)]
 pub(crate) struct Url(Uri);
@@ -17,22 +19,18 @@ impl Url {
                 && uri.authority().is_some_and(|of| !of.as_str().contains('@') && !of.host().is_empty())
         };
         let uri = text.parse().ok().filter(is_usable);
-        uri.map(Self).ok_or(RegistryError::Malformed("it has a URL that is not valid"))
+        uri.map(Self).ok_or(INVALID)
     }
 
     /// Resolves the value of a Location header.
     pub(crate) fn join(&self, location: &str) -> Result<Self, RegistryError> {
-        let scheme = if self.has_tls() { "https" } else { "http" };
-        let has_scheme = location.split(['/', '?']).next().is_some_and(|start| start.ends_with(':'));
-        if has_scheme {
-            Self::parse(location)
-        } else if location.starts_with("//") {
-            Self::parse(&format!("{scheme}:{location}"))
-        } else if location.starts_with('/') {
-            Self::parse(&format!("{scheme}://{}{location}", self.address()))
-        } else {
-            let dir = self.0.path().rsplit_once('/').unwrap_or_default().0;
-            Self::parse(&format!("{scheme}://{}{dir}/{location}", self.address()))
+        // An absolute URL may be signed, so it is not normalised.
+        if ::url::Url::parse(location).is_ok() {
+            return Self::parse(location);
+        }
+        match ::url::Url::parse(&self.0.to_string()).and_then(|base| base.join(location)) {
+            Ok(joined) if !location.contains(char::is_whitespace) => Self::parse(joined.as_str()),
+            _ => Err(INVALID),
         }
     }
 

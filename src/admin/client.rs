@@ -12,8 +12,9 @@ use millstream_api::plugins::SIGNATURE_HEADER;
 use millstream_api::request::{Empty, Lines, Request};
 use millstream_api::route::{self, Endpoint as _, Method};
 use millstream_api::users::{LoginRequest, NewLogin};
-use millstream_node::https;
+use millstream_http::{REDIRECTS_MAX, agent, tls_error};
 use serde::de::DeserializeOwned;
+use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 use ureq::http::StatusCode;
 use ureq::http::header::AUTHORIZATION;
 use zeroize::Zeroizing;
@@ -97,14 +98,10 @@ impl AdminClient {
             Ok(access) => (access, None),
             Err(failure) => (NodeAccess::none(), Some(failure.to_string())),
         };
-        let config = ureq::Agent::config_builder()
-            .timeout_global(Some(timeout))
-            // Requests go directly to the given address, even if the environment names a proxy.
-            .proxy(None)
-            .http_status_as_error(false)
-            .middleware(access.tokens)
-            .build();
-        Self { agent: https::agent(config, access.tls), addresses, broken, current: Cell::new(0) }
+        // Requests go directly to the given address, even if the environment names a proxy.
+        let config = millstream_http::config(timeout).proxy(None);
+        let config = config.max_redirects(REDIRECTS_MAX).middleware(access.tokens);
+        Self { agent: agent(config, access.tls), addresses, broken, current: Cell::new(0) }
     }
 
     /// Returns the URLs of all given nodes.
@@ -271,9 +268,9 @@ impl AdminClient {
             _ => None,
         };
         match of_tls.filter(|_| self.address().starts_with("https://")) {
-            Some(error) => Failure::client(
+            Some(reason) => Failure::client(
                 format!("speak TLS with {}", self.address()),
-                format!("{error}: {}", tls_remedy(&error)),
+                format!("{reason}: {}", tls_remedy(tls_error(error))),
             ),
             None => unreachable(self.address().to_owned(), error.to_string()),
         }
@@ -286,34 +283,43 @@ fn default_port(address: &str) -> u16 {
 }
 
 /// Returns what to do about an error of rustls.
-fn tls_remedy(error: &str) -> &'static str {
-    let other_certificate =
-        "set MILLSTREAM_ADMIN_CERT to a valid certificate that the node trusts, and its key";
-    let new_certificate = "the node needs a new certificate";
-    let remedies = [
-        ("CertificateRequired", "set MILLSTREAM_ADMIN_CERT to a file with your certificate and its key"),
+fn tls_remedy(error: Option<&rustls::Error>) -> &'static str {
+    match error {
+        Some(rustls::Error::InvalidCertificate(refusal)) => certificate_remedy(refusal),
+        Some(rustls::Error::AlertReceived(AlertDescription::CertificateRequired)) => {
+            "set MILLSTREAM_ADMIN_CERT to a file with your certificate and its key"
+        }
         // With these alerts, the node refuses the client's certificate.
-        ("CertificateExpired", other_certificate),
-        ("CertificateUnknown", other_certificate),
-        ("BadCertificate", other_certificate),
-        ("UnknownCA", other_certificate),
-        (
-            "self-signed",
-            "to trust it, name the node's certificate itself with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA",
-        ),
-        ("too weak", new_certificate),
-        ("InvalidPurpose", new_certificate),
-        ("NotValidYet", "check the clocks of this machine and of the node"),
-        ("not valid for name", "use an address that the node's certificate has"),
-        ("expired", new_certificate),
-        ("Expired", new_certificate),
-        (
-            "certificate",
-            "name a file with the authority that signed it, with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA",
-        ),
-    ];
-    let found = remedies.iter().find(|(text, _)| error.contains(text));
-    found.map_or("if the node has no TLS, write its address without https://", |(_, remedy)| *remedy)
+        Some(rustls::Error::AlertReceived(
+            AlertDescription::CertificateExpired
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::BadCertificate
+            | AlertDescription::UnknownCA,
+        )) => "set MILLSTREAM_ADMIN_CERT to a valid certificate that the node trusts, and its key",
+        _ => "if the node has no TLS, write its address without https://",
+    }
+}
+
+/// Returns what to do if this client refuses the node's certificate.
+fn certificate_remedy(refusal: &CertificateError) -> &'static str {
+    let new_certificate = "the node needs a new certificate";
+    let other_address = "use an address that the node's certificate has";
+    match refusal {
+        CertificateError::Expired
+        | CertificateError::ExpiredContext { .. }
+        | CertificateError::InvalidPurpose => new_certificate,
+        CertificateError::NotValidYet => "check the clocks of this machine and of the node",
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => other_address,
+        // The reasons for which rustls has no variant are only texts.
+        CertificateError::Other(reason) if reason.to_string().contains("self-signed") => {
+            "to trust it, name the node's certificate itself with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA"
+        }
+        CertificateError::Other(reason) if reason.to_string().contains("too weak") => new_certificate,
+        CertificateError::Other(reason) if reason.to_string().contains("not valid for name") => other_address,
+        _ => {
+            "name a file with the authority that signed it, with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA"
+        }
+    }
 }
 
 fn unreachable(address: String, reason: String) -> Failure {
@@ -398,16 +404,24 @@ mod tests {
             .unwrap_err()
             .to_string();
         assert!(failure.contains("without https://"), "{failure}");
-        assert!(tls_remedy("invalid peer certificate: UnknownIssuer").contains("MILLSTREAM_ADMIN_CA"));
-        assert!(tls_remedy("received fatal alert: CertificateRequired").contains("MILLSTREAM_ADMIN_CERT"));
-        for alert in ["CertificateExpired", "CertificateUnknown", "BadCertificate", "UnknownCA"] {
-            let remedy = tls_remedy(&format!("received fatal alert: {alert}"));
-            assert!(remedy.contains("that the node trusts"), "{alert}: {remedy}");
+        let of_refusal = |refusal| tls_remedy(Some(&rustls::Error::InvalidCertificate(refusal)));
+        let of_alert = |alert| tls_remedy(Some(&rustls::Error::AlertReceived(alert)));
+        assert!(of_refusal(CertificateError::UnknownIssuer).contains("MILLSTREAM_ADMIN_CA"));
+        assert!(of_alert(AlertDescription::CertificateRequired).contains("MILLSTREAM_ADMIN_CERT"));
+        for alert in [
+            AlertDescription::CertificateExpired,
+            AlertDescription::CertificateUnknown,
+            AlertDescription::BadCertificate,
+            AlertDescription::UnknownCA,
+        ] {
+            let remedy = of_alert(alert);
+            assert!(remedy.contains("that the node trusts"), "{alert:?}: {remedy}");
         }
-        // Regression: the first of these names was not recognised, and the remedy was another authority.
-        for expired in ["Expired", "certificate expired: verification time 2 (UNIX)"] {
-            let remedy = tls_remedy(&format!("invalid peer certificate: {expired}"));
-            assert_eq!(remedy, "the node needs a new certificate");
+        // Regression: the first of these was not recognised, and the remedy was another authority.
+        let time = rustls::pki_types::UnixTime::since_unix_epoch(Duration::ZERO);
+        for expired in [CertificateError::Expired, CertificateError::ExpiredContext { time, not_after: time }]
+        {
+            assert_eq!(of_refusal(expired), "the node needs a new certificate");
         }
     }
 

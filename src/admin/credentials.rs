@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use millstream_api::route::{Endpoint as _, Healthz, Readyz};
 use millstream_auth::{ExpectedName, Identity, Passwords, TlsError, Trust, certificates};
-use millstream_node::https::tls_config;
+use millstream_http::tls_config;
 use millstream_pipelines::regular_file;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;

@@ -1,20 +1,18 @@
-//! The client of a schema registry with Confluent's HTTP API: that of a node, or any other one.
+//! The schema registry of a command, which is that of a node or any other one: its login, and its errors in words.
 
 use std::env;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use millstream_api::request::path_segment;
 use millstream_auth::{ExpectedName, Trust, certificates};
-use millstream_node::https;
+use millstream_http::{tls_config, usual_trust};
 use millstream_registry::Reference;
+pub(crate) use millstream_shared::registry_client::path_of;
+use millstream_shared::registry_client::{Cause, Client, Refusal, authorization};
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use ureq::http::header::{AUTHORIZATION, CONTENT_TYPE};
-use ureq::http::{HeaderValue, Method, Request, Response, Uri};
+use ureq::http::{Method, Uri};
 use zeroize::Zeroizing;
 
 use crate::admin::client::AdminClient;
@@ -23,9 +21,6 @@ use crate::terminal::failure::Failure;
 
 /// The variable with the login for `--registry`.
 pub(crate) const REGISTRY_LOGIN: &str = "MILLSTREAM_REGISTRY_LOGIN";
-
-const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-const ANSWER_BYTES_MAX: u64 = 64 << 20;
 
 /// A schema, as the registry takes and returns it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -61,29 +56,13 @@ fn null_as_empty<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Ve
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
-/// Confluent's error, or that of the admin listener.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Refusal {
-    error_code: u32,
-    message: String,
-    error: String,
-}
-
 pub(crate) enum RegistryClient {
     Node(AdminClient),
     /// The URL has no login in it, so messages may show it.
     Other {
-        agent: ureq::Agent,
-        url: String,
-        login: Option<HeaderValue>,
+        client: Client,
         variable: &'static str,
     },
-}
-
-/// Returns the path of a subject below a route, such as `/config`.
-pub(crate) fn path_of(route: &str, subject: &str) -> String {
-    format!("{route}/{}", path_segment(subject))
 }
 
 impl RegistryClient {
@@ -101,28 +80,24 @@ impl RegistryClient {
             .or(login_in_url)
             .or_else(|| env::var(variable).ok().filter(|login| !login.is_empty()).map(Zeroizing::new))
             .or_else(|| stored.as_ref().map(|stored| Zeroizing::new(stored.token.clone())));
-        let login = login.map(|login| authorization(&login)).transpose()?;
+        let invalid = || Failure::usage("the registry's login is neither USER:PASSWORD nor a token");
+        let header = |login: &str| authorization(login.trim_end_matches(['\r', '\n'])).ok_or_else(invalid);
+        let login = login.map(|login| header(&login)).transpose()?;
         let mut trust = Trust::default();
         if origin.starts_with("https:") {
             let texts = [authority_of_environment()?, stored.and_then(|stored| stored.authority.clone())];
             let named = texts.iter().flatten().flat_map(|text| certificates(text.as_bytes(), ""));
-            trust = https::usual_trust(named.flatten().collect());
+            trust = usual_trust(named.flatten().collect());
         }
-        let config = ureq::Agent::config_builder()
-            .timeout_global(Some(timeout))
-            .proxy(None)
-            // A redirect must not take the login to another host.
-            .max_redirects(0)
-            .http_status_as_error(false)
-            .build();
-        let agent = https::agent(config, https::tls_config(trust, ExpectedName::Host, None));
-        Ok(Self::Other { agent, url: origin + &path, login, variable })
+        let config = millstream_http::config(timeout).proxy(None);
+        let agent = millstream_http::agent(config, tls_config(trust, ExpectedName::Host, None));
+        Ok(Self::Other { client: Client::new(agent, vec![origin + &path], login), variable })
     }
 
     pub(crate) fn address(&self) -> &str {
         match self {
             Self::Node(client) => client.address(),
-            Self::Other { url, .. } => url,
+            Self::Other { client, .. } => client.url(),
         }
     }
 
@@ -165,54 +140,36 @@ impl RegistryClient {
         body: &impl Serialize,
     ) -> Result<T, Failure> {
         let has_body = method == Method::POST || method == Method::PUT;
-        let body = has_body.then(|| serde_json::to_vec(body).expect("requests are texts, numbers and lists"));
-        let mut response = self.exchange(method, path, body)?;
-        let status = response.status();
-        let bytes = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
-        let bytes = bytes.map_err(|error| self.unusable(error))?;
-        if status.is_success() {
-            // serde's message could quote a page that shows the request.
-            return serde_json::from_slice(&bytes).map_err(|_| self.unusable(NOT_A_REGISTRY));
-        }
-        let Refusal { error_code, message, error } = serde_json::from_slice(&bytes).unwrap_or_default();
+        let body =
+            has_body.then(|| serde_json::to_string(body).expect("requests are texts, numbers and lists"));
+        let answer = match self {
+            Self::Node(admin) => {
+                let client = Client::new(admin.agent.clone(), vec![admin.url("/registry")?], None);
+                client.call::<T>(&method, path, body.as_deref())
+            }
+            Self::Other { client, .. } => client.call::<T>(&method, path, body.as_deref()),
+        };
+        answer.map_err(|error| self.explain(error.cause))
+    }
+
+    fn explain(&self, cause: Cause) -> Failure {
+        let (status, Refusal { error_code, message, error }) = match (self, cause) {
+            (_, Cause::Answer(status, refusal)) => (status, refusal),
+            (Self::Node(admin), Cause::NoAnswer(error)) => return admin.unreachable(&error),
+            (_, Cause::NoAnswer(error) | Cause::Unreadable(error)) => return self.unusable(error),
+        };
         let address = self.address().to_owned();
-        Err(match (self, status.as_u16()) {
+        match (self, status.as_u16()) {
             (Self::Other { variable, .. }, 401) => self.unusable(format_args!(
                 "it needs a valid login: set {variable} to USER:PASSWORD, or to a token"
             )),
+            (_, 200..=299) => self.unusable(NOT_A_REGISTRY),
             (_, 300..=399) => self.unusable("it answers with a redirect: name the URL that it leads to"),
             (_, 404) if error_code < 40400 => self.unusable(NOT_A_REGISTRY),
             _ if error_code > 0 => Failure::Registry { address, code: error_code, reason: message },
             _ if error.is_empty() => self.unusable(format_args!("it answers {status}")),
             _ => Failure::Admin { address, reason: error },
-        })
-    }
-
-    fn exchange(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<Vec<u8>>,
-    ) -> Result<Response<ureq::Body>, Failure> {
-        let mut request = Request::builder().method(method).header("accept", MEDIA_TYPE);
-        let (agent, url) = match self {
-            Self::Node(client) => (&client.agent, client.url(&format!("/registry{path}"))?),
-            Self::Other { agent, url, login, .. } => {
-                if let Some(login) = login {
-                    request = request.header(AUTHORIZATION, login.clone());
-                }
-                (agent, format!("{url}{path}"))
-            }
-        };
-        let request = request.uri(url);
-        let sent = match body {
-            Some(body) => request.header(CONTENT_TYPE, MEDIA_TYPE).body(body).map(|of| agent.run(of)),
-            None => request.body(()).map(|of| agent.run(of)),
-        };
-        sent.map_err(|error| self.unusable(error))?.map_err(|error| match self {
-            Self::Node(client) => client.unreachable(&error),
-            Self::Other { .. } => self.unusable(error),
-        })
+        }
     }
 
     fn unusable(&self, reason: impl ToString) -> Failure {
@@ -250,19 +207,6 @@ fn split_url(url: &str) -> Result<(String, String, Option<Zeroizing<String>>), &
     }
     let login = login.map(|login| Zeroizing::new(percent_decode_str(login).decode_utf8_lossy().into_owned()));
     Ok((origin, path.trim_end_matches('/').to_owned(), login))
-}
-
-/// Returns the header for `USER:PASSWORD`, or for a token, which has no colon.
-fn authorization(login: &str) -> Result<HeaderValue, Failure> {
-    let login = login.trim_end_matches(['\r', '\n']);
-    let text = Zeroizing::new(match login.contains(':') {
-        true => format!("Basic {}", *Zeroizing::new(BASE64_STANDARD.encode(login))),
-        false => format!("Bearer {login}"),
-    });
-    let invalid = |_| Failure::usage("the registry's login is neither USER:PASSWORD nor a token");
-    let mut header = HeaderValue::from_str(&text).map_err(invalid)?;
-    header.set_sensitive(true);
-    Ok(header)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 
 use clap::Args;
 use millstream_auth::{ExpectedName, Trust, certificates};
-use millstream_node::https;
+use millstream_http::{system_authorities_file, tls_config};
 use millstream_oci::variables::{self, Variables};
 use millstream_oci::{Artifact, Client, Reference, RegistryError};
 use millstream_pipelines::regular_file;
@@ -78,10 +78,10 @@ impl RegistryArgs {
         let tls = LazyLock::new(move || {
             // The only error is that no certificate can be used.
             let trust = Trust::new(authorities, "").unwrap_or_default();
-            https::tls_config(trust.and_public(webpki_roots::TLS_SERVER_ROOTS), ExpectedName::Host, None)
+            tls_config(trust.and_public(webpki_roots::TLS_SERVER_ROOTS), ExpectedName::Host, None)
         });
-        let agent = Box::new(move |config| https::agent(config, (*tls).clone()));
-        Ok(Client { variables, plugin_bytes_max: PLUGIN_BYTES_MAX as u64, agent })
+        let tls = Box::new(move || (*tls).clone());
+        Ok(Client { variables, plugin_bytes_max: PLUGIN_BYTES_MAX as u64, tls })
     }
 }
 
@@ -140,5 +140,5 @@ fn machine_authorities(registry: &str) -> impl Iterator<Item = CertificateDer<'s
     let entries = fs::read_dir(Path::new(DOCKER_AUTHORITIES).join(registry)).into_iter().flatten().flatten();
     let paths =
         entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|end| end == "crt"));
-    paths.chain(https::system_authorities_file()).flat_map(|path| read_authorities(&path).unwrap_or_default())
+    paths.chain(system_authorities_file()).flat_map(|path| read_authorities(&path).unwrap_or_default())
 }

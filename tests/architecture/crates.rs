@@ -15,18 +15,27 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         ".",
         "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
-         broker/registry oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
+         broker/registry oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units \
+         node/shared node/http",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // Only the command line reaches OCI registries.
-    ("oci", "sdk/units", ""),
+    ("oci", "node/http sdk/units", "openssl tokio"),
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
-        "node/pipelines node/api node/console broker broker/registry broker/client broker/auth broker/wire runtime \
-         sdk/formats sdk/record sdk/units",
+        "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
+         node/shared node/http sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
+    // The code that both a node and the command line run. It needs no broker.
+    (
+        "node/shared",
+        "node/pipelines node/api node/http broker/registry broker/client broker/base broker/wire runtime sdk/formats \
+         sdk/record",
+        "axum openssl redb tokio wasmtime",
+    ),
+    ("node/http", "broker/auth", "openssl tokio"),
     // Pipelines reach their cluster through traits and the client, never through the broker.
     (
         "node/pipelines",

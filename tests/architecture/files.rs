@@ -26,10 +26,11 @@ fn files_have_a_limited_length() {
 /// Each of these libraries is used in few modules, so that it can be replaced.
 #[test]
 fn each_library_is_used_only_by_its_modules() {
-    let owners: [(&str, &[&str]); 4] = [
+    let owners: [(&str, &[&str]); 5] = [
         ("redb::", &["broker/log", "broker/src/metadata", "node/pipelines/src/state_stores"]),
         ("openraft::", &["broker/src/metadata"]),
         ("bincode::", &["broker/src/codec"]),
+        ("Agent::config_builder", &["node/http"]),
         ("wasmtime::", &["runtime/src"]),
     ];
     let violations = owners.map(|(library, homes)| {
@@ -43,16 +44,12 @@ fn each_library_is_used_only_by_its_modules() {
     assert_none(&violations.concat());
 }
 
-/// All other commands reach a node through its listeners, so they work with a node on another machine. They share some
-/// tools with the node, which need no running node: the HTTPS client, the process that compiles plugins, the codecs of
-/// records that have a schema, the address of a schema registry, and the replay of dead letters on another Kafka.
+/// All other commands reach a node through its listeners, so they work with a node on another machine.
 #[test]
 fn only_commands_that_start_a_node_import_it() {
     let homes = ["src/cli/up", "src/cli/demo", "src/cli/run"];
-    let tools = ["::https", "::compile_plugin", "::codecs", "::RegistryAddress", "::replay_without_node"];
-    let is_tool = |path: &str| tools.iter().any(|tool| path.starts_with(tool));
-    let imports_node = |line: &str| !line.split("millstream_node").skip(1).all(is_tool);
-    assert_none(&files_that("imports the node: use millstream_api", |file| {
+    let imports_node = |line: &str| line.contains("millstream_node");
+    assert_none(&files_that("imports the node: use millstream_api or millstream_shared", |file| {
         file.is_in(&["src"]) && !file.is_in(&homes) && file.code().any(imports_node)
     }));
 }

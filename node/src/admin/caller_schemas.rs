@@ -13,11 +13,11 @@ use millstream_formats::SchemaId;
 use millstream_pipelines::parsed_format;
 use millstream_registry::{Registry, State};
 use millstream_runtime::schemas::{SchemaKey, SchemaSource, Unavailable};
+use millstream_shared::codecs::{SchemaLookup, SchemaTexts};
 use tokio::runtime::Handle;
 
 use super::gate::{Caller, Login};
 use super::parts::{AdminParts, Host};
-use crate::codecs::{SchemaLookup, SchemaTexts};
 use crate::registry::used_subjects;
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);

@@ -1,21 +1,15 @@
 //! The routes that read, search, follow, export and send the records of a topic. They use the caller's Kafka client, and
 //! read only committed records.
 //!
-//! ```text
-//! page, follow, search      in which order the partitions are read, and when it ends
-//!   select                  decodes fetched batches on a blocking thread, and picks records
-//!   lane                    the unread offsets of a partition; fetches them forwards or backwards
-//! ```
+//! `page`, `follow` and `search` decide in which order the partitions are read, and when it ends.
+//! [`millstream_shared::records`] fetches and picks the records.
 
 mod body;
 mod conditions;
 pub(super) mod follow;
-pub(super) mod lane;
 pub(super) mod page;
 pub(super) mod schemas;
 pub(super) mod search;
-pub(super) mod select;
-pub(super) mod send;
 pub(super) mod shown;
 
 use std::sync::Arc;
@@ -30,13 +24,14 @@ use millstream_api::records::{
 };
 use millstream_client::TopicClient;
 use millstream_record::Compression;
+use millstream_shared::records::lane::{Lane, lanes};
+use millstream_shared::records::select::Reader;
+use millstream_shared::records::{no_record, send};
 use serde::Serialize;
 
 pub(super) use self::body::record_bytes;
-use self::lane::{Lane, lanes};
 use self::page::page;
 use self::schemas::RecordSchemas;
-use self::select::Reader;
 use self::shown::Shown;
 use super::extract::{Path, Query};
 use super::gate::Caller;
@@ -103,14 +98,6 @@ pub(super) async fn send_records(
     let sent = send::send(&topic, &records, Compression::None).await?;
     let (status, outcome) = sent.into_outcome();
     Ok((status, Json(outcome)))
-}
-
-pub(super) fn no_record(partition: i32, offset: i64) -> Refused {
-    let why = format!(
-        "partition {partition} has no record at offset {offset}: it was compacted, dropped or aborted, or the offset \
-         belongs to the marker of a transaction"
-    );
-    refused(StatusCode::NOT_FOUND, why)
 }
 
 pub(super) fn page_limit(limit: Option<usize>) -> Result<usize, Refused> {

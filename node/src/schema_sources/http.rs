@@ -1,22 +1,20 @@
 //! A registry behind a URL, for the plugins of a worker and for its `apply`.
 
-mod client;
-
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use axum::http::Method;
 use futures_util::future::BoxFuture;
 use millstream_api::request::path_segment;
 use millstream_pipelines::backend::{NewSchema, Subjects};
 use millstream_registry::{Guid, Reference, Schema as Body, VersionBody, rules};
 use millstream_runtime::schemas::{Asked, Schema, SchemaKey, SchemaSource, SubjectVersion, Unavailable};
+use millstream_shared::registry_client::{Cause, Client, RegistryAddress, RequestError, path_of};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
-use ureq::http::Method;
 
-pub use self::client::RegistryAddress;
-use self::client::{Client, Failed};
 use super::{body_of, format_of};
 
 /// The limits for all schemas that one schema refers to.
@@ -24,6 +22,8 @@ const REFERENCES_MAX: usize = 1000;
 const REFERENCED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// After this many unknown ids since a catch-up, the highest id is asked for.
 const MISSES_MAX: u32 = 4;
+/// The codes of a missing subject, version, schema, and level of a subject.
+const NOT_FOUND: [u32; 4] = [40401, 40402, 40403, 40408];
 
 pub(crate) struct HttpSchemas {
     remote: Arc<Remote>,
@@ -47,9 +47,16 @@ struct Ids {
     highest: Option<u64>,
 }
 
+/// The reason why a lookup has no result, in the words for a worker's operator.
+struct Failed {
+    /// None if no server has answered.
+    status: Option<u16>,
+    reason: String,
+}
+
 impl HttpSchemas {
     pub(crate) fn new(address: RegistryAddress) -> Self {
-        let remote = Remote { client: Client::new(address), ids: Mutex::default() };
+        let remote = Remote { client: Client::of_worker(address), ids: Mutex::default() };
         Self { remote: Arc::new(remote), handle: Handle::current() }
     }
 
@@ -67,6 +74,23 @@ impl HttpSchemas {
 }
 
 impl Remote {
+    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failed> {
+        self.call(&Method::GET, path, None)
+    }
+
+    /// Returns none if the registry says that the thing does not exist.
+    fn call<T: DeserializeOwned>(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Option<T>, Failed> {
+        match self.client.call::<T>(method, path, body.map(Value::to_string).as_deref()) {
+            Ok(answer) => Ok(Some(answer)),
+            Err(error) => failure_of(error).map_or(Ok(None), Err),
+        }
+    }
+
     fn is_beyond(&self, id: u32) -> bool {
         i32::try_from(id).is_err() || self.ids.lock().highest.is_some_and(|highest| u64::from(id) > highest)
     }
@@ -79,8 +103,7 @@ impl Remote {
             return;
         };
         drop(ids);
-        let answer: Option<Value> =
-            self.client.get(&format!("/schemas/ids/{known}?fetchMaxId=true")).ok().flatten();
+        let answer: Option<Value> = self.get(&format!("/schemas/ids/{known}?fetchMaxId=true")).ok().flatten();
         let mut ids = self.ids.lock();
         if ids.round == round {
             ids.highest =
@@ -89,7 +112,7 @@ impl Remote {
     }
 
     fn by_id(&self, id: u32) -> Result<Option<Schema>, Failed> {
-        let Some(body) = self.client.get::<Body>(&format!("/schemas/ids/{id}"))? else {
+        let Some(body) = self.get::<Body>(&format!("/schemas/ids/{id}"))? else {
             self.missed();
             return Ok(None);
         };
@@ -103,11 +126,9 @@ impl Remote {
     }
 
     fn by_guid(&self, guid: Guid) -> Result<Option<Schema>, Failed> {
-        let ids = match self.client.get::<Vec<Value>>(&format!("/schemas/guids/{guid}/ids")) {
+        let ids = match self.get::<Vec<Value>>(&format!("/schemas/guids/{guid}/ids")) {
             // An older registry has no GUIDs. The other route shows that the URL is right.
-            Err(Failed { status: Some(404), .. }) => {
-                self.client.get::<Value>("/schemas/types").map(|_| None)?
-            }
+            Err(Failed { status: Some(404), .. }) => self.get::<Value>("/schemas/types").map(|_| None)?,
             ids => ids?,
         };
         let is_ours = |place: &&Value| place["context"].as_str().is_none_or(|context| context == ".");
@@ -132,7 +153,7 @@ impl Remote {
                     "version {version} of subject {subject:?}, to which a schema refers, is missing"
                 ))
             };
-            let body: Body = self.client.get(&path)?.ok_or_else(missing)?;
+            let body: Body = self.get(&path)?.ok_or_else(missing)?;
             bytes += body.text.len() + body.references.len() * size_of::<Reference>();
             if schemas.len() >= REFERENCES_MAX || bytes > REFERENCED_BYTES_MAX {
                 let limits = format!("{REFERENCES_MAX} schemas or {REFERENCED_BYTES_MAX} bytes");
@@ -145,8 +166,7 @@ impl Remote {
     }
 
     fn look_up(&self, subject: &str, body: &Value) -> Result<Option<u32>, Failed> {
-        let found: Option<VersionBody> =
-            self.client.call(&Method::POST, &subject_path(subject), Some(body))?;
+        let found: Option<VersionBody> = self.call(&Method::POST, &subject_path(subject), Some(body))?;
         Ok(found.map(|found| found.version.cast_unsigned()))
     }
 }
@@ -174,7 +194,7 @@ impl SchemaSource for HttpSchemas {
         };
         let path = format!("{}/versions/{version}", subject_path(subject));
         self.ask(move |remote| {
-            let found: Option<VersionBody> = remote.client.get(&path)?;
+            let found: Option<VersionBody> = remote.get(&path)?;
             Ok(found.map(|found| SubjectVersion {
                 number: found.version.cast_unsigned(),
                 id: found.id.cast_unsigned(),
@@ -184,7 +204,7 @@ impl SchemaSource for HttpSchemas {
 
     fn subject_rule<'a>(&'a self, subject: &'a str) -> Asked<'a, Option<String>> {
         let path = format!("/config/{}?defaultToGlobal=true", path_segment(subject));
-        self.ask(move |remote| match remote.client.get::<Value>(&path) {
+        self.ask(move |remote| match remote.get::<Value>(&path) {
             // Serializers need neither this route nor the right to it: new versions get the rules of the settings.
             Err(Failed { status: Some(400..500), .. }) => Ok(None),
             config => Ok(config?.and_then(|config| rules::configured_write_rule(|name| config.get(name)))),
@@ -197,7 +217,7 @@ impl SchemaSource for HttpSchemas {
         }
         self.ask(move |remote| {
             let subjects: Option<Vec<String>> =
-                remote.client.get(&format!("/schemas/ids/{id}/subjects?deleted={with_deleted}"))?;
+                remote.get(&format!("/schemas/ids/{id}/subjects?deleted={with_deleted}"))?;
             if subjects.is_none() {
                 remote.missed();
             }
@@ -210,7 +230,7 @@ impl Subjects for HttpSchemas {
     fn numbers<'a>(&'a self, subject: &'a str, with_deleted: bool) -> Asked<'a, Vec<u32>> {
         let path = format!("{}/versions?deleted={with_deleted}", subject_path(subject));
         self.ask(move |remote| {
-            let mut numbers: Vec<u32> = remote.client.get(&path)?.unwrap_or_default();
+            let mut numbers: Vec<u32> = remote.get(&path)?.unwrap_or_default();
             numbers.sort_unstable();
             Ok(numbers)
         })
@@ -220,9 +240,9 @@ impl Subjects for HttpSchemas {
         let path = format!("/config/{}?defaultToGlobal=true", path_segment(subject));
         self.ask(move |remote| {
             let level = |config: Option<Value>| Some(config?["compatibilityLevel"].as_str()?.to_owned());
-            match level(remote.client.get(&path)?) {
+            match level(remote.get(&path)?) {
                 Some(own) => Ok(own),
-                None => Ok(level(remote.client.get("/config")?).unwrap_or_else(|| "BACKWARD".to_owned())),
+                None => Ok(level(remote.get("/config")?).unwrap_or_else(|| "BACKWARD".to_owned())),
             }
         })
     }
@@ -234,7 +254,7 @@ impl Subjects for HttpSchemas {
 
     fn set_level<'a>(&'a self, subject: &'a str, level: &'a str) -> BoxFuture<'a, Result<(), String>> {
         let (path, body) = (format!("/config/{}", path_segment(subject)), json!({ "compatibility": level }));
-        let set = self.ask(move |remote| remote.client.call::<Value>(&Method::PUT, &path, Some(&body)));
+        let set = self.ask(move |remote| remote.call::<Value>(&Method::PUT, &path, Some(&body)));
         Box::pin(async move {
             let answer = set.await.map_err(|Unavailable(reason)| reason)?;
             answer
@@ -247,7 +267,7 @@ impl Subjects for HttpSchemas {
         let (subject, body) = (subject.to_owned(), json!(body_of(schema)));
         let registered = self.ask(move |remote| {
             let path = format!("{}/versions", subject_path(&subject));
-            let answer: Option<Value> = remote.client.call(&Method::POST, &path, Some(&body))?;
+            let answer: Option<Value> = remote.call(&Method::POST, &path, Some(&body))?;
             // An older registry answers only with the id.
             match answer.and_then(|answer| u32::try_from(answer["version"].as_u64()?).ok()) {
                 Some(number) => Ok(Some(number)),
@@ -261,8 +281,28 @@ impl Subjects for HttpSchemas {
     }
 }
 
+/// Returns none for the registry's "not found".
+fn failure_of(RequestError { url, cause }: RequestError) -> Option<Failed> {
+    let (status, refusal) = match cause {
+        Cause::Answer(status, refusal) => (status.as_u16(), refusal),
+        Cause::NoAnswer(error) | Cause::Unreadable(error) => {
+            return Some(Failed { status: None, reason: format!("{url} does not answer: {error}") });
+        }
+    };
+    let reason = match status {
+        404 if NOT_FOUND.contains(&refusal.error_code) => return None,
+        401 => "refuses the login: check basic.auth.user.info in --client-config".to_owned(),
+        404 | 200..=399 => format!(
+            "answers {status}, but not as a schema registry: check the URL, which ends with /registry for Millstream"
+        ),
+        _ if refusal.error_code > 0 => format!("answers {status}: {}", refusal.message),
+        _ => format!("answers {status}"),
+    };
+    Some(Failed { status: Some(status), reason: format!("{url} {reason}") })
+}
+
 fn subject_path(subject: &str) -> String {
-    format!("/subjects/{}", path_segment(subject))
+    path_of("/subjects", subject)
 }
 
 #[cfg(test)]

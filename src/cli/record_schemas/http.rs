@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use millstream_formats::{Format, SchemaId};
-use millstream_node::codecs::{SchemaLookup, SchemaTexts};
 use millstream_registry::rules;
+use millstream_shared::codecs::{SchemaLookup, SchemaTexts};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use millstream_auth::{Property, Trust, parse_jaas, read_truststore};
 use millstream_client::Login;
-use millstream_node::https::usual_trust;
+use millstream_http::usual_trust;
 use zeroize::Zeroizing;
 
 use self::tokens::{ClientCredentials, Issuer, Tokens};

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_auth::ScramMechanism;
+use millstream_broker::hooks::QUERY_TOPIC;
 use millstream_client::{
     CallError, Cluster, Connector, Login, RefusedConnection, Security, SecurityError, SocketConnector, Target,
 };
-use millstream_node::codecs::query::{QUERY_TOPIC, Query};
+use millstream_shared::codecs::query::Query;
 use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use millstream_wire::{Api, Request};
 use serde::de::DeserializeOwned;

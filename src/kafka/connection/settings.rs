@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use millstream_auth::SecurityProtocol;
-use millstream_node::https::system_authorities_file;
+use millstream_http::system_authorities_file;
 use rdkafka::ClientConfig;
 
 use crate::terminal::failure::Failure;

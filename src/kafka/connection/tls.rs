@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use millstream_auth::{ExpectedName, Identity, Passwords, Trust, certificates, private_key};
-use millstream_node::https::{system_authorities_file, tls_config_with};
+use millstream_http::{system_authorities_file, tls_config_with};
 use millstream_pipelines::regular_file;
 use tokio_rustls::rustls::{ClientConfig, DEFAULT_VERSIONS, SupportedProtocolVersion};
 use zeroize::Zeroizing;

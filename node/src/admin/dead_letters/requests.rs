@@ -1,5 +1,4 @@
-//! The ways in which a replay is requested: on the admin listener, on a Kafka listener, or by a command that runs it
-//! itself, because its cluster is another Kafka.
+//! The ways in which a replay is requested: on the admin listener, or on a Kafka listener.
 //!
 //! | task | owner | ends when |
 //! | --- | --- | --- |
@@ -15,21 +14,17 @@ use millstream_api::dead_letters::{ReplayOutcome, ReplayRequest};
 use millstream_broker::ids::Principal;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_client::Connector;
+use millstream_shared::dead_letters::{Replied, outcome_of, run_replay};
+use millstream_shared::records::send::RecordBytes;
 use tokio_util::sync::CancellationToken;
 
-use super::access::Access;
-use super::replay::Replay;
+use super::access::access_of;
 use crate::admin::extract::{JsonBody, Path};
 use crate::admin::gate::{Caller, Login};
 use crate::admin::parts::AdminParts;
 use crate::admin::records::record_bytes;
 use crate::admin::records::schemas::RecordSchemas;
-use crate::admin::records::send::RecordBytes;
 use crate::admin::{Refused, refused};
-
-/// The status and the outcome of a replay that has begun.
-type Replied = Result<(StatusCode, ReplayOutcome), Refused>;
 
 pub(in crate::admin) async fn replay(
     node: AdminParts,
@@ -59,26 +54,6 @@ pub(crate) async fn replay_for_kafka_client(
     outcome
 }
 
-/// Replays the dead letters of workers' pipelines in this process. The request can't have a corrected record.
-pub fn replay_without_node(
-    connector: Arc<dyn Connector>,
-    topic: &str,
-    request: ReplayRequest,
-) -> BoxFuture<'_, ReplayOutcome> {
-    let replied = async move {
-        let access = Access::of_other_kafka(connector, topic).await?;
-        Replay::run(access, topic, request, None, CancellationToken::new()).await
-    };
-    Box::pin(async move { outcome_of(replied.await) })
-}
-
-fn outcome_of(replied: Replied) -> ReplayOutcome {
-    match replied {
-        Ok((_, outcome)) => outcome,
-        Err(Refused(_, why)) => ReplayOutcome { error: Some(why), ..ReplayOutcome::default() },
-    }
-}
-
 fn replay_on_node<'a>(
     node: &'a AdminParts,
     caller: &'a Caller,
@@ -89,14 +64,14 @@ fn replay_on_node<'a>(
         caller.require_named(&[(Operation::Read, Resource::Topic(topic))])?;
         let _place = node.permits.replays.acquire().await.expect("the semaphore is never closed");
         let correction = correction_of(&request, RecordSchemas::new(node, caller)).await?;
-        let access = Access::of_caller(node, caller, topic).await?;
+        let access = access_of(node, caller, topic).await?;
         let name = topic.to_owned();
         let client_left = CancellationToken::new();
         let _unless_dropped = client_left.clone().drop_guard();
         let task = node
             .permits
             .tasks
-            .spawn(async move { Replay::run(access, &name, request, correction, client_left).await });
+            .spawn(async move { run_replay(access, &name, request, correction, client_left).await });
         task.await?
     })
 }

@@ -9,16 +9,16 @@ use std::time::Duration;
 use millstream_api::dead_letters::{LetterCause, LetterTopic};
 use millstream_api::records::Direction;
 use millstream_pipelines::dead_letters::Letter;
+use millstream_shared::dead_letters::letters::{ReplayGroup, ReplayedByPartition, Wanted};
+use millstream_shared::records::lane::{Lane, whole_lanes};
+use millstream_shared::records::select::Room;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::letters::{ReplayGroup, ReplayedByPartition, Wanted};
 use crate::admin::Refused;
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
-use crate::admin::records::lane::{Lane, whole_lanes};
 use crate::admin::records::reader;
-use crate::admin::records::select::Room;
 
 /// Counting ends after this many records, or this time.
 const COUNTED_MAX: u64 = 50_000;

@@ -8,10 +8,10 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_api::records::{NewRecord, SendFormat, SendParameters};
+use millstream_shared::records::send::{Encoding, RecordBytes};
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use super::send::{Encoding, RecordBytes};
 use crate::admin::{Refused, bad_request, refused};
 
 /// The limit for the records of one request.

@@ -3,19 +3,18 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use memchr::memmem::Finder;
 use millstream_api::records::{ReadParameters, TopicRecord};
 use millstream_pipelines::{Sandbox, SandboxError, SandboxRecord, SandboxSession};
 use millstream_record::{Header, Record};
 use millstream_runtime::trial::TrialRecord;
+use millstream_shared::codecs::Part;
+use millstream_shared::records::select::{Found, Selector, Verdict};
 use parking_lot::Mutex;
 
 use super::schemas::RecordSchemas;
-use super::select::{Found, Selector, Verdict};
 use super::shown::Shown;
-use crate::admin::{Refused, refused};
-use crate::codecs::Part;
+use crate::admin::Refused;
 
 /// jq runs as soon as it has this many bytes of input. Decoded records can be much larger than their batch.
 const JQ_INPUT_BYTES: usize = 8 << 20;
@@ -138,15 +137,5 @@ async fn start_jq(sandbox: &Arc<Sandbox>, condition: &str) -> Result<SandboxSess
         // The error of the condition alone quotes only what the user wrote.
         Err(error @ SandboxError::Config(_)) => Err(sandbox.start(condition).await.err().unwrap_or(error)),
         started => started,
-    }
-}
-
-impl From<SandboxError> for Refused {
-    fn from(error: SandboxError) -> Self {
-        let status = match error {
-            SandboxError::Config(_) | SandboxError::TooSlow => StatusCode::UNPROCESSABLE_ENTITY,
-            SandboxError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        refused(status, error)
     }
 }

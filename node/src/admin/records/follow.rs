@@ -9,12 +9,12 @@ use axum::response::Response;
 use futures_util::stream;
 use millstream_api::records::{Direction, ReadParameters, RecordLine};
 use millstream_client::TIMESTAMP_LATEST;
+use millstream_shared::records::lane::{Lane, cursor_of, lanes};
+use millstream_shared::records::select::Reader;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::lane::{Lane, cursor_of, lanes};
 use super::page::page;
 use super::schemas::RecordSchemas;
-use super::select::Reader;
 use super::shown::Shown;
 use super::{next_step, push_line, reader, refuse_conditions, streamed};
 use crate::admin::extract::{Path, Query};

@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use millstream_api::records::Direction;
+use millstream_shared::records::lane::{Lane, cursor};
+use millstream_shared::records::select::{Reader, Room, Selected, Selector};
 use tokio::time::{Instant, timeout_at};
 
-use super::lane::{Lane, cursor};
-use super::select::{Reader, Room, Selected, Selector};
 use crate::admin::{Refused, unavailable};
 
 /// After this time a page ends with the records that it has.

@@ -8,14 +8,14 @@ use axum::http::StatusCode;
 use millstream_api::record_json::Decoded;
 use millstream_record::Record;
 use millstream_runtime::stage::dead_letter_headers;
+use millstream_shared::codecs::{Codecs, Encoder, EncoderError, Part};
+use millstream_shared::records::send::{Encoding, RecordBytes};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::send::{Encoding, RecordBytes};
 use crate::admin::caller_schemas::lookup;
 use crate::admin::gate::Caller;
 use crate::admin::parts::AdminParts;
 use crate::admin::{Refused, refused, unavailable, unprocessable};
-use crate::codecs::{Codecs, Encoder, EncoderError, Part};
 
 /// The limit for the bytes of a request's records after they are encoded. Defaults can make them much larger.
 const ENCODED_BYTES_MAX: usize = 64 << 20;

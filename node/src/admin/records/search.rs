@@ -15,14 +15,14 @@ use millstream_api::position::Position;
 use millstream_api::records::{
     Direction, ReadParameters, RecordLine, SearchEnd, SearchProgress, TopicRecord,
 };
+use millstream_shared::records::lane::{Lane, cursor_of, lanes};
+use millstream_shared::records::select::{Reader, Room};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::conditions::Conditions;
-use super::lane::{Lane, cursor_of, lanes};
 use super::schemas::RecordSchemas;
-use super::select::{Reader, Room};
 use super::shown::Shown;
 use super::{next_step, open, page_limit, push_line, streamed};
 use crate::admin::extract::{Path, Query};

@@ -3,10 +3,10 @@
 use millstream_api::record_json::{Decoded, RecordKey, RecordValue};
 use millstream_api::records::{RecordSize, TopicRecord, TopicRecordHeader};
 use millstream_record::Header;
+use millstream_shared::codecs::Part;
+use millstream_shared::records::select::{Found, Selector};
 
 use super::schemas::RecordSchemas;
-use super::select::{Found, Selector};
-use crate::codecs::Part;
 
 /// A list shows a record whole if it has at most this many bytes.
 const WHOLE_BYTES_MAX: usize = 8 << 10;

@@ -6,11 +6,11 @@ use futures_util::future::join_all;
 use millstream_api::groups::{AssignedPartition, Group, GroupMember, GroupPartition};
 use millstream_client::{Coordinated, GroupDescription, GroupListing, Target};
 use millstream_runtime::stage::{TopicPartition, consumer_lag};
+use millstream_shared::refusal::status_of;
 use millstream_wire::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use millstream_wire::offset_fetch_response::OffsetFetchResponseGroup;
 
 use super::{Partitions, Survey};
-use crate::admin::kafka::status_of;
 use crate::admin::{Refused, refused, unavailable};
 
 /// The first version that takes several groups.

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use millstream_auth::{ExpectedName, Trust};
 use millstream_client::{TokenError, TokenSource};
-use millstream_node::https;
+use millstream_http::tls_config;
 use millstream_pipelines::regular_file;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -50,10 +50,11 @@ type Token = Zeroizing<String>;
 
 impl Issuer {
     pub(super) fn endpoint(credentials: ClientCredentials, trust: Trust) -> Self {
-        // A redirect could lead the secret elsewhere.
-        let config = Agent::config_builder().timeout_global(Some(REQUEST_TIME_MAX)).max_redirects(0);
-        let config = config.http_status_as_error(false).build();
-        Self::Endpoint(credentials, https::agent(config, https::tls_config(trust, ExpectedName::Host, None)))
+        let config = millstream_http::config(REQUEST_TIME_MAX);
+        Self::Endpoint(
+            credentials,
+            millstream_http::agent(config, tls_config(trust, ExpectedName::Host, None)),
+        )
     }
 
     /// Blocks until it has a token, and returns it with its lifetime.

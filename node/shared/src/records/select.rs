@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::lane::{Chunk, Lane};
-use crate::admin::{Refused, unprocessable};
+use crate::refusal::{Refused, unprocessable};
 
 /// The size limit of an uncompressed batch whose records are read.
 const BATCH_BYTES_MAX: usize = 128 << 20;
@@ -23,18 +23,18 @@ const PAGE_FETCH_BYTES: i32 = 128 << 10;
 const SCAN_FETCH_BYTES: i32 = 1 << 20;
 
 /// A record of a fetched batch.
-pub(in crate::admin) struct Found<'a> {
-    pub(in crate::admin) partition: i32,
-    pub(in crate::admin) offset: i64,
-    pub(in crate::admin) timestamp: i64,
-    pub(in crate::admin) record: Record<'a>,
+pub struct Found<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp: i64,
+    pub record: Record<'a>,
 }
 
 /// True to keep a record. An error is the reason why the record can't be judged.
-pub(in crate::admin) type Verdict = Result<bool, String>;
+pub type Verdict = Result<bool, String>;
 
 /// Decides which records a request returns, and in which form.
-pub(in crate::admin) trait Selector: Send + Sync + 'static {
+pub trait Selector: Send + Sync + 'static {
     type Item: Send + 'static;
 
     /// Returns a verdict for each record. The records belong to one partition, and their offsets ascend.
@@ -48,50 +48,50 @@ pub(in crate::admin) trait Selector: Send + Sync + 'static {
 
 /// A step ends as soon as it has selected this many records or bytes.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::admin) struct Room {
-    pub(in crate::admin) records: usize,
-    pub(in crate::admin) bytes: usize,
+pub struct Room {
+    pub records: usize,
+    pub bytes: usize,
 }
 
-pub(in crate::admin) struct Selected<T> {
-    pub(in crate::admin) offset: i64,
-    pub(super) timestamp: i64,
-    pub(super) bytes: usize,
-    pub(in crate::admin) item: T,
+pub struct Selected<T> {
+    pub offset: i64,
+    pub timestamp: i64,
+    pub bytes: usize,
+    pub item: T,
 }
 
 /// The result of a step.
-pub(in crate::admin) struct Selection<T> {
+pub struct Selection<T> {
     /// In the direction of reading.
-    pub(in crate::admin) items: VecDeque<Selected<T>>,
+    pub items: VecDeque<Selected<T>>,
     item_bytes: usize,
     /// The position of the lane after the step.
     position: i64,
     /// The number of records that were judged, and the time of the last one.
-    pub(in crate::admin) records: u64,
-    pub(super) last_timestamp: Option<i64>,
-    pub(super) fetched_bytes: usize,
-    pub(super) failed: u64,
-    pub(super) first_failure: Option<String>,
+    pub records: u64,
+    pub last_timestamp: Option<i64>,
+    pub fetched_bytes: usize,
+    pub failed: u64,
+    pub first_failure: Option<String>,
 }
 
-pub(in crate::admin) struct Reader {
-    pub(in crate::admin) topic: TopicClient,
+pub struct Reader {
+    pub topic: TopicClient,
     threads: Arc<Semaphore>,
     fetch_bytes: i32,
 }
 
 impl Reader {
-    pub(in crate::admin) fn for_pages(topic: TopicClient, threads: Arc<Semaphore>) -> Self {
+    pub fn for_pages(topic: TopicClient, threads: Arc<Semaphore>) -> Self {
         Self { topic, threads, fetch_bytes: PAGE_FETCH_BYTES }
     }
 
-    pub(super) fn for_scans(topic: TopicClient, threads: Arc<Semaphore>) -> Self {
+    pub fn for_scans(topic: TopicClient, threads: Arc<Semaphore>) -> Self {
         Self { topic, threads, fetch_bytes: SCAN_FETCH_BYTES }
     }
 
     /// Reads the next records of a lane that has unread offsets. The lane moves only if this returns them.
-    pub(in crate::admin) async fn step<S: Selector>(
+    pub async fn step<S: Selector>(
         &self,
         lane: &mut Lane,
         direction: Direction,

@@ -6,12 +6,13 @@ use std::ops::Range;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use millstream_api::position::Position;
 use millstream_api::records::{Direction, ReadParameters};
 use millstream_client::{ClientError, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, TopicClient};
 use millstream_record::RecordBatch;
 
-use crate::admin::{Refused, bad_request, refused};
+use crate::refusal::{Refused, bad_request, refused};
 
 /// Kafka reads only forwards. So older records are read in windows of offsets, with at most about this many bytes.
 const WINDOW_BYTES: usize = 4 << 20;
@@ -19,11 +20,11 @@ const WINDOW_BYTES: usize = 4 << 20;
 const FIRST_SPAN: i64 = 64;
 
 #[derive(Debug, Clone)]
-pub(in crate::admin) struct Lane {
-    pub(in crate::admin) partition: i32,
+pub struct Lane {
+    pub partition: i32,
     /// The committed offsets of the partition when the request began.
-    pub(in crate::admin) held: Range<i64>,
-    pub(in crate::admin) unread: Range<i64>,
+    pub held: Range<i64>,
+    pub unread: Range<i64>,
     /// The offsets of the next window.
     span: i64,
 }
@@ -37,29 +38,31 @@ pub(super) struct Chunk {
 }
 
 impl Lane {
-    pub(super) fn new(partition: i32, held: Range<i64>) -> Self {
+    pub fn new(partition: i32, held: Range<i64>) -> Self {
         Self { partition, unread: held.clone(), held, span: FIRST_SPAN }
     }
 
     /// Returns a lane with one offset, or the reason why the partition does not have it.
-    pub(in crate::admin) async fn of_record(
+    pub fn of_record(
         topic: &TopicClient,
         partition: i32,
         offset: i64,
-    ) -> Result<Self, Refused> {
-        let lane = whole_lanes(topic, Some(partition)).await?.remove(0);
-        let Range { start, end } = lane.held;
-        let why = match offset {
-            _ if offset < start => format!("it begins at offset {start}, and older records were deleted"),
-            _ if offset >= end => format!("its committed records end before offset {end}"),
-            _ => return Ok(Self { unread: offset..offset + 1, ..lane }),
-        };
-        let why = format!("partition {partition} has no record at offset {offset}: {why}");
-        Err(refused(StatusCode::NOT_FOUND, why))
+    ) -> BoxFuture<'_, Result<Self, Refused>> {
+        Box::pin(async move {
+            let lane = whole_lanes(topic, Some(partition)).await?.remove(0);
+            let Range { start, end } = lane.held;
+            let why = match offset {
+                _ if offset < start => format!("it begins at offset {start}, and older records were deleted"),
+                _ if offset >= end => format!("its committed records end before offset {end}"),
+                _ => return Ok(Self { unread: offset..offset + 1, ..lane }),
+            };
+            let why = format!("partition {partition} has no record at offset {offset}: {why}");
+            Err(refused(StatusCode::NOT_FOUND, why))
+        })
     }
 
     /// Returns the boundary between the offsets that were read and the others.
-    pub(in crate::admin) fn position(&self, direction: Direction) -> i64 {
+    pub fn position(&self, direction: Direction) -> i64 {
         match direction {
             Direction::Older => self.unread.end,
             Direction::Newer => self.unread.start,
@@ -67,7 +70,7 @@ impl Lane {
     }
 
     /// Leaves out the offsets that come before a position in this direction.
-    pub(in crate::admin) fn skip_to(&mut self, direction: Direction, position: i64) {
+    pub fn skip_to(&mut self, direction: Direction, position: i64) {
         let position = Position::within(position, self.unread.start, self.unread.end);
         match direction {
             Direction::Older => self.unread.end = position,
@@ -75,34 +78,36 @@ impl Lane {
         }
     }
 
-    pub(in crate::admin) fn offsets_left(&self) -> u64 {
+    pub fn offsets_left(&self) -> u64 {
         self.unread.end.abs_diff(self.unread.start)
     }
 
     /// Fetches the next unread offsets, of which there must be some. They stay unread.
-    pub(super) async fn fetch(
-        &mut self,
-        topic: &TopicClient,
+    pub(super) fn fetch<'a>(
+        &'a mut self,
+        topic: &'a TopicClient,
         direction: Direction,
         fetch_bytes: i32,
-    ) -> Result<Chunk, ClientError> {
-        let Range { start: first, end } = self.unread;
-        if direction == Direction::Newer {
-            return self.read(topic, first..end, fetch_bytes, 0).await;
-        }
-        loop {
-            let start = end.saturating_sub(self.span).max(first);
-            let chunk = self.read(topic, start..end, fetch_bytes, WINDOW_BYTES).await?;
-            if chunk.offsets.end < end {
-                self.span = ((chunk.offsets.end - start) / 2).max(1);
-                continue;
+    ) -> BoxFuture<'a, Result<Chunk, ClientError>> {
+        Box::pin(async move {
+            let Range { start: first, end } = self.unread;
+            if direction == Direction::Newer {
+                return self.read(topic, first..end, fetch_bytes, 0).await;
             }
-            // Compaction can leave millions of offsets without a record.
-            if chunk.bytes < WINDOW_BYTES / 2 {
-                self.span = self.span.saturating_mul(if chunk.bytes == 0 { 8 } else { 2 });
+            loop {
+                let start = end.saturating_sub(self.span).max(first);
+                let chunk = self.read(topic, start..end, fetch_bytes, WINDOW_BYTES).await?;
+                if chunk.offsets.end < end {
+                    self.span = ((chunk.offsets.end - start) / 2).max(1);
+                    continue;
+                }
+                // Compaction can leave millions of offsets without a record.
+                if chunk.bytes < WINDOW_BYTES / 2 {
+                    self.span = self.span.saturating_mul(if chunk.bytes == 0 { 8 } else { 2 });
+                }
+                return Ok(chunk);
             }
-            return Ok(chunk);
-        }
+        })
     }
 
     /// Fetches at least once, and then until it has all wanted offsets or more than `bytes_max`.
@@ -133,20 +138,19 @@ impl Lane {
 }
 
 /// Returns a lane with all committed offsets for one partition, or for each.
-pub(in crate::admin) async fn whole_lanes(
-    topic: &TopicClient,
-    partition: Option<i32>,
-) -> Result<Vec<Lane>, Refused> {
-    let partitions: Vec<i32> = match partition {
-        Some(partition) => vec![existing(topic, partition)?],
-        None => (0..topic.partitions()).collect(),
-    };
-    let explain =
-        |error: ClientError| name_leaderless(error.into(), &partitions, topic.partitions_with_leaders());
-    let starts = topic.offsets(&partitions, TIMESTAMP_EARLIEST).await.map_err(explain)?;
-    let ends = topic.offsets(&partitions, TIMESTAMP_LATEST).await.map_err(explain)?;
-    let lane = |(partition, start): (i32, i64)| Lane::new(partition, start..ends[&partition].max(start));
-    Ok(starts.into_iter().map(lane).collect())
+pub fn whole_lanes(topic: &TopicClient, partition: Option<i32>) -> BoxFuture<'_, Result<Vec<Lane>, Refused>> {
+    Box::pin(async move {
+        let partitions: Vec<i32> = match partition {
+            Some(partition) => vec![existing(topic, partition)?],
+            None => (0..topic.partitions()).collect(),
+        };
+        let explain =
+            |error: ClientError| name_leaderless(error.into(), &partitions, topic.partitions_with_leaders());
+        let starts = topic.offsets(&partitions, TIMESTAMP_EARLIEST).await.map_err(explain)?;
+        let ends = topic.offsets(&partitions, TIMESTAMP_LATEST).await.map_err(explain)?;
+        let lane = |(partition, start): (i32, i64)| Lane::new(partition, start..ends[&partition].max(start));
+        Ok(starts.into_iter().map(lane).collect())
+    })
 }
 
 /// Adds the partitions without a leader to the reason why a topic is unavailable.
@@ -168,39 +172,41 @@ pub(super) fn existing(topic: &TopicClient, partition: i32) -> Result<i32, Refus
 }
 
 /// Returns the direction and the lanes that the parameters of a request select.
-pub(in crate::admin) async fn lanes(
-    topic: &TopicClient,
-    parameters: &ReadParameters,
-) -> Result<(Direction, Vec<Lane>), Refused> {
-    let mut lanes = whole_lanes(topic, parameters.partition).await?;
-    let from = parameters.from.unwrap_or(Position::End);
-    let usual = if from == Position::End { Direction::Older } else { Direction::Newer };
-    let direction = parameters.direction.unwrap_or(usual);
-    let (direction, positions, otherwise) = match (&parameters.cursor, from) {
-        (Some(cursor), _) => {
-            let invalid = || bad_request("the cursor is invalid: take it from an answer");
-            let (direction, positions) = parse_cursor(cursor).ok_or_else(invalid)?;
-            (direction, positions, 0)
+pub fn lanes<'a>(
+    topic: &'a TopicClient,
+    parameters: &'a ReadParameters,
+) -> BoxFuture<'a, Result<(Direction, Vec<Lane>), Refused>> {
+    Box::pin(async move {
+        let mut lanes = whole_lanes(topic, parameters.partition).await?;
+        let from = parameters.from.unwrap_or(Position::End);
+        let usual = if from == Position::End { Direction::Older } else { Direction::Newer };
+        let direction = parameters.direction.unwrap_or(usual);
+        let (direction, positions, otherwise) = match (&parameters.cursor, from) {
+            (Some(cursor), _) => {
+                let invalid = || bad_request("the cursor is invalid: take it from an answer");
+                let (direction, positions) = parse_cursor(cursor).ok_or_else(invalid)?;
+                (direction, positions, 0)
+            }
+            (None, Position::Beginning) => (direction, BTreeMap::new(), 0),
+            (None, Position::End) => (direction, BTreeMap::new(), i64::MAX),
+            (None, Position::Offset(offset)) => (direction, BTreeMap::new(), offset),
+            (None, Position::Timestamp(time_ms)) => {
+                let partitions: Vec<i32> = lanes.iter().map(|lane| lane.partition).collect();
+                let mut found = topic.offsets(&partitions, time_ms.max(0)).await?;
+                // A negative offset means that all records are older.
+                found.retain(|_, offset| *offset >= 0);
+                (direction, found, i64::MAX)
+            }
+        };
+        for lane in &mut lanes {
+            lane.skip_to(direction, positions.get(&lane.partition).copied().unwrap_or(otherwise));
         }
-        (None, Position::Beginning) => (direction, BTreeMap::new(), 0),
-        (None, Position::End) => (direction, BTreeMap::new(), i64::MAX),
-        (None, Position::Offset(offset)) => (direction, BTreeMap::new(), offset),
-        (None, Position::Timestamp(time_ms)) => {
-            let partitions: Vec<i32> = lanes.iter().map(|lane| lane.partition).collect();
-            let mut found = topic.offsets(&partitions, time_ms.max(0)).await?;
-            // A negative offset means that all records are older.
-            found.retain(|_, offset| *offset >= 0);
-            (direction, found, i64::MAX)
-        }
-    };
-    for lane in &mut lanes {
-        lane.skip_to(direction, positions.get(&lane.partition).copied().unwrap_or(otherwise));
-    }
-    Ok((direction, lanes))
+        Ok((direction, lanes))
+    })
 }
 
 /// Returns a cursor like `older.0-17.3-250`. It leaves out partitions whose position is 0.
-pub(in crate::admin) fn cursor(direction: Direction, positions: impl Iterator<Item = (i32, i64)>) -> String {
+pub fn cursor(direction: Direction, positions: impl Iterator<Item = (i32, i64)>) -> String {
     let mut cursor = if direction == Direction::Older { "older" } else { "newer" }.to_owned();
     for (partition, position) in positions.filter(|(_, position)| *position > 0) {
         write!(cursor, ".{partition}-{position}").expect("a string takes any text");
@@ -209,11 +215,11 @@ pub(in crate::admin) fn cursor(direction: Direction, positions: impl Iterator<It
 }
 
 /// Returns the cursor of the unread offsets.
-pub(in crate::admin) fn cursor_of(direction: Direction, lanes: &[Lane]) -> String {
+pub fn cursor_of(direction: Direction, lanes: &[Lane]) -> String {
     cursor(direction, lanes.iter().map(|lane| (lane.partition, lane.position(direction))))
 }
 
-pub(in crate::admin) fn parse_cursor(cursor: &str) -> Option<(Direction, BTreeMap<i32, i64>)> {
+pub fn parse_cursor(cursor: &str) -> Option<(Direction, BTreeMap<i32, i64>)> {
     let mut parts = cursor.split('.');
     let direction = match parts.next()? {
         "older" => Direction::Older,

@@ -6,26 +6,26 @@ use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec};
 
 /// A topic that a stage, a sink or an ingest with the dead letter topic reads.
 #[derive(Debug, Clone, Hash)]
-pub(super) struct Input {
-    pub(super) pipeline: String,
+pub struct Input {
+    pub pipeline: String,
     /// PIPELINE.STAGE, as in a letter.
     stage: String,
-    pub(super) topic: String,
+    pub topic: String,
     /// For a repartition topic: the topics that its records come from.
-    pub(super) sources: Vec<String>,
+    pub sources: Vec<String>,
     /// True if its records are rows of a table.
     has_rows: bool,
     /// The one who writes the records; none if the caller may not have them written.
-    pub(super) writer: Option<Writer>,
+    pub writer: Option<Writer>,
     /// True if the caller may alter the pipeline.
-    pub(super) is_own: bool,
+    pub is_own: bool,
     /// The trust in the least trusted user who may write letters.
-    pub(super) trust: Trust,
+    pub trust: Trust,
 }
 
 /// How far the letters that a user can write are trusted for an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Trust {
+pub enum Trust {
     /// The user may only read the input, and could repeat any of its records with a copy.
     None,
     /// The user may neither write nor read the input, so a letter that equals its record comes from a stage.
@@ -35,7 +35,7 @@ pub(super) enum Trust {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Writer {
+pub enum Writer {
     Caller,
     /// Only for the repartition topic of a pipeline that the caller may change.
     Node,
@@ -82,7 +82,7 @@ pub(super) enum Withheld {
 }
 
 /// Returns the inputs of the parts with this dead letter topic, for a caller who may do everything.
-pub(super) fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
+pub fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
     let mut inputs = Vec::new();
     for (spec, stage) in specs.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage))) {
         if !matches!(&stage.on_error, OnErrorSpec::DeadLetter { topic, .. } if topic == letter_topic) {

@@ -5,28 +5,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use millstream_api::dead_letters::{DeadLetter, LetterError};
+use futures_util::future::BoxFuture;
 use millstream_client::{Cluster, GroupClient, PortConfig, SoleMember, TopicClient, retry};
-use millstream_pipelines::dead_letters::{Error, Letter, Replayed, replay_group};
-use millstream_runtime::limits::REASON_BYTES_MAX;
+use millstream_pipelines::dead_letters::{Letter, Replayed, replay_group};
 use millstream_runtime::stage::CommittedOffset;
 
-use crate::admin::Refused;
-use crate::admin::kafka::CLIENT_ID;
-use crate::admin::records::select::{Found, Selector, Verdict};
-use crate::admin::records::shown::Shown;
+use crate::records::CLIENT_ID;
+use crate::records::select::{Found, Selector, Verdict};
+use crate::refusal::Refused;
 
 /// How long the group's coordinator may be unavailable.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The letters that are done, by partition.
-pub(super) type ReplayedByPartition = BTreeMap<i32, Replayed>;
+pub type ReplayedByPartition = BTreeMap<i32, Replayed>;
 
 /// The consumer group whose offsets remember the replays of a topic.
-pub(super) struct ReplayGroup(GroupClient);
+pub struct ReplayGroup(GroupClient);
 
 impl ReplayGroup {
-    pub(super) fn new(cluster: Arc<Cluster>, topic: &str) -> Self {
+    pub fn new(cluster: Arc<Cluster>, topic: &str) -> Self {
         let config = Arc::new(PortConfig::new(CLIENT_ID, &replay_group(topic), Vec::new()));
         Self(GroupClient { cluster, config })
     }
@@ -42,14 +40,16 @@ impl ReplayGroup {
     }
 
     /// Like `read`, but for a caller who may not see the group no letter is done. The reason comes second.
-    pub(super) async fn read_if_allowed(
-        &self,
-        topic: &TopicClient,
-    ) -> Result<(ReplayedByPartition, Option<String>), Refused> {
-        match self.read(topic).await {
-            Err(Refused(StatusCode::FORBIDDEN, why)) => Ok((BTreeMap::new(), Some(why))),
-            read => Ok((read?, None)),
-        }
+    pub fn read_if_allowed<'a>(
+        &'a self,
+        topic: &'a TopicClient,
+    ) -> BoxFuture<'a, Result<(ReplayedByPartition, Option<String>), Refused>> {
+        Box::pin(async move {
+            match self.read(topic).await {
+                Err(Refused(StatusCode::FORBIDDEN, why)) => Ok((BTreeMap::new(), Some(why))),
+                read => Ok((read?, None)),
+            }
+        })
     }
 
     /// Keeps other replays from starting, because they would send the same letters.
@@ -84,7 +84,7 @@ impl ReplayGroup {
 }
 
 /// Returns the letter of a record, without its key and its value.
-pub(super) fn envelope(found: &Found<'_>) -> Letter {
+pub fn envelope(found: &Found<'_>) -> Letter {
     let (mut headers, mut unreadable) = (Vec::new(), 0);
     for header in found.record.headers.clone() {
         match header.key_str() {
@@ -97,14 +97,14 @@ pub(super) fn envelope(found: &Found<'_>) -> Letter {
 }
 
 /// The letters that a request is about.
-pub(super) struct Wanted {
-    pub(super) replayed: ReplayedByPartition,
-    pub(super) cause: Option<String>,
-    pub(super) includes_done: bool,
+pub struct Wanted {
+    pub replayed: ReplayedByPartition,
+    pub cause: Option<String>,
+    pub includes_done: bool,
 }
 
 impl Wanted {
-    pub(super) fn is_done(&self, letter: &Letter) -> bool {
+    pub fn is_done(&self, letter: &Letter) -> bool {
         self.replayed.get(&letter.partition).is_some_and(|replayed| replayed.has(letter))
     }
 }
@@ -124,31 +124,5 @@ impl Selector for Wanted {
     fn item(&self, found: &Found<'_>) -> (Letter, usize) {
         let (key, value) = (found.record.key.map(<[u8]>::to_vec), found.record.value.map(<[u8]>::to_vec));
         (Letter { key, value, ..envelope(found) }, found.record.body.as_bytes().len())
-    }
-}
-
-/// Selects letters for a list.
-pub(super) struct Listed {
-    pub(super) wanted: Wanted,
-    pub(super) shown: Shown,
-}
-
-impl Selector for Listed {
-    type Item = DeadLetter;
-
-    fn judge(&self, records: &[Found<'_>]) -> Result<Vec<Verdict>, Refused> {
-        self.wanted.judge(records)
-    }
-
-    fn item(&self, found: &Found<'_>) -> (DeadLetter, usize) {
-        let letter = envelope(found);
-        let (record, bytes) = self.shown.record(found, letter.headers.len() + letter.unreadable);
-        let (incomplete, is_done) = (letter.incomplete().map(str::to_owned), self.wanted.is_done(&letter));
-        let error = letter.error.map(|error| {
-            let Error { mut reason, stage, plugin, version, topic, partition, offset, .. } = error;
-            reason.truncate(reason.floor_char_boundary(2 * REASON_BYTES_MAX));
-            LetterError { reason, stage, plugin, version, topic, partition, offset }
-        });
-        (DeadLetter { record, error, incomplete, is_done }, bytes)
     }
 }

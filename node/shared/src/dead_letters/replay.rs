@@ -21,11 +21,11 @@ use super::access::Access;
 use super::delivery::{Delivery, Fate, ONE};
 use super::inputs::Writer;
 use super::letters::{ReplayGroup, ReplayedByPartition, Wanted};
-use crate::admin::records::lane::{Lane, cursor_of, lanes, parse_cursor};
-use crate::admin::records::no_record;
-use crate::admin::records::select::{Reader, Room};
-use crate::admin::records::send::RecordBytes;
-use crate::admin::{Refused, refused};
+use crate::records::lane::{Lane, cursor_of, lanes, parse_cursor};
+use crate::records::no_record;
+use crate::records::select::{Reader, Room};
+use crate::records::send::RecordBytes;
+use crate::refusal::{Refused, refused};
 
 /// The letters that are sent before the replay commits.
 const CHUNK: Room = Room { records: 100, bytes: 8 << 20 };

@@ -7,14 +7,14 @@ use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use millstream_api::records::{SendOutcome, SentRecord, SentState};
-use millstream_broker::clock::SystemClock;
+use millstream_base::clock::SystemClock;
 use millstream_client::{AppendFailure, AppendedBatch, TopicClient};
 use millstream_record::{BatchBuilder, Compression, Header};
 use millstream_runtime::partitioner::Partitioner;
 use millstream_wire::ErrorCode;
 
 use super::lane::existing;
-use crate::admin::{Refused, refused};
+use crate::refusal::{Refused, refused};
 
 /// The size of batches, unless a single record is larger. If a topic refuses it, batches are halved.
 const BATCH_BYTES: usize = 512 << 10;
@@ -23,19 +23,19 @@ const WRITES_MAX: usize = 16;
 
 /// A record to write.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::admin) struct RecordBytes {
-    pub(in crate::admin) partition: Option<i32>,
-    pub(in crate::admin) timestamp: Option<i64>,
-    pub(in crate::admin) key: Option<Vec<u8>>,
-    pub(in crate::admin) value: Option<Vec<u8>>,
-    pub(in crate::admin) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    pub(in crate::admin) key_encoding: Encoding,
-    pub(in crate::admin) value_encoding: Encoding,
+pub struct RecordBytes {
+    pub partition: Option<i32>,
+    pub timestamp: Option<i64>,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub key_encoding: Encoding,
+    pub value_encoding: Encoding,
 }
 
 /// The schema with which a key or a value is encoded before it is written.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub(in crate::admin) enum Encoding {
+pub enum Encoding {
     #[default]
     Raw,
     /// The latest one of the topic, if it has one.
@@ -46,17 +46,17 @@ pub(in crate::admin) enum Encoding {
     },
 }
 
-pub(in crate::admin) struct Sent {
+pub struct Sent {
     /// In the order of the records.
-    pub(in crate::admin) records: Vec<SentRecord>,
+    pub records: Vec<SentRecord>,
     /// The first record that has failed, and the reason.
-    pub(in crate::admin) failure: Option<(usize, Refused)>,
+    pub failure: Option<(usize, Refused)>,
     /// True if the topic has refused a batch for a timestamp.
-    pub(in crate::admin) has_invalid_timestamp: bool,
+    pub has_invalid_timestamp: bool,
 }
 
 impl Sent {
-    pub(super) fn into_outcome(self) -> (StatusCode, SendOutcome) {
+    pub fn into_outcome(self) -> (StatusCode, SendOutcome) {
         let Self { records, failure, .. } = self;
         let count = |state| records.iter().filter(|record| record.state == state).count();
         let (written, unknown) = (count(SentState::Written), count(SentState::Unknown));
@@ -72,38 +72,41 @@ impl Sent {
 }
 
 /// Returns when each record is on the disks of all in-sync replicas, or has failed. After an error, none was sent.
-pub(in crate::admin) async fn send(
-    topic: &TopicClient,
-    records: &[RecordBytes],
+pub fn send<'a>(
+    topic: &'a TopicClient,
+    records: &'a [RecordBytes],
     compression: Compression,
-) -> Result<Sent, Refused> {
-    let clock = SystemClock::shared();
-    // Records without a key stay together, and so keep their order.
-    let led = topic.partitions_with_leaders();
-    let any = led.get(clock.random_uuid().as_u64_pair().1 as usize % led.len().max(1)).copied().unwrap_or(0);
-    let mut sent =
-        Sent { records: Vec::with_capacity(records.len()), failure: None, has_invalid_timestamp: false };
-    let mut by_partition = BTreeMap::<i32, Vec<usize>>::new();
-    for (at, record) in records.iter().enumerate() {
-        let partition = match (record.partition, &record.key) {
-            (Some(partition), _) => existing(topic, partition)?,
-            (None, Some(key)) => Partitioner::Murmur2.partition(key, topic.partitions()),
-            (None, None) => any,
-        };
-        by_partition.entry(partition).or_default().push(at);
-        sent.records.push(SentRecord { partition, ..SentRecord::default() });
-    }
-    let writer = Writer { topic, records, compression, now_ms: clock.wall_ms() };
-    let mut writes = Vec::new();
-    for (partition, places) in by_partition {
-        writes.push(writer.write(partition, places).boxed());
-    }
-    for Written { records, failure, code } in write_all(writes).await {
-        sent.has_invalid_timestamp |= code == Some(ErrorCode::INVALID_TIMESTAMP);
-        records.into_iter().for_each(|(at, record)| sent.records[at] = record);
-        sent.failure = sent.failure.into_iter().chain(failure).min_by_key(|(at, _)| *at);
-    }
-    Ok(sent)
+) -> BoxFuture<'a, Result<Sent, Refused>> {
+    Box::pin(async move {
+        let clock = SystemClock::shared();
+        // Records without a key stay together, and so keep their order.
+        let led = topic.partitions_with_leaders();
+        let any =
+            led.get(clock.random_uuid().as_u64_pair().1 as usize % led.len().max(1)).copied().unwrap_or(0);
+        let mut sent =
+            Sent { records: Vec::with_capacity(records.len()), failure: None, has_invalid_timestamp: false };
+        let mut by_partition = BTreeMap::<i32, Vec<usize>>::new();
+        for (at, record) in records.iter().enumerate() {
+            let partition = match (record.partition, &record.key) {
+                (Some(partition), _) => existing(topic, partition)?,
+                (None, Some(key)) => Partitioner::Murmur2.partition(key, topic.partitions()),
+                (None, None) => any,
+            };
+            by_partition.entry(partition).or_default().push(at);
+            sent.records.push(SentRecord { partition, ..SentRecord::default() });
+        }
+        let writer = Writer { topic, records, compression, now_ms: clock.wall_ms() };
+        let mut writes = Vec::new();
+        for (partition, places) in by_partition {
+            writes.push(writer.write(partition, places).boxed());
+        }
+        for Written { records, failure, code } in write_all(writes).await {
+            sent.has_invalid_timestamp |= code == Some(ErrorCode::INVALID_TIMESTAMP);
+            records.into_iter().for_each(|(at, record)| sent.records[at] = record);
+            sent.failure = sent.failure.into_iter().chain(failure).min_by_key(|(at, _)| *at);
+        }
+        Ok(sent)
+    })
 }
 
 fn write_all(writes: Vec<BoxFuture<'_, Written>>) -> BoxFuture<'_, Vec<Written>> {

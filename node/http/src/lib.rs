@@ -1,23 +1,33 @@
-//! TLS for the HTTP client. ureq's own takes no verifier, so it would refuse certificates that Java and curl accept:
-//! self-signed ones, those of version 1, and those with P-521.
+//! The blocking HTTP client of nodes and commands. Each user starts with [`config`], changes what it needs, and calls
+//! [`agent`].
+//!
+//! ureq's own TLS takes no verifier, so it would refuse certificates that Java and curl accept: self-signed ones, those
+//! of version 1, and those with P-521.
 
 use std::fmt;
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use millstream_broker::security::{ExpectedName, Identity, Trust, Verifier, certificates, explained};
+use millstream_auth::{ExpectedName, Identity, Trust, Verifier, certificates, explained};
+pub use tokio_rustls::rustls;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, DEFAULT_VERSIONS, StreamOwned, SupportedProtocolVersion,
 };
-use ureq::config::Config;
-use ureq::unversioned::resolver::DefaultResolver;
+use ureq::config::{Config, ConfigBuilder};
+use ureq::http::Uri;
+use ureq::typestate::AgentScope;
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
     Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
     TcpConnector, Transport, TransportAdapter,
 };
 use ureq::{Agent, Error};
+
+/// The limit for a client that follows redirects.
+pub const REDIRECTS_MAX: u32 = 10;
 
 /// Files with the public authorities, in Debian, Red Hat, SUSE and Alpine.
 const SYSTEM_AUTHORITIES: [&str; 4] = [
@@ -65,10 +75,71 @@ pub fn tls_config_with(
     }
 }
 
+/// Returns the TLS configuration of a client that trusts only the public authorities.
+pub fn public_tls() -> ClientConfig {
+    tls_config(Trust::public(webpki_roots::TLS_SERVER_ROOTS), ExpectedName::Host, None)
+}
+
+/// Returns the usual settings: a whole request ends within `timeout`, uses the proxy that the environment names, and
+/// returns a response of any status. It follows no redirect, which could take a login to another host.
+pub fn config(timeout: Duration) -> ConfigBuilder<AgentScope> {
+    Agent::config_builder().timeout_global(Some(timeout)).max_redirects(0).http_status_as_error(false)
+}
+
 /// Returns an agent that uses `tls` for addresses with `https://`.
-pub fn agent(config: Config, tls: ClientConfig) -> Agent {
+pub fn agent(config: ConfigBuilder<AgentScope>, tls: ClientConfig) -> Agent {
     let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default());
-    Agent::with_parts(config, connector.chain(TlsConnector(Arc::new(tls))), DefaultResolver::default())
+    Agent::with_parts(config.build(), connector.chain(TlsConnector(Arc::new(tls))), HostResolver)
+}
+
+/// Returns true if a request has failed because a host name can't be resolved.
+pub fn is_unknown_host(error: &Error) -> bool {
+    matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::NotFound)
+}
+
+/// Returns the error of TLS that has ended a request, if there is one.
+pub fn tls_error(error: &Error) -> Option<&rustls::Error> {
+    let source = match error {
+        Error::Rustls(error) => return Some(error),
+        Error::Io(error) => error.get_ref()?,
+        _ => return None,
+    };
+    match source.downcast_ref::<HandshakeError>() {
+        Some(handshake) => Some(&handshake.cause),
+        None => source.downcast_ref::<rustls::Error>(),
+    }
+}
+
+/// An error of rustls, with a message in plain words.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+struct HandshakeError {
+    cause: rustls::Error,
+    message: String,
+}
+
+fn handshake_error(error: io::Error) -> io::Error {
+    let cause = error.get_ref().and_then(|source| source.downcast_ref::<rustls::Error>()).cloned();
+    let Some(cause) = cause else { return error };
+    io::Error::new(error.kind(), HandshakeError { cause, message: explained(error).to_string() })
+}
+
+/// Gives the error of a failed lookup a kind. The standard library has none for it.
+#[derive(Debug)]
+struct HostResolver;
+
+impl Resolver for HostResolver {
+    fn resolve(
+        &self,
+        uri: &Uri,
+        config: &Config,
+        timeout: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, Error> {
+        DefaultResolver::default().resolve(uri, config, timeout).map_err(|error| match error {
+            Error::Io(error) => Error::Io(io::Error::new(io::ErrorKind::NotFound, error)),
+            other => other,
+        })
+    }
 }
 
 #[derive(Debug)]
@@ -93,7 +164,7 @@ impl<In: Transport> Connector<In> for TlsConnector {
         let plain: Box<dyn Transport> = Box::new(plain);
         let mut socket = TransportAdapter::new(plain, Arc::clone(&details.current_time));
         socket.set_timeout(details.timeout);
-        connection.complete_io(&mut socket).map_err(explained)?;
+        connection.complete_io(&mut socket).map_err(handshake_error)?;
         let buffers =
             LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
         Ok(Some(Either::B(TlsTransport { buffers, stream: StreamOwned::new(connection, socket) })))

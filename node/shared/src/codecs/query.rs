@@ -2,7 +2,6 @@
 //! a `Result` of an `Option`, with a reason as its error.
 
 use millstream_api::dead_letters::ReplayRequest;
-pub use millstream_broker::hooks::QUERY_TOPIC;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

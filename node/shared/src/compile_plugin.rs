@@ -7,25 +7,17 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use millstream_runtime::engine::compile_in_child;
+use millstream_runtime::engine::{ChildCompiler, compile_in_child};
 
 /// The subcommand, which `--help` does not show.
 pub const COMMAND: &str = "compile-plugin";
 
 /// The running binary, even after an upgrade has replaced it on disk.
-#[cfg(not(test))]
 const THIS_BINARY: &str = "/proc/self/exe";
 
 /// Returns the compiler for an engine. Each plugin may use at most `cpu_time_max` of CPU time.
-#[cfg(not(test))]
-pub fn compiler(cpu_time_max: Duration) -> millstream_runtime::engine::ChildCompiler {
-    millstream_runtime::engine::ChildCompiler::new(THIS_BINARY, [COMMAND.into()], cpu_time_max)
-}
-
-/// Returns a compiler for this process, because the test binary has no such subcommand.
-#[cfg(test)]
-pub fn compiler(_cpu_time_max: Duration) -> millstream_runtime::engine::InProcessCompiler {
-    millstream_runtime::engine::InProcessCompiler
+pub fn compiler(cpu_time_max: Duration) -> ChildCompiler {
+    ChildCompiler::new(THIS_BINARY, [COMMAND.into()], cpu_time_max)
 }
 
 /// Runs the child: reads a component from standard input and writes its machine code to standard output.

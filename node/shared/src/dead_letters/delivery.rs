@@ -6,17 +6,17 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use millstream_api::dead_letters::{LetterPlace, LetterRemark, ReplayOutcome, ReplayRequest};
 use millstream_api::records::{Direction, SentState};
-use millstream_broker::clock::SystemClock;
+use millstream_base::clock::SystemClock;
 use millstream_pipelines::dead_letters::{Deadlines, Error, Lateness, Letter};
 use millstream_record::Compression;
 use millstream_runtime::stage::{KEY_HEADER, SOURCE_HEADER};
 
 use super::access::Access;
 use super::inputs::{Origin, Trust, Withheld, Writer, check_team, origin_of};
-use crate::admin::records::lane::whole_lanes;
-use crate::admin::records::select::{Found, Reader, Room, Selector};
-use crate::admin::records::send::{RecordBytes, send};
-use crate::admin::{Refused, refused};
+use crate::records::lane::whole_lanes;
+use crate::records::select::{Found, Reader, Room, Selector};
+use crate::records::send::{RecordBytes, send};
+use crate::refusal::{Refused, refused};
 
 pub(super) const ONE: Room = Room { records: 1, bytes: usize::MAX };
 
