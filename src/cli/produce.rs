@@ -11,6 +11,7 @@ mod refusal;
 mod summary;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
@@ -195,7 +196,7 @@ pub(crate) fn run(args: &ProduceArgs, output: &mut Output) -> Result<(), Failure
     }
 }
 
-fn connect(args: &ProduceArgs) -> Result<BaseProducer<LogToTracing<Deliveries>>, Failure> {
+fn connect(args: &ProduceArgs) -> Result<Arc<BaseProducer<LogToTracing<Deliveries>>>, Failure> {
     // With acks=all, the producer is idempotent: retries neither duplicate nor reorder records.
     let idempotent = if args.delivery.acks == Acks::All { "true" } else { "false" };
     let settings = [
@@ -208,11 +209,11 @@ fn connect(args: &ProduceArgs) -> Result<BaseProducer<LogToTracing<Deliveries>>,
 }
 
 /// Creates a producer with `settings`, and the settings of all commands that send records.
-pub(super) fn producer<C: ProducerContext>(
+pub(super) fn producer<C: ProducerContext + 'static>(
     connection: &Connection,
     settings: &[(&str, &str)],
     context: C,
-) -> Result<BaseProducer<C>, Failure> {
+) -> Result<Arc<BaseProducer<C>>, Failure> {
     let common = [
         ("linger.ms", "5"),
         ("message.timeout.ms", MESSAGE_TIMEOUT_MS),

@@ -5,11 +5,14 @@
 //!
 //! Some requests do not go through librdkafka, because its binding for Rust lacks them. `requests` sends them with
 //! Millstream's own client and the same settings, for which `tls` reads the certificates.
-//! `worker` connects the stages of `millstream run` in the same way, `oauth` gets their tokens, and `registry` finds their schemas.
+//! `worker` connects the stages of `millstream run` in the same way, and `registry` finds their schemas.
+//!
+//! `oauth` gets the tokens of both kinds of clients, and `librdkafka` hands them to that library.
 
 mod file;
 mod first_contact;
 mod java;
+mod librdkafka;
 mod oauth;
 mod registry;
 mod requests;
@@ -20,7 +23,7 @@ mod worker;
 use std::convert::Infallible;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::{Args, ValueHint};
@@ -31,6 +34,7 @@ use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
+use self::librdkafka::KafkaClient;
 pub(crate) use self::requests::Requests;
 use self::settings::{ClientSettings, DEFAULT_BOOTSTRAP, Setting};
 pub(crate) use self::worker::connect_worker;
@@ -118,16 +122,22 @@ impl Connection {
             return Ok(settings);
         }
         let (mut of_file, mut chosen) = (Vec::new(), Vec::new());
+        let mut properties = Vec::new();
         for source in &self.client_config {
             match source {
                 // An empty environment variable means that there is no file.
                 ClientConfigSource::File(path) if path.as_os_str().is_empty() => {}
-                ClientConfigSource::File(path) => of_file.extend(file::read(path)?),
+                ClientConfigSource::File(path) => {
+                    let (settings, written) = file::read(path)?;
+                    of_file.extend(settings);
+                    properties.extend(written);
+                }
                 ClientConfigSource::Setting(setting) => chosen.push(setting.clone()),
             }
         }
         chosen.extend(self.client_settings.iter().cloned());
-        let settings = ClientSettings::new(self.bootstrap.as_deref(), of_file, chosen)?;
+        let settings =
+            ClientSettings::new(self.bootstrap.as_deref(), of_file, chosen)?.with_oauth(properties)?;
         Ok(self.settings.get_or_init(|| settings))
     }
 
@@ -154,11 +164,11 @@ impl Connection {
 
     /// Returns a client that needs the settings `of_command`. The user's -X takes precedence.
     /// Before the first client, this checks that the cluster accepts the user's settings.
-    pub(crate) fn client<T: FromClientConfigAndContext<C>, C: ClientContext>(
+    pub(crate) fn client<T: FromClientConfigAndContext<C> + KafkaClient, C: ClientContext>(
         &self,
         of_command: &[(&str, &str)],
         context: C,
-    ) -> Result<T, Failure> {
+    ) -> Result<Arc<T>, Failure> {
         self.reach()?;
         let settings = self.settings()?;
         let action = format!("start a client for {}", settings.bootstrap);
@@ -177,10 +187,10 @@ impl Connection {
         let mut config = settings.config(of_command);
         let verbose = tracing::enabled!(target: "librdkafka", tracing::Level::DEBUG);
         config.set_log_level(if verbose { RDKafkaLogLevel::Debug } else { RDKafkaLogLevel::Warning });
-        config.create_with_context(context).map_err(refused)
+        librdkafka::create(&config, context, settings.oauth.as_ref()).map_err(refused)
     }
 
-    pub(crate) fn admin(&self) -> Result<AdminClient<LogToTracing>, Failure> {
+    pub(crate) fn admin(&self) -> Result<Arc<AdminClient<LogToTracing>>, Failure> {
         self.client(&[], LogToTracing(()))
     }
 }
@@ -317,6 +327,32 @@ mod tests {
         let value = |name| config.get(name);
         assert_eq!((value("fetch.min.bytes"), value("fetch.wait.max.ms")), (Some("2"), Some("1")));
         assert_eq!(value("debug"), Some(""));
+    }
+
+    #[test]
+    fn a_client_starts_only_with_a_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = format!("SASL_PLAINTEXT://{}", listener.local_addr().unwrap());
+        let endpoint = format!("-Xsasl.oauthbearer.token.endpoint.url=file:{}", path.display());
+        let arguments = [
+            "-b",
+            address.as_str(),
+            "-Xsasl.mechanism=OAUTHBEARER",
+            endpoint.as_str(),
+            "-Xsasl.oauthbearer.extensions=cluster=a,pool=b",
+        ];
+        let without = connection(&arguments);
+        for started in [without.admin().map(drop), without.requests().map(drop)] {
+            let reason = started.unwrap_err().to_string();
+            assert!(reason.contains("there is no token for the login: can't read"), "{reason}");
+        }
+        std::fs::write(&path, "a.b.c\n").unwrap();
+        let with = connection(&arguments);
+        // The listener does not answer, so the first contact would only wait.
+        with.tried.set(()).unwrap();
+        with.admin().unwrap();
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_client::{GroupDescription, MemberDescription};
@@ -81,7 +82,7 @@ pub(crate) struct Committed {
 
 /// A client for queries.
 pub(crate) struct Cluster {
-    consumer: BaseConsumer<LogToTracing>,
+    consumer: Arc<BaseConsumer<LogToTracing>>,
     /// Empty unless it was made by [`Cluster::connect_for_group`].
     group: String,
 }

@@ -3,6 +3,7 @@
 //! Partitions are assigned by hand, so that the bench measures fetching without a rebalance.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -128,7 +129,7 @@ struct Progress<'a> {
 }
 
 struct Reader {
-    consumer: BaseConsumer<LogToTracing>,
+    consumer: Arc<BaseConsumer<LogToTracing>>,
     /// The end offset of each partition that is not read up to it yet.
     unread: BTreeMap<i32, i64>,
 }
@@ -184,7 +185,7 @@ pub(super) fn assigned_consumer(
     topic: &BenchTopic,
     share: &Offsets,
     partition_eof: &str,
-) -> Result<BaseConsumer<LogToTracing>, Failure> {
+) -> Result<Arc<BaseConsumer<LogToTracing>>, Failure> {
     let settings = [
         // librdkafka needs a group id even if the consumer neither joins nor commits.
         ("group.id", "millstream-bench"),
@@ -193,7 +194,7 @@ pub(super) fn assigned_consumer(
         ("auto.offset.reset", "error"),
         ("queued.max.messages.kbytes", "262144"),
     ];
-    let consumer: BaseConsumer<_> = topic.connection.client(&settings, LogToTracing(()))?;
+    let consumer: Arc<BaseConsumer<_>> = topic.connection.client(&settings, LogToTracing(()))?;
     let list = offset_list(share)?;
     consumer.assign(&list).map_err(|error| Failure::kafka("assign the bench's partitions", &error))?;
     Ok(consumer)

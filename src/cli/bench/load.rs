@@ -2,6 +2,7 @@
 
 mod transactions;
 
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -79,7 +80,11 @@ impl ProducerContext for LogToTracing<Deliveries> {
 }
 
 /// Creates the producer for `load`.
-fn producer(topic: &BenchTopic, load: &LoadArgs, deliveries: Deliveries) -> Result<LoadProducer, Failure> {
+fn producer(
+    topic: &BenchTopic,
+    load: &LoadArgs,
+    deliveries: Deliveries,
+) -> Result<Arc<LoadProducer>, Failure> {
     if load.is_idempotent() && load.delivery.acks != Acks::All {
         let option = if load.idempotent { "--idempotent" } else { "--transaction-ms" };
         return Err(Failure::Usage(format!("{option} needs --acks all")));
@@ -109,7 +114,7 @@ fn producer(topic: &BenchTopic, load: &LoadArgs, deliveries: Deliveries) -> Resu
 
 /// A load that is about to be sent.
 pub(super) struct Load<'a> {
-    producer: LoadProducer,
+    producer: Arc<LoadProducer>,
     topic: &'a BenchTopic<'a>,
     pub(super) args: &'a LoadArgs,
     payload: Payload,

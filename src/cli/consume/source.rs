@@ -1,6 +1,7 @@
 //! The source of records: partitions that are assigned by hand, or those that a group assigns.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use millstream_api::position::Position;
 const SKIP_SECONDS_MAX: f64 = 3.0;
 
 pub(crate) struct Source {
-    consumer: BaseConsumer<LogToTracing<Membership>>,
+    consumer: Arc<BaseConsumer<LogToTracing<Membership>>>,
     /// True if the consumer is a member of a group. Then the offsets of printed records are committed.
     in_group: bool,
     /// Partitions that still have records to read, with their end offsets at the start (exclusive). None if there is no
@@ -78,7 +79,7 @@ impl Source {
             ("enable.partition.eof", "true"),
             ("fetch.wait.max.ms", "200"),
         ];
-        let consumer: BaseConsumer<_> =
+        let consumer: Arc<BaseConsumer<_>> =
             args.connection.client(&settings, LogToTracing(Membership::default()))?;
         let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
         consumer
@@ -125,7 +126,8 @@ impl Source {
             // An offset that is out of range is an error. Otherwise the consumer would jump to another one.
             ("auto.offset.reset", "error"),
         ];
-        let consumer: BaseConsumer<_> = connection.client(&settings, LogToTracing(Membership::default()))?;
+        let consumer: Arc<BaseConsumer<_>> =
+            connection.client(&settings, LogToTracing(Membership::default()))?;
         let topics = BTreeSet::from_iter(starts.keys().map(|(topic, _)| topic));
         let action = || format!("consume {}", joined(&topics, ", "));
         consumer.assign(&offset_list(starts)?).map_err(|error| Failure::kafka(action(), &error))?;

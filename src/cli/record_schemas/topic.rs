@@ -1,6 +1,7 @@
 //! Reads the topic `_schemas`, in which Millstream, Confluent's registry, Karapace and Redpanda keep their schemas.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use millstream_formats::{Frame, SchemaId};
 use millstream_registry::{State, TOPIC};
@@ -46,7 +47,7 @@ impl From<Failure> for Unreadable {
 pub(super) struct TopicLookup {
     pub(super) connection: Connection,
     /// The client for metadata and offsets. It has no group, so it starts and ends at once.
-    queries: Option<BaseConsumer<LogToTracing>>,
+    queries: Option<Arc<BaseConsumer<LogToTracing>>>,
     pub(super) state: State,
     next_offset: i64,
 }
@@ -110,7 +111,7 @@ impl TopicLookup {
         }
     }
 
-    fn reader(&self) -> Result<BaseConsumer<LogToTracing>, Failure> {
+    fn reader(&self) -> Result<Arc<BaseConsumer<LogToTracing>>, Failure> {
         let settings = [
             // librdkafka needs a group id even if the consumer neither joins nor commits.
             ("group.id", "millstream-consume"),

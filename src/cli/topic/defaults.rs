@@ -74,7 +74,8 @@ pub(super) fn run(args: &DefaultsArgs, output: &mut Output) -> Result<(), Failur
 
 fn show(connection: &Connection, broker: i32, output: &mut Output) -> Result<(), Failure> {
     let action = || "read the defaults of topics".to_owned();
-    let entries = configs(&connection.admin()?, &ResourceSpecifier::Broker(broker), action)?;
+    let admin = connection.admin()?;
+    let entries = configs(&admin, &ResourceSpecifier::Broker(broker), action)?;
     let mut rows: Vec<_> = default_configs().filter_map(|def| row_of(def, &entries)).collect();
     if rows.is_empty() {
         // librdkafka's binding drops the error code of a resource.

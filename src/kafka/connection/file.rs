@@ -13,8 +13,8 @@ use millstream_auth::{Property, parse_properties};
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 
-use super::java;
 use super::settings::Setting;
+use super::{java, oauth};
 use crate::input::text::read_settings;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::remark;
@@ -31,9 +31,6 @@ const SECRETS: [&str; 5] = ["password", "passphrase", "secret", "key.pem", "user
 /// Beginnings of settings about the schema registry, which `registry` reads from the file.
 const OF_OTHERS: [&str; 2] = ["schema.registry.", "basic.auth."];
 
-/// Beginnings of settings about tokens. librdkafka is built without them, and `oauth` reads them from the file.
-const OF_TOKENS: [&str; 2] = ["sasl.oauthbearer.", "https.ca."];
-
 /// A mistake in the file. The message has no value, which may be a secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {reason}")]
@@ -42,13 +39,8 @@ pub(super) struct Mistake {
     pub(super) reason: String,
 }
 
-/// Reads the settings of a file, in the terms of librdkafka.
-pub(super) fn read(path: &Path) -> Result<Vec<Setting>, Failure> {
-    Ok(read_with_properties(path)?.0)
-}
-
-/// Reads the settings of a file, and also returns all its properties as they are written.
-pub(super) fn read_with_properties(path: &Path) -> Result<(Vec<Setting>, Vec<Property>), Failure> {
+/// Reads the settings of a file in the terms of librdkafka, and also returns all its properties as they are written.
+pub(super) fn read(path: &Path) -> Result<(Vec<Setting>, Vec<Property>), Failure> {
     let unreadable = Failure::reading(path);
     let wrong = |reason: String| Failure::Usage(format!("{}: {reason}", path.display()));
     let file = File::open(path).map_err(unreadable)?;
@@ -91,7 +83,7 @@ fn is_java(text: &str) -> bool {
 
 /// Returns true if librdkafka gets the setting.
 fn is_ours(name: &str) -> bool {
-    !OF_OTHERS.iter().chain(&OF_TOKENS).any(|start| name.starts_with(start))
+    !oauth::is_setting(name) && !OF_OTHERS.iter().any(|start| name.starts_with(start))
 }
 
 /// Returns the lines that are neither empty nor comments, with their numbers.

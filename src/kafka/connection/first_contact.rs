@@ -4,7 +4,7 @@
 //! librdkafka retries in the background until a request times out, and then reports only the timeout. The reason is in
 //! its log, which this module reads while a consumer without a group connects.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use millstream_auth::ScramServerError;
@@ -16,8 +16,8 @@ use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult};
 
-use super::log_to_tracing;
 use super::settings::ClientSettings;
+use super::{librdkafka, log_to_tracing};
 use crate::terminal::clock::Stopwatch;
 
 /// How long the cluster may take. After that the command goes on, with the longer time limits of its own requests.
@@ -210,7 +210,8 @@ pub(super) fn find_problem(settings: &ClientSettings) -> KafkaResult<Option<Prob
     // A consumer with a group would look for the group's coordinator, and wait for it when it closes.
     config.remove("group.id").set_log_level(RDKafkaLogLevel::Info);
     let context = FirstProblem { protocol: settings.protocol, problem: OnceLock::new() };
-    let consumer: BaseConsumer<FirstProblem> = config.create_with_context(context)?;
+    let consumer: Arc<BaseConsumer<FirstProblem>> =
+        librdkafka::create(&config, context, settings.oauth.as_ref())?;
     let watch = Stopwatch::start();
     let mut failed_at = None;
     while watch.seconds() < ANSWER_SECONDS_MAX {
@@ -223,7 +224,10 @@ pub(super) fn find_problem(settings: &ClientSettings) -> KafkaResult<Option<Prob
         if let Some(problem) = consumer.context().problem.get() {
             let failed_at = *failed_at.get_or_insert_with(|| watch.seconds());
             if problem.is_final() || watch.seconds() - failed_at > OTHERS_SECONDS_MAX {
-                return Ok(Some(problem.clone()));
+                return Ok(Some(match problem.clone() {
+                    Problem::Login(reason) if settings.uses_tokens() => Problem::Token(reason),
+                    other => other,
+                }));
             }
         }
     }

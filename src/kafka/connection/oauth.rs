@@ -3,14 +3,16 @@
 mod tokens;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use millstream_auth::{Property, Trust, parse_jaas, read_truststore};
-use millstream_client::Login;
+use millstream_client::{Login, TokenError};
 use millstream_http::usual_trust;
 use zeroize::Zeroizing;
 
-use self::tokens::{ClientCredentials, Issuer, Tokens};
+use self::tokens::{AsyncTokens, ClientCredentials, Issuer, Tokens};
 use super::tls;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
@@ -34,8 +36,40 @@ struct Written<'a> {
     options: BTreeMap<String, String>,
 }
 
+/// A login with tokens. Clones share the tokens.
+#[derive(Clone)]
+pub(super) struct OAuth {
+    tokens: Arc<Tokens>,
+    /// Names and values that are sent with each token.
+    pub(super) extensions: Vec<(String, String)>,
+}
+
+impl fmt::Debug for OAuth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("OAuth")
+    }
+}
+
+impl OAuth {
+    /// Returns a token that is valid now. Blocks if it needs a new one.
+    pub(super) fn token(&self) -> Result<Zeroizing<String>, TokenError> {
+        self.tokens.current()
+    }
+
+    /// Returns the login for Millstream's own client.
+    pub(super) fn login(&self) -> Login {
+        let source = AsyncTokens { tokens: Arc::clone(&self.tokens), turn: tokio::sync::Mutex::new(()) };
+        Login::Token { source: Box::new(source), extensions: self.extensions.clone() }
+    }
+}
+
+/// Returns true for a setting that this module reads. librdkafka is built without these settings.
+pub(super) fn is_setting(name: &str) -> bool {
+    name.starts_with("sasl.oauthbearer.") || name.starts_with("https.ca.")
+}
+
 /// Returns the login that the properties describe, or the reason why they describe none. It has no secret.
-pub(super) fn login(properties: &[Property]) -> Result<Login, String> {
+pub(super) fn read(properties: &[Property]) -> Result<OAuth, String> {
     let mut written = Written { properties, options: BTreeMap::new() };
     if let Some(text) = written.property("sasl.jaas.config") {
         written.options = parse_jaas(text).map_err(|error| format!("sasl.jaas.config: {error}"))?.options;
@@ -43,11 +77,11 @@ pub(super) fn login(properties: &[Property]) -> Result<Login, String> {
     let is_known = |name: &str| OPTIONS.contains(&name) || name.starts_with(EXTENSION);
     if let Some(unknown) = written.options.keys().find(|name| !is_known(name)) {
         return Err(format!(
-            "sasl.jaas.config: a worker can't honour the option {unknown}: it has {}",
+            "sasl.jaas.config: this client can't honour the option {unknown}: it has {}",
             OPTIONS.join(", ")
         ));
     }
-    Ok(Login::Token { source: Box::new(Tokens::new(written.issuer()?)), extensions: written.extensions()? })
+    Ok(OAuth { tokens: Arc::new(Tokens::new(written.issuer()?)), extensions: written.extensions()? })
 }
 
 impl<'a> Written<'a> {

@@ -18,7 +18,7 @@ use tokio_util::task::TaskTracker;
 use zeroize::Zeroizing;
 
 use super::first_contact::Problem;
-use super::settings::{CLIENT_ID, ClientSettings, MECHANISM, OAUTHBEARER};
+use super::settings::{CLIENT_ID, ClientSettings, MECHANISM};
 use super::{addresses, tls};
 use crate::terminal::failure::Failure;
 
@@ -44,7 +44,14 @@ pub(crate) struct Requests<'a> {
 impl<'a> Requests<'a> {
     pub(super) fn new(settings: &'a ClientSettings, bootstrap: &str) -> Result<Self, Failure> {
         let tls = settings.protocol.has_tls().then(|| tls::client_config(settings)).transpose()?;
-        let login = settings.protocol.has_sasl().then(|| login(settings));
+        let login = match &settings.oauth {
+            Some(oauth) => {
+                // Otherwise a slow token endpoint would look like a broker that does not answer.
+                oauth.token().map_err(|error| Failure::client(format!("connect to {bootstrap}"), error))?;
+                Some(oauth.login())
+            }
+            None => settings.protocol.has_sasl().then(|| login(settings)),
+        };
         let security = Security { tls: tls.map(Arc::new), login };
         let failed = |error| Failure::client(format!("start a client for {bootstrap}"), error);
         let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
@@ -141,7 +148,6 @@ pub(super) fn failure(
     RefusedConnection { address, error }: &RefusedConnection,
     settings: &ClientSettings,
 ) -> Failure {
-    let has_token = settings.get(MECHANISM) == Some(OAUTHBEARER);
     let problem = match error.clone() {
         SecurityError::HostName(_) => Problem::Address(error.to_string()),
         SecurityError::Token(error) => Problem::NoToken(error),
@@ -149,7 +155,7 @@ pub(super) fn failure(
         SecurityError::Handshake(reason) => Problem::Handshake(reason),
         SecurityError::TakesNoLogin => Problem::TakesNoLogin(settings.protocol),
         SecurityError::Mechanism(offered) => Problem::Mechanism(offered),
-        SecurityError::Login(reason) if has_token => Problem::Token(reason),
+        SecurityError::Login(reason) if settings.uses_tokens() => Problem::Token(reason),
         SecurityError::Login(reason) => Problem::refused_login(&reason),
         SecurityError::Scram(error) => Problem::Scram(error),
     };

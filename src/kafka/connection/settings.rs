@@ -4,10 +4,11 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use millstream_auth::SecurityProtocol;
+use millstream_auth::{Property, SecurityProtocol};
 use millstream_http::system_authorities_file;
 use rdkafka::ClientConfig;
 
+use super::oauth::{self, OAuth};
 use crate::terminal::failure::Failure;
 
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
@@ -16,8 +17,8 @@ const BOOTSTRAP: &str = "bootstrap.servers";
 pub(super) const MECHANISM: &str = "sasl.mechanisms";
 pub(super) const OAUTHBEARER: &str = "OAUTHBEARER";
 
-/// Mechanisms that librdkafka has in this build. For OAUTHBEARER, it would need a source of tokens.
-const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+/// Mechanisms that librdkafka has in this build.
+const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER];
 
 /// Other names of settings, each with the name that this program uses. If a setting was given under both names, it
 /// would be unclear which value librdkafka takes.
@@ -70,6 +71,8 @@ impl Setting {
 pub(super) struct ClientSettings {
     pub(super) bootstrap: String,
     pub(super) protocol: SecurityProtocol,
+    /// The tokens that all clients of a command share.
+    pub(super) oauth: Option<OAuth>,
     of_file: Vec<Setting>,
     chosen: Vec<Setting>,
 }
@@ -77,20 +80,6 @@ pub(super) struct ClientSettings {
 impl ClientSettings {
     /// `chosen` are the settings of `-X`.
     pub(super) fn new(
-        bootstrap: Option<&str>,
-        of_file: Vec<Setting>,
-        chosen: Vec<Setting>,
-    ) -> Result<Self, Failure> {
-        Self::with_mechanisms(&MECHANISMS, bootstrap, of_file, chosen)
-    }
-
-    /// Returns the settings of a worker, which can also log in with a token.
-    pub(super) fn of_worker(bootstrap: Option<&str>, of_file: Vec<Setting>) -> Result<Self, Failure> {
-        Self::with_mechanisms(&[&MECHANISMS[..], &[OAUTHBEARER]].concat(), bootstrap, of_file, Vec::new())
-    }
-
-    fn with_mechanisms(
-        mechanisms: &[&str],
         bootstrap: Option<&str>,
         mut of_file: Vec<Setting>,
         chosen: Vec<Setting>,
@@ -110,8 +99,8 @@ impl ClientSettings {
                 .and_then(|(name, _)| SecurityProtocol::from_name(name.trim()))
                 .unwrap_or(SecurityProtocol::Plaintext),
         };
-        if protocol.has_sasl() && !find(MECHANISM).is_some_and(|name| mechanisms.contains(&name)) {
-            let valid = mechanisms.join(", ");
+        if protocol.has_sasl() && !find(MECHANISM).is_some_and(|name| MECHANISMS.contains(&name)) {
+            let valid = MECHANISMS.join(", ");
             return Err(Failure::Usage(match find(MECHANISM) {
                 Some(other) => {
                     format!("sasl.mechanism is {other:?}, which this client lacks: it has {valid}")
@@ -121,7 +110,21 @@ impl ClientSettings {
                 ),
             }));
         }
-        Ok(Self { bootstrap, protocol, of_file, chosen })
+        Ok(Self { bootstrap, protocol, oauth: None, of_file, chosen })
+    }
+
+    pub(super) fn uses_tokens(&self) -> bool {
+        self.protocol.has_sasl() && self.get(MECHANISM) == Some(OAUTHBEARER)
+    }
+
+    /// Adds the source of tokens, if the login needs one. `properties` are those of the files, as they are written.
+    pub(super) fn with_oauth(mut self, mut properties: Vec<Property>) -> Result<Self, Failure> {
+        if self.uses_tokens() {
+            let chosen = self.chosen.extract_if(.., |setting| oauth::is_setting(&setting.name));
+            properties.extend(chosen.map(|Setting { name, value }| Property { key: name, value, line: 0 }));
+            self.oauth = Some(oauth::read(&properties).map_err(Failure::Usage)?);
+        }
+        Ok(self)
     }
 
     /// Returns the value of a setting; none if it is missing or empty.
@@ -244,10 +247,10 @@ mod tests {
         assert_eq!(
             refused(&[("security.protocol", "sasl_ssl")]),
             "security.protocol is SASL_SSL, which needs a login: set sasl.mechanism to one of PLAIN, SCRAM-SHA-256, \
-             SCRAM-SHA-512"
+             SCRAM-SHA-512, OAUTHBEARER"
         );
-        let of_tokens = refused(&[("security.protocol", "SASL_SSL"), ("sasl.mechanism", "OAUTHBEARER")]);
-        assert!(of_tokens.contains("which this client lacks"), "{of_tokens}");
+        let of_kerberos = refused(&[("security.protocol", "SASL_SSL"), ("sasl.mechanism", "GSSAPI")]);
+        assert!(of_kerberos.contains("which this client lacks"), "{of_kerberos}");
     }
 
     #[test]

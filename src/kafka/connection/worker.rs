@@ -13,7 +13,7 @@ use millstream_shared::registry_client::RegistryAddress;
 use tokio_util::task::TaskTracker;
 
 use super::first_contact::Problem;
-use super::settings::{CLIENT_ID, ClientSettings, MECHANISM, OAUTHBEARER};
+use super::settings::{CLIENT_ID, ClientSettings};
 use super::{addresses, file, first_reachable, oauth, registry, requests, tls};
 use crate::terminal::failure::Failure;
 
@@ -40,12 +40,12 @@ fn read_settings(
     bootstrap: Option<&str>,
     path: Option<&Path>,
 ) -> Result<(ClientSettings, Security, Vec<Property>), Failure> {
-    let (of_file, properties) = path.map(file::read_with_properties).transpose()?.unwrap_or_default();
+    let (of_file, properties) = path.map(file::read).transpose()?.unwrap_or_default();
     let in_file = |reason: String| match path {
         Some(path) => Failure::Usage(format!("{}: {reason}", path.display())),
         None => Failure::Usage(reason),
     };
-    let settings = ClientSettings::of_worker(bootstrap, of_file)?;
+    let settings = ClientSettings::new(bootstrap, of_file, Vec::new())?;
     honoured::check(&properties, settings.protocol).map_err(|mistake| in_file(mistake.to_string()))?;
     check_addresses(&settings).map_err(in_file)?;
     let mut security = Security::default();
@@ -69,8 +69,8 @@ fn check_addresses(settings: &ClientSettings) -> Result<(), String> {
 }
 
 fn login(settings: &ClientSettings, properties: &[Property]) -> Result<Login, String> {
-    if settings.get(MECHANISM) == Some(OAUTHBEARER) {
-        return oauth::login(properties);
+    if settings.uses_tokens() {
+        return Ok(oauth::read(properties)?.login());
     }
     if settings.get("sasl.username").is_none() || settings.get("sasl.password").is_none() {
         return Err(

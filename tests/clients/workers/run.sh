@@ -195,15 +195,14 @@ test_the_named_commands_grant_enough_rights() {
   finish
 }
 
-test_a_worker_logs_in_again_with_new_tokens() {
-  begin tokens
+# Starts the token endpoint, and writes the settings for it: oauth.properties, and wrong.conf with a wrong secret.
+start_issuer() {
   python3 "$here/issuer.py" $((base + 5)) > "$work/issued" 2> /dev/null &
   workers+=($!)
   eventually fails is_free $((base + 5))
   local endpoint=sasl.oauthbearer.token.endpoint.url=http://127.0.0.1:$((base + 5))/token
   printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanisms=OAUTHBEARER sasl.oauthbearer.method=oidc "$endpoint" \
     sasl.oauthbearer.client.id=worker sasl.oauthbearer.client.secret=wrong > "$work/wrong.conf"
-  matches '401 Unauthorized, invalid_client' "$(refusal "$oauth" --client-config "$work/wrong.conf")"
   cat > "$work/oauth.properties" << PROPERTIES
 security.protocol=SASL_PLAINTEXT
 sasl.mechanism=OAUTHBEARER
@@ -212,12 +211,47 @@ sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.O
 sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \\
   clientId="worker" clientSecret="worker-secret" scope="kafka";
 PROPERTIES
+}
+
+# Waits until all tokens that were issued so far have expired.
+wait_for_new_tokens() {
+  local tokens=$(($(wc -l < "$work/issued") + 3))
+  eventually awk -v tokens="$tokens" 'END { exit NR < tokens }' "$work/issued"
+}
+
+test_a_worker_logs_in_again_with_new_tokens() {
+  begin tokens
+  start_issuer
+  matches '401 Unauthorized, invalid_client' "$(refusal "$oauth" --client-config "$work/wrong.conf")"
   start_worker "$oauth" --client-config "$work/oauth.properties"
   eventually has_more_results_than 0
   # By then, the sessions of the connections that have written these results are over.
-  local tokens=$(($(wc -l < "$work/issued") + 3))
-  eventually awk -v tokens="$tokens" 'END { exit NR < tokens }' "$work/issued"
+  wait_for_new_tokens
   finish
+}
+
+test_commands_log_in_with_tokens() {
+  begin commands
+  start_issuer
+  local login=(-b "$oauth" --client-config "$work/oauth.properties") command
+  echo not-a-token > "$work/token"
+  # `topic` uses librdkafka, and `txn` also uses our own client.
+  for command in topic txn; do
+    matches '401 Unauthorized, invalid_client' \
+      "$(fails "$millstream" "$command" list -b "$oauth" --client-config "$work/wrong.conf")"
+    matches 'it refused the token' \
+      "$(fails "$millstream" "$command" list "${login[@]}" -X "sasl.oauthbearer.token.endpoint.url=file:$work/token")"
+    "$millstream" "$command" list "${login[@]}"
+  done
+  "$millstream" topic create "${login[@]}" commands.records
+  "$millstream" group list "${login[@]}"
+  "$millstream" consume "${login[@]}" -t commands.records --from beginning > "$work/consumed" 2> "$work/$name.1.log" &
+  workers+=($!)
+  echo first | "$millstream" produce "${login[@]}" -t commands.records
+  eventually grep -q first "$work/consumed"
+  wait_for_new_tokens
+  echo second | "$millstream" produce "${login[@]}" -t commands.records
+  eventually grep -q second "$work/consumed"
 }
 
 test_a_worker_logs_in_with_a_certificate() {

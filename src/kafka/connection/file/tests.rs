@@ -177,10 +177,10 @@ fn a_file_works_however_it_was_saved() {
     fs::write(&path, text).unwrap();
     // Otherwise there would be a warning.
     fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
-    compare(&read(&path).unwrap(), &expected);
+    compare(&read(&path).unwrap().0, &expected);
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(&path, utf16).unwrap();
-    compare(&read(&path).unwrap(), &expected);
+    compare(&read(&path).unwrap().0, &expected);
 }
 
 #[test]

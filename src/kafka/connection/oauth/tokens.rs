@@ -1,5 +1,5 @@
 //! Gets tokens with OAuth's client credentials flow (RFC 6749, section 4.4), or from a file. All connections of a worker
-//! share a token, until most of its lifetime is over.
+//! or of a command share a token, until most of its lifetime is over.
 
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -12,9 +12,9 @@ use millstream_auth::{ExpectedName, Trust};
 use millstream_client::{TokenError, TokenSource};
 use millstream_http::tls_config;
 use millstream_pipelines::regular_file;
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use tokio::sync::Mutex;
 use tokio::time::Instant;
 use ureq::Agent;
 use zeroize::Zeroizing;
@@ -117,7 +117,7 @@ fn url_encoded(text: &str) -> String {
 }
 
 pub(super) struct Tokens {
-    issuer: Arc<Issuer>,
+    issuer: Issuer,
     /// Locked while the issuer is asked, so that the other connections wait for the same token.
     last: Mutex<Option<Issued>>,
 }
@@ -131,19 +131,19 @@ struct Issued {
 
 impl Tokens {
     pub(super) fn new(issuer: Issuer) -> Self {
-        Self { issuer: Arc::new(issuer), last: Mutex::default() }
+        Self { issuer, last: Mutex::default() }
     }
 
-    async fn current(&self) -> Result<Token, TokenError> {
-        let mut last = self.last.lock().await;
+    /// Returns a token that is valid now. Blocks while the issuer is asked.
+    pub(super) fn current(&self) -> Result<Token, TokenError> {
+        let mut last = self.last.lock();
         let asked_at = Instant::now();
         if let Some(last) = last.as_ref().filter(|last| asked_at < last.refresh_at) {
             return last.token.clone();
         }
-        let issuer = Arc::clone(&self.issuer);
-        let issued = tokio::task::spawn_blocking(move || issuer.issue()).await;
+        let issued = self.issuer.issue();
         let now = Instant::now();
-        let next = match (issued.unwrap_or_else(|error| Err(error.to_string())), last.take()) {
+        let next = match (issued, last.take()) {
             // A connection logs in again after three quarters of its session, and must find a new token then.
             (Ok((token, lifetime)), _) => Issued {
                 token: Ok(token),
@@ -162,9 +162,21 @@ impl Tokens {
     }
 }
 
-impl TokenSource for Tokens {
+/// The tokens for the connections of Millstream's own client.
+pub(super) struct AsyncTokens {
+    pub(super) tokens: Arc<Tokens>,
+    /// The connections take turns, so that an issuer that hangs does not block a thread for each of them.
+    pub(super) turn: tokio::sync::Mutex<()>,
+}
+
+impl TokenSource for AsyncTokens {
     fn token(&self) -> Pin<Box<dyn Future<Output = Result<Token, TokenError>> + Send + '_>> {
-        Box::pin(self.current())
+        Box::pin(async move {
+            let _turn = self.turn.lock().await;
+            let tokens = Arc::clone(&self.tokens);
+            let token = tokio::task::spawn_blocking(move || tokens.current()).await;
+            token.unwrap_or_else(|error| Err(TokenError(error.to_string())))
+        })
     }
 }
 
@@ -179,12 +191,12 @@ mod tests {
         let tokens = Tokens::new(Issuer::File(path.clone()));
         let (now, second) = (Instant::now(), Duration::from_secs(1));
         let token = Ok(Zeroizing::new("old".to_owned()));
-        *tokens.last.lock().await = Some(Issued { token, refresh_at: now, expires_at: now + 10 * second });
-        assert_eq!(*tokens.token().await.unwrap(), "old");
+        *tokens.last.lock() = Some(Issued { token, refresh_at: now, expires_at: now + 10 * second });
+        assert_eq!(*tokens.current().unwrap(), "old");
         tokio::time::advance(10 * second).await;
-        assert!(tokens.token().await.unwrap_err().0.starts_with("can't read"));
+        assert!(tokens.current().unwrap_err().0.starts_with("can't read"));
         std::fs::write(&path, "new\r\n").unwrap();
         tokio::time::advance(RETRY_INTERVAL).await;
-        assert_eq!(*tokens.token().await.unwrap(), "new");
+        assert_eq!(*tokens.current().unwrap(), "new");
     }
 }
