@@ -2,9 +2,9 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from contextlib import closing
@@ -12,8 +12,10 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-from checks import eventually
 from servers import free_port
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from launcher import Process, configured
 
 
 class RequestError(Exception):
@@ -40,7 +42,7 @@ class Node:
         self.admin = f"127.0.0.1:{free_port()}"
         self.inter_broker = f"127.0.0.1:{free_port()}"
         self.variables: dict[str, str] = {}
-        self.process: subprocess.Popen[bytes] | None = None
+        self.process: Process | None = None
 
     def __enter__(self) -> "Node":
         try:
@@ -62,26 +64,16 @@ class Node:
         """Starts the node, on the same ports each time, and waits until it is ready."""
         listeners = ["--listen", self.bootstrap, "--admin", self.admin, "--inter-broker", self.inter_broker]
         command = [self.program, "up", "--data-dir", str(self.directory / "data"), *listeners, *self.flags]
-        names = {f"MILLSTREAM_CONFIG_{key.upper().replace('.', '_')}": value for key, value in self.settings.items()}
-        output = self.directory / "output"
-        with output.open("wb") as out, (self.directory / "log").open("ab") as log:
-            process = self.process = subprocess.Popen(command, stdout=out, stderr=log, env=os.environ | names)
-
-        def is_ready() -> bool:
-            assert process.poll() is None, f"the node has ended:\n{self.log()[-3000:]}"
-            return bool(re.search("^ready", output.read_text(), re.MULTILINE))
-
-        eventually(is_ready, "the node starts")
+        self.process = Process(command, self.directory / "log", configured(self.settings))
+        self.process.wait_until_ready()
 
     def stop(self) -> None:
         assert self.process
-        self.process.terminate()
-        assert self.process.wait(120) == 0
+        assert self.process.stop(120) == 0
 
     def kill(self) -> None:
         if self.process:
             self.process.kill()
-            self.process.wait()
 
     def log(self) -> str:
         return (self.directory / "log").read_text(errors="replace")

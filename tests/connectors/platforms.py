@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from checks import eventually
-from node import Node
+from node import Node, Process
 from servers import free_port
 
 
@@ -40,7 +40,7 @@ class Workers(Node):
         # A worker validates files only for commands with its token.
         self.variables["MILLSTREAM_TOKEN"] = secrets.token_hex()
         self.file = ""
-        self.workers: list[subprocess.Popen[bytes]] = []
+        self.workers: list[Process] = []
 
     def __enter__(self) -> "Workers":
         script = Path(__file__).parents[1] / "clients/workers/kafka.sh"
@@ -62,29 +62,23 @@ class Workers(Node):
     def start_worker(self, admin: str) -> None:
         command = [self.program, "run", self.file, "--bootstrap", self.bootstrap, "--admin", admin, "--replace"]
         log = self.directory / f"log-{len(self.workers)}"
+        log.unlink(missing_ok=True)
         # A killed worker leaves its temporary files.
-        environment = os.environ | self.variables | {"TMPDIR": str(self.directory)}
-        with log.open("wb") as output:
-            worker = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment)
+        worker = Process(command, log, os.environ | self.variables | {"TMPDIR": str(self.directory)})
         self.workers.append(worker)
-
-        def is_ready() -> bool:
-            assert worker.poll() is None, f"the worker has ended:\n{log.read_text()[-3000:]}"
-            return "admin on http" in log.read_text()
-
-        eventually(is_ready, "the worker starts")
-        eventually(lambda: is_ready() and self.status()["stages"], "the worker runs its file")
+        worker.wait_until_ready("admin on http")
+        eventually(lambda: worker.require_running() or self.status()["stages"], "the worker runs its file")
 
     def stop(self) -> None:
         for worker in self.workers:
-            worker.terminate()
+            worker.child.terminate()
         while self.workers:
-            self.workers[-1].wait(120)
+            self.workers[-1].child.wait(120)
             self.workers.pop()
 
     def kill(self) -> None:
         for worker in self.workers:
-            worker.kill()
+            worker.child.kill()
         self.stop()
 
     def apply(self, pipeline: dict[str, Any]) -> None:

@@ -11,8 +11,12 @@ import sys
 import tarfile
 import tempfile
 import time
+from pathlib import Path
 
 from confluent_kafka import Producer
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from launcher import ANY_PORTS, Process, configured
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 # The start of a minute. Records have their time in seconds after it.
@@ -74,17 +78,14 @@ def write(binary, kafka, admin):
 def main(binary):
     with tempfile.TemporaryDirectory() as home:
         data = os.path.join(home, "data")
-        ports = [part for flag in ["--listen", "--admin", "--inter-broker"] for part in [flag, "127.0.0.1:0"]]
-        settings = {f"MILLSTREAM_CONFIG_{key}": value for key, value in SETTINGS.items()}
-        settings["MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR"] = os.path.join(home, "compiled")
-        command = [binary, "up", "--json", "--data-dir", "data", *ports]
-        node = subprocess.Popen(command, cwd=home, env=os.environ | settings, stdout=subprocess.PIPE)
+        env = configured(SETTINGS | {"PLUGIN_CACHE_DIR": Path(home, "compiled")})
+        node = Process([binary, "up", "--json", "--data-dir", "data", *ANY_PORTS], Path(home, "log"), env, home)
         try:
-            ready = json.loads(node.stdout.readline())
+            ready = json.loads(node.wait_until_ready())
             write(binary, ready["kafka"], ready["admin"])
         finally:
-            node.terminate()
-            node.wait()
+            node.stop()
+            sys.stderr.write(node.output())
 
         def anonymous(entry):
             entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""

@@ -17,6 +17,9 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from launcher import Process, configured
+
 HERE = Path(__file__).resolve().parent
 # The start of a minute. Records have their time in seconds after it.
 START_MS = 1_700_000_040_000
@@ -47,8 +50,8 @@ FILES = {
 }
 
 
-class Process:
-    """A node or a worker that runs."""
+class Client:
+    """Runs commands against a node or a worker."""
 
     def __init__(self, binary, ready):
         self.binary = binary
@@ -70,15 +73,14 @@ class Process:
 
 
 @contextlib.contextmanager
-def started(binary, arguments, directory, settings):
-    variables = os.environ | {f"MILLSTREAM_CONFIG_{key}": str(value) for key, value in settings.items()}
-    command = [binary, *arguments, "--json", "--admin", ANY_PORT]
-    child = subprocess.Popen(command, cwd=directory, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    try:
-        yield Process(binary, next(json.loads(line) for line in child.stdout if b'"admin":' in line))
-    finally:
-        child.terminate()
-        sys.stderr.buffer.write(child.communicate()[0])
+def started(binary, arguments, cwd, settings):
+    with tempfile.NamedTemporaryFile() as log:
+        child = Process([binary, *arguments, "--json", "--admin", ANY_PORT], Path(log.name), configured(settings), cwd)
+        try:
+            yield Client(binary, json.loads(child.wait_until_ready('"admin":')))
+        finally:
+            child.stop()
+            sys.stderr.write(child.output())
 
 
 def write_shop(node):

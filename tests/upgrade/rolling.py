@@ -22,8 +22,12 @@ import sys
 import tempfile
 import threading
 import time
+from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from launcher import Process, configured
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../.."))
 PATIENCE_SECONDS = 180
@@ -62,7 +66,7 @@ class Broker:
         self.number, self.home, self.process = number, home, None
         self.kafka, self.admin, self.peer = free_address(), free_address(), free_address()
         self.join = ["--join", first.peer] if first else []
-        self.log = os.path.join(home, f"broker-{number}.log")
+        self.log = Path(home, f"broker-{number}.log")
 
     def launch(self, binary, **settings):
         self.binary = binary
@@ -70,21 +74,15 @@ class Broker:
         command += ["--listen", self.kafka, "--admin", self.admin, "--inter-broker", self.peer]
         # No broker must count as dead because the machine is busy.
         settings["BROKER_SESSION_TIMEOUT_MS"] = "10000"
-        environment = os.environ | {f"MILLSTREAM_CONFIG_{key}": value for key, value in settings.items()}
-        with open(self.log, "a") as log:
-            self.process = subprocess.Popen(command, cwd=self.home, env=environment, stdout=subprocess.PIPE, stderr=log)
+        self.process = Process(command, self.log, configured(settings), self.home)
 
     def start(self, binary, **settings):
         self.launch(binary, **settings)
-        assert self.process.stdout.readline().startswith(b"ready"), f"broker {self.number} does not start"
+        self.process.wait_until_ready()
 
     def stop(self):
         if self.process:
-            self.process.terminate()
-            try:
-                self.process.wait(PATIENCE_SECONDS)
-            finally:
-                self.process.kill()
+            self.process.stop(PATIENCE_SECONDS)
 
     def restart(self, binary, **settings):
         self.stop()
@@ -194,9 +192,8 @@ def upgrade(brokers, old, new, rate):
     succeed(three.apply(PIPELINE))
     two.stop()
     two.launch(old)
-    assert two.process.wait(PATIENCE_SECONDS) != 0
-    with open(two.log) as log:
-        assert f"supports only level {level}" in log.read(), "the old release is not told why it is refused"
+    assert two.process.child.wait(PATIENCE_SECONDS) != 0
+    assert f"supports only level {level}" in two.log.read_text(), "the old release is not told why it is refused"
     two.restart(new)
 
     load.end()

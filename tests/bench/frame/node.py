@@ -3,7 +3,6 @@
 import contextlib
 import json
 import mmap
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
@@ -13,8 +12,7 @@ from typing import Any
 from frame.broker import Broker
 from frame.lab import CACHE, Failure, Lab, until
 from frame.process import Command, call_for_json, free_ports, running
-
-ANY_PORTS = ("--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--inter-broker", "127.0.0.1:0")
+from launcher import ANY_PORTS  # frame.process has added its directory to the path
 
 
 @cache
@@ -54,13 +52,7 @@ def node_in(
     """Runs a node with the data that is in the directory."""
     command = [lab.binary, "up", "--json", "--data-dir", directory / "data", *flags]
     with running(command, directory / "node.log", plugin_cache(lab.binary) | dict(env or {})) as process:
-
-        def ready_line() -> re.Match[str] | None:
-            process.require_running()
-            return re.search(r'^\{.*"ready":true.*\}$', process.output(), re.MULTILINE)
-
-        until("the node is ready", ready_line, 0.002)
-        ready = json.loads((ready_line() or "")[0])
+        ready = json.loads(process.wait_until_ready(interval=0.002))
         yield Node(lab, ready["kafka"], process, ready["admin"], directory)
 
 

@@ -5,13 +5,16 @@ import json
 import os
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from frame.lab import Failure, require
+from frame.lab import ROOT, Failure, require
+
+sys.path.append(str(ROOT / "tests/support"))
+import launcher
 
 Command = Sequence[object]
 
@@ -52,28 +55,16 @@ def disk_bytes(directory: Path) -> int:
     return total
 
 
-@dataclass(frozen=True)
-class Process:
-    child: subprocess.Popen[bytes]
-    # Has its stdout and its stderr.
-    log: Path
-
-    def output(self) -> str:
-        return self.log.read_text(errors="replace")
-
-    def require_running(self) -> None:
-        if self.child.poll() is not None:
-            raise Failure(f"{self.log.stem} has ended with the code {self.child.returncode}: {self.output()[-3000:]}")
-
+class Process(launcher.Process):
     def cpu_seconds(self) -> float:
         """Returns the CPU time so far, with that of the children that have ended."""
         # The name, in parentheses, may contain anything. The state is the first field after it.
-        fields = Path(f"/proc/{self.child.pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
+        fields = Path(f"/proc/{self.pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
         return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
 
     def status(self, name: str) -> int:
         self.require_running()
-        lines = Path(f"/proc/{self.child.pid}/status").read_text(errors="replace").splitlines()
+        lines = Path(f"/proc/{self.pid}/status").read_text(errors="replace").splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
 
     def megabytes(self, name: str = "VmRSS") -> float:
@@ -90,25 +81,17 @@ class Process:
             if self.cpu_seconds() - before < 0.04:
                 return
 
-    def kill(self) -> None:
-        self.child.kill()
-        self.child.wait()
-
-    def stop(self) -> None:
-        self.child.terminate()
-        try:
-            self.child.wait(60)
-        except subprocess.TimeoutExpired:
-            self.kill()
+    def stop(self, seconds: float = 60) -> int:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            super().stop(seconds)
+        return self.child.returncode
 
 
 @contextlib.contextmanager
 def running(command: Command, log: Path, env: Mapping[str, str] | None = None) -> Iterator[Process]:
     """Starts a program. It is killed at the end, unless it has ended by then."""
-    with log.open("wb") as file:
-        words = [str(word) for word in command]
-        child = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=environment(env))
-    process = Process(child, log)
+    log.unlink(missing_ok=True)
+    process = Process(command, log, environment(env))
     try:
         yield process
     finally:
