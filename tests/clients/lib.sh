@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Helpers for the suites that are shell scripts. A test is a function named test_...; run_tests runs them all,
 # each in a shell of its own that stops at the first command that fails, and shows the output of those that do.
+# shellcheck source=tests/support/node.sh
+. "${BASH_SOURCE[0]%/*}/../support/node.sh"
 
 run_id=$(printf '%04x%04x' "$RANDOM" "$RANDOM")
 

@@ -31,18 +31,18 @@ as_user() {
 }
 
 as_user 10001:10001
-start_node "${inside[@]}" "${default_command[@]}"
+start_node node.log "${inside[@]}" "${default_command[@]}"
 produce "$millstream"
 # Published ports do not arrive at 127.0.0.1.
 has "the node listens on all addresses" "$("$millstream" topic list --bootstrap 127.0.0.2:9092)" numbers
 has "the console is inside" "$("${inside[@]}" sh -c 'wget -q -O - http://127.0.0.2:9644/')" "<title>"
 stop_node
-start_node "${inside[@]}" "${default_command[@]}"
+start_node node.log "${inside[@]}" "${default_command[@]}"
 check_records "the volume keeps the records" "${inside[@]}" millstream
 stop_node
 
 as_user 4711:4711
-start_node "${inside[@]}" "${default_command[@]}"
+start_node node.log "${inside[@]}" "${default_command[@]}"
 produce "${inside[@]}" millstream
 check_records "a user without a name can run a node" "$millstream"
 stop_node

@@ -16,7 +16,7 @@ remove_rpm() { rpm --root "$root" --dbpath /var/lib/rpm --erase millstream; }
 start_service() {
     local unit=$root/usr/lib/systemd/system/millstream.service command
     read -ra command < <(sed -n 's/^ExecStart=//p' "$unit")
-    start_node chroot "$root" setpriv --clear-groups --reuid "$(sed -n 's/^User=//p' "$unit")" \
+    start_node node.log chroot "$root" setpriv --clear-groups --reuid "$(sed -n 's/^User=//p' "$unit")" \
         --regid "$(sed -n 's/^Group=//p' "$unit")" "${command[@]}"
 }
 

@@ -5,6 +5,8 @@ set -Eeuo pipefail
 trap 'echo "FAILED: line $LINENO of ${BASH_SOURCE[0]##*/}: $BASH_COMMAND" >&2' ERR
 
 repository=$(realpath "${BASH_SOURCE[0]%/*}/../..")
+# shellcheck source=tests/support/node.sh
+. "$repository/tests/support/node.sh"
 tarball=$WORK/tarball
 millstream=$tarball/bin/millstream
 version=$("$millstream" --version | cut -d ' ' -f 2)
@@ -41,23 +43,6 @@ mount_system() {
     cp -a /dev/{null,zero,random,urandom} "$1/dev"
 }
 
-# start_node COMMAND...: the command must replace itself with the node.
-start_node() {
-    : >node.log
-    "$@" >node.log 2>&1 &
-    node=$!
-    wait_for is_ready
-}
-is_ready() {
-    grep -q '^ready' node.log && return
-    kill -0 "$node" 2>/dev/null || { cat node.log; echo "FAILED: the node has ended" >&2; exit 1; }
-    return 1
-}
-stop_node() {
-    kill "$node"
-    wait "$node"
-}
-
 # check_demo MILLSTREAM...: compares the demo's counts with those of awk.
 check_demo() {
     local expected
@@ -78,7 +63,7 @@ check_records() {
 
 # check_authorities FILE MILLSTREAM...: librdkafka trusts a node if, and only if, FILE has the node's authority.
 check_authorities() {
-    start_node "$millstream" up --secure --data-dir secured --password-file password
+    start_node node.log "$millstream" up --secure --data-dir secured --password-file password
     local list=("${@:2}" topic list --bootstrap 127.0.0.1:9092 -X security.protocol=SASL_SSL -X sasl.mechanism=SCRAM-SHA-512
         -X sasl.username=admin -X "sasl.password=$(cat password)")
     has "an unknown authority is refused" "$("${list[@]}" 2>&1 || true)" "can't be verified"

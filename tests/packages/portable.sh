@@ -16,7 +16,7 @@ old=(chroot root /bin/millstream)
 
 has "the root has glibc 2.17" "$(chroot root /lib64/libc.so.6)" "version 2.17"
 check_demo "${old[@]}"
-start_node "${old[@]}" up --data-dir /data
+start_node node.log "${old[@]}" up --data-dir /data
 produce "${old[@]}"
 check_records "a node serves records" "${old[@]}"
 stop_node

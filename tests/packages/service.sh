@@ -82,7 +82,7 @@ same "a wrong configuration is not tried again" "2 0" "$(property ExecMainStatus
 # The steps of docs/guides/install.md for a secured broker.
 sed -i '/^no.such.key/d' root/etc/millstream/server.properties
 find root/var/lib/millstream -mindepth 1 -delete
-start_node inside runuser -u millstream -- millstream up --config /etc/millstream/server.properties --secure \
+start_node node.log inside runuser -u millstream -- millstream up --config /etc/millstream/server.properties --secure \
     --password-file /var/lib/millstream/password
 kill "$(pgrep --exact millstream)"
 wait "$node"

@@ -14,8 +14,7 @@ unset RUSTC_WORKSPACE_WRAPPER CARGO_TARGET_DIR
 crates=(millstream-units millstream-value millstream-description millstream-record millstream-sdk-macros millstream-sdk)
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 work=$(mktemp -d)
-node=
-trap '[ -z "$node" ] || { kill "$node"; wait "$node"; }; rm -rf "$work"' EXIT
+trap 'stop_node; rm -rf "$work"' EXIT
 
 options=()
 [ "${1:-}" != --gate ] || options=(--no-verify)
@@ -56,14 +55,8 @@ bash -e <(block sh 1)
 RUSTDOCFLAGS='-D warnings' cargo doc --no-deps "${crates[@]/#/--package=}"
 echo "ok   the example and the documentation are built from the packages"
 
-"$MILLSTREAM" up --data-dir "$work/data" --listen 127.0.0.1:0 --admin 127.0.0.1:0 --inter-broker 127.0.0.1:0 \
-  > "$work/output" 2> "$work/log" &
-node=$!
-eventually grep -qs '^ready' "$work/output"
-read -r MILLSTREAM_BOOTSTRAP MILLSTREAM_ADMIN < <(
-  sed -n 's|^ready: Kafka clients on \(.*\), admin on http://\(.*\)|\1 \2|p' "$work/output"
-)
-export MILLSTREAM_BOOTSTRAP MILLSTREAM_ADMIN
+start_on_free_ports "$work/log" "$work/data"
+export MILLSTREAM_BOOTSTRAP=$kafka MILLSTREAM_ADMIN=$admin
 mkdir "$work/bin"
 ln -s "$MILLSTREAM" "$work/bin/millstream"
 equal "ada 130" "$(PATH=$work/bin:$PATH timeout 600 bash -e <(block sh 2) | tail -n 1)" "the example's output"

@@ -62,8 +62,8 @@ PROPERTIES
 # start_servers [SOURCE ...]: returns when both serve, and when these Java files are compiled.
 start_servers() {
   local server javac=
-  "$millstream" up --config "$work/millstream.properties" >> "$work/millstream.log" 2>&1 &
-  servers+=($!)
+  launch_node "$work/millstream.log" "$millstream" up --config "$work/millstream.properties"
+  servers+=("$node")
   if [ $# -gt 0 ]; then
     javac -nowarn -d "$work/classes" -cp "$kafka_tools/*" "$@" > "$work/javac.log" 2>&1 &
     javac=$!

@@ -49,13 +49,9 @@ num.partitions=4
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 allow.everyone.if.no.acl.found=true
 PROPERTIES
-  "$millstream" up --brokers 3 --config "$work/server.properties" --data-dir "$work/data" --listen "127.0.0.1:$base" \
-    --admin "127.0.0.1:$((base + 10))" > "$work/brokers-out" 2> "$work/brokers-log" & brokers=$!
-  trap 'kill $brokers 2> /dev/null; wait $brokers; rm -rf "$work"' EXIT
-  until grep -qs '^ready' "$work/brokers-out"; do
-    kill -0 $brokers 2> /dev/null || { cat "$work/brokers-log" >&2; return 1; }
-    read -rt 0.1 <> <(:) || :
-  done
+  trap 'stop_node 2> /dev/null; rm -rf "$work"' EXIT
+  start_node "$work/brokers-log" "$millstream" up --brokers 3 --config "$work/server.properties" --data-dir "$work/data" \
+    --listen "127.0.0.1:$base" --admin "127.0.0.1:$((base + 10))" || return 1
   cluster=127.0.0.1:$base,127.0.0.1:$((base + 1)),127.0.0.1:$((base + 2))
 }
 

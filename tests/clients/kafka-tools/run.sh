@@ -26,14 +26,10 @@ export MILLSTREAM_ADMIN=127.0.0.1:$((base + 11)) MILLSTREAM_BOOTSTRAP=$BOOTSTRAP
 start_broker() {
   local id=$1 join=()
   [ "$id" -eq 1 ] || join=(--join "127.0.0.1:$((base + 21))")
-  "$millstream" up --node-id "$id" --data-dir "$work/broker-$id" --listen "127.0.0.1:$((base + id))" \
-    --admin "127.0.0.1:$((base + 10 + id))" --inter-broker "127.0.0.1:$((base + 20 + id))" "${join[@]}" \
-    > "$work/out-$id" 2>> "$work/log-$id" &
-  echo $! > "$work/pid-$id"
-  until grep -q ready "$work/out-$id"; do
-    kill -0 "$(cat "$work/pid-$id")" 2> /dev/null || { cat "$work/log-$id" >&2; return 1; }
-    read -rt 0.1 <> <(:) || :
-  done
+  launch_node "$work/log-$id" "$millstream" up --node-id "$id" --data-dir "$work/broker-$id" --listen "127.0.0.1:$((base + id))" \
+    --admin "127.0.0.1:$((base + 10 + id))" --inter-broker "127.0.0.1:$((base + 20 + id))" "${join[@]}"
+  echo "$node" > "$work/pid-$id"
+  wait_for_node "$work/log-$id"
 }
 stop_broker() {
   kill "$(cat "$work/pid-$1")"

@@ -33,15 +33,9 @@ sasl.oauthbearer.jwks.endpoint.url=file:$work/jwks.json
 sasl.oauthbearer.expected.issuer=$TOKEN_ISSUER
 listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.expected.audience=millstream
 P
-: > "$work/out"
-"$millstream" up --secure --config "$work/server.properties" --data-dir "$work/data" --password-file "$work/admin" \
-  --admin "127.0.0.1:$((base + 2))" --inter-broker "127.0.0.1:$((base + 3))" > "$work/out" 2> "$work/log" &
-node=$!
-trap 'kill "$node" 2> /dev/null; wait "$node"; rm -rf "$work"' EXIT
-until grep -q '^ready' "$work/out"; do
-  kill -0 "$node" 2> /dev/null || { cat "$work/log" >&2; exit 1; }
-  read -rt 0.1 <> <(:) || :
-done
+trap 'stop_node 2> /dev/null; rm -rf "$work"' EXIT
+start_node "$work/log" "$millstream" up --secure --config "$work/server.properties" --data-dir "$work/data" \
+  --password-file "$work/admin" --admin "127.0.0.1:$((base + 2))" --inter-broker "127.0.0.1:$((base + 3))" || exit 1
 
 # settings_of USER PASSWORD: puts both into copies of the files that the node has written for clients.
 settings_of() {
