@@ -3,13 +3,13 @@
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 
 use super::clock::Clock;
 use super::network::Addresses;
-use super::node::{until, wait};
+use super::node::{Process, set_environment, until};
 
 /// Number of lines at the end of a log that are printed when a test fails.
 const TAIL_LINES: usize = 40;
@@ -22,7 +22,7 @@ pub(crate) struct Broker {
     program: OsString,
     arguments: Vec<OsString>,
     clock: Clock,
-    child: Option<Child>,
+    child: Option<Process>,
 }
 
 impl Broker {
@@ -47,25 +47,18 @@ impl Broker {
         assert!(self.child.is_none(), "broker {} runs", self.id);
         let stderr = OpenOptions::new().create(true).append(true).open(self.home.join("stderr"));
         let mut command = Command::new(&self.program);
-        command.args(&self.arguments).env_remove("RUST_LOG");
-        // Variables that control the test must not configure the broker.
-        for (variable, _) in std::env::vars_os() {
-            if variable.to_string_lossy().starts_with("MILLSTREAM_") {
-                command.env_remove(variable);
-            }
-        }
-        // Otherwise each broker compiles each plugin, and meanwhile the others miss heartbeats.
-        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
+        // Without the shared cache each broker compiles each plugin, and meanwhile the others miss heartbeats.
+        set_environment(command.args(&self.arguments));
         self.clock.apply_to(&mut command);
         command.stdout(File::create(self.stdout()).expect("the run's directory is writable"));
         command.stderr(stderr.expect("the run's directory is writable"));
-        self.child = Some(command.spawn().expect("the broker's binary runs"));
+        self.child = Some(Process::spawn(&mut command));
     }
 
     pub(crate) fn wait_until_ready(&mut self) {
         let mut ended = None;
         let ready = until(|| {
-            ended = self.child.as_mut().expect("it was launched").try_wait().expect("a child can be asked");
+            ended = self.child.as_mut().expect("it was launched").0.try_wait().expect("a child can be asked");
             ended.is_some() || self.says_ready()
         });
         assert!(ready && ended.is_none(), "broker {} does not get ready: {ended:?}", self.id);
@@ -80,7 +73,7 @@ impl Broker {
     pub(crate) fn start_and_fail(&mut self) -> String {
         let before = self.stderr().len();
         self.launch();
-        let status = wait(self.child.as_mut().expect("it was launched"));
+        let status = self.child.as_mut().expect("it was launched").wait();
         assert!(status.is_some_and(|status| !status.success()), "broker {} starts: {status:?}", self.id);
         self.child = None;
         self.stderr().split_off(before)
@@ -93,16 +86,14 @@ impl Broker {
 
     /// Kills the process, as a power cut would.
     pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
-        child.kill().expect("it runs");
-        child.wait().expect("a child can be waited for");
+        drop(self.child.take().expect("it runs"));
     }
 
     /// Stops the process in the orderly way (SIGTERM).
     pub(crate) fn stop(&mut self) {
         self.signal(Signal::TERM);
         // The child stays in `self` until it has ended. If it doesn't end, dropping the broker kills it.
-        let status = wait(self.child.as_mut().expect("it runs"));
+        let status = self.child.as_mut().expect("it runs").wait();
         let ended_well = status.is_some_and(|status| status.success());
         assert!(ended_well, "broker {} does not end well: {status:?}", self.id);
         self.child = None;
@@ -116,7 +107,7 @@ impl Broker {
     pub(crate) fn pause(&self) {
         self.signal(Signal::STOP);
         // On a busy machine, its threads can still answer requests until one of them has taken the signal.
-        let pid = Pid::from_child(self.child.as_ref().expect("it runs"));
+        let pid = Pid::from_child(&self.child.as_ref().expect("it runs").0);
         let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         waitid(WaitId::Pid(pid), options).expect("a child can be waited for");
     }
@@ -127,8 +118,7 @@ impl Broker {
 
     fn signal(&self, signal: Signal) {
         // This is the broker's own process id: `ip` and `setpriv` replace themselves with the broker (exec).
-        let pid = Pid::from_child(self.child.as_ref().expect("it runs"));
-        kill_process(pid, signal).expect("a child can be sent signals");
+        self.child.as_ref().expect("it runs").signal(signal);
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -153,15 +143,5 @@ impl Broker {
         let stderr = self.stderr();
         let lines: Vec<_> = stderr.lines().collect();
         lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
-            // It may have ended by itself.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use super::BROKERS;
 use super::cluster::Cluster;
 use super::network::on_a_network;
-use super::node::until;
+use super::node::{Process, until};
 use super::pipelines::{apply_everywhere, non_controllers, wait_for_version};
 
 const PARTITIONS: i32 = 6;
@@ -32,7 +32,7 @@ stages:
 
 /// A running command, and the lines that it has printed.
 struct FollowCommand {
-    child: Child,
+    _process: Process,
     lines: Arc<Mutex<Vec<Value>>>,
     stderr: PathBuf,
 }
@@ -40,8 +40,8 @@ struct FollowCommand {
 impl FollowCommand {
     fn start(mut command: Command, stderr: PathBuf) -> Self {
         command.arg("--json").stdout(Stdio::piped()).stderr(File::create(&stderr).expect("it can be made"));
-        let mut child = command.spawn().expect("the binary runs");
-        let stdout = BufReader::new(child.stdout.take().expect("it is piped"));
+        let mut process = Process::spawn(&mut command);
+        let stdout = BufReader::new(process.0.stdout.take().expect("it is piped"));
         let lines = Arc::new(Mutex::new(Vec::new()));
         let received = Arc::clone(&lines);
         // The thread ends with the command.
@@ -51,7 +51,7 @@ impl FollowCommand {
                 received.lock().expect("nobody panics with it").push(line);
             }
         });
-        Self { child, lines, stderr }
+        Self { _process: process, lines, stderr }
     }
 
     /// Returns the brokers and the partitions of all lines whose text begins with `beginning`.
@@ -66,14 +66,6 @@ impl FollowCommand {
 
     fn remarks(&self) -> String {
         fs::read_to_string(&self.stderr).expect("it was made")
-    }
-}
-
-impl Drop for FollowCommand {
-    fn drop(&mut self) {
-        // The command may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -36,6 +36,8 @@ mod exactly_once;
 mod follow_commands;
 mod full_disk;
 mod history;
+#[path = "../support/http_client.rs"]
+mod http_client;
 mod image;
 mod journal;
 mod load;

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use super::BROKERS;
 use super::cluster::Cluster;
+use super::http_client;
 use super::image;
 use super::network::on_a_network;
 use super::node::{PATIENCE, until};
@@ -262,8 +263,10 @@ fn replays_on_all_brokers_at_once_send_each_letter_once() {
         }
         producer.flush(PATIENCE).unwrap();
         let replay = |admin, is_dry: bool| {
-            let request = ureq::post(format!("http://{admin}/v1/dead-letters/dead/replay"))
+            let request = http_client::agent(None)
+                .post(format!("http://{admin}/v1/dead-letters/dead/replay"))
                 .content_type("application/json");
+            let request = request.config().http_status_as_error(true).build();
             let mut response = request.send(json!({"to": "again", "dry_run": is_dry}).to_string()).ok()?;
             let outcome: Value = response.body_mut().read_to_string().ok()?.parse().ok()?;
             Some(outcome["to"]["again"].as_u64().unwrap_or(0))

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::BROKERS;
 use super::broker::Broker;
 use super::cluster::Cluster;
+use super::http_client;
 use super::network::on_a_network;
 use super::node::until;
 
@@ -14,8 +15,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Returns the status code of a `GET` request to the broker's admin interface; none if there is no answer.
 fn status(broker: &Broker, path: &str) -> Option<u16> {
-    let config = ureq::Agent::config_builder().timeout_global(Some(ANSWER_TIME_MAX));
-    let agent: ureq::Agent = config.http_status_as_error(false).proxy(None).build().into();
+    let agent = http_client::agent(Some(ANSWER_TIME_MAX));
     let answer = agent.get(format!("http://{}{path}", broker.addresses.admin)).call();
     answer.ok().map(|answer| answer.status().as_u16())
 }

@@ -9,6 +9,7 @@ use super::BROKERS;
 use super::broker::Broker;
 use super::cluster::Cluster;
 use super::committed::Reader;
+use super::http_client;
 use super::network::on_a_network;
 use super::node::{PATIENCE, until};
 
@@ -59,9 +60,7 @@ fn read(reader: &mut Reader, numbers: Range<u64>) {
 
 /// Returns the number of records that the broker has sent to consumers.
 fn sent_by(broker: &Broker) -> u64 {
-    let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
-    let answer = agent.get(format!("http://{}/metrics", broker.addresses.admin)).call();
-    let metrics = answer.expect("the broker runs").body_mut().read_to_string().expect("metrics are text");
+    let metrics = http_client::metrics(broker.addresses.admin);
     let start = format!("millstream_topic_out_records_total{{topic=\"{TOPIC}\"}} ");
     metrics.lines().find_map(|line| line.strip_prefix(&start)?.parse().ok()).unwrap_or(0)
 }

@@ -3,14 +3,13 @@
 
 use std::process::Command;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use millstream_api::groups::GroupParameters;
 use millstream_api::route::GetGroup;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use serde_json::{Value, json};
 
+use crate::http_client;
 use crate::node::{Node, Settings, run_to_end, until};
 use crate::startup::admin_access::{User, secured};
 use crate::wire_client::{WireClient, batch_of};
@@ -36,20 +35,13 @@ impl Http<'_> {
 
     pub(crate) fn send_text(&self, request: &str, body: Option<&str>) -> (u16, String) {
         let (method, path) = request.split_once(' ').unwrap();
-        let login = BASE64_STANDARD.encode(format!("{0}:password-of-{0}", self.user));
-        let request = ureq::http::Request::builder()
-            .method(method)
-            .uri(format!("http://{}{path}", self.node.admin()))
-            .header("authorization", format!("Basic {login}"))
-            .header("content-type", "application/json");
-        let agent = ureq::Agent::config_builder().http_status_as_error(false).build().new_agent();
-        let mut response = match body {
-            None => agent.run(request.body(()).unwrap()),
-            Some(body) => agent.run(request.body(body).unwrap()),
+        let request =
+            http_client::request_as(self.user, method, format!("http://{}{path}", self.node.admin()))
+                .header("content-type", "application/json");
+        match body {
+            None => http_client::send(request, ()),
+            Some(body) => http_client::send(request, body),
         }
-        .unwrap();
-        let text = response.body_mut().read_to_string().unwrap();
-        (response.status().as_u16(), text)
     }
 
     #[track_caller]

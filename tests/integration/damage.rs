@@ -11,6 +11,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use serde_json::{Value, json};
 
 use crate::committed::Reader;
+use crate::http_client;
 use crate::node::{self, Ended, Node, PATIENCE, Settings, run_to_end, until};
 
 fn client(node: &Node) -> ClientConfig {
@@ -84,12 +85,7 @@ fn a_flipped_byte_is_reported_and_costs_one_batch() {
     assert!(until(|| status(&node).stdout.contains("damaged records of orders-0")));
     assert_eq!(status(&node).status.code(), Some(1));
     drop(stalled);
-    let metrics = ureq::get(format!("http://{}/metrics", node.admin()))
-        .call()
-        .unwrap()
-        .body_mut()
-        .read_to_string()
-        .unwrap();
+    let metrics = http_client::metrics(node.admin());
     for name in ["millstream_log_damaged_batches_total", "millstream_log_dir_damaged_partitions"] {
         assert!(metrics.lines().any(|line| line.starts_with(name) && line.ends_with(" 1")), "{name}");
     }

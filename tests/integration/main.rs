@@ -13,6 +13,8 @@
 mod committed;
 #[path = "../support/dice.rs"]
 mod dice;
+#[path = "../support/http_client.rs"]
+mod http_client;
 #[path = "../support/node.rs"]
 mod node;
 #[path = "../support/registry_client.rs"]

@@ -10,6 +10,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
@@ -91,9 +92,48 @@ impl Home {
     }
 }
 
+/// A child process. Dropping it kills the process.
+pub(crate) struct Process(pub(crate) Child);
+
+impl Process {
+    pub(crate) fn spawn(command: &mut Command) -> Self {
+        Self(command.spawn().expect("the binary runs"))
+    }
+
+    /// Starts a node, and returns the line in which it reports that it is ready. Appends its stderr to `log`.
+    pub(crate) fn start(command: &mut Command, log: Option<&Path>) -> (Self, String) {
+        if let Some(log) = log {
+            command.stderr(OpenOptions::new().create(true).append(true).open(log).expect("it is writable"));
+        }
+        let mut process = Self::spawn(command.stdout(Stdio::piped()));
+        let Some(line) = ready_line(process.0.stdout.take().expect("stdout is piped")) else {
+            let _ = process.0.kill();
+            let stderr = log.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
+            panic!("the node did not become ready ({:?}); it said:\n{stderr}", process.wait());
+        };
+        (process, line)
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).expect("the process runs");
+    }
+
+    pub(crate) fn wait(&mut self) -> Option<ExitStatus> {
+        wait(&mut self.0)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The process may have ended by itself.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 /// A running node. Dropping it kills the process and removes the directory.
 pub(crate) struct Node {
-    child: Child,
+    process: Process,
     kafka: SocketAddr,
     admin: SocketAddr,
     settings: Settings,
@@ -127,7 +167,6 @@ impl Node {
 
     fn launch(home: Arc<Home>, settings: Settings) -> Self {
         let [kafka, admin] = [&home.kafka, &home.admin].map(|port| port.address().to_string());
-        let log = OpenOptions::new().create(true).append(true).open(home.path().join(STDERR));
         let mut command = command(&home.path().join(DATA), &kafka, &admin);
         if let Some(text) = &settings.file {
             let file = home.path().join(CONFIG);
@@ -137,22 +176,10 @@ impl Node {
         if settings.has_own_plugin_cache {
             command.env_remove(PLUGIN_CACHE);
         }
-        let mut child = command
-            .args(&settings.flags)
-            .envs(settings.variables.iter().map(|(variable, value)| (variable, value)))
-            .stdout(Stdio::piped())
-            .stderr(log.expect("the directory is writable"))
-            .spawn()
-            .expect("the node's binary runs");
-        let stdout = child.stdout.take().expect("stdout is piped");
-        let ready = ready_line(stdout).and_then(|line| addresses(&line));
-        let Some((kafka, admin)) = ready else {
-            let _ = child.kill();
-            let status = child.wait().expect("a child can be waited for");
-            let stderr = fs::read_to_string(home.path().join(STDERR)).unwrap_or_default();
-            panic!("the node did not become ready ({status}); it said:\n{stderr}");
-        };
-        Self { child, kafka, admin, settings, home }
+        command.args(&settings.flags).envs(settings.variables.clone());
+        let (process, line) = Process::start(&mut command, Some(&home.path().join(STDERR)));
+        let (kafka, admin) = addresses(&line).unwrap_or_else(|| panic!("the node is not ready: {line}"));
+        Self { process, kafka, admin, settings, home }
     }
 
     /// Returns the address for Kafka clients.
@@ -170,7 +197,7 @@ impl Node {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.0.id()
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {
@@ -208,36 +235,25 @@ impl Node {
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
-        self.child.try_wait().expect("a child can be asked").is_none()
+        self.process.0.try_wait().expect("a child can be asked").is_none()
     }
 
     /// Kills the process, as a power cut would.
     pub(crate) fn kill(mut self) -> StoppedNode {
-        self.child.kill().expect("the node runs");
+        self.process.0.kill().expect("the node runs");
         self.ended()
     }
 
     /// Stops the node in the orderly way (SIGTERM), and waits until it has ended.
     pub(crate) fn stop(self) -> StoppedNode {
-        // The shell has `kill` built in. A minimal system has no program of that name.
-        let kill = format!("kill -TERM {}", self.pid());
-        let sent = Command::new("sh").args(["-c", &kill]).status().expect("a shell runs");
-        assert!(sent.success(), "the node is gone already; it said:\n{}", self.stderr());
+        self.process.signal(Signal::TERM);
         self.ended()
     }
 
     fn ended(mut self) -> StoppedNode {
-        let ended = wait(&mut self.child);
+        let ended = self.process.wait();
         let status = ended.unwrap_or_else(|| panic!("the node did not end; it said:\n{}", self.stderr()));
         StoppedNode { status, settings: self.settings.clone(), home: Arc::clone(&self.home) }
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // The process may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -266,7 +282,12 @@ pub(crate) fn command(data_dir: &Path, kafka: &str, admin: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
     command.args(["up", "--json", "--listen", kafka, "--admin", admin, "--inter-broker", ANY_PORT]);
     command.arg("--data-dir").arg(data_dir);
-    // Variables of the test's own environment must not configure the node.
+    set_environment(&mut command);
+    command
+}
+
+/// Removes the test's own variables, which must not configure a node, and sets the cache of compiled plugins.
+pub(crate) fn set_environment(command: &mut Command) {
     command.env_remove("RUST_LOG");
     for (variable, _) in std::env::vars_os() {
         if variable.to_string_lossy().starts_with("MILLSTREAM_") {
@@ -275,7 +296,6 @@ pub(crate) fn command(data_dir: &Path, kafka: &str, admin: &str) -> Command {
     }
     // All nodes share this cache, because hundreds of them run the same few plugins.
     command.env(PLUGIN_CACHE, concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
-    command
 }
 
 /// The exit status and the output of a process that has ended.
@@ -289,17 +309,11 @@ pub(crate) struct Ended {
 pub(crate) fn run_to_end(command: &mut Command) -> Ended {
     let mut stdout = tempfile::tempfile().expect("a temporary file");
     let mut stderr = tempfile::tempfile().expect("a temporary file");
-    let mut child = command
+    command
         .stdin(Stdio::null())
         .stdout(stdout.try_clone().expect("a file has more than one handle"))
-        .stderr(stderr.try_clone().expect("a file has more than one handle"))
-        .spawn()
-        .expect("the binary runs");
-    let status = wait(&mut child);
-    if status.is_none() {
-        child.kill().expect("it runs");
-        child.wait().expect("a child can be waited for");
-    }
+        .stderr(stderr.try_clone().expect("a file has more than one handle"));
+    let status = Process::spawn(command).wait();
     let (stdout, stderr) = (whole(&mut stdout), whole(&mut stderr));
     let status = status.unwrap_or_else(|| panic!("it did not end; it said:\n{stdout}\n{stderr}"));
     Ended { status, stdout, stderr }

@@ -29,8 +29,7 @@ impl RegistryClient {
         if let Some(login) = &self.login {
             request = request.header("authorization", format!("Basic {}", BASE64_STANDARD.encode(login)));
         }
-        let config = ureq::Agent::config_builder().timeout_global(Some(ANSWER_TIME_MAX));
-        let agent: ureq::Agent = config.proxy(None).http_status_as_error(false).build().into();
+        let agent = crate::http_client::agent(Some(ANSWER_TIME_MAX));
         let sent = match body {
             Value::Null => agent.run(request.body(()).expect("a valid request")),
             _ => agent.run(

@@ -1,10 +1,8 @@
 //! The routes that an editor uses: the applied file, its version, uploads without a hash, and trials of a stage.
 #![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-
 use super::*;
+use crate::http_client;
 use crate::startup::admin_access::{User, secured};
 
 /// A client of the admin listener. Its user has the password that `secured` gives.
@@ -16,18 +14,12 @@ struct Client<'a> {
 impl Client<'_> {
     /// Sends a POST if there is a body. Returns the status and the answer.
     fn call(&self, path: &str, body: Option<Vec<u8>>) -> (u16, Value) {
-        let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
-        let login = BASE64_STANDARD.encode(format!("{0}:password-of-{0}", self.user));
-        let request = ureq::http::Request::builder()
-            .method(if body.is_some() { "POST" } else { "GET" })
-            .uri(format!("http://{}/v1/{path}", self.node.admin()))
-            .header("authorization", format!("Basic {login}"))
-            .header("content-type", "application/json");
-        let mut answer = agent.run(request.body(body.unwrap_or_default()).unwrap()).unwrap();
-        (
-            answer.status().as_u16(),
-            serde_json::from_str(&answer.body_mut().read_to_string().unwrap()).unwrap(),
-        )
+        let method = if body.is_some() { "POST" } else { "GET" };
+        let url = format!("http://{}/v1/{path}", self.node.admin());
+        let request =
+            http_client::request_as(self.user, method, url).header("content-type", "application/json");
+        let (status, text) = http_client::send(request, body.unwrap_or_default());
+        (status, serde_json::from_str(&text).unwrap())
     }
 
     fn get(&self, path: &str) -> (u16, Value) {

@@ -11,8 +11,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use tempfile::TempDir;
-use ureq::tls::TlsConfig;
 
+use crate::http_client;
 use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end, until};
 
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -272,11 +272,9 @@ fn status_and_the_metric_follow_the_certificate_in_use() {
         );
     };
     let valid_years = || {
-        let tls = TlsConfig::builder().disable_verification(true).build();
-        let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).tls_config(tls).build().into();
-        let login = format!("Basic {}", BASE64_STANDARD.encode("admin:password-of-admin"));
-        let request = agent.get(format!("https://{}/metrics", node.admin())).header("Authorization", login);
-        let metrics = request.call().unwrap().body_mut().read_to_string().unwrap();
+        let request = http_client::request_as("admin", "GET", format!("https://{}/metrics", node.admin()));
+        let (status, metrics) = http_client::send(request, ());
+        assert_eq!(status, 200, "{metrics}");
         let name = "millstream_certificate_valid_seconds{listener=\"ADMIN\"} ";
         let seconds: f64 = metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap();
         seconds / (365.25 * 24.0 * 3600.0)

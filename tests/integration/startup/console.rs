@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use ureq::http::Response;
 
 use super::admin_access::{User, secured};
+use crate::http_client;
 use crate::node::Node;
 
 fn get(node: &Node, path: &str, headers: &[(&str, &str)]) -> Response<Vec<u8>> {
-    let request = ureq::get(format!("http://{}{path}", node.admin()));
+    let request = http_client::agent(None).get(format!("http://{}{path}", node.admin()));
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    let response = request.config().http_status_as_error(false).build().call().unwrap();
-    response.map(|body| {
+    request.call().unwrap().map(|body| {
         let mut bytes = Vec::new();
         body.into_reader().read_to_end(&mut bytes).unwrap();
         bytes

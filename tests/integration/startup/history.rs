@@ -2,11 +2,10 @@
 
 use std::net::TcpStream;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use super::admin_access::{User, secured};
+use crate::http_client;
 use crate::node::{Node, until};
 use crate::wire_client::{WireClient, batch_of};
 
@@ -29,13 +28,9 @@ fn shared_node() -> (Node, User) {
 /// Sends a request like `GET /v1/history`, and returns the status and the body of the answer.
 fn call(node: &Node, user: &str, line: &str) -> (u16, Value) {
     let (method, path) = line.split_once(' ').unwrap();
-    let login = BASE64_STANDARD.encode(format!("{user}:password-of-{user}"));
-    let request = ureq::http::Request::builder().method(method).uri(format!("http://{}{path}", node.admin()));
-    let request = request.header("Authorization", format!("Basic {login}")).body(()).unwrap();
-    let agent: ureq::Agent =
-        ureq::Agent::config_builder().proxy(None).http_status_as_error(false).build().into();
-    let mut answer = agent.run(request).unwrap();
-    (answer.status().as_u16(), serde_json::from_str(&answer.body_mut().read_to_string().unwrap()).unwrap())
+    let request = http_client::request_as(user, method, format!("http://{}{path}", node.admin()));
+    let (status, text) = http_client::send(request, ());
+    (status, serde_json::from_str(&text).unwrap())
 }
 
 fn newest(node: &Node, user: &str, query: &str, curve: &str) -> Option<f64> {

@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tempfile::TempDir;
 
 use super::{ANY_PORT, FAILED, USAGE, assert_refused};
-use crate::node::{Ended, command, run_to_end, until, wait};
+use crate::node::{Ended, Process, command, run_to_end, until, wait};
 
 /// Returns a loopback address that only this process uses, because the cluster needs several consecutive ports.
 fn own_host() -> String {
@@ -30,9 +29,9 @@ fn cluster_command(data_dir: &Path, host: &str, port: u16) -> Command {
     command
 }
 
-/// A running local cluster. If this is dropped, standard input closes, and the cluster stops.
+/// A running local cluster. If this is dropped, its process is killed, and the brokers stop.
 struct LocalCluster {
-    up: Child,
+    up: Process,
     /// The line that it printed when all brokers were ready.
     ready: String,
     home: TempDir,
@@ -46,12 +45,9 @@ impl LocalCluster {
 
     fn start_with(home: TempDir, port: u16, arguments: &[&str]) -> Self {
         let mut up = cluster_command(&home.path().join("data"), &own_host(), port);
-        up.args(arguments);
-        let stderr = File::create(home.path().join("stderr")).unwrap();
-        let mut up = up.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr).spawn().unwrap();
-        let ready = BufReader::new(up.stdout.take().unwrap()).lines().next();
-        let stderr = fs::read_to_string(home.path().join("stderr")).unwrap();
-        let ready = ready.unwrap_or_else(|| panic!("it does not get ready: {stderr}")).unwrap();
+        let log = home.path().join("stderr");
+        File::create(&log).unwrap();
+        let (up, ready) = Process::start(up.args(arguments).stdin(Stdio::piped()), Some(&log));
         Self { up, ready, home }
     }
 
@@ -102,8 +98,8 @@ impl LocalCluster {
 
     /// Sends a signal to the cluster's process, and waits until all brokers have ended.
     fn end(mut self, signal: Signal) -> TempDir {
-        kill_process(Pid::from_child(&self.up), signal).unwrap();
-        let status = wait(&mut self.up).unwrap_or_else(|| panic!("it does not end: {}", self.stderr()));
+        self.up.signal(signal);
+        let status = self.up.wait().unwrap_or_else(|| panic!("it does not end: {}", self.stderr()));
         assert_eq!(status.success(), signal == Signal::TERM, "{status}: {}", self.stderr());
         match signal {
             Signal::TERM => assert_eq!(self.brokers(), BTreeMap::new(), "it has not waited for them"),

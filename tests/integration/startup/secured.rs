@@ -2,17 +2,17 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{ANY_PORT, FAILED, USAGE, assert_refused};
-use crate::node::{Ended, command, ready_line, run_to_end, wait};
+use crate::node::{Ended, Process, command, run_to_end};
 
 /// A node that stops when its standard input closes.
 struct SecuredNode {
-    child: Child,
+    process: Process,
     /// The document with which it reported that it serves.
     ready: Value,
 }
@@ -20,9 +20,8 @@ struct SecuredNode {
 impl SecuredNode {
     fn start(command: &mut Command) -> Self {
         let command = command.arg("--while-stdin-is-open").env("MILLSTREAM_LOG", "off");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let line = ready_line(child.stdout.take().unwrap()).expect("the node serves");
-        Self { child, ready: serde_json::from_str(&line).unwrap() }
+        let (process, line) = Process::start(command.stdin(Stdio::piped()), None);
+        Self { process, ready: serde_json::from_str(&line).unwrap() }
     }
 
     fn kafka(&self) -> &str {
@@ -30,16 +29,8 @@ impl SecuredNode {
     }
 
     fn stop(mut self) {
-        drop(self.child.stdin.take());
-        assert!(wait(&mut self.child).expect("it ends").success());
-    }
-}
-
-impl Drop for SecuredNode {
-    fn drop(&mut self) {
-        // The process may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        drop(self.process.0.stdin.take());
+        assert!(self.process.wait().expect("it ends").success());
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use ureq::tls::TlsConfig;
 
-use crate::node::{Ended, PATIENCE, Port, run_to_end, until, wait};
+use crate::http_client;
+use crate::node::{Ended, PATIENCE, Port, Process, run_to_end, until};
 
 /// A busy machine must not fence a broker that runs.
 const SESSION_MS: &str = "30000";
@@ -18,11 +19,12 @@ pub(super) struct Broker {
     /// The flags that all brokers of a cluster share.
     pub(super) flags: Vec<String>,
     pub(super) session_ms: &'static str,
+    /// It is dropped before its directory.
+    child: Option<Process>,
     home: TempDir,
     kafka: Port,
     admin: Port,
     inter_broker: Port,
-    child: Option<Child>,
 }
 
 /// Returns brokers with the ids from 0 on, of which the first three are the seeds. None of them runs.
@@ -79,27 +81,23 @@ impl Broker {
     /// Starts the process with an empty log, and does not wait for it.
     pub(super) fn start(&mut self) {
         let log = File::create(self.path("log")).unwrap();
-        let child = self.up().stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn();
-        assert!(self.child.replace(child.unwrap()).is_none(), "it runs already");
+        let child =
+            Process::spawn(self.up().stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log));
+        assert!(self.child.replace(child).is_none(), "it runs already");
     }
 
     pub(super) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // The process may have ended by itself.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.child = None;
     }
 
     /// Sends SIGTERM, and waits for the end.
     pub(super) fn terminate(&mut self) -> ExitStatus {
-        let kill = format!("kill -TERM {}", self.child.as_ref().unwrap().id());
-        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
+        self.child.as_ref().unwrap().signal(Signal::TERM);
         self.ended()
     }
 
     pub(super) fn ended(&mut self) -> ExitStatus {
-        let status = wait(self.child.as_mut().unwrap());
+        let status = self.child.as_mut().unwrap().wait();
         self.kill();
         status.unwrap_or_else(|| panic!("it did not end:\n{}", self.log()))
     }
@@ -125,10 +123,7 @@ impl Broker {
 
     /// Sends a probe as Kubernetes does: without a login, and without checking the certificate.
     pub(super) fn probe(&self, path: &str) -> Option<u16> {
-        let tls = TlsConfig::builder().disable_verification(true).build();
-        let config = ureq::Agent::config_builder().proxy(None).tls_config(tls).http_status_as_error(false);
-        let agent: ureq::Agent = config.timeout_global(Some(PATIENCE)).build().into();
-        Some(agent.get(self.admin_url() + path).call().ok()?.status().as_u16())
+        Some(http_client::agent(Some(PATIENCE)).get(self.admin_url() + path).call().ok()?.status().as_u16())
     }
 
     #[track_caller]
@@ -164,11 +159,5 @@ impl Broker {
         let value = value.into();
         let found = health["brokers"].as_array().unwrap().iter().filter(|broker| broker[field] == value);
         found.map(|broker| broker["id"].as_u64().unwrap()).collect()
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
