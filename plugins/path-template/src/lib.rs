@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use jiff::tz::Offset;
 use millstream_sdk::JsonFields;
 use millstream_sdk::prelude::*;
+use percent_encoding::percent_encode_byte;
 
 /// A longer value is cut, and gets its hash.
 const VALUE_BYTES_MAX: usize = 100;
@@ -144,7 +145,7 @@ pub fn escaped(value: &[u8]) -> String {
     }
     let mut text = String::new();
     let percent =
-        |bytes: &[u8], text: &mut String| text.extend(bytes.iter().map(|byte| format!("%{byte:02X}")));
+        |bytes: &[u8], text: &mut String| text.extend(bytes.iter().copied().map(percent_encode_byte));
     for chunk in value[..value.len().min(2 * VALUE_BYTES_MAX)].utf8_chunks() {
         for c in chunk.valid().chars() {
             match c.is_alphanumeric() || c == '_' || (matches!(c, '.' | '-') && !text.is_empty()) {

@@ -3,7 +3,7 @@
 //! They decode `NAME=VALUE` as a part of a URL, and refuse all files if one value is then not UTF-8. They skip names that
 //! begin with `_`, and some take `NAME=null` for NULL.
 
-use std::fmt::Write as _;
+use percent_encoding::percent_encode_byte;
 
 /// Hive's spelling of NULL, which DuckDB, Arrow, Spark and Trino know.
 const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -17,7 +17,7 @@ pub(crate) fn push_value(folder: &mut String, value: Option<&[u8]>) {
         Some(value @ [first, rest @ ..]) if *first == b'_' || value.eq_ignore_ascii_case(b"null") => {
             // The letter before the rest keeps a dot or a dash behind the first byte as it is.
             let rest = escaped(&[b"x", rest].concat());
-            _ = write!(folder, "%{first:02X}{}", &rest[1..]);
+            folder.extend([percent_encode_byte(*first), &rest[1..]]);
         }
         Some(value @ [b'-', b'0'..=b'9', ..]) => {
             folder.push('-');

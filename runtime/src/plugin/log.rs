@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use crate::clock::SharedClock;
 use crate::passwords::{AUTHORITY_ENDS, HIDDEN, Login, has_password, hide_passwords, logins};
 use crate::printable::printable;
@@ -19,6 +21,8 @@ const BURST: u32 = 2;
 const HIDDEN_VALUES_MAX: usize = 2;
 /// Minimum length of a masked value. A shorter value could be part of any text.
 const HIDDEN_BYTES_MIN: usize = 8;
+/// The bytes of ASCII that are encoded in the query of a URL.
+const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// Most URLs of a configuration whose passwords are also masked outside of a URL.
 const LOGINS_MAX: usize = 100;
 
@@ -85,11 +89,9 @@ impl GuardedLog {
         }
         self.hide_text(name.to_owned(), secret);
         // The errors of HTTP libraries show the URL, with the secrets in its query.
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-        if !secret.bytes().all(is_plain) {
-            let encode =
-                |byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
-            self.hide_text(format!("{name}/in a URL"), &secret.bytes().map(encode).collect::<String>());
+        let encoded = utf8_percent_encode(secret, IN_QUERY).to_string();
+        if encoded != secret {
+            self.hide_text(format!("{name}/in a URL"), &encoded);
         }
     }
 

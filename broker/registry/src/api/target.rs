@@ -1,5 +1,7 @@
 //! Decodes the path and the query of a request.
 
+use percent_encoding::percent_decode_str;
+
 use crate::error::RegistryError;
 
 /// The prefix of a subject in the default context, which is the only one.
@@ -82,13 +84,23 @@ pub(super) fn version_number(text: &str) -> Result<Option<i32>, RegistryError> {
 }
 
 fn decoded(text: &str) -> Result<String, RegistryError> {
-    let invalid = || RegistryError::BadRequest("the URL has an invalid percent escape".to_owned());
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let (hex, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+')).ok_or_else(invalid)?;
-        bytes.push(u8::from_str_radix(hex, 16).map_err(|_| invalid())?);
-        bytes.extend(rest.as_bytes());
+    // The decoder passes on a `%` that lacks its two digits.
+    let has_digits = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    match percent_decode_str(text).decode_utf8() {
+        Ok(decoded) if text.split('%').skip(1).all(has_digits) => Ok(decoded.into_owned()),
+        _ => Err(RegistryError::BadRequest("the URL has an invalid percent escape".to_owned())),
     }
-    String::from_utf8(bytes).map_err(|_| invalid())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_complete_escapes_of_utf8_are_decoded() {
+        assert_eq!(decoded("a%2fb+%C3%A9%2541").ok().as_deref(), Some("a/b+é%41"));
+        for text in ["%", "%4", "%+4", "%4g", "%%41", "%é", "%FF"] {
+            assert!(decoded(text).is_err(), "{text}");
+        }
+    }
 }
