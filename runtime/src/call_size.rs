@@ -66,12 +66,11 @@ pub(crate) fn is_exhausted(error: &PluginError) -> bool {
 }
 
 fn has_large_output(error: &PluginError) -> bool {
-    match error {
-        PluginError::InvalidOutput(OutputError::TooLarge { .. }) => true,
-        // wasmtime does not export the type of this error.
-        PluginError::Trap { message, .. } => message.contains("fuel allocated for hostcalls"),
-        _ => false,
-    }
+    matches!(
+        error,
+        PluginError::InvalidOutput(OutputError::TooLarge { .. })
+            | PluginError::Trap { has_large_output: true, .. }
+    )
 }
 
 #[cfg(test)]

@@ -22,7 +22,6 @@ pub use field::TimeField;
 pub use flow::{Flow, FlowInput, FlowStage, Flows, Reading, Readings, Timing};
 pub use note::TimeNote;
 
-pub(crate) use field::NO_TIME;
 pub(crate) use note::Basis;
 pub(crate) use origin_clock::OriginClock;
 pub(crate) use tracker::{Now, Tracker, missing_clock};

@@ -60,7 +60,7 @@ impl CrashingRecords {
         let rejection = |(origin, record)| {
             let place = (Arc::clone(&input.topic), input.partition, input.offset(record));
             let (plugin, reason) = found.reasons.get(&place)?.clone();
-            Some(Rejection { origin, plugin: Some(plugin), reason, output: None })
+            Some(Rejection::new(origin, Some(plugin), reason))
         };
         (0..).zip(&input.records).filter_map(rejection).collect()
     }
@@ -138,12 +138,7 @@ impl Worker {
                 self.context.crashing_records.insert(generation, input, range.start, plugin, &reason);
                 whole.rejected += 1;
                 if writes_letters {
-                    rejections.push(Rejection {
-                        origin: start,
-                        plugin: Some(plugin),
-                        reason: Arc::clone(&reason),
-                        output: None,
-                    });
+                    rejections.push(Rejection::new(start, Some(plugin), Arc::clone(&reason)));
                 }
                 last_rejection = Some(reason);
             }

@@ -92,14 +92,16 @@ pub(super) fn crash(
         stderr_tail.as_deref().filter(|_| is_abort).and_then(javascript::exception)
     {
         let backtrace = frames.iter().take(FRAMES_MAX).map(|frame| cut(frame)).collect();
-        return PluginError::Trap { message: cut(&message), backtrace };
+        return PluginError::Trap { message: cut(&message), backtrace, has_large_output: false };
     }
+    // wasmtime does not export the type of this error.
+    let has_large_output = cause.contains("fuel allocated for hostcalls");
     let message = match stderr_tail {
         Some(words) if is_abort => format!("{words} ({cause})"),
         Some(words) => format!("{cause} ({words})"),
         None => cause,
     };
-    PluginError::Trap { message: cut(&message), backtrace: backtrace(error) }
+    PluginError::Trap { message: cut(&message), backtrace: backtrace(error), has_large_output }
 }
 
 fn backtrace(error: &wasmtime::Error) -> Vec<String> {

@@ -17,6 +17,8 @@ pub enum PluginError {
         message: String,
         /// The guest's functions, innermost first.
         backtrace: Vec<String>,
+        /// True if the guest has passed more bytes than the host copies.
+        has_large_output: bool,
     },
     #[error("the plugin did not answer within {} ms (call_timeout_ms): look for an endless loop, or raise this limit", .budget.as_millis())]
     Timeout { budget: Duration },

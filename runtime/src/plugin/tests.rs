@@ -166,7 +166,7 @@ async fn a_trap_has_a_backtrace() {
     let items = "(func $deep (param i32) (result i32) unreachable)";
     let wasm = batch_guest_of(&Guest { init: AGREE, items, transform: "(call $deep (i32.const 0))" });
     let error = check_error(&wasm, PluginLimits::default(), "trap").await;
-    let PluginError::Trap { message, backtrace } = error else { panic!("checked above") };
+    let PluginError::Trap { message, backtrace, .. } = error else { panic!("checked above") };
     assert!(message.contains("unreachable"), "{message}");
     assert_eq!(backtrace[0], "deep");
 }
@@ -215,7 +215,8 @@ async fn outputs_outside_the_memory_of_the_guest_trap() {
     check_error(&batch_guest("(i32.const -4)"), PluginLimits::default(), "trap").await;
     let huge = "(drop (memory.grow (i32.const 64))) (call $ok (i32.const 0) (i32.const 4000000))";
     let limits = PluginLimits { output_bytes_max: 1024, ..PluginLimits::default() };
-    assert!(transform(&batch_guest(huge), limits).await.is_err());
+    let error = transform(&batch_guest(huge), limits).await.err();
+    assert!(matches!(error, Some(PluginError::Trap { has_large_output: true, .. })), "{error:?}");
 }
 
 #[tokio::test]

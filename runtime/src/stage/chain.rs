@@ -29,7 +29,7 @@ use crate::plugin::{
     CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
 };
 use crate::state::{KeyCheck, StageStates, StateCall, StateChanges, timers_of};
-use crate::time::{NO_TIME, TimeField};
+use crate::time::TimeField;
 
 /// The output of a timer that is further ahead of the node's clock gets the present time.
 const TIMER_AHEAD_MS_MAX: i64 = 59 * 60_000;
@@ -231,7 +231,7 @@ impl Chain {
     pub(super) fn loses_late_records(&self) -> Option<usize> {
         let (index, _) = self.states.as_ref()?;
         let Link { plugin, config, .. } = &self.links[*index];
-        let rejected = self.rejected.iter().filter(|of| of.reason.starts_with("late: ")).count();
+        let rejected = self.rejected.iter().filter(|of| of.is_late()).count();
         let is_stated = || {
             serde_json::from_str::<serde_json::Value>(&config.config).is_ok_and(|of| !of["late"].is_null())
         };
@@ -244,7 +244,7 @@ impl Chain {
         let Some((index, _)) = self.states.as_ref().filter(|_| self.changes.is_some()) else { return false };
         self.links[*index].description.groups.is_some()
             && self.timers_ms.is_none()
-            && rejection.plugin.map_or(!rejection.reason.starts_with(NO_TIME), |at| at > *index)
+            && rejection.plugin.map_or(!rejection.lacks_time, |at| at > *index)
     }
 
     pub(crate) fn last_name(&self) -> Option<String> {
@@ -443,7 +443,13 @@ impl Chain {
                 let at = current.records[rejected.index as usize].timestamp;
                 let output =
                     (self.timers_ms.is_some() && states.is_none()).then(|| (at, record.as_bytes().into()));
-                self.rejected.push(Rejection { origin, plugin: Some(index), reason, output });
+                self.rejected.push(Rejection {
+                    origin,
+                    plugin: Some(index),
+                    reason,
+                    output,
+                    lacks_time: false,
+                });
             }
             self.last = Some(index);
         }

@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 use millstream_value::{FieldPath, Number};
 
 /// Begins the reason for which a record without a time is rejected.
-pub(crate) const NO_TIME: &str = "it has no readable time";
+const NO_TIME: &str = "it has no readable time";
 
 /// Formats of numbers, with the power of ten that makes milliseconds of them.
 const UNITS: [(&str, i32); 4] =

@@ -54,7 +54,7 @@ impl Stamps {
             }
             let read = field.read(batch.fields(record).fields().1);
             let read = read.map_err(|reason| {
-                rejected.push(Rejection { origin, plugin: None, reason: reason.into(), output: None })
+                rejected.push(Rejection { lacks_time: true, ..Rejection::new(origin, None, reason.into()) })
             });
             Some((index, Some(read.ok()?)))
         };

@@ -84,7 +84,13 @@ impl Assembler {
             if let Err(refusal) = self.takes_output(&record, now_ms) {
                 let output = output.is_of_timers().then(|| (record.timestamp, record.body.into()));
                 let reason = refusal.to_string().into();
-                refused.push(Rejection { origin: record.origin, plugin: None, reason, output });
+                refused.push(Rejection {
+                    origin: record.origin,
+                    plugin: None,
+                    reason,
+                    output,
+                    lacks_time: false,
+                });
             }
         }
         refused

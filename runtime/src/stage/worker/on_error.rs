@@ -7,7 +7,6 @@ use crate::stage::rejection::encoding::{Cause, Original};
 use crate::stage::rejection::letter::Letter;
 use crate::stage::spec::{OnError, StagePlugin};
 use crate::stage::status::StageFailure;
-use crate::time::NO_TIME;
 
 impl BatchProcessor {
     /// Applies the stage's policy to rejected records. Returns their dead letters, or the failure that stops the stage.
@@ -25,7 +24,7 @@ impl BatchProcessor {
                 let reason = &first.reason;
                 let (kind, what) = match first.plugin {
                     Some(_) => ("rejected", format!("the plugin rejected the record at offset {offset}")),
-                    None if reason.starts_with(NO_TIME) => {
+                    None if first.lacks_time => {
                         ("rejected", format!("the record at offset {offset} is rejected"))
                     }
                     None => ("refused", format!("can't write the output of the record at offset {offset}")),

@@ -32,7 +32,7 @@ impl BatchProcessor {
             return self.change_by_timers(changes);
         }
         // The windows of an older SDK don't report the late records that they reject.
-        let late = rejected.iter().filter(|rejection| rejection.reason.starts_with("late: ")).count();
+        let late = rejected.iter().filter(|rejection| rejection.is_late()).count();
         changes.late = changes.late.max(late as u64);
         self.unit.change_state(changes);
     }
