@@ -10,11 +10,22 @@ pub(crate) type Result<T = (), E = ValueError> = std::result::Result<T, E>;
 #[error("{message}")]
 pub struct SchemaError {
     message: String,
+    lacks_reference: bool,
 }
 
 impl SchemaError {
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into() }
+        Self { message: message.into(), lacks_reference: false }
+    }
+
+    pub(crate) fn missing_reference(message: String) -> Self {
+        Self { message, lacks_reference: true }
+    }
+
+    /// True if the schema names an Avro type or a Protobuf import that none of its references has.
+    #[must_use]
+    pub fn lacks_reference(&self) -> bool {
+        self.lacks_reference
     }
 }
 
@@ -28,6 +39,7 @@ struct Mismatch {
     /// The steps from the value outwards.
     steps: Vec<Step>,
     reason: String,
+    is_unlisted: bool,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -39,7 +51,17 @@ enum Step {
 impl ValueError {
     #[cold]
     pub(crate) fn new(reason: impl Into<String>) -> Self {
-        Self(Box::new(Mismatch { steps: Vec::new(), reason: reason.into() }))
+        Self(Box::new(Mismatch { steps: Vec::new(), reason: reason.into(), is_unlisted: false }))
+    }
+
+    #[cold]
+    pub(crate) fn unlisted(reason: String) -> Self {
+        Self(Box::new(Mismatch { steps: Vec::new(), reason, is_unlisted: true }))
+    }
+
+    /// True if the value is not among those of a JSON Schema's `enum` or `const`.
+    pub(crate) fn is_unlisted(&self) -> bool {
+        self.0.is_unlisted
     }
 
     /// Notes that the value lies in a field or under a map's key. Call it on the way out.
@@ -103,5 +125,24 @@ fn cut(text: &str, chars_max: usize) -> Cow<'_, str> {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}…", &text[..end]).into(),
         None => text.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Format, Schema};
+
+    #[test]
+    fn a_missing_reference_differs_from_other_mistakes() {
+        for (format, text, expected) in [
+            (Format::Avro, r#"{"type": "array", "items": "Other"}"#, true),
+            (Format::Avro, r#"{"type": "array", "items": "record"}"#, false),
+            (Format::Protobuf, "import 'a.proto'; message M { optional A a = 1; }", true),
+            (Format::Protobuf, "import 'a.proto'; message M {}", true),
+            (Format::Protobuf, "message M { optional A a = 1; }", false),
+        ] {
+            let error = Schema::parse(format, text, &[]).and_then(|schema| schema.check_new()).unwrap_err();
+            assert_eq!(error.lacks_reference(), expected, "{text}: {error}");
+        }
     }
 }

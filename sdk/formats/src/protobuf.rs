@@ -41,7 +41,7 @@ pub(crate) struct Schema {
 impl Schema {
     pub(crate) fn parse(text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
         let references: HashMap<_, _> = references.iter().map(|(name, text)| (&**name, &**text)).collect();
-        let compile = |text: &str| compile::compile(text, &references).map_err(SchemaError::new);
+        let compile = |text: &str| compile::compile(text, &references);
         let Compiled { mut file, flaw } = compile(text)?;
         let mut text = text.to_owned();
         // The text is stored in place of a descriptor. So it has to compile, which checks more than a descriptor does.
@@ -53,11 +53,11 @@ impl Schema {
                 )));
             }
             file = match compile(&text)? {
-                Compiled { flaw: Some(flaw), .. } => return Err(SchemaError::new(flaw)),
+                Compiled { flaw: Some(flaw), .. } => return Err(flaw),
                 Compiled { file, flaw: None } => file,
             };
         }
-        Ok(Self { layout: Layout::new(&file), text, file, flaw: flaw.map(SchemaError::new) })
+        Ok(Self { layout: Layout::new(&file), text, file, flaw })
     }
 
     pub(crate) fn check_new(&self) -> Result<(), SchemaError> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millstream_formats::Schema as Parsed;
+use millstream_formats::{Schema as Parsed, SchemaError};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, ReferenceSpec, SchemaSpec, Severity};
 use millstream_runtime::schemas::{Schema, SchemaKey, Unavailable};
 
@@ -103,16 +103,13 @@ impl<'a> Comparison<'a> {
             references: texts.clone(),
             write_rule: None,
         };
-        let invalid = |reason: String| {
+        let invalid = |error: SchemaError| {
             let file = spec.file.as_ref().map(|file| format!(" in {file}")).unwrap_or_default();
-            let remedy = match reason.contains("add a reference") {
+            let remedy = match error.lacks_reference() {
                 true => "write references as \"schema: {file: FILE, references: {NAME: OTHER_FILE}}\"",
                 false => "correct it",
             };
-            Refusal::Mistake(
-                format!("the schema of subject {subject:?}{file} is not valid: {reason}"),
-                remedy,
-            )
+            Refusal::Mistake(format!("the schema of subject {subject:?}{file} is not valid: {error}"), remedy)
         };
         let new = computed(move || parse(&new)).await?.map_err(invalid)?;
         let schema = NewSchema { format: spec.format, text, references };
@@ -124,7 +121,7 @@ impl<'a> Comparison<'a> {
         let number = match known {
             Some(number) => number,
             None => {
-                new.check_new().map_err(|error| invalid(error.to_string()))?;
+                new.check_new().map_err(invalid)?;
                 self.check_compatibility(subject, new, &live, &level).await?;
                 registry.numbers(subject, true).await?.last().map_or(1, |last| last.saturating_add(1))
             }
@@ -211,9 +208,8 @@ impl<'a> Comparison<'a> {
     }
 }
 
-fn parse(schema: &Schema) -> Result<Parsed, String> {
+fn parse(schema: &Schema) -> Result<Parsed, SchemaError> {
     Parsed::parse(parsed_format(schema.format), &schema.text, &schema.references)
-        .map_err(|error| error.to_string())
 }
 
 /// Returns the reasons why two schemas can't read each other's records.

@@ -25,6 +25,7 @@ const DEBEZIUM_DECIMAL: &str = "io.debezium.data.VariableScaleDecimal";
 struct Mistake {
     field: Option<String>,
     reason: String,
+    lacks_reference: bool,
 }
 
 type Parsed<T> = Result<T, Mistake>;
@@ -302,7 +303,7 @@ impl<'a> Parser<'a> {
 
 impl From<String> for Mistake {
     fn from(reason: String) -> Self {
-        Self { field: None, reason }
+        Self { field: None, reason, lacks_reference: false }
     }
 }
 
@@ -314,20 +315,26 @@ impl Mistake {
 
     fn in_text(self, reference: Option<&str>) -> SchemaError {
         let reference = reference.map(|name| format!("reference {}: ", shortened(name))).unwrap_or_default();
-        SchemaError::new(format!("{reference}{}{}", self.field.unwrap_or_default(), self.reason))
+        let message = format!("{reference}{}{}", self.field.unwrap_or_default(), self.reason);
+        if self.lacks_reference { SchemaError::missing_reference(message) } else { SchemaError::new(message) }
     }
 }
 
-fn unknown(name: &str) -> String {
+fn unknown(name: &str) -> Mistake {
     match name {
         "record" | "enum" | "fixed" | "array" | "map" => {
             format!(r#"a type {name} needs an object of its own: write "type": {{"type": "{name}", …}}"#)
+                .into()
         }
-        _ => format!(
-            "unknown type {:?}: define it, add a reference to its schema, or use one of {}",
-            shortened(name),
-            PRIMITIVES.join(", ")
-        ),
+        _ => Mistake {
+            field: None,
+            reason: format!(
+                "unknown type {:?}: define it, add a reference to its schema, or use one of {}",
+                shortened(name),
+                PRIMITIVES.join(", ")
+            ),
+            lacks_reference: true,
+        },
     }
 }
 

@@ -121,7 +121,7 @@ impl<'g> Validator<'g> {
             return self.mismatch(|| {
                 let listed: Vec<_> = values.iter().take(10).map(|value| shortened(value)).collect();
                 let more = if values.len() > listed.len() { ", …" } else { "" };
-                ValueError::new(format!("the value is not one of [{}{more}]", listed.join(", ")))
+                ValueError::unlisted(format!("the value is not one of [{}{more}]", listed.join(", ")))
             });
         }
         match json {
@@ -325,7 +325,7 @@ impl<'g> Validator<'g> {
         }
         // A field with a fixed value, such as `type`, tells that the record means another branch.
         let rank = |(id, error): &(usize, ValueError)| {
-            let is_other_branch = error.depth() == 1 && error.reason().starts_with("the value is not one of");
+            let is_other_branch = error.depth() == 1 && error.is_unlisted();
             (refused(*id) & kind == 0, error.depth() > 0, !is_other_branch, error.depth())
         };
         errors.into_iter().rev().max_by_key(rank).map(|(_, error)| error)

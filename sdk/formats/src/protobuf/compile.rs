@@ -13,7 +13,7 @@ use protox::file::File;
 use super::guard::{self, Guard};
 use super::unresolved::{self, META_FILE};
 use super::{builtin, wire};
-use crate::error::Result;
+use crate::error::{Result, SchemaError};
 
 /// The file name of the schema itself. Confluent's registry gives it the same.
 const ROOT: &str = "default";
@@ -27,11 +27,11 @@ const LOCATED_BYTES_MAX: usize = 16 << 10;
 pub(super) struct Compiled {
     pub(super) file: FileDescriptor,
     /// The error for an import or an option that can't be resolved. `file` then lacks most options.
-    pub(super) flaw: Option<String>,
+    pub(super) flaw: Option<SchemaError>,
 }
 
 /// `references` has the text of each reference by its name.
-pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<Compiled, String> {
+pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<Compiled, SchemaError> {
     let mut compiler = Compiler {
         references,
         pool: DescriptorPool::new(),
@@ -39,7 +39,7 @@ pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<Co
         importers: Vec::new(),
         public_chains: HashMap::new(),
     };
-    let mut source = Source::read(ROOT, text)?;
+    let mut source = Source::read(ROOT, text).map_err(SchemaError::new)?;
     // Serializers that don't skip known types register descriptor.proto. Options work only with our copy of it.
     if source.file.package() == "google.protobuf"
         && source.file.message_type.iter().any(|message| message.name() == "FileDescriptorSet")
@@ -47,10 +47,10 @@ pub(super) fn compile(text: &str, references: &HashMap<&str, &str>) -> Result<Co
     {
         source = Source { file, encoded: None, has_lines: false };
     } else {
-        compiler.guard.check(&source.file)?;
+        compiler.guard.check(&source.file).map_err(SchemaError::new)?;
     }
     let flaw = compiler.add(ROOT, source)?;
-    let file = compiler.pool.get_file_by_name(ROOT).ok_or("the schema is empty")?;
+    let file = compiler.pool.get_file_by_name(ROOT).ok_or_else(|| SchemaError::new("the schema is empty"))?;
     Ok(Compiled { file, flaw })
 }
 
@@ -146,33 +146,35 @@ struct Compiler<'a> {
 }
 
 impl Compiler<'_> {
-    fn import(&mut self, name: &str) -> Result<(), String> {
+    fn import(&mut self, name: &str) -> Result<(), SchemaError> {
         if self.public_chains.contains_key(name) {
             return Ok(());
         }
         if self.importers.iter().any(|importer| importer == name) {
-            return Err(format!("import {name:?} leads back to itself"));
+            return Err(SchemaError::new(format!("import {name:?} leads back to itself")));
         }
         if self.importers.len() > IMPORT_DEPTH_MAX {
-            return Err(format!("import {name:?} is more than {IMPORT_DEPTH_MAX} imports away"));
+            return Err(SchemaError::new(format!(
+                "import {name:?} is more than {IMPORT_DEPTH_MAX} imports away"
+            )));
         }
         // A reference does not replace a built-in file: the JSON form relies on the fields of these.
         let source = match (builtin::file(name), self.references.get(name)) {
             (Some(file), _) => Source { file, encoded: None, has_lines: false },
             (None, Some(text)) => Source::read(name, text)
                 .and_then(|source| self.guard.check(&source.file).map(|()| source))
-                .map_err(|error| format!("import {name:?}: {error}"))?,
+                .map_err(|error| SchemaError::new(format!("import {name:?}: {error}")))?,
             (None, None) => return Err(missing_import(name)),
         };
         self.add(name, source).map(drop)
     }
 
     /// Adds a file with its imports, and returns its flaw.
-    fn add(&mut self, name: &str, mut source: Source) -> Result<Option<String>, String> {
+    fn add(&mut self, name: &str, mut source: Source) -> Result<Option<SchemaError>, SchemaError> {
         let mut imports: Vec<_> = source.file.dependency.iter().collect();
         imports.sort_unstable();
         if let Some(pair) = imports.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(format!("import {:?} is listed twice", pair[0]));
+            return Err(SchemaError::new(format!("import {:?} is listed twice", pair[0])));
         }
         if source.encoded.is_some() {
             self.add_imports(name, &source.file)?;
@@ -198,14 +200,16 @@ impl Compiler<'_> {
         }
     }
 
-    fn add_imports(&mut self, name: &str, file: &FileDescriptorProto) -> Result<(), String> {
+    fn add_imports(&mut self, name: &str, file: &FileDescriptorProto) -> Result<(), SchemaError> {
         self.importers.push(name.to_owned());
         file.dependency.iter().try_for_each(|import| self.import(import))?;
         self.importers.pop();
         let public = file.public_dependency.iter().filter_map(|index| file.dependency.get(*index as usize));
         let chains = 1 + public.filter_map(|import| self.public_chains.get(import)).sum::<usize>();
         if chains > PUBLIC_CHAINS_MAX {
-            return Err(format!("more than {PUBLIC_CHAINS_MAX} chains of `import public` begin at {name:?}"));
+            return Err(SchemaError::new(format!(
+                "more than {PUBLIC_CHAINS_MAX} chains of `import public` begin at {name:?}"
+            )));
         }
         self.public_chains.insert(name.to_owned(), chains);
         Ok(())
@@ -215,7 +219,7 @@ impl Compiler<'_> {
         &mut self,
         name: &str,
         Source { file, encoded, has_lines }: &mut Source,
-    ) -> Result<(), String> {
+    ) -> Result<(), SchemaError> {
         file.name = Some(name.to_owned());
         let lines = file.source_code_info.take().filter(|_| *has_lines);
         let added = match encoded {
@@ -233,13 +237,13 @@ impl Compiler<'_> {
                 let file = FileDescriptorProto { source_code_info: Some(lines), ..file.clone() };
                 self.pool.add_file_descriptor_proto(file).err()
             });
-            located(name, &with_lines.unwrap_or(error))
+            SchemaError::new(located(name, &with_lines.unwrap_or(error)))
         })
     }
 }
 
-fn missing_import(name: &str) -> String {
-    format!("import {name:?} is not built in: add a reference with this name")
+fn missing_import(name: &str) -> SchemaError {
+    SchemaError::missing_reference(format!("import {name:?} is not built in: add a reference with this name"))
 }
 
 /// Errors of protox and prost-reflect have their position only in their debug form, `FILE:LINE:COLUMN: TEXT`.
