@@ -21,6 +21,7 @@ mod variables;
 use config::{Config, Tombstones};
 use millstream_sdk::description::{Description, Keys, Reads, Takes};
 use millstream_sdk::prelude::*;
+use millstream_value::nesting;
 use output::Writer;
 use program::{ArrayUse, Program};
 use value::Value;
@@ -114,7 +115,7 @@ impl Jq {
         let without_mark = text.and_then(|text| text.strip_prefix('\u{feff}'));
         let input = match without_mark.or(text) {
             Some(json) if !raw_input => {
-                Value::parse(json).map_err(|reason| match reason.contains("not JSON") {
+                Value::parse(json).map_err(|reason| match nesting::check(json.as_bytes()).is_ok() {
                     true => format!("{reason}: if it is text, set `raw_input: true`"),
                     false => reason,
                 })?

@@ -10,6 +10,8 @@ use crate::replication::Replication;
 use crate::slot::{Server, Slot, VERSION_FAILOVER};
 use crate::table::{Table, check_heirs};
 
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
 pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     let mut sql = Connection::open(&config.connection)?;
     check.ok(format!(
@@ -19,15 +21,17 @@ pub(crate) fn check(check: &mut Check, config: &Config) -> Result<()> {
     ));
     let Server { version, problems, .. } = Server::read(&mut sql)?;
     problems.iter().for_each(|problem| check.error(problem));
-    match Replication::open(config) {
-        Ok(_) => {}
-        Err(Error::Stop(reason)) if reason.contains("42501") => {
-            check.error(format!(
-                "{reason}. Run: ALTER ROLE {} REPLICATION",
-                identifier(&config.connection.user)
-            ));
+    match Connection::open_for_replication(&config.connection) {
+        Ok(connection) => {
+            if let Err(error) = Replication::with_connection(connection, config) {
+                check.error(error.reason());
+            }
         }
-        Err(error) => check.error(error.reason()),
+        Err(failure) if failure.code == INSUFFICIENT_PRIVILEGE => {
+            let user = identifier(&config.connection.user);
+            check.error(format!("{}. Run: ALTER ROLE {user} REPLICATION", failure.message));
+        }
+        Err(failure) => check.error(failure.message),
     }
     let publication = Publication::of(config, version);
     let exists = publication.find(&mut sql)?.is_some();

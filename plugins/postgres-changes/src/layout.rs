@@ -188,12 +188,14 @@ impl Layout {
             self.key_of(row).map(|key| String::from_utf8_lossy(&key).chars().take(200).collect::<String>());
         let row = key.map(|key| format!(", row {key}")).unwrap_or_default();
         let reason = reason.strip_prefix("0: ").unwrap_or(&reason);
-        let remedy = if reason.contains("bytes") {
-            ". Raise the topic's max.message.bytes, or `exclude` the large column"
-        } else if row.is_empty() && reason.contains("key") {
-            ". A TRUNCATE and the rows of a table without a key need a topic that is not compacted: see `on_truncate`"
-        } else {
-            ""
+        let remedy = match TopicRefusal::of(reason) {
+            Some(TopicRefusal::TooLarge) => {
+                ". Raise the topic's max.message.bytes, or `exclude` the large column"
+            }
+            Some(TopicRefusal::NoKey) if row.is_empty() => {
+                ". A TRUNCATE and the rows of a table without a key need a topic that is not compacted: see `on_truncate`"
+            }
+            _ => "",
         };
         Error::stop(format!("table {}{row}: {reason}{remedy}", self.label))
     }
@@ -248,4 +250,40 @@ fn write_row(fields: &[Field], row: Option<&[Value<'_>]>, out: &mut Vec<u8>) {
         }
     }
     out.push(b'}');
+}
+
+/// A reason for which a topic refuses a record.
+#[derive(Debug, PartialEq, Eq)]
+enum TopicRefusal {
+    TooLarge,
+    NoKey,
+}
+
+impl TopicRefusal {
+    /// The plugin contract has only the host's text for it.
+    fn of(reason: &str) -> Option<Self> {
+        if reason.contains("bytes") {
+            Some(Self::TooLarge)
+        } else {
+            reason.contains("key").then_some(Self::NoKey)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TopicRefusal;
+
+    #[test]
+    fn refusals_of_topics_are_told_apart() {
+        assert_eq!(
+            TopicRefusal::of("a record of 9 bytes is too large for topic \"keys\""),
+            Some(TopicRefusal::TooLarge)
+        );
+        assert_eq!(
+            TopicRefusal::of("topic \"t\" is compacted, and takes no record without a key"),
+            Some(TopicRefusal::NoKey)
+        );
+        assert_eq!(TopicRefusal::of("topic \"t\" does not exist"), None);
+    }
 }

@@ -33,7 +33,10 @@ pub(crate) struct Replication {
 
 impl Replication {
     pub(crate) fn open(config: &Config) -> Result<Self> {
-        let mut connection = Connection::open_for_replication(&config.connection)?;
+        Self::with_connection(Connection::open_for_replication(&config.connection)?, config)
+    }
+
+    pub(crate) fn with_connection(mut connection: Connection, config: &Config) -> Result<Self> {
         connection.execute(&format!("{SESSION}; SET application_name = {}", literal(&source_name())))?;
         let system = connection.row("IDENTIFY_SYSTEM")?;
         let session = connection

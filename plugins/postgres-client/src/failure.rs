@@ -56,6 +56,21 @@ impl Failure {
         Self { message: format!("{step}: {}", self.message), ..self }
     }
 
+    /// True if the error has occurred inside a function. The server names the place of an error only as text.
+    pub fn is_in_function(&self) -> bool {
+        self.context.contains("function")
+    }
+
+    /// True if a RAISE statement of PL/pgSQL has caused the error.
+    pub fn is_raised(&self) -> bool {
+        self.context.contains("RAISE")
+    }
+
+    /// True if COPY has refused this column of its first line.
+    pub fn is_in_column(&self, name: &str) -> bool {
+        self.context.contains(&format!(", line 1, column {name}: "))
+    }
+
     /// Reads the body of an ErrorResponse.
     pub(crate) fn of_server(body: &[u8]) -> Self {
         let part = |tag: u8| -> String {
@@ -112,6 +127,15 @@ impl From<Failure> for Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_context_tells_the_place_of_an_error() {
+        let raised = Failure::of_server(b"CP0001\0WPL/pgSQL function audit() line 3 at RAISE\0\0");
+        assert!(raised.is_in_function() && raised.is_raised());
+        let copied = Failure::of_server(b"C22P02\0WCOPY t, line 1, column id2: \"x\"\0\0");
+        assert!(copied.is_in_column("id2") && !copied.is_in_column("id"));
+        assert!(!copied.is_in_function() && !copied.is_raised());
+    }
 
     #[test]
     fn an_error_of_the_server_has_its_parts_and_a_kind() {

@@ -364,14 +364,14 @@ impl<'c> Database<'c> {
         // Only COPY names the column of a bad value.
         let values: Vec<&str> = step.values(lines).take(columns.len()).collect();
         let copy = format!("COPY {} ({}) FROM STDIN", table.quoted, table.names(columns));
-        let context = match self.connection.copy_in(&copy, (values.join("\t") + "\n").as_bytes()) {
+        let again = match self.connection.copy_in(&copy, (values.join("\t") + "\n").as_bytes()) {
             Err(again) if again.code.is_empty() => return Err(again.into()),
-            Err(again) if again.code == failure.code => again.context,
-            _ => String::new(),
+            Err(again) if again.code == failure.code => Some(again),
+            _ => None,
         };
         self.connection.execute("ROLLBACK TO steps")?;
         let mut names = columns.iter().map(|place| &table.columns[*place].name);
-        Ok(match names.find(|name| context.contains(&format!(", line 1, column {name}: "))) {
+        Ok(match again.and_then(|again| names.find(|name| again.is_in_column(name))) {
             Some(name) => format!("PostgreSQL refuses the field {name:?}: {}", failure.message),
             None => reason,
         })
@@ -433,10 +433,10 @@ fn is_caused_by_rows(failure: &Failure, steps: usize) -> bool {
         // Two keys of a statement are equal for the server, such as 1 and 1.0.
         "21000" => steps > 1,
         // Some types, such as tsvector, report a bad value as a syntax error.
-        "42601" => !failure.context.contains("function"),
+        "42601" => !failure.is_in_function(),
         // A trigger may raise a code of its own, or fail in another language than PL/pgSQL.
         code if failure.kind == Kind::Stop && !code.starts_with("42") => {
-            failure.context.contains("RAISE") || code.starts_with("38")
+            failure.is_raised() || code.starts_with("38")
         }
         _ => failure.kind == Kind::BadRow,
     }
