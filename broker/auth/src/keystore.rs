@@ -254,3 +254,15 @@ fn wrong_password(key: &'static str, password: Option<&str>, place: &str) -> Tls
         None => TlsError::NoPassword { place, key },
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use openssl::cipher::Cipher;
+
+    use super::lacks_cipher;
+
+    #[test]
+    fn the_error_of_openssl_for_a_missing_cipher_is_recognized() {
+        assert!(Cipher::fetch(None, "no-such-cipher", None).is_err_and(|error| lacks_cipher(&error)));
+    }
+}

@@ -197,3 +197,16 @@ async fn exchange(
     let answer = answer.ok_or(MessageError::Truncated(0))?;
     split_response(answer, correlation)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A refusal is only a text on the wire.
+    #[test]
+    fn the_refusals_of_earlier_releases_are_recognized() {
+        let error = refused("broker:9093", "there is no request 1042".to_owned());
+        assert!(error.is_unknown_request(1042) && !error.is_unknown_request(104));
+        assert_eq!(NO_CLUSTER, "it has no data, and waits for its cluster");
+    }
+}
