@@ -79,7 +79,7 @@ thread_local! {
 /// harness.run(["a", "b", "a"].map(|key| Input::null().key(key))).unwrap();
 /// assert_eq!(harness.state("counts")["a"], "2");
 ///
-/// let outcome = harness.advance_clock(Duration::from_secs(10)).unwrap();
+/// let outcome = harness.after(Duration::from_secs(10)).unwrap();
 /// assert_eq!(outcome.outputs[0].text(), "2");
 /// assert!(harness.state("counts").is_empty());
 /// ```
@@ -248,6 +248,16 @@ impl<T: Transform> Harness<T> {
         self.partition(current);
         fired?;
         Ok(Outcome { log: LOG.take(), ..run.outcome })
+    }
+
+    /// The same as [`advance_clock`](Self::advance_clock), under its name in a file of test cases.
+    pub fn after(&mut self, time: Duration) -> Result<Outcome> {
+        self.advance_clock(time)
+    }
+
+    /// The same as [`advance_event_time`](Self::advance_event_time), under its name in a file of test cases.
+    pub fn event_time(&mut self, time: i64) -> Result<Outcome> {
+        self.advance_event_time(time)
     }
 
     /// Passes due timers to the transform until there are none.

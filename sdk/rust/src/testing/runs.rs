@@ -90,6 +90,12 @@ impl RunTest {
         self
     }
 
+    /// The same as [`position`](Self::position), under its name in a file of test cases.
+    #[must_use]
+    pub fn found_position(self, position: impl Into<Vec<u8>>) -> Self {
+        self.position(position)
+    }
+
     /// Adds waits that end before the plugin is stopped, beside those with [changes](Self::then).
     #[must_use]
     pub fn sleeps(mut self, count: u32) -> Self {

@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn goes_on_where_it_was() {
         let config = Config { text: "tick".to_owned(), every_ms: 1000, last: Some(7) };
-        let done = RunTest::new().position("5").sleeps(9).source(|source| ticks(source, &config));
+        let done = RunTest::new().found_position("5").sleeps(9).source(|source| ticks(source, &config));
         assert_eq!(done.result, Ok(()));
         assert_eq!(done.written, [Outgoing::new("tick 6"), Outgoing::new("tick 7")]);
         assert_eq!(done.position.as_deref(), Some(&b"7"[..]));
