@@ -6,6 +6,7 @@
 
 mod acl;
 mod bench;
+mod cases;
 mod cluster;
 mod completions;
 mod consume;

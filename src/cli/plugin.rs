@@ -14,7 +14,7 @@ mod new;
 mod project;
 mod registry;
 mod templates;
-pub(super) mod test;
+mod test;
 mod versions;
 
 use clap::Subcommand;

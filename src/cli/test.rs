@@ -1,21 +1,18 @@
 //! `millstream test`: runs the cases beside pipeline files, in this process and without a node.
 //!
 //! ```text
-//! files ──> case ──> prepare ──> play ──> compare          update ──> outline
-//! finds     parses   loads the   runs a   finds the        records    finds the places of
-//! them      them     pipeline    case     differences      outputs    values in a file
+//! files ──> case ──> prepare ──> play          update ──> outline
+//! finds     parses   loads the   runs a        records    finds the places of
+//! them      them     pipeline    case          outputs    values in a file
 //! ```
 
 mod case;
-mod compare;
 mod files;
 mod outline;
 mod play;
 mod prepare;
-mod records;
 mod schemas;
 mod update;
-mod yaml;
 
 use std::path::PathBuf;
 

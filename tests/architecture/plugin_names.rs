@@ -2,8 +2,15 @@
 
 use crate::workspace::{SOURCES, assert_none};
 
-const HOST: [&str; 6] =
-    ["runtime", "node/pipelines", "node/src", "src/cli/run", "src/cli/test", "src/cli/pipeline"];
+const HOST: [&str; 7] = [
+    "runtime",
+    "node/pipelines",
+    "node/src",
+    "src/cli/run",
+    "src/cli/cases",
+    "src/cli/test",
+    "src/cli/pipeline",
+];
 /// The plugins that can't describe themselves, and those that the host runs for work of its own.
 const WITH_NAMES: [&str; 2] = ["runtime/src/pipeline/plan/release_0_3.rs", "runtime/src/own_plugins.rs"];
 /// Two grants and a type of metrics have these names, too.

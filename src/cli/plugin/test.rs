@@ -4,12 +4,9 @@
 //! has no `key`, any key is correct.
 
 mod checks;
-pub(in crate::cli) mod grants;
-pub(in crate::cli) mod records;
+mod records;
 mod runs;
 pub(super) mod sample;
-pub(in crate::cli) mod schemas;
-pub(in crate::cli) mod state;
 mod transforms;
 
 use std::fs;
@@ -20,7 +17,6 @@ use std::time::Duration;
 
 use clap::Args;
 use millstream_runtime::engine::PluginForm;
-use millstream_runtime::pipeline::{yaml_error, yaml_options};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -28,10 +24,11 @@ use self::runs::RunCase;
 use self::transforms::TransformCase;
 use super::project::Project;
 use super::{builtin, compile};
+use crate::cli::cases::parse_cases;
 use crate::input::oci::as_reference;
 use crate::input::text::read_text;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, human_bytes};
+use crate::terminal::output::{Output, human_bytes, safe};
 
 /// Directory of the case files, if the arguments name none.
 pub(super) const CASES_DIR: &str = "cases";
@@ -45,6 +42,7 @@ pub(crate) struct PluginTestArgs {
 }
 
 /// The result of a case.
+#[derive(Default)]
 struct CaseResult {
     /// One line for each output.
     outputs: Vec<String>,
@@ -94,6 +92,7 @@ pub(super) fn run_cases(named: &[PathBuf], shows_outputs: bool, output: &mut Out
     let runtime = timers()?;
     let mut reports = Vec::new();
     for file in files {
+        let dir = file.parent().unwrap_or(Path::new(""));
         let mut add = |name: String, ran| {
             let report = Report::new(&file, name, ran, shows_outputs);
             if !output.json() {
@@ -104,11 +103,11 @@ pub(super) fn run_cases(named: &[PathBuf], shows_outputs: bool, output: &mut Out
         };
         if plugin.form() == PluginForm::Run {
             for case in read_cases::<RunCase>(&file, "name and output, and a sink's input")? {
-                add(case.name.clone(), runtime.block_on(runs::run(&plugin, &case)))?;
+                add(case.name.clone(), runtime.block_on(runs::run(&plugin, &case, dir)))?;
             }
         } else {
             for case in read_cases::<TransformCase>(&file, "name, input and output")? {
-                add(case.name.clone(), runtime.block_on(transforms::run(&plugin, &case)))?;
+                add(case.name.clone(), runtime.block_on(transforms::run(&plugin, &case, dir)))?;
             }
         }
     }
@@ -176,22 +175,6 @@ fn read_cases<Case: DeserializeOwned>(file: &Path, fields: &str) -> Result<Vec<C
     })
 }
 
-/// Parses one case, or a list of cases.
-pub(in crate::cli) fn parse_cases<Case: DeserializeOwned>(text: &str) -> Result<Vec<Case>, String> {
-    let options = yaml_options();
-    let is_content = |line: &&str| !["", "---"].contains(&line.trim_end()) && !line.starts_with('#');
-    let cases = match text
-        .lines()
-        .map(str::trim_start)
-        .find(is_content)
-        .is_some_and(|line| line.starts_with(['-', '[']))
-    {
-        true => serde_saphyr::from_str_with_options::<Vec<Case>>(text, options),
-        false => serde_saphyr::from_str_with_options(text, options).map(|case| vec![case]),
-    };
-    cases.map_err(|error| yaml_error(&error, text))
-}
-
 impl Report {
     fn new(file: &Path, case: String, ran: CaseResult, shows_outputs: bool) -> Self {
         let CaseResult { outputs, problems, records, cost, log } = ran;
@@ -223,7 +206,9 @@ fn show(report: &Report, output: &mut Output) -> Result<(), Failure> {
     output.line(format_args!("{word}  {}: {case}{cost}", file.display()))?;
     output.lines(report.outputs.iter().flatten().map(|line| format!("        {line}")))?;
     if !*passed || report.outputs.is_some() {
-        problems.iter().try_for_each(|problem| output.line(format_args!("        {problem}")))?;
+        for line in problems.iter().flat_map(|problem| problem.lines()) {
+            output.line(format_args!("        {}", safe(line)))?;
+        }
         log.iter().try_for_each(|line| output.line(format_args!("        log: {line}")))?;
     }
     Ok(())

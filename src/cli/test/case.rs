@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::records::{Record, Time};
-use crate::cli::plugin::test::parse_cases;
-use crate::cli::plugin::test::schemas::CaseSchema;
-use crate::cli::plugin::test::state::Stores;
+use crate::cli::cases::parse_cases;
+use crate::cli::cases::records::Record;
+use crate::cli::cases::schemas::CaseSchema;
+use crate::cli::cases::state::Stores;
+use crate::cli::cases::times::{Time, Wait, check_after};
 
 /// The wall clock at the beginning of a case: 2035-01-01T00:00:00Z. It is fixed, so that outputs are the same each day, and
 /// later than the times that records usually have, because topics refuse those of the future.
 const NOW_MS: i64 = 2_051_222_400_000;
-/// The longest time that a step lets pass: ten years.
-const AFTER_MS_MAX: u64 = 10 * 366 * 24 * 60 * 60 * 1000;
 const PARTITIONS_MAX: i32 = 1000;
 
 /// A case is its first step, with the settings and the other steps.
@@ -33,8 +32,8 @@ pub(super) struct Step {
     /// Versions that the registry has before the pipeline is applied.
     pub(super) schemas: Vec<CaseSchema>,
     now: Option<Time>,
+    #[serde(alias = "after_ms")]
     after: Option<Wait>,
-    after_ms: Option<Wait>,
     /// Rows by table and key. Null deletes a row.
     pub(super) tables: BTreeMap<String, BTreeMap<String, Value>>,
     pub(super) input: BTreeMap<String, Vec<Record>>,
@@ -60,24 +59,6 @@ fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
-/// A time that passes, in milliseconds.
-#[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(try_from = "String")]
-struct Wait(u64);
-
-impl TryFrom<String> for Wait {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        let unit = millstream_units::Unit::of_key("after_ms").expect("the key names a unit");
-        match unit.parse_or_count(&text) {
-            Ok(ms) if ms <= AFTER_MS_MAX => Ok(Self(ms)),
-            Ok(_) => Err(format!("{text} is more than ten years")),
-            Err(error) => Err(error.to_string()),
-        }
-    }
-}
-
 /// Parses the cases of a file, and checks what needs no pipeline.
 pub(super) fn parse(text: &str) -> Result<Vec<Case>, String> {
     if text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#')) {
@@ -97,11 +78,11 @@ impl Step {
     }
 
     pub(super) fn now_ms(&self) -> i64 {
-        self.now.map_or(NOW_MS, |Time(ms)| ms)
+        self.now.map_or(NOW_MS, |time| time.ms)
     }
 
     pub(super) fn after_ms(&self) -> u64 {
-        self.after.or(self.after_ms).map_or(0, |Wait(ms)| ms)
+        self.after.map_or(0, |Wait(ms)| ms)
     }
 
     /// Returns all steps of a case, beginning with itself.
@@ -136,9 +117,13 @@ impl Step {
             }
         }
         for step in self.steps() {
-            if step.after.is_some() && step.after_ms.is_some() {
-                return Err("a step has both `after` and `after_ms`: delete one".to_owned());
+            check_after(step.after)?;
+            let records = || step.input.values().chain(step.output.values().flatten()).flatten();
+            if records().any(|record| record.topic.is_some()) {
+                return Err("a record of a pipeline has no `topic`: list it under its topic".to_owned());
             }
+            let timestamps = records().filter_map(|record| record.timestamp);
+            timestamps.chain(step.now).chain(step.event_time).try_for_each(Time::check_range)?;
             step.input.values().flatten().try_for_each(Record::check_as_input)?;
             step.output.values().flatten().flatten().try_for_each(Record::check_as_output)?;
         }
@@ -160,6 +145,10 @@ mod tests {
             ("name: a\ninput: {t: [{timestamp: soon}]}", "\"soon\" is not a time"),
             ("name: a\nthen: [{now: 5}]", "belong to the case"),
             ("name: a\nafter: 999w", "more than ten years"),
+            ("name: a\nafter: 1s\nafter_ms: 5", "duplicate"),
+            ("name: a\ninput: {t: [{timestamp: -2}]}", "-2 is not a time"),
+            ("name: a\nthen: [{event_time: 999999999999999}]", "is not a time"),
+            ("name: a\noutput: {t: [{topic: u}]}", "has no `topic`"),
         ] {
             let error = parse(text).unwrap_err();
             assert!(error.contains(expected), "{text}: {error}");
@@ -172,6 +161,7 @@ mod tests {
             .unwrap();
         assert_eq!(cases[0].steps().map(Step::after_ms).collect::<Vec<_>>(), [90_000, 20]);
         assert_eq!(cases[0].now_ms(), 1_772_323_200_000);
+        assert_eq!(parse("{name: a, now: '1772323200'}").unwrap()[0].now_ms(), 1_772_323_200_000);
         assert_eq!(millstream_api::timestamp::format(NOW_MS), "2035-01-01T00:00:00Z");
     }
 }

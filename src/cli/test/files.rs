@@ -39,7 +39,11 @@ impl CaseFile {
 
     /// Returns the path of a file that a case names.
     pub(super) fn named(&self, file: &Path) -> PathBuf {
-        self.path.parent().unwrap_or(Path::new("")).join(file)
+        self.dir().join(file)
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new(""))
     }
 }
 

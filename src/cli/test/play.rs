@@ -3,21 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_runtime::batch::Position;
-use millstream_runtime::runtime::{Lockstep, StoredRecord};
+use millstream_runtime::runtime::Lockstep;
 use millstream_runtime::stage::{OnError, StageStatus};
 use millstream_runtime::trial::TrialRecord;
 use serde_json::Value;
 
 use super::case::{Case, Step};
-use super::compare::{describe, pair};
 use super::files::CaseFile;
 use super::prepare::{Prepared, Preparer, check_name};
-use super::records::{Binary, Record, Time};
 use super::schemas::CaseSchemas;
-use super::yaml;
-use crate::cli::plugin::test::records::bytes;
-use crate::cli::plugin::test::state::compare_stores;
-use crate::cli::produce::records_of_file;
+use crate::cli::cases::compare::{describe, pair};
+use crate::cli::cases::records::{Actual, Record};
+use crate::cli::cases::state::compare_stores;
+use crate::cli::cases::values::bytes;
+use crate::cli::cases::{step_prefix, yaml};
 
 /// The most log lines of plugins, and the most refused inputs of a topic, that are shown.
 const LINES_SHOWN_MAX: usize = 10;
@@ -35,7 +34,7 @@ pub(super) struct Outcome {
 pub(super) struct Difference {
     pub(super) step: usize,
     pub(super) topic: String,
-    pub(super) actual: Vec<StoredRecord>,
+    pub(super) actual: Vec<Actual>,
     /// The index of the expected record that each actual one fits.
     pub(super) owners: Vec<Option<usize>>,
 }
@@ -150,11 +149,7 @@ impl<'a> Player<'a> {
             let before = player.outcome.problems.len();
             let played = player.step(at, step).await;
             player.outcome.problems.extend(played.clone().err());
-            let place = match (at, step.name()) {
-                (0, _) => String::new(),
-                (_, "") => format!("step {at} of `then`: "),
-                (_, name) => format!("step {name:?}: "),
-            };
+            let place = step_prefix(at, step.name());
             player.outcome.problems[before..].iter_mut().for_each(|problem| problem.insert_str(0, &place));
             if played.is_err() {
                 break;
@@ -170,8 +165,8 @@ impl<'a> Player<'a> {
         self.lockstep.advance(step.after_ms()).await?;
         self.write(step).await?;
         self.lockstep.settle().await;
-        if let Some(Time(ms)) = step.event_time {
-            self.lockstep.advance_event_time(ms).await;
+        if let Some(time) = step.event_time {
+            self.lockstep.advance_event_time(time.ms).await;
         }
         if step.end {
             self.lockstep.flush().await;
@@ -238,18 +233,9 @@ impl<'a> Player<'a> {
         for (topic, written) in &step.input {
             let mut records = Vec::new();
             for record in written {
-                let common = record.to_input(timestamp);
-                let mut add = |mut input: TrialRecord| {
-                    let encoded = self.schemas.encode(&self.prepared.spec, topic, record, &mut input);
-                    encoded.map(|()| records.push((record.partition, input)))
-                };
-                let Some(file) = &record.file else {
-                    add(common)?;
-                    continue;
-                };
-                for line in records_of_file(&self.file.named(file)).map_err(|failure| failure.to_string())? {
-                    let headers = [common.headers.clone(), line.headers].concat();
-                    add(TrialRecord { value: line.value, headers, ..common.clone() })?;
+                for mut input in record.to_inputs(self.file.dir(), timestamp)? {
+                    self.schemas.encode(&self.prepared.spec, topic, record, &mut input)?;
+                    records.push((record.partition, input));
                 }
             }
             writes.push((topic, records));
@@ -312,23 +298,18 @@ impl<'a> Player<'a> {
         topic: &'a str,
         written: Option<&[Record]>,
     ) -> Result<(), String> {
-        let mut actual = self.lockstep.read(topic, self.compared.entry(topic).or_default());
+        let read = self.lockstep.read(topic, self.compared.entry(topic).or_default());
+        let mut actual: Vec<Actual> = read.into_iter().map(Actual::stored).collect();
         actual
             .iter_mut()
             .for_each(|stored| self.schemas.decode(written.unwrap_or_default(), &mut stored.record));
         let (mut expected, mut problem) = (Vec::new(), None);
         for record in written.unwrap_or_default() {
             match record.file.as_ref().map(|file| self.file.named(file)) {
-                None => expected.push(record.clone()),
                 Some(path) if !path.exists() => {
                     problem = Some(format!("there is no file {}", path.display()))
                 }
-                Some(path) => {
-                    let lines = records_of_file(&path).map_err(|failure| failure.to_string())?;
-                    expected.extend(
-                        lines.into_iter().map(|line| of_line(record, line.value.unwrap_or_default())),
-                    );
-                }
+                _ => expected.extend(record.to_expected(self.file.dir())?),
             }
         }
         if written.is_none() {
@@ -387,14 +368,5 @@ impl<'a> Player<'a> {
         }
         let log = self.lockstep.log(LINES_SHOWN_MAX).into_iter().filter(|_| has_failed);
         notes.extend(log.map(|line| format!("{} has logged: {}", line.origin.stage, line.text)));
-    }
-}
-
-/// Returns the record that a line of a file of expected values stands for.
-fn of_line(common: &Record, line: Vec<u8>) -> Record {
-    let json = serde_json::from_slice::<Value>(&line).ok().filter(|json| json.is_object() || json.is_array());
-    match (json, String::from_utf8(line)) {
-        (_, Err(error)) => Record { value_base64: Some(Binary(error.into_bytes())), ..common.clone() },
-        (json, Ok(text)) => Record { value: Some(json.unwrap_or_else(|| text.into())), ..common.clone() },
     }
 }

@@ -15,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::case::Case;
 use crate::admin::client::report_warnings;
+use crate::cli::cases::grants::GrantsDir;
 use crate::cli::pipeline::offline::{self, LocalPlugins, NoTopics};
 use crate::cli::pipeline::pull;
 use crate::cli::plugin::compile;
-use crate::cli::plugin::test::grants::GrantsDir;
 use crate::input::oci::Puller;
 use crate::input::pipeline_file::PipelineFile;
 use crate::input::variables::VariableArgs;

@@ -11,8 +11,8 @@ use millstream_runtime::schemas::{MemorySchemas, SchemaKey, SchemaSource};
 use millstream_runtime::trial::TrialRecord;
 
 use super::case::Case;
-use super::records::Record;
-use crate::cli::plugin::test::schemas::registry_of;
+use crate::cli::cases::records::Record;
+use crate::cli::cases::schemas::registry_of;
 use crate::input::pipeline_file::PipelineFile;
 
 /// The schemas of the case, and after them those that the pipeline declares.

@@ -14,9 +14,9 @@ use super::files::CaseFile;
 use super::outline::Node;
 use super::play::{Difference, Outcome, play, written_topics};
 use super::prepare::{Prepared, Preparer};
-use super::records::Record;
-use super::yaml;
-use crate::cli::plugin::test::records::as_comparable;
+use crate::cli::cases::records::Record;
+use crate::cli::cases::values::as_comparable;
+use crate::cli::cases::yaml;
 
 /// The most records that are written into a list.
 const RECORDS_MAX: usize = 1000;
@@ -339,7 +339,8 @@ mod tests {
     use millstream_runtime::trial::TrialRecord;
 
     use super::*;
-    use crate::cli::test::compare::pair;
+    use crate::cli::cases::compare::pair;
+    use crate::cli::cases::records::Actual;
 
     /// Records these values for the topic `t` of the first step.
     fn updated(text: &str, values: &[&str]) -> String {
@@ -348,7 +349,7 @@ mod tests {
             partition: 0,
             record: TrialRecord { value: Some(value.as_bytes().to_vec()), ..TrialRecord::default() },
         };
-        let actual: Vec<_> = values.iter().map(stored).collect();
+        let actual: Vec<_> = values.iter().map(stored).map(Actual::stored).collect();
         let difference =
             Difference { step: 0, topic: "t".to_owned(), owners: pair(&expected, &actual), actual };
         with_records(text, 0, &difference, &expected).unwrap()

@@ -34,8 +34,8 @@ fn cases_pass_and_fail_with_the_reason() {
     for expected in [
         "cases.yaml: keeps what is expensive  (",
         "FAILED",
-        "1 outputs instead of 2",
-        r#"output 0: value is "{\"price\":15}", not "{\"price\":16}""#,
+        "1 record(s) instead of 2",
+        "missing     {value: {price: 16}}",
     ] {
         assert!(ended.stdout.contains(expected), "{expected}: {}", ended.stdout);
     }
@@ -45,6 +45,33 @@ fn cases_pass_and_fail_with_the_reason() {
     let reports = succeed(&ended);
     assert_eq!((&reports[0]["passed"], &reports[0]["records"]), (&json!(true), &json!(2)));
     assert!(reports[0]["memory_bytes"].as_u64() >= Some(65_536), "{reports}");
+}
+
+#[test]
+fn records_are_written_and_compared_as_in_the_cases_of_pipelines() {
+    let config = "config: {field: price, gte: 10}";
+    let stage = format!("{{from: a, to: b, plugin: 'builtin:filter', {config}}}");
+    let (dir, _) = pipeline_file(&format!("pipeline: p\nstages: {{keep: {stage}}}\n"));
+    let write = |name: &str, content: &str| {
+        fs::write(dir.path().join(name), content).expect("it can be written");
+        text(&dir.path().join(name))
+    };
+    write("prices.jsonl", "{\"price\":5}\n{\"price\":15}\n");
+    let input =
+        r#"['{"price":20}', {file: prices.jsonl, key_base64: aw==, timestamp: 2026-03-01T00:00:00Z}]"#;
+    for (price, expected) in [(20, "1 passed"), (21, "value.price is 20, not 21")] {
+        let output = format!("[{{key: k, timestamp: 1772323200000}}, {{fields: {{price: {price}}}}}]");
+        let common = "name: n\nafter: 1s\nany_order: true";
+        let of_plugin =
+            write("plugin.yaml", &format!("{common}\n{config}\ninput: {input}\noutput: {output}"));
+        let of_pipeline =
+            write("pipeline.test.yaml", &format!("{common}\ninput: {{a: {input}}}\noutput: {{b: {output}}}"));
+        for ended in
+            [millstream(&["plugin", "test", FILTER, &of_plugin]), millstream(&["test", &of_pipeline])]
+        {
+            assert!(ended.stdout.contains(expected), "{expected}: {}{}", ended.stdout, ended.stderr);
+        }
+    }
 }
 
 #[test]
@@ -99,11 +126,18 @@ then:
 fn later_batches_of_a_case_find_the_state_of_earlier_ones() {
     let passes = plugin_test(KEEPING, WITH_STATE, &[]);
     assert!(passes.status.success(), "{}", passes.stdout);
+    let with_unit = plugin_test(KEEPING, &WITH_STATE.replace("after_ms: 60000", "after: 1m"), &[]);
+    assert!(with_unit.status.success(), "{}", with_unit.stdout);
     for (right, wrong, expected) in [
+        ("after_ms: 60000", "after: 0s\n    name: soon", "step \"soon\": store \"s\""),
         ("{a: 1, b: '2'}", "{a: 1, b: '3'}", "store \"s\": the value of \"b\" is \"2\", not \"3\""),
-        ("{s: {a: '1'}", "{s: {}", "then 1: store \"s\": the value of \"a\" is \"1\", not null"),
-        ("after_ms: 60000", "after_ms: 0", "then 1: store \"s\": the value of \"b\" is \"2\", not null"),
-        ("after_ms: 60000", "after_ms: 9999999999999", "after_ms is 9999999999999, but must be between"),
+        ("{s: {a: '1'}", "{s: {}", "step 2 of `then`: store \"s\": the value of \"a\" is \"1\", not null"),
+        (
+            "after_ms: 60000",
+            "after_ms: 0",
+            "step 2 of `then`: store \"s\": the value of \"b\" is \"2\", not null",
+        ),
+        ("after_ms: 60000", "after_ms: 9999999999999", "9999999999999 ms, which is more than ten years"),
         (
             "input: [{timestamp: 5}]",
             "position: view\ninput: []",
@@ -167,8 +201,8 @@ fn cases_of_sinks_check_outputs_and_committed_offsets() {
     assert!(stdout.contains(late), "{stdout}");
     assert!(ended.stderr.contains("1 of 2 cases failed"), "{}", ended.stderr);
     let wrong = SINK.replace("committed: 3", "committed: 2").replace("value: '2'", "value: '3'");
-    let ended = plugin_test(COUNTER, &wrong, &[]);
-    for expected in ["3 records are committed, not 2", "output 0: value is \"2\", not \"3\""] {
+    let ended = plugin_test(COUNTER, &wrong.replace("wait_ms: 100", "wait: 0.1s"), &[]);
+    for expected in [late, "3 records are committed, not 2", "value is \"2\", not \"3\""] {
         assert!(ended.stdout.contains(expected), "{expected}: {}", ended.stdout);
     }
 }

@@ -8,8 +8,6 @@ use millstream_runtime::limits::PluginLimits;
 
 /// Number of partitions that a topic of a case may have, as in a pipeline.
 const PARTITIONS_MAX: i32 = 100_000;
-/// The longest time that a case lets pass: ten years.
-const AFTER_MS_MAX: u64 = 10 * 366 * 24 * 60 * 60 * 1000;
 /// The offset of the first record leaves room for those of the others.
 const OFFSET_MAX: i64 = i64::MAX - i32::MAX as i64;
 
@@ -23,11 +21,6 @@ pub(super) fn check_input(limits: &PluginLimits, partition: i32, offset: i64) ->
 /// Checks the number of partitions of each output topic.
 pub(super) fn check_partitions(partitions: usize) -> Result<(), String> {
     check_range("partitions", partitions, 1..=PARTITIONS_MAX as usize)
-}
-
-/// Checks the time that passes before a batch.
-pub(super) fn check_time(after_ms: u64) -> Result<(), String> {
-    check_range("after_ms", after_ms, 0..=AFTER_MS_MAX)
 }
 
 fn check_range<N: PartialOrd + Display>(

@@ -1,6 +1,7 @@
 //! Test cases of sources and sinks. Topics, consumer group and position are in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,18 +10,21 @@ use millstream_runtime::clock::SystemClock;
 use millstream_runtime::grants::{Access, Grants, HostGrant, RunnerKind, TcpGrant};
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::plugin::Plugin;
-use millstream_runtime::trial::{RunTrial, RunTrialEnd, RunTrialOutcome, TrialBatch};
+use millstream_runtime::trial::{RunTrial, RunTrialEnd, RunTrialOutcome, TrialBatch, TrialRecord};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::CaseResult;
 use super::checks::{check_input, check_partitions};
-use super::grants::{Contents, GrantsDir};
-use super::records::{Actual, Expected, Input, bytes, compare_outputs, is_same, output_line, present, text};
-use super::schemas::{CaseSchema, registry_of};
+use super::records::{compare_outputs, expected, inputs, output_line};
 use super::transforms::{input_topic, output_topics};
+use crate::cli::cases::grants::{Contents, GrantsDir};
+use crate::cli::cases::records::{Actual, Record};
+use crate::cli::cases::schemas::{CaseSchema, registry_of};
+use crate::cli::cases::times::Wait;
+use crate::cli::cases::values::{bytes, is_same, present, text};
 
-/// Largest `wait_ms` of a case.
+/// Largest `wait` of a case.
 const WAIT_MS_MAX: u64 = 60_000;
 
 /// A test case of a source, or of a sink if it has an `input`.
@@ -28,15 +32,15 @@ const WAIT_MS_MAX: u64 = 60_000;
 #[serde(deny_unknown_fields)]
 pub(super) struct RunCase {
     pub(super) name: String,
-    /// True if any outputs are correct.
+    /// Records that replace `input`. Any outputs are then correct.
     #[serde(skip)]
-    is_sample: bool,
+    sample: Option<Vec<TrialRecord>>,
     #[serde(default)]
     config: Value,
     #[serde(default)]
     limits: PluginLimits,
     /// For a sink: the records that it polls, from `partition` of `topic`.
-    input: Option<Vec<Input>>,
+    input: Option<Vec<Record>>,
     #[serde(default = "input_topic")]
     topic: String,
     #[serde(default)]
@@ -77,7 +81,9 @@ pub(super) struct RunCase {
     /// All files that these directories must have in the end, except hidden ones.
     #[serde(default)]
     written: Contents,
-    output: Vec<Expected>,
+    output: Vec<Record>,
+    #[serde(default)]
+    any_order: bool,
     /// For a source: the position that it stores.
     #[serde(default, deserialize_with = "present")]
     position: Option<Value>,
@@ -86,8 +92,8 @@ pub(super) struct RunCase {
     /// How the plugin ends by itself. Without this, it is told to stop after the expected output.
     end: Option<End>,
     /// Longest time that the case may take.
-    #[serde(default = "wait_ms")]
-    wait_ms: u64,
+    #[serde(default = "five_seconds", alias = "wait_ms")]
+    wait: Wait,
 }
 
 /// How a plugin ends by itself.
@@ -105,23 +111,34 @@ fn one() -> usize {
     1
 }
 
-fn wait_ms() -> u64 {
-    5000
+fn five_seconds() -> Wait {
+    Wait(5000)
 }
 
 impl RunCase {
-    pub(super) fn with_sample(self, input: Vec<Input>) -> Self {
-        Self { is_sample: true, input: Some(input), ..self }
+    pub(super) fn with_sample(self, records: Vec<TrialRecord>) -> Self {
+        Self { sample: Some(records), input: Some(Vec::new()), ..self }
+    }
+
+    /// Returns the case with each expected record listed, and its inputs.
+    fn with_files_read(&self, cases_dir: &Path) -> Result<(Self, Vec<TrialRecord>), String> {
+        let written = self.input.as_deref().unwrap_or_default();
+        let input = self.sample.clone().map_or_else(|| inputs(written, cases_dir), Ok)?;
+        Ok((Self { output: expected(&self.output, cases_dir)?, ..self.clone() }, input))
     }
 }
 
-/// Runs a case.
-pub(super) async fn run(plugin: &Arc<Plugin>, case: &RunCase) -> CaseResult {
-    let records = case.input.as_ref().map_or(case.output.len(), Vec::len);
+/// Runs a case. The files that it names are in `cases_dir`.
+pub(super) async fn run(plugin: &Arc<Plugin>, case: &RunCase, cases_dir: &Path) -> CaseResult {
+    let (case, input) = match case.with_files_read(cases_dir) {
+        Ok(read) => read,
+        Err(problem) => return CaseResult { problems: vec![problem], ..CaseResult::default() },
+    };
+    let records = if case.input.is_some() { input.len() } else { case.output.len() };
     let ran = |problems, cost, log| CaseResult { outputs: Vec::new(), problems, records, cost, log };
-    match outcome(plugin, case).await {
+    match outcome(plugin, &case, input).await {
         Ok((outcome, dir)) => {
-            let mut problems = compare(case, &outcome);
+            let mut problems = compare(&case, records, &outcome);
             problems.extend(dir.compare(&case.written));
             // The time is left out, because most of it is waiting.
             let memory = Some(outcome.memory_bytes).filter(|bytes| *bytes > 0);
@@ -132,7 +149,11 @@ pub(super) async fn run(plugin: &Arc<Plugin>, case: &RunCase) -> CaseResult {
     }
 }
 
-async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<(RunTrialOutcome, GrantsDir), String> {
+async fn outcome(
+    plugin: &Arc<Plugin>,
+    case: &RunCase,
+    records: Vec<TrialRecord>,
+) -> Result<(RunTrialOutcome, GrantsDir), String> {
     check_input(&case.limits, case.partition, case.offset)?;
     check_partitions(case.partitions)?;
     let is_missing = usize::try_from(case.partition).is_ok_and(|partition| partition >= case.partitions);
@@ -168,19 +189,19 @@ async fn outcome(plugin: &Arc<Plugin>, case: &RunCase) -> Result<(RunTrialOutcom
             topic: case.topic.clone(),
             partition: case.partition,
             base_offset: case.offset,
-            records: case.input.iter().flatten().map(Input::to_record).collect(),
+            records,
         },
         position: bytes(&case.found_position),
         messages: case.output.len() as u64,
         is_told_to_stop: case.end.is_none(),
-        time_max: Duration::from_millis(case.wait_ms.min(WAIT_MS_MAX)),
+        time_max: Duration::from_millis(case.wait.0.min(WAIT_MS_MAX)),
     };
     let outcome = trial.run(Arc::clone(plugin), SystemClock::shared()).await;
     Ok((outcome.map_err(|error| error.to_string())?, dir))
 }
 
-/// Returns the differences between the outcome and the case.
-fn compare(case: &RunCase, outcome: &RunTrialOutcome) -> Vec<String> {
+/// Returns the differences between the outcome and the case. `records` is the number of a sink's inputs.
+fn compare(case: &RunCase, records: usize, outcome: &RunTrialOutcome) -> Vec<String> {
     let mut problems = Vec::new();
     match (&case.end, &outcome.end) {
         (None, RunTrialEnd::Stopped | RunTrialEnd::Finished)
@@ -198,13 +219,10 @@ fn compare(case: &RunCase, outcome: &RunTrialOutcome) -> Vec<String> {
             problems.push(format!("{}; it should have ended {wanted}", ended(end, case)));
         }
     }
-    let actual = outcome.messages.iter().map(|message| Actual {
-        topic: &message.topic,
-        partition: Some(message.partition),
-        record: &message.record,
-    });
-    if !case.is_sample {
-        compare_outputs(&case.output, actual.collect(), &mut problems);
+    if case.sample.is_none() {
+        let actual =
+            outcome.messages.iter().map(|of| Actual::returned(&of.topic, Some(of.partition), &of.record));
+        problems.extend(compare_outputs(&case.output, &actual.collect::<Vec<_>>(), case.any_order));
     }
     if let Some(expected) = &case.position
         && !is_same(expected, outcome.position.as_deref())
@@ -212,7 +230,7 @@ fn compare(case: &RunCase, outcome: &RunTrialOutcome) -> Vec<String> {
         let (found, expected) = (text(outcome.position.as_deref()), text(bytes(expected).as_deref()));
         problems.push(format!("the position is {found}, not {expected}"));
     }
-    let all = case.input.as_ref().map(Vec::len).filter(|_| case.end.is_none());
+    let all = (case.input.is_some() && case.end.is_none()).then_some(records);
     if let Some(expected) = case.committed.or(all) {
         let committed = outcome.committed.map_or(0, |offset| offset - case.offset);
         if i64::try_from(expected) != Ok(committed) {
@@ -226,7 +244,7 @@ fn ended(end: &RunTrialEnd, case: &RunCase) -> String {
     match end {
         RunTrialEnd::Finished => "it said that its work is done".to_owned(),
         RunTrialEnd::Stopped => "it was told to stop".to_owned(),
-        RunTrialEnd::Late => format!("it was not done after {} ms", case.wait_ms.min(WAIT_MS_MAX)),
+        RunTrialEnd::Late => format!("it was not done after {} ms", case.wait.0.min(WAIT_MS_MAX)),
         RunTrialEnd::Again(reason) => format!("a node would run it again: {reason}"),
         RunTrialEnd::Failed(reason) => format!("it failed: {reason}"),
     }

@@ -34,14 +34,13 @@ pub(in crate::cli::plugin) fn run(
     }
     let invalid = |error| Failure::usage(format!("the first case is invalid: {error}"));
     let name = format!("{} record(s)", records.len());
-    let input = records.into_iter().map(Into::into).collect();
     let plugin = Arc::new(compile::load(component, &builtin::read(component)?.bytes)?);
     let ran = if plugin.form() == PluginForm::Run {
         let case: RunCase = serde_json::from_value(case.into()).map_err(invalid)?;
-        timers()?.block_on(runs::run(&plugin, &case.with_sample(input)))
+        timers()?.block_on(runs::run(&plugin, &case.with_sample(records), Path::new("")))
     } else {
         let case: TransformCase = serde_json::from_value(case.into()).map_err(invalid)?;
-        timers()?.block_on(transforms::run(&plugin, &case.with_sample(input)))
+        timers()?.block_on(transforms::run(&plugin, &case.with_sample(records), Path::new("")))
     };
     let report = Report::new(component, name, ran, true);
     if output.json() { output.document(&[report]) } else { show(&report, output) }

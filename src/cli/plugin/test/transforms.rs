@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::iter;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,25 +14,28 @@ use millstream_runtime::http::GivenAnswer;
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::outputs::RejectedRecord;
 use millstream_runtime::plugin::{Capabilities, InstanceConfig, LogLevel, Plugin, PluginLog, StageNames};
-use millstream_runtime::trial::{Trial, TrialBatch, TrialError, TrialOutcome};
+use millstream_runtime::trial::{Trial, TrialBatch, TrialError, TrialOutcome, TrialRecord};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::CaseResult;
-use super::checks::{check_input, check_time};
-use super::grants::GrantsDir;
-use super::records::{Actual, Expected, Input, compare_outputs, output_line};
-use super::schemas::{CaseSchema, registry_of};
-use super::state::{Stores, compare_stores};
+use super::checks::check_input;
+use super::records::{compare_outputs, expected, inputs, output_line};
+use crate::cli::cases::grants::GrantsDir;
+use crate::cli::cases::records::{Actual, Record};
+use crate::cli::cases::schemas::{CaseSchema, registry_of};
+use crate::cli::cases::state::{Stores, compare_stores};
+use crate::cli::cases::step_prefix;
+use crate::cli::cases::times::{Wait, check_after};
 
 /// A test case of a transform.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TransformCase {
     pub(super) name: String,
-    /// True if any outputs are correct.
+    /// Records that replace `input`. Any outputs are then correct.
     #[serde(skip)]
-    is_sample: bool,
+    sample: Option<Vec<TrialRecord>>,
     #[serde(default)]
     config: Value,
     #[serde(default)]
@@ -58,8 +62,11 @@ pub(super) struct TransformCase {
     /// The answers to the calls of the plugin.
     #[serde(default)]
     calls: Vec<GivenAnswer>,
-    input: Vec<Input>,
-    output: Vec<Expected>,
+    #[serde(alias = "after_ms")]
+    after: Option<Wait>,
+    input: Vec<Record>,
+    output: Vec<Record>,
+    any_order: Option<bool>,
     #[serde(default)]
     rejected: Vec<ExpectedRejection>,
     #[serde(default)]
@@ -73,11 +80,15 @@ pub(super) struct TransformCase {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Step {
-    /// The time that passes before the batch. Without it, only the timers of the records' time are due.
-    after_ms: Option<u64>,
     #[serde(default)]
-    input: Vec<Input>,
-    output: Vec<Expected>,
+    name: String,
+    /// The time that passes before the batch. Without it, only the timers of the records' time are due.
+    #[serde(alias = "after_ms")]
+    after: Option<Wait>,
+    #[serde(default)]
+    input: Vec<Record>,
+    output: Vec<Record>,
+    any_order: Option<bool>,
     #[serde(default)]
     rejected: Vec<ExpectedRejection>,
     #[serde(default)]
@@ -123,26 +134,21 @@ impl PluginLog for Lines {
 }
 
 impl TransformCase {
-    pub(super) fn with_sample(self, input: Vec<Input>) -> Self {
-        Self { is_sample: true, input, ..self }
+    pub(super) fn with_sample(self, records: Vec<TrialRecord>) -> Self {
+        Self { sample: Some(records), ..self }
     }
 }
 
-/// Runs a case.
-pub(super) async fn run(plugin: &Plugin, case: &TransformCase) -> CaseResult {
+/// Runs a case. The files that it names are in `cases_dir`.
+pub(super) async fn run(plugin: &Plugin, case: &TransformCase, cases_dir: &Path) -> CaseResult {
     let log = Arc::new(Lines::default());
-    let mut problems = Vec::new();
-    let mut outputs = Vec::new();
-    let cost = match run_steps(plugin, case, Arc::clone(&log), &mut problems, &mut outputs).await {
-        Ok((time, memory_bytes)) => Some((Some(time), memory_bytes)),
-        Err(problem) => {
-            problems.push(problem);
-            None
-        }
-    };
+    let mut result = CaseResult::default();
+    match run_steps(plugin, case, cases_dir, Arc::clone(&log), &mut result).await {
+        Ok((time, memory_bytes)) => result.cost = Some((Some(time), memory_bytes)),
+        Err(problem) => result.problems.push(problem),
+    }
     let log = log.0.lock().expect("no code panics while it holds this lock").clone();
-    let records = case.input.len() + case.then.iter().map(|step| step.input.len()).sum::<usize>();
-    CaseResult { outputs, problems, records, cost, log }
+    CaseResult { log, ..result }
 }
 
 /// Runs all batches of a case in a new instance, so that the order of cases does not matter. Returns the time that the
@@ -150,12 +156,21 @@ pub(super) async fn run(plugin: &Plugin, case: &TransformCase) -> CaseResult {
 async fn run_steps(
     plugin: &Plugin,
     case: &TransformCase,
+    cases_dir: &Path,
     log: Arc<Lines>,
-    problems: &mut Vec<String>,
-    outputs: &mut Vec<String>,
+    result: &mut CaseResult,
 ) -> Result<(Duration, u64), String> {
+    let TransformCase { name, after, input, output, any_order, rejected, state, .. } = case.clone();
+    let first = Step { name, after, input, output, any_order, rejected, state };
+    let mut steps = Vec::new();
+    for step in iter::once(&first).chain(&case.then) {
+        check_after(step.after)?;
+        let records = case.sample.clone().map_or_else(|| inputs(&step.input, cases_dir), Ok)?;
+        result.records += records.len();
+        let output = expected(&step.output, cases_dir)?;
+        steps.push((Step { output, any_order: step.any_order.or(any_order), ..step.clone() }, records));
+    }
     check_input(&case.limits, case.partition, case.offset)?;
-    case.then.iter().filter_map(|step| step.after_ms).try_for_each(check_time)?;
     if case.to.is_empty() {
         return Err("`to` names no topic: add one, or leave `to` out".to_owned());
     }
@@ -164,22 +179,19 @@ async fn run_steps(
         instance_config(case, log, dir.environment().with_schemas(Arc::new(registry_of(&case.schemas)?.0)));
     let mut trial = Trial::start(plugin, config).await.map_err(|error| error.to_string())?;
     let (mut time, mut memory_bytes, mut offset) = (Duration::ZERO, 0, case.offset);
-    let TransformCase { input, output, rejected, state, .. } = case.clone();
-    let first = Step { after_ms: None, input, output, rejected, state };
-    for (number, step) in iter::once(&first).chain(&case.then).enumerate() {
-        let placed = |problem: String| match number.checked_sub(1) {
-            None => problem,
-            Some(later) => format!("then {later}: {problem}"),
-        };
-        let outcome = run_step(&mut trial, case, step, offset).await;
+    let CaseResult { outputs, problems, .. } = result;
+    for (at, (step, records)) in steps.into_iter().enumerate() {
+        let placed = |problem: String| format!("{}{problem}", step_prefix(at, &step.name));
+        let count = records.len() as i64;
+        let outcome = run_step(&mut trial, case, step.after, records, offset).await;
         let outcome = outcome.map_err(|error| placed(error.to_string()))?;
         outputs.extend(outcome.outputs.iter().map(|of| output_line(&of.topic, &of.record)));
         outputs
             .extend(outcome.rejected.iter().map(|of| format!("rejected input {}: {}", of.index, of.reason)));
-        if !case.is_sample {
-            problems.extend(compare(step, &outcome, &trial).into_iter().map(placed));
+        if case.sample.is_none() {
+            problems.extend(compare(&step, &outcome, &trial).into_iter().map(placed));
         }
-        offset = offset.saturating_add(step.input.len() as i64);
+        offset = offset.saturating_add(count);
         time += outcome.time;
         memory_bytes = outcome.memory_bytes;
     }
@@ -207,11 +219,12 @@ fn instance_config(case: &TransformCase, log: Arc<Lines>, environment: Environme
 async fn run_step(
     trial: &mut Trial,
     case: &TransformCase,
-    step: &Step,
+    after: Option<Wait>,
+    records: Vec<TrialRecord>,
     base_offset: i64,
 ) -> Result<TrialOutcome, TrialError> {
-    let timers = match step.after_ms {
-        Some(after_ms) => trial.advance(after_ms).await?,
+    let timers = match after {
+        Some(Wait(ms)) => trial.advance(ms).await?,
         None => TrialOutcome::default(),
     };
     let batch = TrialBatch {
@@ -223,7 +236,7 @@ async fn run_step(
         topic: case.topic.clone(),
         partition: case.partition,
         base_offset,
-        records: step.input.iter().map(Input::to_record).collect(),
+        records,
     };
     let ran = trial.run(&batch).await?;
     let outputs = [timers.outputs, ran.outputs].concat();
@@ -234,12 +247,9 @@ async fn run_step(
 fn compare(step: &Step, outcome: &TrialOutcome, trial: &Trial) -> Vec<String> {
     let mut problems = Vec::new();
     let TrialOutcome { outputs, rejected, .. } = outcome;
-    let actual = outputs.iter().map(|output| Actual {
-        topic: &output.topic,
-        partition: output.partition,
-        record: &output.record,
-    });
-    compare_outputs(&step.output, actual.collect(), &mut problems);
+    let actual: Vec<Actual> =
+        outputs.iter().map(|of| Actual::returned(&of.topic, of.partition, &of.record)).collect();
+    problems.extend(compare_outputs(&step.output, &actual, step.any_order == Some(true)));
     for RejectedRecord { index, reason } in rejected {
         if !step.rejected.iter().any(|expected| expected.index == *index) {
             problems.push(format!("input {index} is rejected: {reason}"));

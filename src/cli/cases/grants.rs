@@ -12,7 +12,7 @@ use millstream_runtime::grants::Access;
 use tempfile::TempDir;
 
 /// Directories by name, each with the texts of its files by path.
-pub(super) type Contents = BTreeMap<String, BTreeMap<String, String>>;
+pub(in crate::cli) type Contents = BTreeMap<String, BTreeMap<String, String>>;
 
 /// A temporary directory with the secrets and files of a case.
 pub(in crate::cli) struct GrantsDir(TempDir);
@@ -47,7 +47,7 @@ impl GrantsDir {
     }
 
     /// Creates directories with their files, and returns their grants.
-    pub(super) fn add_directories(
+    pub(in crate::cli) fn add_directories(
         &self,
         access: Access,
         contents: &Contents,
@@ -78,7 +78,7 @@ impl GrantsDir {
     }
 
     /// Returns the differences between the directories to write and their expected files.
-    pub(super) fn compare(&self, expected: &Contents) -> Vec<String> {
+    pub(in crate::cli) fn compare(&self, expected: &Contents) -> Vec<String> {
         let mut problems = Vec::new();
         for (name, expected) in expected {
             let mut found = BTreeMap::new();

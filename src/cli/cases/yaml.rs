@@ -5,33 +5,27 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_runtime::pipeline::yaml_options;
-use millstream_runtime::runtime::StoredRecord;
-use millstream_runtime::stage::ORDER_HEADER;
-use millstream_runtime::stage::dead_letter_headers::{PREFIX, REASON};
+use millstream_runtime::stage::dead_letter_headers::REASON;
 use millstream_runtime::trial::TrialRecord;
 use serde_json::Value;
 
-use super::records::{Binary, Record, TIME_MS_MAX, Time};
-use crate::cli::plugin::test::records::is_same;
+use super::records::{Actual, Binary, Record};
+use super::times::TIME_MS_MAX;
+use super::values::is_same;
 
 /// A number with more digits in a row may change when it is read.
 const DIGITS_MAX: usize = 19;
 
-/// True for a header that a case need not expect.
-pub(super) fn is_of_host(header: &str) -> bool {
-    header.starts_with(PREFIX) || header == ORDER_HEADER
-}
-
-/// Writes an actual record. It has its timestamp and its partition only if one of the `expected` records has that field.
-pub(super) fn actual(stored: &StoredRecord, expected: &[Record]) -> String {
-    let TrialRecord { timestamp, key, value, headers } = &stored.record;
+/// Writes an actual record. It has its timestamp, topic and partition only if one of the `expected` records has that field.
+pub(in crate::cli) fn actual(found: &Actual, expected: &[Record]) -> String {
+    let TrialRecord { timestamp, key, value, headers } = &found.record;
     let mut fields = Vec::new();
     if key.is_some() || expected.iter().any(|record| record.key.is_some()) {
         fields.push(field("key", key.as_deref(), text));
     }
     fields.push(field("value", value.as_deref(), json_or_text));
     let mut own = std::collections::BTreeMap::new();
-    own.extend(headers.iter().filter(|(key, _)| !is_of_host(key)).map(|(key, value)| (key, value)));
+    own.extend(headers.iter().filter(|(key, _)| !found.is_of_host(key)).map(|(key, value)| (key, value)));
     // A case has no form for a header that is not text.
     let header = |(key, value): (&String, &Option<Vec<u8>>)| match value {
         Some(value) => Some(format!("{}: {}", text(key), text(str::from_utf8(value).ok()?))),
@@ -45,15 +39,18 @@ pub(super) fn actual(stored: &StoredRecord, expected: &[Record]) -> String {
     if expected.iter().any(|record| record.timestamp.is_some()) {
         fields.push(format!("timestamp: {}", time(*timestamp)));
     }
-    if expected.iter().any(|record| record.partition.is_some()) {
-        fields.push(format!("partition: {}", stored.partition));
+    if expected.iter().any(|record| record.topic.is_some()) {
+        fields.extend(found.topic.as_deref().map(|topic| format!("topic: {}", text(topic))));
     }
-    fields.extend(error_of(&stored.record).map(|reason| format!("error: {}", text(&reason))));
+    if expected.iter().any(|record| record.partition.is_some()) {
+        fields.extend(found.partition.map(|partition| format!("partition: {partition}")));
+    }
+    fields.extend(error_of(&found.record).map(|reason| format!("error: {}", text(&reason))));
     format!("{{{}}}", fields.join(", "))
 }
 
 /// Writes an expected record.
-pub(super) fn expected(record: &Record) -> String {
+pub(in crate::cli) fn expected(record: &Record) -> String {
     let Record { key, value, key_base64, value_base64, headers, timestamp, partition, fields, error, .. } =
         record;
     let binary = |Binary(bytes): &Binary| BASE64_STANDARD.encode(bytes);
@@ -64,7 +61,8 @@ pub(super) fn expected(record: &Record) -> String {
         ("value_base64", value_base64.as_ref().map(binary)),
         ("fields", fields.clone().map(|fields| of_value(&fields.into()))),
         ("headers", headers.clone().map(|headers| of_value(&headers.into_iter().collect()))),
-        ("timestamp", timestamp.map(|Time(ms)| time(ms))),
+        ("timestamp", timestamp.map(|at| time(at.ms))),
+        ("topic", record.topic.as_deref().map(text)),
         ("partition", partition.map(|partition| partition.to_string())),
         ("error", error.as_deref().map(text)),
     ];
@@ -74,16 +72,16 @@ pub(super) fn expected(record: &Record) -> String {
 }
 
 /// Returns the reason of a dead letter.
-pub(super) fn error_of(record: &TrialRecord) -> Option<String> {
+pub(in crate::cli) fn error_of(record: &TrialRecord) -> Option<String> {
     let (_, reason) = record.headers.iter().rfind(|(key, _)| key == REASON)?;
     Some(String::from_utf8_lossy(reason.as_deref()?).into_owned())
 }
 
-pub(super) fn of_value(value: &Value) -> String {
+pub(in crate::cli) fn of_value(value: &Value) -> String {
     flow(&value.to_string())
 }
 
-pub(super) fn time(ms: i64) -> String {
+pub(in crate::cli) fn time(ms: i64) -> String {
     // A small number is hardly meant as a date.
     if !(100_000_000_000..=TIME_MS_MAX).contains(&ms) {
         return ms.to_string();
@@ -141,7 +139,7 @@ fn flow(json: &str) -> String {
 }
 
 /// Writes a text, in quotes unless it is a word that can't be taken for anything else.
-pub(super) fn text(text: &str) -> String {
+pub(in crate::cli) fn text(text: &str) -> String {
     let is_word = text.starts_with(|first: char| first.is_ascii_alphabetic())
         && text.chars().all(|character| character.is_ascii_alphanumeric() || "_.-/".contains(character))
         && !["null", "true", "false", "nan", "inf", "infinity"]

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use millstream_runtime::trial::TrialEntry;
 use serde_json::Value;
 
-use super::records::{bytes, difference, is_same};
+use super::values::{bytes, difference, is_same};
 
 /// The expected values by store and key. Null stands for a key that is not there.
 pub(in crate::cli) type Stores = BTreeMap<String, BTreeMap<String, Value>>;

@@ -1,13 +1,12 @@
-//! Compares the records of a topic with the expected ones, and describes the differences.
+//! Compares the records of a topic or a plugin with the expected ones, and describes the differences.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use millstream_runtime::runtime::StoredRecord;
 use serde_json::Value;
 
-use super::records::{Binary, Record, Time};
+use super::records::{Actual, Binary, Record};
+use super::values::{as_comparable, bytes, comparable, difference, is_same};
 use super::yaml;
-use crate::cli::plugin::test::records::{as_comparable, bytes, comparable, is_same};
 
 /// The most records that are shown for a topic, the most fields for a record, and the most characters of each.
 const RECORDS_SHOWN_MAX: usize = 10;
@@ -16,12 +15,12 @@ const CHARACTERS_SHOWN_MAX: usize = 400;
 
 /// Pairs as many actual records as possible with expected ones that they fit. Returns the index of the expected record for
 /// each actual one. Equal records are paired in their order.
-pub(super) fn pair(expected: &[Record], actual: &[StoredRecord]) -> Vec<Option<usize>> {
+pub(in crate::cli) fn pair(expected: &[Record], actual: &[Actual]) -> Vec<Option<usize>> {
     let canonical =
         |value: &[u8]| comparable(value).map_or_else(|| value.to_vec(), |json| json.to_string().into());
     let mut by_value: HashMap<Option<Vec<u8>>, Vec<usize>> = HashMap::new();
-    for (at, stored) in actual.iter().enumerate() {
-        by_value.entry(stored.record.value.as_deref().map(canonical)).or_default().push(at);
+    for (at, output) in actual.iter().enumerate() {
+        by_value.entry(output.record.value.as_deref().map(canonical)).or_default().push(at);
     }
     let all: Vec<usize> = (0..actual.len()).collect();
     let candidates = |of: usize| match expected[of].value.as_ref().map(bytes) {
@@ -65,21 +64,21 @@ pub(super) fn pair(expected: &[Record], actual: &[StoredRecord]) -> Vec<Option<u
     owners
 }
 
-/// Describes how the actual records differ; none if they don't. Only the order within each partition is compared.
-pub(super) fn describe(
+/// Describes how the actual records differ; none if they don't.
+pub(in crate::cli) fn describe(
     expected: &[Record],
-    actual: &[StoredRecord],
+    actual: &[Actual],
     owners: &[Option<usize>],
     any_order: bool,
 ) -> Option<String> {
     let paired: BTreeSet<usize> = owners.iter().flatten().copied().collect();
     let missing: Vec<usize> = (0..expected.len()).filter(|of| !paired.contains(of)).collect();
-    let mut surplus: VecDeque<&StoredRecord> =
-        actual.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(stored, _)| stored).collect();
-    let found = |stored| cut(yaml::actual(stored, expected));
+    let mut surplus: VecDeque<&Actual> =
+        actual.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(output, _)| output).collect();
+    let found = |output| cut(yaml::actual(output, expected));
     if missing.is_empty() && surplus.is_empty() {
         let is_swapped =
-            |at: &usize| actual[at - 1].partition == actual[*at].partition && owners[at - 1] > owners[*at];
+            |at: &usize| actual[at - 1].is_ordered_with(&actual[*at]) && owners[at - 1] > owners[*at];
         let at = (1..actual.len()).find(is_swapped).filter(|_| !any_order)?;
         return Some(format!(
             "the records have another order; if that does not matter, add `any_order: true`\n  found       {}\n  before      {}",
@@ -94,28 +93,28 @@ pub(super) fn describe(
     for record in missing.iter().take(RECORDS_SHOWN_MAX).map(|of| &expected[*of]) {
         let nearest = (0..surplus.len().min(100)).min_by_key(|at| differences(record, surplus[*at]).len());
         match nearest.and_then(|at| surplus.remove(at)) {
-            Some(stored) => {
+            Some(output) => {
                 lines.push(format!(
                     "  expected    {}\n  found       {}",
                     cut(yaml::expected(record)),
-                    found(stored)
+                    found(output)
                 ));
-                let fields = differences(record, stored).into_iter().take(FIELDS_SHOWN_MAX);
+                let fields = differences(record, output).into_iter().take(FIELDS_SHOWN_MAX);
                 lines.extend(fields.map(|difference| format!("                {difference}")));
             }
             None => lines.push(format!("  missing     {}", cut(yaml::expected(record)))),
         }
     }
     let room = RECORDS_SHOWN_MAX.saturating_sub(missing.len());
-    lines.extend(surplus.iter().take(room).map(|stored| format!("  unexpected  {}", found(stored))));
+    lines.extend(surplus.iter().take(room).map(|output| format!("  unexpected  {}", found(output))));
     let more = missing.len().saturating_sub(RECORDS_SHOWN_MAX).max(surplus.len().saturating_sub(room));
     lines.extend((more > 0).then(|| format!("  and {more} more")));
     Some(lines.join("\n"))
 }
 
 /// Describes each field in which a record is not the expected one.
-fn differences(expected: &Record, stored: &StoredRecord) -> Vec<String> {
-    let (record, mut found) = (&stored.record, Vec::new());
+fn differences(expected: &Record, output: &Actual) -> Vec<String> {
+    let (record, mut found) = (&output.record, Vec::new());
     for (name, value, binary, actual) in [
         ("key", &expected.key, &expected.key_base64, record.key.as_deref()),
         ("value", &expected.value, &expected.value_base64, record.value.as_deref()),
@@ -141,14 +140,21 @@ fn differences(expected: &Record, stored: &StoredRecord) -> Vec<String> {
                 None => found.push(format!("header {key} is missing")),
             }
         }
-        let surplus = actual.keys().filter(|key| !headers.contains_key(**key) && !yaml::is_of_host(key));
+        let surplus = actual.keys().filter(|key| !headers.contains_key(**key) && !output.is_of_host(key));
         found.extend(surplus.map(|key| format!("header {key} is not expected")));
     }
-    if let Some(Time(ms)) = expected.timestamp.filter(|Time(ms)| *ms != record.timestamp) {
+    if let Some(ms) = expected.timestamp.map(|time| time.ms).filter(|ms| *ms != record.timestamp) {
         found.push(format!("timestamp is {}, not {}", yaml::time(record.timestamp), yaml::time(ms)));
     }
-    if let Some(partition) = expected.partition.filter(|partition| *partition != stored.partition) {
-        found.push(format!("partition is {}, not {partition}", stored.partition));
+    if let Some((topic, actual)) = expected.topic.as_ref().zip(output.topic.as_ref())
+        && topic != actual
+    {
+        found.push(format!("topic is {actual}, not {topic}"));
+    }
+    if let Some(partition) = expected.partition.filter(|partition| Some(*partition) != output.partition) {
+        let actual =
+            output.partition.map_or_else(|| "that of the key".to_owned(), |actual| actual.to_string());
+        found.push(format!("partition is {actual}, not {partition}"));
     }
     match (&expected.error, expected.error.as_ref().and_then(|_| yaml::error_of(record))) {
         (Some(_), None) => found.push("it is not a dead letter".to_owned()),
@@ -166,6 +172,9 @@ fn compare_field(name: &str, expected: &Value, actual: Option<&[u8]>, found: &mu
     }
     match actual.and_then(comparable).filter(|_| !expected.is_string() && !expected.is_null()) {
         Some(json) => compare_json(name, Some(&as_comparable(expected)), Some(&json), false, found),
+        None if actual.is_some_and(|actual| actual.len() > CHARACTERS_SHOWN_MAX) => {
+            found.push(format!("{name} is {}", difference(actual, bytes(expected).as_deref())));
+        }
         None => {
             let actual = actual.map_or(Value::Null, |bytes| String::from_utf8_lossy(bytes).into());
             found.push(format!(
@@ -223,11 +232,12 @@ mod tests {
     /// `actual` has a partition and a value for each record.
     fn check(expected: &str, actual: &[(i32, &str)], any_order: bool) -> String {
         let expected: Vec<Record> = serde_saphyr::from_str(expected).unwrap();
-        let stored = |&(partition, value): &(i32, &str)| StoredRecord {
-            partition,
+        let output = |&(partition, value): &(i32, &str)| Actual {
+            topic: None,
+            partition: Some(partition),
             record: TrialRecord { value: Some(value.into()), ..TrialRecord::default() },
         };
-        let actual: Vec<_> = actual.iter().map(stored).collect();
+        let actual: Vec<_> = actual.iter().map(output).collect();
         describe(&expected, &actual, &pair(&expected, &actual), any_order).unwrap_or_default()
     }
 
