@@ -85,3 +85,11 @@ test('a user registers only the subjects that the user may write', async (t) => 
   await isRegistered(page, 1);
   assert.equal((await latest('mine-value')).schema, '"string"');
 });
+
+test('a user who may only read is not offered to register', async (t) => {
+  const login = { user: 'bob', password: 'password-of-bob' };
+  await node.addUser(login.user, login.password, [['READ', 'TOPIC', 'other']]);
+  const page = await openConsole(t, node, '#/schemas', login);
+  await page.getByText('No schemas to show').waitFor();
+  assert.equal(await page.getByRole('button', { name: 'Register schema' }).count(), 0);
+});

@@ -45,4 +45,7 @@ pub struct Permissions {
     pub alter_pipelines: bool,
     /// True if the client may create at least one topic.
     pub create_topics: bool,
+    /// False if the client may write no subject and no topic.
+    #[serde(default)]
+    pub register_schemas: bool,
 }

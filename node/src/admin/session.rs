@@ -23,6 +23,9 @@ pub(super) async fn session(node: AdminParts, caller: Caller) -> Json<Session> {
         describe_pipelines: caller.may_on_any(Operation::Describe, ResourceType::Pipeline),
         alter_pipelines: caller.may_on_any(Operation::Alter, ResourceType::Pipeline),
         create_topics: caller.may_on_any(Operation::Create, ResourceType::Topic),
+        register_schemas: caller.is_administrator()
+            || caller.may_on_any(Operation::Write, ResourceType::Subject)
+            || caller.may_on_any(Operation::Write, ResourceType::Topic),
     };
     let Status { node_id, cluster_id, version, .. } = host.status();
     Json(Session {

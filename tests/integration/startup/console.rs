@@ -58,7 +58,7 @@ fn strangers_get_the_files_and_users_their_permissions() {
     assert_eq!(alice["user"], "alice");
     let expected = json!({
         "describe_cluster": false, "alter_cluster": false, "describe_pipelines": true, "alter_pipelines": false,
-        "create_topics": true,
+        "create_topics": true, "register_schemas": false,
     });
     assert_eq!(alice["may"], expected);
 }

@@ -3,6 +3,7 @@ import { count } from '../../lib/format.js';
 import { useLoad } from '../../lib/load.js';
 import { parseOrder, sorted } from '../../lib/order.js';
 import { href, setQuery } from '../../lib/router.js';
+import { useSession } from '../../lib/session.js';
 import { Async, Button, Card, Empty, ErrorNotice, Page, SearchBox, Table } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { AddressPager, BeyondEnd, LIST_POLL_MS, PAGE_SIZE, pageOf, sortingOf } from '../topics/lists.js';
@@ -80,8 +81,9 @@ export default function Schemas({ query }) {
   const filters = html`
     <${SearchBox} label="Search subjects" value=${search} onChange=${(/** @type {string} */ search) => setQuery({ search, offset: null })} />
     <span class="schemas-total muted small" role="status">${subjects.data && count(matches.length, 'subject')}</span>`;
+  const { may } = useSession();
   const register = html`<${Button} kind="primary" icon="plus" onClick=${() => setRegistering(true)}>Register schema<//>`;
-  return html`<${Page} title="Schemas" actions=${register}>
+  return html`<${Page} title="Schemas" actions=${may.register_schemas && register}>
     <${ErrorNotice} error=${error} />
     <${Card} flush actions=${filters}><${Async} of=${subjects} rows=${6}>${content}<//><//>
     ${isRegistering && html`<${RegisterDialog} onClose=${() => setRegistering(false)} />`}

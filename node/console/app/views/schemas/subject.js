@@ -1,6 +1,7 @@
 // A subject: its versions, the text of one, and the differences between two.
 import { useLoad } from '../../lib/load.js';
 import { href, setQuery } from '../../lib/router.js';
+import { useSession } from '../../lib/session.js';
 import { Async, Badge, Button, Card, Facts, Page, Select } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { LIST_POLL_MS } from '../topics/lists.js';
@@ -46,6 +47,7 @@ function Versions({ subject, outline: { all, live, compatibility }, query, onReg
   const load = (signal) => Promise.all([chosen, other].filter(Boolean).map((of) => versionOf(subject, of, signal)));
   const versions = useLoad(load, [subject, chosen, other]);
   const others = all.filter((version) => version !== chosen).toReversed();
+  const { may } = useSession();
   const register = html`<${Button} small icon="plus" onClick=${() => setBase(versions.data?.[0])}>New version<//>`;
   const actions = html`${
     others.length > 0 &&
@@ -56,7 +58,7 @@ function Versions({ subject, outline: { all, live, compatibility }, query, onReg
       options=${[['', 'Compare with…'], ...others.map((version) => [String(version), `Compare with version ${version}`])]}
       onChange=${(/** @type {string} */ compare) => setQuery({ version: chosen, compare })}
     />`
-  }${versions.data && html`<${CopySchema} schema=${versions.data[0]} />${register}`}`;
+  }${versions.data && html`<${CopySchema} schema=${versions.data[0]} />${may.register_schemas && register}`}`;
   /** @param {Version[]} loaded */
   function content(loaded) {
     const [version] = loaded;
