@@ -25,9 +25,8 @@ pub(crate) use self::hooks::{HookMetrics, HookOutcome};
 use self::new_metric::NewMetric;
 use self::topics::TopicMetrics;
 use crate::ids::TopicName;
-use crate::log::compaction::Compacted;
 use crate::log::disk::Space;
-use crate::log::metrics::{CommitStats, LogMetrics};
+use crate::log::metrics::{CommitStats, Compacted, LogMetrics};
 
 /// 100 µs to 26 s, doubling.
 fn durations() -> Histogram {

@@ -5,28 +5,11 @@ use std::collections::BTreeSet;
 use crate::layers;
 use crate::workspace::{CRATES, Graph, SOURCES, assert_none, reachable};
 
-/// Imports that close a circle: a crate, a module, and the modules above it that it imports. Remove rows, and add none.
-const TOLERATED: &[(&str, &str, &str)] = &[
-    ("broker/log", "commit", "compaction"),
-    ("broker/log", "dir", "recovery writer"),
-    ("broker/log", "metrics", "compaction"),
-    ("broker/log", "partition", "dir in_flight queue retention"),
-    ("broker/log", "queue", "compaction"),
-];
-
 #[test]
 fn no_modules_import_each_other() {
     let mut violations = Vec::new();
     for folder in CRATES.folders.values().filter(|folder| !is_guest(folder)) {
-        let mut imports = imports_of(folder);
-        for (_, module, tolerated) in TOLERATED.iter().filter(|(home, ..)| home == folder) {
-            for import in tolerated.split_whitespace() {
-                if !imports.get_mut(*module).is_some_and(|imported| imported.remove(import)) {
-                    violations
-                        .push(format!("{folder}: {module} does not import {import}: take it off the list"));
-                }
-            }
-        }
+        let imports = imports_of(folder);
         for (module, imported) in &imports {
             for other in imported.iter().filter(|other| reachable(&imports, other).contains(module.as_str()))
             {

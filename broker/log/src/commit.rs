@@ -8,12 +8,11 @@ use millstream_record::{PATCHED_PREFIX_BYTES, RecordBatch};
 use redb::{Database, ReadableDatabase};
 
 use super::LogNumber;
-use super::batch::BatchMeta;
-use super::compaction::CompactedSegments;
+use super::batch::{BatchMeta, IndexEntry};
 use super::error::StorageError;
-use super::partition::Log;
+use super::in_flight::InFlight;
+use super::partition::{Command, CompactedSegments, Log};
 use super::pieces::{PIECE_BYTES_MAX, piece_lengths};
-use super::queue::Command;
 use super::schema::{BLOCKS, ENTRIES, EntriesEncoder, Entry, entries_key};
 use super::segment::Segment;
 use super::state::Change;
@@ -68,6 +67,17 @@ impl Commit {
         builder.finish()
     }
 
+    /// Returns the batches of each replicated log, if the commit is written at `position`.
+    pub(crate) fn in_flight(&self, position: u64) -> impl Iterator<Item = (&LogChanges, InFlight)> {
+        let replicated = self.logs.iter().filter(|touched| touched.log.is_replicated());
+        let mut chunks: Option<Arc<[Bytes]>> = None;
+        replicated.filter_map(move |touched| {
+            let entries = appended(touched)?;
+            let chunks = Arc::clone(chunks.get_or_insert_with(|| self.chunks.clone().into()));
+            Some((touched, InFlight { chunks, position, entries }))
+        })
+    }
+
     /// Writes the commit and syncs it.
     pub(crate) fn write(
         &self,
@@ -104,6 +114,20 @@ impl Commit {
         }
         transaction.commit().map_err(StorageError::segment(path))
     }
+}
+
+/// Returns the batches that a commit appends to a log. `None` if there are none, or if the commit also truncates the
+/// log, which leaders don't do.
+fn appended(touched: &LogChanges) -> Option<Vec<IndexEntry>> {
+    let mut entries = Vec::with_capacity(touched.changes.len());
+    for (change, position) in &touched.changes {
+        match change {
+            Change::Append(meta) => entries.push(IndexEntry::new(meta, *position)),
+            Change::AdvanceLogStart(_) => {}
+            Change::Truncate(_) | Change::Restart(_) => return None,
+        }
+    }
+    (!entries.is_empty()).then_some(entries)
 }
 
 fn log_number(command: &Command) -> Option<LogNumber> {

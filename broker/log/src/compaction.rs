@@ -25,7 +25,6 @@ use std::sync::Arc;
 
 use millstream_base::ids::Offset;
 use millstream_record::RecordBatch;
-use parking_lot::Mutex;
 
 use self::due::Due;
 use self::filter::{Filter, Filtered, filter};
@@ -35,10 +34,10 @@ use self::output::Output;
 use self::transactions::Transactions;
 use super::LogNumber;
 use super::batch::{IndexEntry, latest_timestamp_within};
-use super::dir::{DirShared, LogDir};
+use super::dir::LogDir;
 use super::error::StorageError;
-use super::partition::{Log, LogInner};
-use super::queue::Command;
+use super::metrics::Compacted;
+use super::partition::{Command, DirShared, Log, LogInner};
 use super::reclaim::each_live_batch;
 use super::recovery::batch_is_intact;
 use super::segment::Segment;
@@ -63,15 +62,6 @@ pub struct CompactionPolicy {
     pub retention_ms: Option<i64>,
     /// Exclusive end of the compacted records: the high watermark, or the last stable offset.
     pub upper_bound: Offset,
-}
-
-/// Result of a compaction.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Compacted {
-    pub logs: usize,
-    /// Batch bytes of these logs, before and after the compaction.
-    pub bytes_before: u64,
-    pub bytes_after: u64,
 }
 
 impl LogDir {
@@ -287,32 +277,6 @@ impl LogInner {
     fn segments_before(&self, number: u32) -> Vec<Arc<Segment>> {
         let before = self.spans.iter().filter(|span| span.segment.number < number);
         before.map(|span| span.segment.clone()).collect()
-    }
-}
-
-/// Segments that compaction has written, with the spans of each log in them. They take effect when the writer commits
-/// them.
-#[derive(Debug)]
-pub(crate) struct CompactedSegments {
-    segments: Vec<Arc<Segment>>,
-    logs: Mutex<Vec<(Arc<Log>, Vec<Span>)>>,
-}
-
-impl CompactedSegments {
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> {
-        self.segments.iter().map(|segment| segment.number)
-    }
-
-    /// Makes the segments visible to readers.
-    pub(crate) fn publish(&self, shared: &DirShared) {
-        shared.segments_mut().extend(self.segments.iter().map(|segment| (segment.number, segment.clone())));
-        let logs = std::mem::take(&mut *self.logs.lock());
-        for (log, spans) in logs {
-            // A log that was deleted meanwhile has no live bytes in them.
-            if shared.logs().contains_key(&log.topic_id_partition()) {
-                log.inner_mut().replace_compacted(spans);
-            }
-        }
     }
 }
 

@@ -2,11 +2,30 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use millstream_base::ids::{Offset, TopicIdPartition};
 use rustix::io::Errno;
 
 use super::schema::MalformedRow;
+
+/// Reason why a command wasn't queued.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum AppendError {
+    #[error("can't append: the log dir has failed")]
+    Fenced(#[source] Arc<StorageError>),
+    /// A second limit: the request memory already limits the bytes in flight.
+    #[error("can't append: {queued_bytes} bytes are queued already")]
+    QueueFull { queued_bytes: usize },
+    #[error("can't append: the log was deleted")]
+    Deleted,
+    /// Retriable: retention or an operator can free space.
+    #[error(
+        "can't append: the disk has {free_bytes} bytes left, and the last {reserve_bytes} are reserved for \
+         reclaiming space"
+    )]
+    DiskFull { free_bytes: u64, reserve_bytes: u64 },
+}
 
 /// A disk failed, or returned data that was never written. If this happens during a write, the log dir is fenced and
 /// its partitions answer KAFKA_STORAGE_ERROR.

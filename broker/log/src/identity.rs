@@ -9,12 +9,12 @@ use std::path::Path;
 use millstream_base::ids::TopicId;
 use uuid::Uuid;
 
+use super::IDENTITY_FILE;
 use super::dir::LogDir;
 use super::disk::{Access, Disk};
 use super::error::OpenError;
 use super::roll::UNFINISHED_SUFFIX;
 
-pub const FILE_NAME: &str = "meta.properties";
 const VERSION: &str = "1";
 /// Larger than any file that storage writes.
 const FILE_BYTES_MAX: u64 = 4096;
@@ -65,10 +65,10 @@ fn describe(owner: &LogDirOwner) -> String {
 }
 
 fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<String>> {
-    if !disk.list(dir)?.iter().any(|name| name == FILE_NAME) {
+    if !disk.list(dir)?.iter().any(|name| name == IDENTITY_FILE) {
         return Ok(None);
     }
-    let file = disk.open(&dir.join(FILE_NAME), Access::Read)?;
+    let file = disk.open(&dir.join(IDENTITY_FILE), Access::Read)?;
     let mut bytes = vec![0; usize::try_from(file.len()?.min(FILE_BYTES_MAX)).unwrap_or(0)];
     file.read(0, &mut bytes)?;
     Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
@@ -88,7 +88,8 @@ fn parse(text: &str) -> Option<(LogDirOwner, Option<Uuid>)> {
 fn write(disk: &dyn Disk, dir: &Path, owner: &LogDirOwner, id: Uuid) -> io::Result<()> {
     let LogDirOwner { cluster_id, node_id } = owner;
     let text = format!("version={VERSION}\ncluster.id={cluster_id}\nnode.id={node_id}\ndirectory.id={id}\n");
-    let (path, unfinished) = (dir.join(FILE_NAME), dir.join(FILE_NAME.to_owned() + UNFINISHED_SUFFIX));
+    let (path, unfinished) =
+        (dir.join(IDENTITY_FILE), dir.join(IDENTITY_FILE.to_owned() + UNFINISHED_SUFFIX));
     let file = disk.open(&unfinished, Access::Create)?;
     file.set_len(text.len() as u64)?;
     file.write(0, text.as_bytes())?;

@@ -7,32 +7,19 @@ use bytes::Bytes;
 use millstream_base::ids::Offset;
 
 use super::batch::IndexEntry;
-use super::commit::{Commit, LogChanges};
 use super::pieces::PIECE_BYTES_MAX;
 use super::slices::Slices;
-use super::state::Change;
 
 #[derive(Debug)]
 pub(crate) struct InFlight {
     /// The whole commit, which begins at `position`. All chunks but the last have [`PIECE_BYTES_MAX`] bytes.
-    chunks: Arc<[Bytes]>,
-    position: u64,
+    pub(crate) chunks: Arc<[Bytes]>,
+    pub(crate) position: u64,
     /// The log's batches in the commit, ascending. At least one.
     pub(crate) entries: Vec<IndexEntry>,
 }
 
 impl InFlight {
-    /// Returns the batches of each replicated log in a commit at `position`.
-    pub(crate) fn of(commit: &Commit, position: u64) -> impl Iterator<Item = (&LogChanges, Self)> {
-        let replicated = commit.logs.iter().filter(|touched| touched.log.is_replicated());
-        let mut chunks: Option<Arc<[Bytes]>> = None;
-        replicated.filter_map(move |touched| {
-            let entries = appended(touched)?;
-            let chunks = Arc::clone(chunks.get_or_insert_with(|| commit.chunks.clone().into()));
-            Some((touched, Self { chunks, position, entries }))
-        })
-    }
-
     pub(crate) fn end_offset(&self) -> Offset {
         Offset(self.entries.last().expect("it has a batch").end_offset())
     }
@@ -47,18 +34,4 @@ impl InFlight {
             (at, rest) = (at + take, rest - take);
         }
     }
-}
-
-/// Returns the batches that a commit appends to a log. `None` if there are none, or if the commit also truncates the
-/// log, which leaders don't do.
-fn appended(touched: &LogChanges) -> Option<Vec<IndexEntry>> {
-    let mut entries = Vec::with_capacity(touched.changes.len());
-    for (change, position) in &touched.changes {
-        match change {
-            Change::Append(meta) => entries.push(IndexEntry::new(meta, *position)),
-            Change::AdvanceLogStart(_) => {}
-            Change::Truncate(_) | Change::Restart(_) => return None,
-        }
-    }
-    (!entries.is_empty()).then_some(entries)
 }

@@ -37,7 +37,6 @@ mod async_read;
 pub mod decompression;
 pub mod dir;
 pub mod partition;
-mod queue;
 pub mod read;
 mod read_committed;
 mod span;
@@ -46,6 +45,7 @@ mod whole_batches;
 pub mod compaction;
 pub mod reclaim;
 pub mod retention;
+mod retention_notes;
 pub mod scrub;
 
 mod commit;
@@ -80,12 +80,14 @@ const TARGET: &str = "millstream_broker::log";
 /// Prefix of a directory for files that can't be used. It is inside the log dir, which may be the root of a disk.
 pub const DAMAGED_DIR_PREFIX: &str = ".damaged-";
 
+/// The file with the owner and the id of a log dir.
+pub const IDENTITY_FILE: &str = "meta.properties";
+
 /// A log's number within its log dir. Never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogNumber(pub u32);
 
 pub use async_read::RecordAtTime;
-pub use identity::FILE_NAME as IDENTITY_FILE;
 pub use identity::LogDirOwner;
 pub use schema::{FORMAT_VERSION, MalformedRow, SegmentKind};
 pub use whole_batches::whole_batches;

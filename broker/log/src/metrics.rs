@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::compaction::Compacted;
 use super::disk::Space;
 
 /// Figures of one commit.
@@ -15,6 +14,15 @@ pub struct CommitStats {
     pub logs: usize,
     /// Time to build, write and sync the commit.
     pub duration: Duration,
+}
+
+/// Result of a compaction.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Compacted {
+    pub logs: usize,
+    /// Batch bytes of these logs, before and after the compaction.
+    pub bytes_before: u64,
+    pub bytes_after: u64,
 }
 
 /// Receives the events of a log dir. Each call must be short and must never block.

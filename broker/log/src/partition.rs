@@ -2,24 +2,31 @@
 //!
 //! `inner` is the flushed state, which the writer updates after it has synced a commit. `assigned` also includes the
 //! queued commands.
+//!
+//! A log refers to the shared state of its log dir, and that state and its queue refer to logs. So both are parts of
+//! this module.
+
+mod dir_shared;
+mod queue;
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use millstream_base::ids::{LeaderEpoch, Offset, TopicIdPartition};
 use millstream_record::HEADER_BYTES;
 
+pub(crate) use self::dir_shared::DirShared;
+pub(crate) use self::queue::{Command, CompactedSegments, Queue};
 use super::LogNumber;
 use super::aborted::{AbortedTransaction, SpanAborted};
 use super::batch::BatchMeta;
-use super::dir::DirShared;
-use super::error::StorageError;
+use super::error::{AppendError, StorageError};
 use super::in_flight::InFlight;
 use super::leader_epochs::LeaderEpochs;
 use super::producer_states::ProducerStates;
-use super::queue::Command;
-use super::retention::{PastEnds, UnexpiredBatch};
+use super::retention_notes::{PastEnds, UnexpiredBatch};
 use super::schema::Range;
 use super::segment::Segment;
 use super::span::Span;
@@ -36,23 +43,8 @@ pub trait LogListener: Send + Sync {
     fn failed(&self, error: &Arc<StorageError>);
 }
 
-/// Reason why a command wasn't queued.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum AppendError {
-    #[error("can't append: the log dir has failed")]
-    Fenced(#[source] Arc<StorageError>),
-    /// A second limit: the request memory already limits the bytes in flight.
-    #[error("can't append: {queued_bytes} bytes are queued already")]
-    QueueFull { queued_bytes: usize },
-    #[error("can't append: the log was deleted")]
-    Deleted,
-    /// Retriable: retention or an operator can free space.
-    #[error(
-        "can't append: the disk has {free_bytes} bytes left, and the last {reserve_bytes} are reserved for \
-         reclaiming space"
-    )]
-    DiskFull { free_bytes: u64, reserve_bytes: u64 },
-}
+/// Receives a result when all commands that were queued before are on disk.
+pub type FlushReceiver = Receiver<Result<(), Arc<StorageError>>>;
 
 /// A partition's log in a log dir.
 pub struct Log {
@@ -229,7 +221,7 @@ impl Log {
     }
 
     /// Queues a barrier. The receiver gets a result when all commands that were queued before are on disk.
-    pub fn start_flush(&self) -> Result<super::dir::FlushReceiver, Arc<StorageError>> {
+    pub fn start_flush(&self) -> Result<FlushReceiver, Arc<StorageError>> {
         self.dir.start_flush()
     }
 

@@ -12,9 +12,8 @@ use millstream_base::ids::{LeaderEpoch, Offset};
 
 use self::batches::Batches;
 use super::batch::IndexEntry;
-use super::dir::DirShared;
 use super::error::StorageError;
-use super::partition::{Log, LogInner};
+use super::partition::{DirShared, Log, LogInner};
 use super::segment::{Segment, SegmentReader};
 use super::span::{Span, SpanIndex};
 use super::stored_bytes::StoredBytes;

@@ -12,11 +12,10 @@ use std::sync::atomic::Ordering;
 
 use super::LogNumber;
 use super::batch::IndexEntry;
-use super::dir::{DirShared, LogDir};
+use super::dir::LogDir;
 use super::disk::Access;
 use super::error::StorageError;
-use super::partition::Log;
-use super::queue::Command;
+use super::partition::{Command, DirShared, Log};
 use super::roll::UNFINISHED_SUFFIX;
 use super::schema::{self, FORMAT_VERSION, Range, SealRow, SegmentHeader, SegmentKind};
 use super::segment::{Segment, open_writable};

@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use millstream_base::ids::Offset;
 
-pub(crate) use self::unexpired::UnexpiredBatch;
-pub(crate) use self::written::PastEnds;
-use super::partition::{AppendError, Log, LogInner};
+use super::error::AppendError;
+use super::partition::{Log, LogInner};
 use super::span::SpanIndex;
 
 /// Retention settings of a log (`retention.ms`, `retention.bytes`). `None` means no limit.

@@ -14,7 +14,7 @@ use super::LogNumber;
 use super::batch::IndexEntry;
 use super::dir::LogDir;
 use super::error::StorageError;
-use super::queue::Command;
+use super::partition::Command;
 use super::recovery::batch_is_intact;
 use super::segment::Segment;
 

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::disk::{Disk, Space};
-use super::partition::AppendError;
+use super::error::AppendError;
 
 /// Reserved bytes: more than all requests in flight can have with the default limits.
 const RESERVE_BYTES_MAX: u64 = 256 << 20;

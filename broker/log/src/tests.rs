@@ -28,9 +28,9 @@ use uuid::Uuid;
 use super::batch::ProducerBatch;
 use super::config::LogDirConfig;
 use super::dir::{LogDir, LogDirContext};
-use super::error::{OpenError, StorageError};
+use super::error::{AppendError, OpenError, StorageError};
 use super::metrics::NoMetrics;
-use super::partition::{AppendError, Log, LogListener};
+use super::partition::{Log, LogListener};
 use super::read::{ReadError, ReadOutcome, ReadRequest};
 use super::testing::{FaultyDisk, SeededRandom, batch_meta, client_batch};
 

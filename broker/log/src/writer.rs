@@ -12,12 +12,9 @@ use std::time::Duration;
 
 use super::LogNumber;
 use super::commit::{COMMIT_ENTRIES_MAX, Commit};
-use super::dir::DirShared;
 use super::error::StorageError;
-use super::in_flight::InFlight;
 use super::metrics::CommitStats;
-use super::partition::Log;
-use super::queue::Command;
+use super::partition::{Command, DirShared, Log};
 use super::roll::{SEGMENT_NUMBER_STEP, create_segment, write_seal};
 use super::schema::SealRow;
 use super::segment::Segment;
@@ -99,7 +96,7 @@ impl Writer {
         let started = self.shared.clock.monotonic();
         let commit = (!commands.is_empty()).then(|| Commit::build(commands, self.active.position));
         if let Some(commit) = &commit {
-            for (touched, in_flight) in InFlight::of(commit, self.active.position) {
+            for (touched, in_flight) in commit.in_flight(self.active.position) {
                 touched.log.publish_in_flight(in_flight);
             }
         }

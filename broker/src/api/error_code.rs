@@ -32,12 +32,12 @@ pub(super) fn of_append(error: &AppendError) -> ErrorCode {
             ErrorCode::INVALID_PRODUCER_EPOCH
         }
         AppendError::Storage(_)
-        | AppendError::Log(
-            log::partition::AppendError::Fenced(_) | log::partition::AppendError::DiskFull { .. },
-        ) => ErrorCode::KAFKA_STORAGE_ERROR,
+        | AppendError::Log(log::error::AppendError::Fenced(_) | log::error::AppendError::DiskFull { .. }) => {
+            ErrorCode::KAFKA_STORAGE_ERROR
+        }
         // Retriable: the queue drains.
-        AppendError::Log(log::partition::AppendError::QueueFull { .. }) => ErrorCode::REQUEST_TIMED_OUT,
-        AppendError::Log(log::partition::AppendError::Deleted) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        AppendError::Log(log::error::AppendError::QueueFull { .. }) => ErrorCode::REQUEST_TIMED_OUT,
+        AppendError::Log(log::error::AppendError::Deleted) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         AppendError::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         // Clients retry after this code, and then the coordinator is asked again.
         AppendError::Unverified => ErrorCode::NOT_ENOUGH_REPLICAS,

@@ -86,16 +86,16 @@ impl LocalLog {
             Err(AppendError::Invalid(InvalidBatch::TooLarge { .. })) => {
                 Err(coordinator::AppendError::TooLarge)
             }
-            Err(AppendError::Log(log::partition::AppendError::QueueFull { .. })) => {
+            Err(AppendError::Log(log::error::AppendError::QueueFull { .. })) => {
                 Err(coordinator::AppendError::TimedOut)
             }
-            Err(AppendError::Log(log::partition::AppendError::Deleted)) => {
+            Err(AppendError::Log(log::error::AppendError::Deleted)) => {
                 Err(coordinator::AppendError::UnknownPartition)
             }
-            Err(AppendError::Log(log::partition::AppendError::DiskFull { .. })) => {
+            Err(AppendError::Log(log::error::AppendError::DiskFull { .. })) => {
                 Err(coordinator::AppendError::TimedOut)
             }
-            Err(AppendError::Storage(_) | AppendError::Log(log::partition::AppendError::Fenced(_))) => {
+            Err(AppendError::Storage(_) | AppendError::Log(log::error::AppendError::Fenced(_))) => {
                 Err(coordinator::AppendError::StorageFailed)
             }
             Err(AppendError::NotLeader) => Err(coordinator::AppendError::NotLeader),

@@ -27,7 +27,7 @@ pub enum AppendError {
     #[error("log can't be written")]
     Storage(#[source] Arc<StorageError>),
     #[error(transparent)]
-    Log(#[from] crate::log::partition::AppendError),
+    Log(#[from] crate::log::error::AppendError),
     #[error("this broker does not lead the partition")]
     NotLeader,
     /// The coordinator has not confirmed the transaction of this batch. The client may retry.

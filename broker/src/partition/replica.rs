@@ -14,8 +14,8 @@ use super::ready_slots::{ReadySlots, Slot, SlotNotifier};
 use super::{InSyncFollower, Partition, Role};
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
 use crate::log::batch::BatchMeta;
-use crate::log::error::StorageError;
-use crate::log::partition::{AppendError, Log};
+use crate::log::error::{AppendError, StorageError};
+use crate::log::partition::Log;
 
 /// The end of a follower's log. The whole log is on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

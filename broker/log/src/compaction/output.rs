@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{CompactedSegments, SpansByLog};
+use super::SpansByLog;
 use crate::aborted::AbortedTransaction;
 use crate::batch::IndexEntry;
-use crate::dir::DirShared;
 use crate::disk::Access;
 use crate::error::StorageError;
-use crate::partition::Log;
+use crate::partition::{CompactedSegments, DirShared, Log};
 use crate::roll::UNFINISHED_SUFFIX;
 use crate::schema::{self, FORMAT_VERSION, SegmentHeader, SegmentKind};
 use crate::segment::{Segment, open_writable};

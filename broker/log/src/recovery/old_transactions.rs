@@ -12,9 +12,8 @@ use millstream_record::RecordBatch;
 
 use crate::LogNumber;
 use crate::batch::{BatchMeta, Marker};
-use crate::dir::DirShared;
 use crate::error::{OpenError, StorageError};
-use crate::partition::LogInner;
+use crate::partition::{DirShared, LogInner};
 use crate::schema::{Entry, decode_entries};
 use crate::segment::{Segment, SegmentReader};
 use crate::state::Change;

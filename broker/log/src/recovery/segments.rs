@@ -8,17 +8,15 @@ use millstream_base::ids::{Offset, TopicIdPartition};
 use millstream_record::RecordBatch;
 use redb::TableHandle;
 
-use crate::LogNumber;
 use crate::batch::IndexEntry;
-use crate::dir::DirShared;
 use crate::disk::Access;
 use crate::error::{OpenError, StorageError};
-use crate::identity;
 use crate::pages::{self, Tables};
-use crate::partition::LogInner;
+use crate::partition::{DirShared, LogInner};
 use crate::roll::{LogIndex, UNFINISHED_SUFFIX, write_index};
 use crate::schema::{self, Entry, FORMAT_VERSION, SealRow, SegmentHeader, decode_entries};
 use crate::segment::{Segment, SegmentReader, open_writable};
+use crate::{IDENTITY_FILE, LogNumber};
 
 /// A file that Apache Kafka creates in each of its log dirs. Unlike `meta.properties`, our log dirs don't have it.
 const KAFKA_FILE: &str = "recovery-point-offset-checkpoint";
@@ -31,7 +29,7 @@ fn has_kafka_logs(names: &[String]) -> bool {
 /// Returns true if a log dir without segments had some. Its identity is written after its first segment, and from then
 /// on there is always one. Apache Kafka writes an identity too, but other files beside it.
 pub(super) fn has_lost_segments(names: &[String]) -> bool {
-    let is_identity = |name: &String| name == identity::FILE_NAME;
+    let is_identity = |name: &String| name == IDENTITY_FILE;
     let is_expected = |name: &String| {
         is_identity(name)
             || name.starts_with('.')
@@ -52,7 +50,7 @@ pub(crate) fn segment_numbers(dir: &Path, names: &[String]) -> Vec<u32> {
         match schema::segment_number(name) {
             Some(number) => numbers.push(number),
             None if has_kafka_logs
-                || name == identity::FILE_NAME
+                || name == IDENTITY_FILE
                 || name.starts_with('.')
                 || name.ends_with(UNFINISHED_SUFFIX) => {}
             None => {
@@ -228,7 +226,7 @@ mod tests {
     /// Kafka writes.
     #[test]
     fn our_own_log_dirs_are_not_taken_for_those_of_kafka() {
-        let own = [".lock", identity::FILE_NAME, "0000000001.redb"];
+        let own = [".lock", IDENTITY_FILE, "0000000001.redb"];
         check(&own, false);
         let of_kafka = ["log-start-offset-checkpoint", "recovery-point-offset-checkpoint", "orders-0"];
         check(&[&own[..], &of_kafka].concat(), true);

@@ -11,16 +11,8 @@ use std::sync::Arc;
 use crate::batch::{IndexEntry, latest_timestamp_within};
 use crate::error::StorageError;
 use crate::partition::Log;
+use crate::retention_notes::UnexpiredBatch;
 use crate::segment::{Segment, SegmentReader};
-
-/// A batch at which retention has stopped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct UnexpiredBatch {
-    /// The log start offset that keeps the batch.
-    offset: i64,
-    /// Latest timestamp of its unexpired records.
-    timestamp: i64,
-}
 
 impl Log {
     /// Returns the first of the offsets that must be kept: its batch has a record with a timestamp within `times`, or

@@ -4,25 +4,15 @@
 //! Batches don't store that time. So each retention check notes the end of the log in memory. For records from before
 //! the broker started, the modification time of their segment counts. Both are later than the write, never earlier.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 
 use millstream_base::ids::Offset;
 
 use crate::partition::Log;
+use crate::retention_notes::PastEnd;
 
 /// A log has about this many notes for the time of its retention.
 const NOTES: i64 = 64;
-
-/// Ends that a log has had, in ascending order.
-#[derive(Debug, Default)]
-pub(crate) struct PastEnds(VecDeque<PastEnd>);
-
-#[derive(Debug, Clone, Copy)]
-struct PastEnd {
-    offset: i64,
-    at_ms: i64,
-}
 
 impl Log {
     /// Notes that the records before `end` are written by now. Followers do that too, because they may become leaders.

@@ -9,7 +9,8 @@ use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
 
 use super::*;
 use crate::SegmentKind;
-use crate::compaction::{Compacted, CompactionPolicy};
+use crate::compaction::CompactionPolicy;
+use crate::metrics::Compacted;
 use crate::testing::{Faults, SeededRandom};
 
 const NOW: i64 = 1_000_000;

@@ -17,7 +17,7 @@ use super::super::shipping::{Load, Shipping, Wanted};
 use super::super::subscriptions::Followed;
 use super::node::{PendingTruncation, is_flushed};
 use super::world::{Boot, Event, World, note};
-use crate::log::dir::FlushReceiver;
+use crate::log::partition::FlushReceiver;
 use crate::log::read::{ReadError, ReadOutcome};
 use crate::partition::{ReadySlots, Slot};
 

@@ -7,11 +7,12 @@ use std::sync::mpsc::SyncSender;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
-use super::batch::BatchMeta;
-use super::compaction::CompactedSegments;
-use super::error::StorageError;
-use super::partition::{AppendError, Log};
-use super::state::Change;
+use super::{DirShared, Log};
+use crate::batch::BatchMeta;
+use crate::error::{AppendError, StorageError};
+use crate::segment::Segment;
+use crate::span::Span;
+use crate::state::Change;
 
 /// A command for the writer.
 #[derive(Debug)]
@@ -53,6 +54,32 @@ impl Command {
         match self {
             Self::Append { metas, .. } => metas.len(),
             _ => 1,
+        }
+    }
+}
+
+/// Segments that compaction has written, with the spans of each log in them. They take effect when the writer commits
+/// them.
+#[derive(Debug)]
+pub(crate) struct CompactedSegments {
+    pub(crate) segments: Vec<Arc<Segment>>,
+    pub(crate) logs: Mutex<Vec<(Arc<Log>, Vec<Span>)>>,
+}
+
+impl CompactedSegments {
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> {
+        self.segments.iter().map(|segment| segment.number)
+    }
+
+    /// Makes the segments visible to readers.
+    pub(crate) fn publish(&self, shared: &DirShared) {
+        shared.segments_mut().extend(self.segments.iter().map(|segment| (segment.number, segment.clone())));
+        let logs = std::mem::take(&mut *self.logs.lock());
+        for (log, spans) in logs {
+            // A log that was deleted meanwhile has no live bytes in them.
+            if shared.logs().contains_key(&log.topic_id_partition()) {
+                log.inner_mut().replace_compacted(spans);
+            }
         }
     }
 }
