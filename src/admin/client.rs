@@ -12,6 +12,7 @@ use millstream_api::plugins::SIGNATURE_HEADER;
 use millstream_api::request::{Empty, Lines, Request};
 use millstream_api::route::{self, Endpoint as _, Method};
 use millstream_api::users::{LoginRequest, NewLogin};
+use millstream_auth::trust::Reason;
 use millstream_http::{REDIRECTS_MAX, agent, tls_error};
 use serde::de::DeserializeOwned;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
@@ -310,15 +311,16 @@ fn certificate_remedy(refusal: &CertificateError) -> &'static str {
         | CertificateError::InvalidPurpose => new_certificate,
         CertificateError::NotValidYet => "check the clocks of this machine and of the node",
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => other_address,
-        // The reasons for which rustls has no variant are only texts.
-        CertificateError::Other(reason) if reason.to_string().contains("self-signed") => {
-            "to trust it, name the node's certificate itself with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA"
-        }
-        CertificateError::Other(reason) if reason.to_string().contains("too weak") => new_certificate,
-        CertificateError::Other(reason) if reason.to_string().contains("not valid for name") => other_address,
-        _ => {
-            "name a file with the authority that signed it, with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA"
-        }
+        other => match Reason::of(other) {
+            Some(Reason::SelfSigned) => {
+                "to trust it, name the node's certificate itself with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA"
+            }
+            Some(Reason::WeakKey | Reason::WeakChain) => new_certificate,
+            Some(Reason::NotValidForHost(_)) => other_address,
+            _ => {
+                "name a file with the authority that signed it, with `millstream login --ca FILE` or as MILLSTREAM_ADMIN_CA"
+            }
+        },
     }
 }
 
@@ -336,8 +338,8 @@ pub(crate) fn report_problems(problems: &[FileProblem]) -> Result<(), Failure> {
 /// Fails with the errors among the problems of a pipeline file.
 pub(crate) fn refuse_errors<'a>(problems: impl IntoIterator<Item = &'a FileProblem>) -> Result<(), Failure> {
     let errors = problems.into_iter().filter(|problem| problem.severity == Severity::Error);
-    let errors: Vec<String> = errors.map(ToString::to_string).collect();
-    if errors.is_empty() { Ok(()) } else { Err(Failure::Problems(errors)) }
+    let errors: Vec<FileProblem> = errors.cloned().collect();
+    if errors.is_empty() { Ok(()) } else { Err(Failure::FileProblems(errors)) }
 }
 
 /// Prints the warnings of a change that has succeeded.
@@ -407,6 +409,9 @@ mod tests {
         let of_refusal = |refusal| tls_remedy(Some(&rustls::Error::InvalidCertificate(refusal)));
         let of_alert = |alert| tls_remedy(Some(&rustls::Error::AlertReceived(alert)));
         assert!(of_refusal(CertificateError::UnknownIssuer).contains("MILLSTREAM_ADMIN_CA"));
+        assert!(of_refusal(Reason::SelfSigned.into()).contains("certificate itself"));
+        assert!(of_refusal(Reason::WeakChain.into()).contains("a new certificate"));
+        assert!(of_refusal(Reason::NotValidForHost("h".into()).into()).contains("use an address"));
         assert!(of_alert(AlertDescription::CertificateRequired).contains("MILLSTREAM_ADMIN_CERT"));
         for alert in [
             AlertDescription::CertificateExpired,

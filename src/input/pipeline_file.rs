@@ -49,13 +49,12 @@ impl PipelineFile {
 
     fn of_text(path: &Path, text: &str, variables: &VariableArgs) -> Result<Self, Failure> {
         let (name, dir) = (path.display().to_string(), path.parent().unwrap_or(Path::new("")).to_owned());
-        let failure =
-            |problems: Vec<Problem>| Failure::Problems(problems.iter().map(ToString::to_string).collect());
         let Expanded { rewritten, names, warnings } =
-            expand(&name, text, variables, |lines| is_refused(text, &dir, lines)).map_err(failure)?;
+            expand(&name, text, variables, |lines| is_refused(text, &dir, lines))
+                .map_err(Failure::FileProblems)?;
         let located = |steps: &[Rewritten], mut problems: Vec<Problem>| {
             problems.iter_mut().for_each(|problem| problem.place = place_before(steps, problem.place));
-            failure(problems)
+            Failure::FileProblems(problems)
         };
         let whole = with_schema_files(&name, &rewritten.text, &dir)
             .map_err(|problems| located(std::slice::from_ref(&rewritten), problems))?;
@@ -101,15 +100,11 @@ impl PipelineFile {
     }
 
     /// Does the same for the problems with which a node has refused `text`.
-    pub(crate) fn located(&self, failure: Failure) -> Failure {
-        let Failure::Problems(problems) = failure else { return failure };
-        let moved = |problem: &str| {
-            let mut parts = problem.strip_prefix(&self.name)?.strip_prefix(':')?.splitn(3, ':');
-            let place = Place { line: parts.next()?.parse().ok()?, column: parts.next()?.parse().ok()? };
-            let Place { line, column } = self.original_place(place);
-            Some(format!("{}:{line}:{column}:{}", self.name, parts.next()?))
-        };
-        Failure::Problems(problems.into_iter().map(|problem| moved(&problem).unwrap_or(problem)).collect())
+    pub(crate) fn located(&self, mut failure: Failure) -> Failure {
+        if let Failure::FileProblems(problems) = &mut failure {
+            self.locate(problems);
+        }
+        failure
     }
 }
 

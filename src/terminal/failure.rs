@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use millstream_api::error::FileProblem;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use thiserror::Error;
 
@@ -57,6 +58,10 @@ pub(crate) enum Failure {
     Plugin { path: PathBuf, reason: String },
 
     /// The problems of a pipeline file, one per line.
+    #[error("{}", FileProblem::join(.0, "\nerror: "))]
+    FileProblems(Vec<FileProblem>),
+
+    /// Several failures, one per line.
     #[error("{}", .0.join("\nerror: "))]
     Problems(Vec<String>),
 
@@ -240,6 +245,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use millstream_api::error::FileProblem;
     use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
     use super::{Failure, explain};

@@ -86,7 +86,7 @@ impl Trust {
         let (_, parsed) = parse_x509_certificate(own).map_err(|_| CertificateError::BadEncoding)?;
         if matches!(parsed.public_key().parsed(), Ok(PublicKey::RSA(key)) if key.modulus.len() < RSA_BYTES_MIN)
         {
-            return Err(because("the certificate's RSA key is too weak: make one of 2048 bits or more"));
+            return Err(Reason::WeakKey.into());
         }
         let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         if seconds > parsed.validity().not_after.timestamp() {
@@ -113,13 +113,10 @@ impl Trust {
             },
         };
         Err(match refusal {
-            CertificateError::UnknownIssuer if is_self_issued(&parsed) => {
-                because("the certificate is self-signed, and must itself be among the trusted certificates")
+            CertificateError::UnknownIssuer if is_self_issued(&parsed) => Reason::SelfSigned.into(),
+            CertificateError::UnknownIssuer if self.has_issuer_that_may_not_sign(&parsed) => {
+                Reason::IssuerMayNotSign.into()
             }
-            CertificateError::UnknownIssuer if self.has_issuer_that_may_not_sign(&parsed) => because(
-                "the certificate's issuer is trusted, but is not marked as an authority: make the issuer's certificate \
-                 again from the same key, with basicConstraints=CA:TRUE",
-            ),
             refusal => refusal,
         })
     }
@@ -198,28 +195,56 @@ fn refusal_of(result: X509VerifyResult) -> CertificateError {
         9 => CertificateError::NotValidYet,
         10 => CertificateError::Expired,
         26 => CertificateError::InvalidPurpose,
-        66..=68 => because(
-            "a key or a signature in the certificate's chain is too weak: sign with SHA-256, and with RSA keys of 2048 \
-             bits or more",
-        ),
-        _ => because(format!("the certificate is invalid: {}", result.error_string())),
+        66..=68 => Reason::WeakChain.into(),
+        _ => Reason::Invalid(result.error_string()).into(),
     }
 }
 
-/// A reason for which rustls has no name.
+/// A reason to refuse a certificate for which rustls has no name.
 #[derive(thiserror::Error)]
-#[error("{0}")]
-struct Reason(String);
+pub enum Reason {
+    #[error("the certificate's RSA key is too weak: make one of 2048 bits or more")]
+    WeakKey,
+    #[error("the certificate is self-signed, and must itself be among the trusted certificates")]
+    SelfSigned,
+    #[error(
+        "the certificate's issuer is trusted, but is not marked as an authority: make the issuer's certificate \
+         again from the same key, with basicConstraints=CA:TRUE"
+    )]
+    IssuerMayNotSign,
+    #[error(
+        "a key or a signature in the certificate's chain is too weak: sign with SHA-256, and with RSA keys of 2048 \
+         bits or more"
+    )]
+    WeakChain,
+    #[error("the certificate is not valid for name {0:?}: it has no subject alternative names")]
+    NotValidForHost(String),
+    #[error("the certificate has no name of inter.broker.certificate.names ({0})")]
+    NoBrokerName(String),
+    /// Another reason, in the words of OpenSSL.
+    #[error("the certificate is invalid: {0}")]
+    Invalid(&'static str),
+}
+
+impl Reason {
+    /// Returns the reason inside a refusal. `None` if the refusal is one of rustls's own.
+    pub fn of(refusal: &CertificateError) -> Option<&Self> {
+        let CertificateError::Other(other) = refusal else { return None };
+        other.0.downcast_ref()
+    }
+}
 
 /// rustls shows other errors in this form.
 impl fmt::Debug for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        fmt::Display::fmt(self, f)
     }
 }
 
-pub(crate) fn because(reason: impl Into<String>) -> CertificateError {
-    CertificateError::Other(OtherError(Arc::new(Reason(reason.into()))))
+impl From<Reason> for CertificateError {
+    fn from(reason: Reason) -> Self {
+        Self::Other(OtherError(Arc::new(reason)))
+    }
 }
 
 /// Says in words why a certificate was refused.

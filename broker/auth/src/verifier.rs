@@ -21,7 +21,7 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::x509::AttributeTypeAndValue;
 
 use crate::identity::{ecdsa_digest, ecdsa_scheme};
-use crate::trust::{Role, Trust, because};
+use crate::trust::{Reason, Role, Trust};
 
 /// The name that a certificate must have.
 #[derive(Debug)]
@@ -59,11 +59,7 @@ impl Verifier {
             (ExpectedName::Host, None) => Err(CertificateError::NotValidForName.into()),
             (ExpectedName::Broker(names), _) if is_broker(own, names) => Ok(()),
             (ExpectedName::Broker(names), _) => {
-                let names = names.join(", ");
-                Err(because(format!(
-                    "the certificate has no name of inter.broker.certificate.names ({names})"
-                ))
-                .into())
+                Err(CertificateError::from(Reason::NoBrokerName(names.join(", "))).into())
             }
         }
     }
@@ -148,13 +144,7 @@ pub fn check_host(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Re
     let mut names = parsed.subject().iter_common_name().filter_map(|name| name.as_str().ok());
     match host {
         ServerName::DnsName(host) if names.any(|name| matches_dns_name(name, host.as_ref())) => Ok(()),
-        _ => {
-            let host = host.to_str();
-            Err(because(format!(
-                "the certificate is not valid for name {host:?}: it has no subject alternative names"
-            ))
-            .into())
-        }
+        _ => Err(CertificateError::from(Reason::NotValidForHost(host.to_str().into_owned())).into()),
     }
 }
 

@@ -55,6 +55,13 @@ pub struct ClusterProblem {
     pub remedy: String,
 }
 
+impl FileProblem {
+    /// Formats the problems, with a separator between them.
+    pub fn join(problems: &[Self], separator: &str) -> String {
+        problems.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+    }
+}
+
 /// Formats the problem as a compiler would print it.
 impl fmt::Display for FileProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -33,6 +33,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use millstream_api::error::FileProblem;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_base::ids::BrokerId;
 use millstream_base::own_problems::{OwnProblems, Problem};
@@ -70,9 +71,9 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The reason why a worker can't begin.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The file can't run on this cluster. Each text has its place and its remedy.
-    #[error("{}", .0.join("\n"))]
-    Problems(Vec<String>),
+    /// The file can't run on this cluster.
+    #[error("{}", FileProblem::join(.0, "\n"))]
+    Problems(Vec<FileProblem>),
     /// The cluster denies a right, or refuses a topic.
     #[error("{0}")]
     Refused(String),
@@ -141,12 +142,10 @@ impl KafkaBackend {
     /// has to apply its file, and false if other workers run that file already.
     pub fn join(joining: Joining) -> BoxFuture<'static, Result<(Arc<Self>, bool), JoinError>> {
         Box::pin(async move {
-            let texts =
-                |problems: Vec<_>| JoinError::Problems(problems.iter().map(ToString::to_string).collect());
-            let spec = parse(&joining.file.file, &joining.file.text).map_err(texts)?;
+            let spec = parse(&joining.file.file, &joining.file.text).map_err(JoinError::Problems)?;
             let refusals = needs::refusals(&spec, &spec.name);
             if !refusals.is_empty() {
-                return Err(texts(refusals));
+                return Err(JoinError::Problems(refusals));
             }
             let backend = Arc::new(Self::new(&spec.name, &joining));
             backend.check_rights(&spec, None).await.map_err(JoinError::Refused)?;
@@ -154,7 +153,7 @@ impl KafkaBackend {
                 match backend.create_shared_topics().await {
                     Err(refusal @ JoinError::Refused(_)) => {
                         let missing = backend.missing_topics(&spec).await;
-                        return Err(if missing.is_empty() { refusal } else { texts(missing) });
+                        return Err(if missing.is_empty() { refusal } else { JoinError::Problems(missing) });
                     }
                     created => created?,
                 }

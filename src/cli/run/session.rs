@@ -220,7 +220,7 @@ impl<'a> Session<'a> {
     fn check_failures(&mut self) -> Result<(), Failure> {
         let is_own = |pipeline: &str| self.files.loaded().any(|file| file.spec.name == pipeline);
         if let Some(refused) = self.status.not_running.iter().find(|refused| is_own(&refused.pipeline)) {
-            return Err(Failure::Problems(refused.problems.iter().map(ToString::to_string).collect()));
+            return Err(Failure::FileProblems(refused.problems.clone()));
         }
         if self.stdin_failure.is_some() || self.rows().iter().any(|row| row.failure.is_some()) {
             self.ending.has_failed = true;

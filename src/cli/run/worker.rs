@@ -92,7 +92,7 @@ pub(super) fn start(
         owner: settings.owner.clone(),
     };
     let worker = runtime.block_on(Worker::start(config, request)).map_err(|error| match error {
-        WorkerError::Join(JoinError::Problems(problems)) => file.located(Failure::Problems(problems)),
+        WorkerError::Join(JoinError::Problems(problems)) => file.located(Failure::FileProblems(problems)),
         WorkerError::AdminLogin => Failure::usage(error),
         error => Failure::Node(chain(&error)),
     })?;

@@ -82,7 +82,7 @@ impl Preparer {
         let variables =
             case.set.iter().fold(self.variables.clone(), |all, (name, value)| all.with(name, value));
         let text_of = |failure: Failure| match failure {
-            Failure::Problems(problems) => problems.join("\n"),
+            Failure::FileProblems(problems) => Problem::join(&problems, "\n"),
             failure => failure.to_string(),
         };
         let file =
