@@ -95,6 +95,20 @@ pub struct Stage {
     pub tables: Vec<TableCopy>,
 }
 
+/// Begins each warning about a plugin. Brokers send warnings to each other as texts, and those of release 0.3 mark them
+/// in no other way, so this must not change.
+const OF_PLUGIN: &str = "plugin ";
+
+/// Returns a warning about a plugin. It may quote the plugin's configuration, so not every client sees it.
+pub fn plugin_warning(plugin: &str, text: &str) -> String {
+    format!("{OF_PLUGIN}{plugin}: {text}")
+}
+
+/// Returns true if a warning of a stage is a [`plugin_warning`].
+pub fn is_plugin_warning(warning: &str) -> bool {
+    warning.starts_with(OF_PLUGIN)
+}
+
 // The order is that of urgency: a merged stage has the first state that one of its parts has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -259,4 +273,16 @@ pub struct TableCopy {
     pub bytes: u64,
     /// The number of offsets that the stage waits for.
     pub behind: i64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_about_plugins_have_the_form_of_release_0_3() {
+        assert_eq!(plugin_warning("p", "text"), "plugin p: text");
+        assert!(is_plugin_warning("plugin p: text"));
+        assert!(!is_plugin_warning("records were skipped"));
+    }
 }

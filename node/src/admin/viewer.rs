@@ -1,7 +1,7 @@
 //! Decides which pipelines a client sees, and whether it sees their configurations and the messages that may quote
 //! records.
 
-use millstream_api::stage::Stage;
+use millstream_api::stage::{Stage, is_plugin_warning};
 use millstream_api::status::{NotRunning, Status};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
@@ -19,8 +19,6 @@ pub(super) const NEEDS_INPUTS: &str = "(hidden: needs READ on the topics that th
 const NEEDS_PIPELINE: &str = "(hidden: needs READ on the pipeline)";
 /// Replaces the error about a watched file, which may belong to any pipeline.
 const NEEDS_CLUSTER: &str = "(hidden: needs ALTER on the cluster)";
-/// The beginning of the warnings that a plugin has written. They quote its configuration.
-const OF_PLUGIN: &str = "plugin ";
 /// The time of a message about a stage as it runs now.
 pub(super) const NOW: i64 = i64::MAX;
 
@@ -105,7 +103,7 @@ impl<'a> Viewer<'a> {
             failure.backtrace.clear();
         }
         if !self.caller.may(Operation::Read, Resource::Pipeline(&stage.pipeline)) {
-            let of_plugins = stage.warnings.iter_mut().filter(|warning| warning.starts_with(OF_PLUGIN));
+            let of_plugins = stage.warnings.iter_mut().filter(|warning| is_plugin_warning(warning));
             of_plugins.for_each(|warning| NEEDS_PIPELINE.clone_into(warning));
         }
         // These texts may quote a record.

@@ -431,7 +431,7 @@ impl StageShared {
     fn call_warning(&self, plugin: &StagePlugin) -> Option<String> {
         let trouble =
             self.environment.http.callers.trouble(&self.spec.pipeline, &plugin.name, &plugin.limits.calls)?;
-        Some(format!("plugin {}: {trouble}", plugin.name))
+        Some(api::plugin_warning(&plugin.name, &trouble))
     }
 
     /// Returns the status without the fields that are read from the disk.

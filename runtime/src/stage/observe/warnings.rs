@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millstream_api::stage::plugin_warning;
 use parking_lot::Mutex;
 
 use crate::plugin::Expected;
@@ -49,11 +50,10 @@ impl Warnings {
             let is_repeated = plugins.iter().filter(|other| other.name == plugin.name).count() > 1;
             let step = if is_repeated { format!(" (step {})", index + 1) } else { String::new() };
             for (thing, is_found) in expected.all() {
-                let warning = format!(
-                    "plugin {}{step}: no record has had {thing} since the stage started; compare its `config` with \
-                     the records",
-                    plugin.name
+                let text = format!(
+                    "no record has had {thing} since the stage started; compare its `config` with the records"
                 );
+                let warning = plugin_warning(&format!("{}{step}", plugin.name), &text);
                 if is_found { refuted.push(warning) } else { warnings.push(warning) }
             }
         }
