@@ -16,6 +16,7 @@ use crate::change::{Action, Change, Fields, Key, Origin, header, is_dropped};
 use crate::config::{Config, Mode, OtherFields, Truncate};
 use crate::connect_schema::{self, Meaning};
 use crate::epochs::Journal;
+use crate::rejection::Rejection;
 use crate::spellings::Shelf;
 use crate::table::Table;
 use crate::ties::Pinned;
@@ -82,7 +83,7 @@ pub(crate) struct Batch {
     /// The values of each step, as a line of COPY.
     pub(crate) lines: String,
     /// The reasons to reject records, by their index.
-    pub(crate) refused: BTreeMap<usize, String>,
+    pub(crate) refused: BTreeMap<usize, Rejection>,
     /// The tables as the steps and the reasons assume them, by their names.
     pub(crate) tables: BTreeMap<String, Rc<Table>>,
     /// Each table that `{table}` names, with the schema of the captured table.
@@ -207,7 +208,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
                 Ok(()) => {}
                 Err(Error::Reject(reason)) => {
                     self.batch.lines.truncate(start);
-                    self.batch.refused.insert(record, reason);
+                    self.batch.refused.insert(record, Rejection::Other(reason));
                 }
                 Err(error) => return Err(error),
             }

@@ -13,6 +13,7 @@ use crate::batch::{Batch, Shape, Step, Verb, reshape};
 use crate::change::{OP_HEADER, Place, header};
 use crate::config::Truncate;
 use crate::progress::{EARLY_INSERT_ROW, EARLY_KEY_ROW, EPOCH_ROW, Offsets};
+use crate::rejection::Rejection;
 use crate::table::Table;
 use crate::transaction::Database;
 
@@ -70,7 +71,7 @@ pub(crate) fn plan(database: &mut Database<'_>, batch: &mut Batch, messages: &[M
             }
             let blocking = journal.read(connection, state)?;
             if blocking && config.truncate != Some(Truncate::Apply) {
-                batch.refused.extend(records.map(|record| (record, NO_KEY.to_owned())));
+                batch.refused.extend(records.map(|record| (record, Rejection::Other(NO_KEY.to_owned()))));
                 continue;
             }
             state.applied.insert(epoch.series, epoch);

@@ -15,6 +15,7 @@ mod moves;
 mod number;
 mod progress;
 mod refusal;
+mod rejection;
 mod reorder;
 mod spellings;
 mod statements;
@@ -283,11 +284,11 @@ impl Writer<'_> {
                 (start, bytes) = (record, 0);
             }
             if index > 0
-                && let Err(error) = sink.reject(&messages[record], &reason)
+                && let Err(error) = sink.reject(&messages[record], reason.text())
             {
                 return commit_offsets(sink, &messages[start..record]).and(Err(error));
             }
-            bytes += size_of_record(&messages[record]) + reason.len() + LETTER_HEADERS_BYTES;
+            bytes += size_of_record(&messages[record]) + reason.text().len() + LETTER_HEADERS_BYTES;
         }
         commit_offsets(sink, &messages[start..])?;
         stop.map_or(Ok(()), Err)

@@ -71,7 +71,7 @@ pub(crate) fn join(
         }
         if is_moved && enforced.has_children {
             let cause = match batch.refused.get(&next) {
-                Some(reason) => format!("a key has changed, and the new row is rejected ({reason})"),
+                Some(reason) => format!("a key has changed, and the new row is rejected ({})", reason.text()),
                 None => "a key has changed, and the new row does not follow in the same partition".to_owned(),
             };
             return Err(enforced.refusal(&table, &cause));

@@ -47,7 +47,10 @@ fn sql(config: Value, values: &[&str]) -> (String, Vec<String>) {
     let batch = Encoder::new(&config, &tables, &BTreeSet::new()).encode(&messages).unwrap();
     let requests = Requests { steps: &batch.steps, lines: &batch.lines, may_attempt: true };
     let sql: String = requests.map(|request| request.sql + request.copied.unwrap_or_default()).collect();
-    (sql.replace(" OVERRIDING SYSTEM VALUE", ""), batch.refused.into_values().collect())
+    (
+        sql.replace(" OVERRIDING SYSTEM VALUE", ""),
+        batch.refused.values().map(|reason| reason.text().to_owned()).collect(),
+    )
 }
 
 #[test]
