@@ -21,7 +21,7 @@ pub struct LetterTopicsParameters {
     pub offset: usize,
 }
 
-/// For any order but that by name, the node counts the letters of all pages.
+/// Any order but that by name gets status 422 if more than 100 topics match.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LetterTopicSort {

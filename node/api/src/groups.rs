@@ -24,7 +24,7 @@ pub struct GroupListParameters {
     pub limit: Option<usize>,
 }
 
-/// For any order but that by name, the node describes the groups of all pages.
+/// The orders by members and lag get status 422 if more than 2,000 groups match.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupSort {

@@ -22,7 +22,7 @@ pub struct TopicListParameters {
     pub limit: Option<usize>,
 }
 
-/// For any order but that by name, the node measures the topics of all pages.
+/// The orders by records, size and traffic get status 422 if more than 2,000 topics match.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TopicSort {

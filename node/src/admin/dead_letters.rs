@@ -28,7 +28,7 @@ use self::summary::summary;
 use super::Answer;
 use super::extract::{Path, Query};
 use super::gate::Caller;
-use super::page::{Page, SortValue};
+use super::page::{Page, SortValue, check_sortable};
 use super::parts::AdminParts;
 use super::records::page::page;
 use super::records::schemas::RecordSchemas;
@@ -37,6 +37,8 @@ use super::records::{page_limit, reader};
 
 /// The topics of a page. The letters of this many topics are counted at the same time.
 const PAGE_TOPICS: usize = 20;
+/// Most topics whose letters are counted to sort them.
+const SORTED_MAX: usize = 100;
 
 pub(super) async fn list_topics(
     node: AdminParts,
@@ -55,6 +57,8 @@ pub(super) async fn list_topics(
     let mut found: Vec<(String, Vec<LetterStage>)> = all.into_iter().collect();
     if sort == LetterTopicSort::Name {
         found = wanted.of(found);
+    } else {
+        check_sortable(total, SORTED_MAX, "dead letter topics")?;
     }
     let mut topics: Vec<LetterTopic> = Vec::new();
     for chunk in found.chunks(PAGE_TOPICS) {

@@ -15,13 +15,13 @@ use millstream_client::GroupListing;
 
 use super::extract::Query;
 use super::gate::Caller;
-use super::page::{LIMIT_MAX, Page, SortValue};
+use super::page::{LIMIT_MAX, Page, SortValue, check_sortable};
 use super::parts::Host;
 use super::stage_names::StageNames;
 use super::survey::Survey;
 use super::{AdminParts, Answer, Refused, refused};
 
-/// Most groups that are examined to find those of a topic.
+/// Most groups that are examined to find those of a topic, or to sort them by members or lag.
 const EXAMINED_MAX: usize = 2_000;
 /// The state of a group that its coordinator does not find.
 const DEAD: &str = "Dead";
@@ -55,21 +55,24 @@ pub(super) async fn list(
         let readers: BTreeSet<String> = described.iter().map(|group| group.name.clone()).collect();
         found.retain(|group| readers.contains(&group.name));
     }
-    if sort == GroupSort::Name {
-        found = page.of(found);
-        described.retain(|group| found.iter().any(|of| of.name == group.name));
-    }
+    found = to_describe(found, &page, sort)?;
     if parameters.topic.is_none() {
         described = survey.describe_groups(&found).await;
+    } else if found.len() < described.len() {
+        described.retain(|group| found.iter().any(|of| of.name == group.name));
     }
     // No query is larger than that of a page, so that brokers answer in time.
     for chunk in described.chunks_mut(LIMIT_MAX) {
         survey.add_lag(chunk).await?;
     }
-    list.groups = rows(found, described, &StageNames::new(&node, &caller));
-    if sort != GroupSort::Name {
-        list.groups = page.sorted_by(list.groups, |group| sort_value(group, sort));
-    }
+    let groups = rows(found, described, &StageNames::new(&node, &caller));
+    list.groups = match sort {
+        GroupSort::Name | GroupSort::State | GroupSort::GroupType => groups,
+        GroupSort::Members => {
+            page.sorted_by(groups, |of| of.members.map(|count| SortValue::Count(count as u64)))
+        }
+        GroupSort::Lag => page.sorted_by(groups, |of| of.lag.map(SortValue::Number)),
+    };
     list.silent_brokers = survey.silent_brokers();
     list.silent_brokers.extend(dead_coordinators(&node.broker));
     list.silent_brokers.sort_unstable();
@@ -77,13 +80,16 @@ pub(super) async fn list(
     Ok(Json(list))
 }
 
-fn sort_value(group: &ListedGroup, sort: GroupSort) -> Option<SortValue> {
-    Some(match sort {
-        GroupSort::Name => SortValue::Text(group.name.clone()),
-        GroupSort::State => SortValue::Text(group.state.clone()),
-        GroupSort::GroupType => SortValue::Text(group.group_type.clone()),
-        GroupSort::Members => SortValue::Count(group.members? as u64),
-        GroupSort::Lag => SortValue::Number(group.lag?),
+/// Returns the groups of the page, or all groups if their order depends on their descriptions.
+fn to_describe(found: Vec<GroupListing>, page: &Page, sort: GroupSort) -> Result<Vec<GroupListing>, Refused> {
+    Ok(match sort {
+        GroupSort::Name => page.of(found),
+        GroupSort::State => page.sorted_by(found, |of| Some(SortValue::Text(of.state.clone()))),
+        GroupSort::GroupType => page.sorted_by(found, |of| Some(SortValue::Text(of.group_type.clone()))),
+        GroupSort::Members | GroupSort::Lag => {
+            check_sortable(found.len(), EXAMINED_MAX, "groups")?;
+            found
+        }
     })
 }
 
@@ -145,4 +151,23 @@ async fn find(host: &Host, survey: &Survey, name: &str) -> Result<Option<Group>,
 
 fn unknown_group(name: &str) -> Refused {
     refused(StatusCode::NOT_FOUND, format!("group {name} does not exist"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_many_groups_only_a_page_is_described() {
+        let mut found = vec![GroupListing::default(); EXAMINED_MAX + 1];
+        found[7].state = "Stable".to_owned();
+        let page = Page::new(None, None, Some(2)).unwrap().descending(true);
+        let chosen = |sort| to_describe(found.clone(), &page, sort);
+        for sort in [GroupSort::Name, GroupSort::State, GroupSort::GroupType] {
+            assert_eq!(chosen(sort).unwrap().len(), 2);
+        }
+        assert_eq!(chosen(GroupSort::State).unwrap()[0].state, "Stable");
+        assert!(chosen(GroupSort::Members).is_err());
+        assert!(chosen(GroupSort::Lag).is_err());
+    }
 }

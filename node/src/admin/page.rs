@@ -1,6 +1,6 @@
 //! Searches, sorts and pages the lists of topics and groups.
 
-use super::{Refused, bad_request};
+use super::{Refused, bad_request, unprocessable};
 
 const LIMIT_DEFAULT: usize = 50;
 /// Each row of a page costs queries to brokers.
@@ -14,6 +14,16 @@ pub(super) enum SortValue {
     Count(u64),
     Number(i64),
     Text(String),
+}
+
+/// Refuses an order for which the node would have to measure more than `max` rows. `rows` is their name, in the plural.
+pub(super) fn check_sortable(count: usize, max: usize, rows: &str) -> Result<(), Refused> {
+    if count > max {
+        let why =
+            format!("can't sort {count} {rows} by this field: narrow the list to at most {max} with search");
+        return Err(unprocessable(why));
+    }
+    Ok(())
 }
 
 /// The part of a list that a client asks for.
@@ -105,6 +115,14 @@ mod tests {
         };
         assert_eq!([names(0, false), names(2, false)], ["cb", "da"]);
         assert_eq!([names(0, true), names(2, true)], ["bd", "ca"]);
+    }
+
+    #[test]
+    fn too_many_rows_are_not_measured_for_an_order() {
+        assert!(check_sortable(100, 100, "topics").is_ok());
+        let Refused(status, why) = check_sortable(101, 100, "topics").unwrap_err();
+        assert_eq!(status.as_u16(), 422);
+        assert_eq!(why, "can't sort 101 topics by this field: narrow the list to at most 100 with search");
     }
 
     #[test]

@@ -18,13 +18,15 @@ use millstream_pipelines::is_node_topic;
 use super::extract::{Path, Query};
 use super::gate::Caller;
 use super::history::traffic_of;
-use super::page::{LIMIT_MAX, Page, SortValue};
+use super::page::{LIMIT_MAX, Page, SortValue, check_sortable};
 use super::stage_names::StageNames;
 use super::survey::{Partitions, Survey};
 use super::{AdminParts, Answer, Refused, refused};
 
 /// The beginning of the names of internal topics, and of those with the state of pipelines.
 const INTERNAL_PREFIX: &str = "__";
+/// Most topics that are measured to sort them by records, size or traffic.
+const SORTED_MAX: usize = 2_000;
 
 pub(super) async fn list(
     node: AdminParts,
@@ -44,12 +46,19 @@ pub(super) async fn list(
     }
     names.sort_unstable();
     let total = names.len();
-    if sort == TopicSort::Name {
-        names = page.of(names);
-    }
+    names = to_measure(&snapshot, names, &page, sort)?;
     let survey = Survey::new(&caller).await?;
-    let mut topics = Vec::new();
-    let mut traffic = BTreeMap::new();
+    if sort == TopicSort::RecordsIn {
+        let mut traffic = BTreeMap::<String, Traffic>::new();
+        for chunk in names.chunks(LIMIT_MAX) {
+            traffic.extend(traffic_of(&node, &caller, chunk).await);
+        }
+        // The rate has fractions, so it is compared in thousandths.
+        names = page.sorted_by(names, |name| {
+            traffic.get(*name).map(|of| SortValue::Count((of.records_in * 1000.0) as u64))
+        });
+    }
+    let mut topics: Vec<ListedTopic> = Vec::new();
     // No query is larger than that of a page, so that brokers answer in time.
     for chunk in names.chunks(LIMIT_MAX) {
         let owned: Vec<String> = chunk.iter().copied().map(str::to_owned).collect();
@@ -58,14 +67,14 @@ pub(super) async fn list(
             let Some(partitions) = measured.remove(&name) else { continue };
             topics.push(row(&snapshot, name, &partitions));
         }
-        // While a broker is silent, no traffic is known, and each query would wait for that broker.
-        if sort == TopicSort::RecordsIn && survey.silent_brokers().is_empty() {
-            traffic.extend(traffic_of(&node, &caller, chunk).await);
+    }
+    topics = match sort {
+        TopicSort::Name | TopicSort::Partitions | TopicSort::ReplicationFactor | TopicSort::RecordsIn => {
+            topics
         }
-    }
-    if sort != TopicSort::Name {
-        topics = page.sorted_by(topics, |topic| sort_value(topic, sort, &traffic));
-    }
+        TopicSort::RecordsMax => page.sorted_by(topics, |of| of.records_max.map(SortValue::Number)),
+        TopicSort::SizeBytes => page.sorted_by(topics, |of| of.size_bytes.map(SortValue::Number)),
+    };
     let stages = StageNames::new(&node, &caller);
     for topic in &mut topics {
         topic.stages = stages.of_topic(&topic.name);
@@ -89,20 +98,36 @@ fn row(snapshot: &Snapshot, name: String, partitions: &[Partition]) -> ListedTop
     }
 }
 
-fn sort_value(
-    topic: &ListedTopic,
+/// Returns the topics of the page, or all topics if their order depends on figures that only brokers have.
+fn to_measure<'a>(
+    snapshot: &Snapshot,
+    names: Vec<&'a str>,
+    page: &Page,
     sort: TopicSort,
-    traffic: &BTreeMap<String, Traffic>,
-) -> Option<SortValue> {
-    Some(match sort {
-        TopicSort::Name => SortValue::Text(topic.name.clone()),
-        TopicSort::Partitions => SortValue::Count(topic.partitions as u64),
-        TopicSort::ReplicationFactor => SortValue::Count(topic.replication_factor as u64),
-        TopicSort::RecordsMax => SortValue::Number(topic.records_max?),
-        TopicSort::SizeBytes => SortValue::Number(topic.size_bytes?),
-        // The rate has fractions, so it is compared in thousandths.
-        TopicSort::RecordsIn => SortValue::Count((traffic.get(&topic.name)?.records_in * 1000.0) as u64),
+) -> Result<Vec<&'a str>, Refused> {
+    Ok(match sort {
+        TopicSort::Name => page.of(names),
+        TopicSort::Partitions => {
+            page.sorted_by(names, |name| snapshot.partition_count(name).map(i64::from).map(SortValue::Number))
+        }
+        TopicSort::ReplicationFactor => {
+            let factors = replication_factors(snapshot);
+            page.sorted_by(names, |name| factors.get(*name).map(|factor| SortValue::Count(*factor as u64)))
+        }
+        TopicSort::RecordsMax | TopicSort::SizeBytes | TopicSort::RecordsIn => {
+            check_sortable(names.len(), SORTED_MAX, "topics")?;
+            names
+        }
     })
+}
+
+/// Returns the replication factor of each topic. A view has that of its source.
+fn replication_factors(snapshot: &Snapshot) -> BTreeMap<&str, usize> {
+    let topics = snapshot.topics();
+    let by_id: BTreeMap<_, usize> = topics.iter().map(|topic| (topic.id, topic.replicas)).collect();
+    let views =
+        snapshot.views().into_iter().filter_map(|view| Some((view.name, *by_id.get(&view.source_id)?)));
+    topics.iter().map(|topic| (topic.name, topic.replicas)).chain(views).collect()
 }
 
 pub(super) async fn describe(node: AdminParts, caller: Caller, Path(name): Path<String>) -> Answer<Topic> {
