@@ -67,6 +67,30 @@ test('topics are sorted over all pages, and stay sorted through polls and reload
   await assert.rejects(node.api('GET', '/v1/topic-list?sort=colour'), { status: 400 });
 });
 
+test('topics are sorted by partitions before the page is cut', async () => {
+  const { topics } = await node.api('GET', '/v1/topic-list?search=n5&sort=partitions&descending=true&offset=1');
+  assert.equal(topics.map((topic) => `${topic.name} ${topic.records_max}`).join(), 'n50 10');
+});
+
+test('a list that is too long to sort can be searched, or sorted by name', async (t) => {
+  const page = await openConsole(t, node, '#/', { allowErrors: /422/ });
+  await page.route(
+    ({ searchParams }) => searchParams.has('sort') && !searchParams.get('search'),
+    (route) => route.fulfill({ status: 422, json: { error: 'narrow the list with search' } }),
+  );
+  const refusal = page.getByText('Too many rows to sort');
+  for (const hash of ['#/topics?sort=size_bytes', '#/groups?sort=lag', '#/dead-letters?sort=waiting']) {
+    await page.show(hash);
+    await refusal.waitFor();
+    await page.getByRole('searchbox').fill('absent');
+    await page.getByText(/^No (topic|group) matches/).waitFor();
+    await page.getByRole('searchbox').fill('');
+    await page.getByRole('button', { name: 'Sort by name' }).click();
+    await refusal.waitFor({ state: 'detached' });
+    assert.doesNotMatch(page.url(), /sort=/);
+  }
+});
+
 test('a table sorts numbers as numbers, and remembers its order', async (t) => {
   const page = await openConsole(t, node, '#/topics/n51/partitions');
   const partitions = tableOf(page, 'Partitions');
@@ -92,14 +116,26 @@ test('groups are sorted by lag, also on the short pages of a topic', async (t) =
   }
 });
 
-test('subjects are sorted over all pages', async (t) => {
+test('subjects are sorted over all pages, with one download of all schemas', async (t) => {
   for (const name of NAMES) {
     const schema = JSON.stringify({ type: 'fixed', name, size: 1 });
     await node.api('POST', `/registry/subjects/${name}/versions`, { schema });
   }
-  const subjects = tableOf(await openConsole(t, node, '#/schemas'), 'Subjects');
+  const page = await openConsole(t, node, '#/schemas?search=n0');
+  await page.clock.install();
+  const paths = [];
+  page.on('request', (request) => paths.push(new URL(request.url()).pathname));
+  const requests = (end) => paths.filter((path) => path.endsWith(end)).length;
+  const subjects = tableOf(page, 'Subjects');
   await subjects.click('Id');
+  await subjects.beginsWith('n09', 'n08', 'n07');
+  assert.equal(requests('/registry/schemas'), 0);
+  await page.getByRole('searchbox').fill('');
   await subjects.beginsWith('n51', 'n50', 'n49');
+  await page.getByRole('cell', { name: '52', exact: true }).waitFor();
+  await page.clock.fastForward(31_000);
+  await eventually(async () => assert.ok(requests('/n51/versions/latest') > 1));
+  assert.equal(requests('/registry/schemas'), 1);
 });
 
 test('dead letter topics are sorted by the letters that wait', async (t) => {

@@ -3,9 +3,9 @@ import { ago, sentence } from '../../lib/format.js';
 import { useGet } from '../../lib/load.js';
 import { sortParameters } from '../../lib/order.js';
 import { href, setQuery } from '../../lib/router.js';
-import { Async, Button, Card, Empty, Page, Pager, SearchBox, Table } from '../../ui.js';
+import { Button, Card, Empty, Page, Pager, SearchBox, Table } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
-import { sortingOf } from '../topics/lists.js';
+import { SortedList, sortingOf } from '../topics/lists.js';
 import { newestOf, Stages, waitingOf } from './summary.js';
 
 /** The size of the node's pages. */
@@ -54,8 +54,8 @@ export default function DeadLetterTopics({ query }) {
     hint="Records that a stage could not process."
     actions=${html`<${Button} icon="refresh" onClick=${list.refresh}>Refresh<//>`}
   >
-    <${Card} flush actions=${(search || Boolean(list.data?.total)) && searchBox}>
-      <${Async} of=${list}>
+    <${Card} flush actions=${(search || page.sort || Boolean(list.data?.total)) && searchBox}>
+      <${SortedList} of=${list}>
         ${(/** @type {Api<'LetterTopics'>} */ { topics, total }) =>
           html`<${Table}
               label="Dead letter topics"

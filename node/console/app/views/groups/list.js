@@ -3,7 +3,7 @@ import { count } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
 import { sortParameters } from '../../lib/order.js';
 import { setQuery } from '../../lib/router.js';
-import { Async, Card, Empty, Page, SearchBox } from '../../ui.js';
+import { Card, Empty, Page, SearchBox } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
 import {
   AddressPager,
@@ -11,6 +11,7 @@ import {
   LIST_POLL_MS,
   SORTED_POLL_MS,
   SilentBrokers,
+  SortedList,
   pageOf,
   sortingOf,
 } from '../topics/lists.js';
@@ -37,6 +38,6 @@ export default function Groups({ query }) {
   }
   return html`<${Page} title="Groups">
     <${SilentBrokers} brokers=${list.data?.silent_brokers}>Some groups may be missing, and the lag of others is not known.<//>
-    <${Card} flush actions=${filters}><${Async} of=${list} rows=${6}>${content}<//><//>
+    <${Card} flush actions=${filters}><${SortedList} of=${list} rows=${6}>${content}<//><//>
   <//>`;
 }

@@ -21,22 +21,23 @@ const SORT_VALUES = { format: (of) => formatOf(of.schemaType), version: (of) => 
 /** Returns the names on one page, and their latest versions. @param {string[]} names @param {string} order @param {number} offset */
 function usePage(names, order, offset) {
   const { key, descending } = parseOrder(order);
-  const needsAll = Object.hasOwn(SORT_VALUES, key);
-  const byName = (descending ? names.toReversed() : names).slice(offset, offset + PAGE_SIZE);
-  /** A subject may be deleted meanwhile, or hidden from this user. @param {AbortSignal} signal @returns {Promise<(Version | null)[]>} */
-  const load = (signal) =>
-    needsAll
-      ? read('/schemas', { latestOnly: true }, signal)
-      : Promise.all(byName.map((name) => versionOf(name, 'latest', signal).catch(() => null)));
-  const { data = [], error } = useLoad(load, [needsAll || byName], { every: VERSIONS_POLL_MS, keep: true });
-  const latest = new Map(data.map((version) => [version?.subject, version]));
-  /** @param {string} name */
-  function valueOf(name) {
-    const version = latest.get(name);
-    return version && SORT_VALUES[key](version);
+  const isByVersion = Object.hasOwn(SORT_VALUES, key);
+  const fitsPage = names.length <= PAGE_SIZE;
+  /** @param {(Version | null)[]} versions */
+  function rowsBy(versions) {
+    if (!isByVersion) return (descending ? names.toReversed() : names).slice(offset, offset + PAGE_SIZE);
+    const values = new Map(versions.map((version) => [version?.subject, version && SORT_VALUES[key](version)]));
+    return sorted(names, (name) => values.get(name), descending).slice(offset, offset + PAGE_SIZE);
   }
-  const rows = needsAll ? sorted(names, valueOf, descending).slice(offset, offset + PAGE_SIZE) : byName;
-  return { rows, latest, error };
+  /** This has the texts of all schemas, so it is not polled. @param {AbortSignal} signal @returns {Promise<Version[]>} */
+  const loadAll = (signal) => read('/schemas', { latestOnly: true }, signal);
+  const all = useLoad(isByVersion && !fitsPage ? loadAll : null, [order], { keep: true });
+  const shown = fitsPage ? names : rowsBy(all.data ?? []);
+  /** A subject may be deleted meanwhile, or hidden from this user. @param {AbortSignal} signal */
+  const load = (signal) => Promise.all(shown.map((name) => versionOf(name, 'latest', signal).catch(() => null)));
+  const { data = [] } = useLoad(load, [shown], { every: VERSIONS_POLL_MS, keep: true });
+  const latest = new Map(data.map((version) => [version?.subject, version]));
+  return { rows: fitsPage ? rowsBy(data) : shown, latest, error: all.error };
 }
 
 /** @param {ViewProps} props */

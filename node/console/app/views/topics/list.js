@@ -4,7 +4,7 @@ import { usePoll } from '../../lib/load.js';
 import { sortParameters } from '../../lib/order.js';
 import { href, setQuery } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
-import { Async, Button, Card, Checkbox, Empty, Page, SearchBox, Table } from '../../ui.js';
+import { Button, Card, Checkbox, Empty, Page, SearchBox, Table } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { TopicBadges } from './badges.js';
 import { CreateTopic } from './create.js';
@@ -15,6 +15,7 @@ import {
   LIST_POLL_MS,
   SORTED_POLL_MS,
   SilentBrokers,
+  SortedList,
   pageOf,
   sortingOf,
 } from './lists.js';
@@ -42,7 +43,7 @@ export default function Topics({ query }) {
   return html`<${Page} title="Topics" actions=${create}>
     <${SilentBrokers} brokers=${list.data?.silent_brokers}>The records and sizes of some topics are not known.<//>
     <${Card} flush actions=${filters}>
-      <${Async} of=${list} rows=${6}>
+      <${SortedList} of=${list} rows=${6}>
         ${(/** @type {Api<'TopicList'>} */ data) =>
           data.topics.length === 0
             ? html`<${NoTopics} list=${data} search=${query.search} />`

@@ -1,6 +1,7 @@
 // Parts that the lists of topics and groups share: their pages and order, their cells of links, and silent brokers.
+import { sentence } from '../../lib/format.js';
 import { setQuery } from '../../lib/router.js';
-import { Button, Empty, Notice, Pager } from '../../ui.js';
+import { Async, Button, Empty, Notice, Pager } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
 
 export const PAGE_SIZE = 50;
@@ -17,6 +18,18 @@ export function pageOf({ search, offset = '' }) {
 /** Returns the properties of a table whose order is in the address. @param {ViewProps['query']} query */
 export function sortingOf({ sort }) {
   return { order: sort || 'name', onSort: (/** @type {string} */ sort) => setQuery({ sort, offset: null }) };
+}
+
+/**
+ * Like `Async`, but offers another order if the node refuses to sort so many rows.
+ * @template T
+ * @param {{of: import('../../lib/load.js').Loaded<T>, rows?: number, children: (data: T) => Children}} props
+ */
+export function SortedList(props) {
+  const { error } = props.of;
+  if (error?.status !== 422) return html`<${Async} ...${props} />`;
+  const byName = html`<${Button} onClick=${() => setQuery({ sort: null, offset: null })}>Sort by name<//>`;
+  return html`<${Empty} title="Too many rows to sort" actions=${byName}>${sentence(error.message)}<//>`;
 }
 
 /** @param {{offset: number, total: number}} props */
