@@ -11,6 +11,7 @@
 
 mod file;
 mod first_contact;
+mod honoured;
 mod java;
 mod librdkafka;
 mod oauth;
@@ -137,7 +138,7 @@ impl Connection {
         }
         chosen.extend(self.client_settings.iter().cloned());
         let settings =
-            ClientSettings::new(self.bootstrap.as_deref(), of_file, chosen)?.with_oauth(properties)?;
+            ClientSettings::new(self.bootstrap.as_deref(), of_file, chosen)?.with_oauth(&properties)?;
         Ok(self.settings.get_or_init(|| settings))
     }
 

@@ -16,6 +16,9 @@ use self::tokens::{AsyncTokens, ClientCredentials, Issuer, Tokens};
 use super::tls;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
+const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
+const CA_LOCATION: &str = "https.ca.location";
+const CA_PEM: &str = "https.ca.pem";
 
 /// Begins the options of the login module that are sent with the token.
 const EXTENSION: &str = "extension_";
@@ -34,6 +37,8 @@ const OPTIONS: [&str; 6] = [
 struct Written<'a> {
     properties: &'a [Property],
     options: BTreeMap<String, String>,
+    /// The settings of `-X`. Each overrides the file, whichever name the file uses for it.
+    chosen: &'a [Property],
 }
 
 /// A login with tokens. Clones share the tokens.
@@ -69,11 +74,9 @@ pub(super) fn is_setting(name: &str) -> bool {
 }
 
 /// Returns the login that the properties describe, or the reason why they describe none. It has no secret.
-pub(super) fn read(properties: &[Property]) -> Result<OAuth, String> {
-    let mut written = Written { properties, options: BTreeMap::new() };
-    if let Some(text) = written.property("sasl.jaas.config") {
-        written.options = parse_jaas(text).map_err(|error| format!("sasl.jaas.config: {error}"))?.options;
-    }
+/// `chosen` are the settings of `-X`.
+pub(super) fn read(properties: &[Property], chosen: &[Property]) -> Result<OAuth, String> {
+    let written = Written::new(properties, chosen)?;
     let is_known = |name: &str| OPTIONS.contains(&name) || name.starts_with(EXTENSION);
     if let Some(unknown) = written.options.keys().find(|name| !is_known(name)) {
         return Err(format!(
@@ -85,13 +88,28 @@ pub(super) fn read(properties: &[Property]) -> Result<OAuth, String> {
 }
 
 impl<'a> Written<'a> {
+    fn new(properties: &'a [Property], chosen: &'a [Property]) -> Result<Self, String> {
+        let mut written = Self { properties, options: BTreeMap::new(), chosen };
+        if let Some(text) = written.property("sasl.jaas.config") {
+            written.options = parse_jaas(text).map_err(|error| format!("sasl.jaas.config: {error}"))?.options;
+        }
+        Ok(written)
+    }
+
+    fn last_chosen(&self, keys: &[&str]) -> Option<&'a Property> {
+        self.chosen.iter().rfind(|property| keys.contains(&property.key.as_str()))
+    }
+
     fn property(&self, key: &str) -> Option<&'a str> {
-        let found = self.properties.iter().rfind(|property| property.key == key);
+        let found = self.properties.iter().chain(self.chosen).rfind(|property| property.key == key);
         found.map(|property| property.value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// Returns the value of the first of these properties, or else of the login module's option.
+    /// Returns the value of `-X`, or of the first of these properties, or else of the login module's option.
     fn value(&self, keys: &[&str], option: &str) -> Option<&str> {
+        if let Some(chosen) = self.last_chosen(keys) {
+            return self.property(&chosen.key);
+        }
         keys.iter()
             .find_map(|key| self.property(key))
             .or_else(|| self.options.get(option).map(String::as_str))
@@ -134,10 +152,12 @@ impl<'a> Written<'a> {
     /// Returns the authorities of the token endpoint: those that the file names, or else the public ones and those of
     /// this machine.
     fn trust(&self) -> Result<Trust, String> {
-        let path =
-            self.value(&["https.ca.location"], "ssl.truststore.location").filter(|path| *path != "probe");
-        let (file, place) = match (self.property("https.ca.pem"), path) {
-            (Some(text), _) => (Zeroizing::new(text.as_bytes().to_vec()), "https.ca.pem".to_owned()),
+        let path = self.value(&[CA_LOCATION], "ssl.truststore.location").filter(|path| *path != "probe");
+        let is_path_chosen = self
+            .last_chosen(&[CA_LOCATION, CA_PEM])
+            .is_some_and(|of| of.key == CA_LOCATION && !of.value.is_empty());
+        let (file, place) = match (self.property(CA_PEM).filter(|_| !is_path_chosen), path) {
+            (Some(text), _) => (Zeroizing::new(text.as_bytes().to_vec()), CA_PEM.to_owned()),
             (None, Some(path)) => tls::read(Path::new(path)).map_err(|failure| failure.to_string())?,
             (None, None) => return Ok(usual_trust(Vec::new())),
         };
@@ -150,9 +170,9 @@ impl<'a> Written<'a> {
         let of_java = self
             .options
             .iter()
+            .filter(|_| self.last_chosen(&[EXTENSIONS]).is_none())
             .filter_map(|(name, value)| Some((name.strip_prefix(EXTENSION)?, value.as_str())));
-        let of_librdkafka =
-            self.property("sasl.oauthbearer.extensions").into_iter().flat_map(|list| list.split(','));
+        let of_librdkafka = self.property(EXTENSIONS).into_iter().flat_map(|list| list.split(','));
         let of_librdkafka = of_librdkafka.map(|pair| pair.trim().split_once('=').unwrap_or(("", "")));
         let checked = |(name, value): (&str, &str)| {
             let is_name =
@@ -165,6 +185,46 @@ impl<'a> Written<'a> {
                 }
             }
         };
-        of_java.chain(of_librdkafka).map(checked).collect()
+        // The last value of a repeated name takes effect.
+        let by_name: BTreeMap<&str, &str> = of_java.chain(of_librdkafka).collect();
+        by_name.into_iter().map(checked).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millstream_auth::parse_properties;
+
+    use super::*;
+
+    const FILE: &str = r#"sasl.oauthbearer.token.endpoint.url=https://login.invalid/token
+sasl.oauthbearer.client.credentials.client.id=file
+sasl.oauthbearer.client.credentials.client.secret=file
+sasl.oauthbearer.extensions=pool=list
+sasl.jaas.config=a.OAuthBearerLoginModule required scope="jaas" extension_cluster="jaas" extension_pool="jaas";
+https.ca.pem=invalid"#;
+
+    #[test]
+    fn a_chosen_setting_overrides_the_file_under_any_name() {
+        let file = parse_properties(FILE).unwrap();
+        let chosen = "sasl.oauthbearer.client.id=id\nsasl.oauthbearer.client.secret=secret\n\
+            sasl.oauthbearer.scope=\nsasl.oauthbearer.extensions=pool=chosen\nhttps.ca.location=probe";
+        let chosen = parse_properties(chosen).unwrap();
+        assert!(Written::new(&file, &[]).unwrap().trust().is_err());
+        let written = Written::new(&file, &chosen).unwrap();
+        let Issuer::Endpoint(credentials, _) = written.issuer().unwrap() else {
+            panic!("the URL is not a file")
+        };
+        assert_eq!(credentials.id, "id");
+        assert_eq!(credentials.secret.as_str(), "secret");
+        assert_eq!(credentials.scope, None);
+        assert_eq!(written.extensions().unwrap(), [("pool".to_owned(), "chosen".to_owned())]);
+    }
+
+    #[test]
+    fn an_extension_is_sent_once() {
+        let file = parse_properties(FILE).unwrap();
+        let expected = [("cluster".to_owned(), "jaas".to_owned()), ("pool".to_owned(), "list".to_owned())];
+        assert_eq!(Written::new(&file, &[]).unwrap().extensions().unwrap(), expected);
     }
 }

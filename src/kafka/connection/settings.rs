@@ -8,6 +8,7 @@ use millstream_auth::{Property, SecurityProtocol};
 use millstream_http::system_authorities_file;
 use rdkafka::ClientConfig;
 
+use super::honoured;
 use super::oauth::{self, OAuth};
 use crate::terminal::failure::Failure;
 
@@ -118,11 +119,13 @@ impl ClientSettings {
     }
 
     /// Adds the source of tokens, if the login needs one. `properties` are those of the files, as they are written.
-    pub(super) fn with_oauth(mut self, mut properties: Vec<Property>) -> Result<Self, Failure> {
+    pub(super) fn with_oauth(mut self, properties: &[Property]) -> Result<Self, Failure> {
         if self.uses_tokens() {
-            let chosen = self.chosen.extract_if(.., |setting| oauth::is_setting(&setting.name));
-            properties.extend(chosen.map(|Setting { name, value }| Property { key: name, value, line: 0 }));
-            self.oauth = Some(oauth::read(&properties).map_err(Failure::Usage)?);
+            let as_property = |Setting { name, value }: Setting| Property { key: name, value, line: 0 };
+            let chosen: Vec<Property> = self.chosen.iter().cloned().map(as_property).collect();
+            honoured::check_oauth(properties, &chosen).map_err(Failure::Usage)?;
+            self.oauth = Some(oauth::read(properties, &chosen).map_err(Failure::Usage)?);
+            self.chosen.retain(|setting| !oauth::is_setting(&setting.name));
         }
         Ok(self)
     }
@@ -251,6 +254,23 @@ mod tests {
         );
         let of_kerberos = refused(&[("security.protocol", "SASL_SSL"), ("sasl.mechanism", "GSSAPI")]);
         assert!(of_kerberos.contains("which this client lacks"), "{of_kerberos}");
+    }
+
+    #[test]
+    fn an_oauth_setting_takes_effect_or_is_refused() {
+        let refusal = |file: &str, chosen: &[(&str, &str)]| {
+            let file = format!("sasl.oauthbearer.token.endpoint.url=file:token\n{file}");
+            let properties = millstream_auth::parse_properties(&file).unwrap();
+            let login = [("security.protocol", "SASL_SSL"), (MECHANISM, OAUTHBEARER)];
+            let read = settings(&login, chosen).unwrap().with_oauth(&properties);
+            read.err().map(|failure| failure.to_string()).unwrap_or_default()
+        };
+        assert!(refusal("", &[("sasl.oauthbearer.scop", "a")]).contains("honour sasl.oauthbearer.scop:"));
+        let other_grant = "sasl.oauthbearer.grant.type=password";
+        assert!(refusal(other_grant, &[]).contains("set client_credentials"));
+        assert_eq!(refusal(other_grant, &[("sasl.oauthbearer.grant.type", "client_credentials")]), "");
+        assert_eq!(refusal(other_grant, &[(MECHANISM, "PLAIN")]), "");
+        assert_eq!(refusal("ssl.cipher.suites=A", &[("sasl.oauthbearer.scope", "a")]), "");
     }
 
     #[test]

@@ -1,11 +1,14 @@
 //! Refuses the security settings of a file that would have no effect on a worker. Other settings, such as those of
-//! producers and consumers, are ignored: stages choose their own.
+//! producers and consumers, are ignored: stages choose their own. Commands get OAuth tokens as workers do, so the
+//! settings of that login are checked for them, too.
+
+use std::collections::BTreeMap;
 
 use millstream_auth::{Property, SecurityProtocol};
 use tokio_rustls::rustls::SupportedProtocolVersion;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 
-use super::super::file::Mistake;
+use super::file::Mistake;
 
 /// Beginnings of the settings that concern security.
 const SECURITY: [&str; 7] =
@@ -79,7 +82,6 @@ const FIXED: [(&str, &[&str]); 6] = [
 
 pub(super) fn check(properties: &[Property], protocol: SecurityProtocol) -> Result<(), Mistake> {
     for Property { key, value, line } in properties.iter().filter(|property| !property.value.is_empty()) {
-        let begins_with = |starts: &[&str]| starts.iter().any(|start| key.starts_with(start));
         let unused = |valid: &str| {
             format!(
                 "{key} has no effect, because security.protocol is {protocol}: set {valid}, or remove the line"
@@ -89,21 +91,45 @@ pub(super) fn check(properties: &[Property], protocol: SecurityProtocol) -> Resu
             (!protocol.has_tls()).then(|| unused("SSL or SASL_SSL"))
         } else if OF_LOGIN.contains(&key.as_str()) {
             (!protocol.has_sasl()).then(|| unused("SASL_SSL or SASL_PLAINTEXT"))
-        } else if let Some((_, valid)) = FIXED.iter().find(|(name, _)| name == key) {
-            let word = value.trim().rsplit('.').next().unwrap_or_default();
-            let is_valid = valid.iter().any(|valid| valid.eq_ignore_ascii_case(word));
-            (!is_valid).then(|| {
-                format!("a worker can't honour this value of {key}: set {}, or remove the line", valid[0])
-            })
         } else {
-            (begins_with(&SECURITY) && !begins_with(&ACCEPTED))
-                .then(|| format!("a worker can't honour {key}: remove the line"))
+            unsupported(key, value, "a worker", "remove the line")
         };
         if let Some(reason) = reason {
             return Err(Mistake { line: *line, reason });
         }
     }
     Ok(())
+}
+
+/// Checks the login of a command that uses OAUTHBEARER. `chosen` are the settings of `-X`, which override the file.
+pub(super) fn check_oauth(of_file: &[Property], chosen: &[Property]) -> Result<(), String> {
+    let last: BTreeMap<&str, &str> =
+        of_file.iter().chain(chosen).map(|of| (of.key.as_str(), of.value.as_str())).collect();
+    for (key, value) in last {
+        if begins_with(key, &["sasl.", "https.", "enable.sasl."])
+            && !value.is_empty()
+            && !OF_LOGIN.contains(&key)
+            && let Some(reason) = unsupported(key, value, "this client", "remove the setting")
+        {
+            return Err(reason);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the reason to refuse a setting that is neither in `OF_TLS` nor in `OF_LOGIN`.
+fn unsupported(key: &str, value: &str, client: &str, remedy: &str) -> Option<String> {
+    let Some((_, valid)) = FIXED.iter().find(|(name, _)| *name == key) else {
+        let is_unknown = begins_with(key, &SECURITY) && !begins_with(key, &ACCEPTED);
+        return is_unknown.then(|| format!("{client} can't honour {key}: {remedy}"));
+    };
+    let word = value.trim().rsplit('.').next().unwrap_or_default();
+    let is_valid = valid.iter().any(|valid| valid.eq_ignore_ascii_case(word));
+    (!is_valid).then(|| format!("{client} can't honour this value of {key}: set {}, or {remedy}", valid[0]))
+}
+
+fn begins_with(key: &str, starts: &[&str]) -> bool {
+    starts.iter().any(|start| key.starts_with(start))
 }
 
 /// Returns the versions of TLS that Java's settings allow. `ssl.protocol` is the newest one.
