@@ -64,49 +64,53 @@ pub(in crate::cli) fn pair(expected: &[Record], actual: &[Actual]) -> Vec<Option
     owners
 }
 
-/// Describes how the actual records differ; none if they don't.
+/// Describes how the actual records differ; none if they don't. `label` returns the words that name the record with an
+/// index. A missing record has its index among the expected ones.
 pub(in crate::cli) fn describe(
     expected: &[Record],
     actual: &[Actual],
     owners: &[Option<usize>],
     any_order: bool,
+    label: fn(usize) -> String,
 ) -> Option<String> {
     let paired: BTreeSet<usize> = owners.iter().flatten().copied().collect();
     let missing: Vec<usize> = (0..expected.len()).filter(|of| !paired.contains(of)).collect();
-    let mut surplus: VecDeque<&Actual> =
-        actual.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(output, _)| output).collect();
-    let found = |output| cut(yaml::actual(output, expected));
+    let mut surplus: VecDeque<usize> = (0..actual.len()).filter(|at| owners[*at].is_none()).collect();
+    let found = |at: usize| cut(yaml::actual(&actual[at], expected));
+    let labelled = |at: usize| format!("{}{}", label(at), found(at));
     if missing.is_empty() && surplus.is_empty() {
         let is_swapped =
             |at: &usize| actual[at - 1].is_ordered_with(&actual[*at]) && owners[at - 1] > owners[*at];
         let at = (1..actual.len()).find(is_swapped).filter(|_| !any_order)?;
         return Some(format!(
             "the records have another order; if that does not matter, add `any_order: true`\n  found       {}\n  before      {}",
-            found(&actual[at - 1]),
-            found(&actual[at])
+            labelled(at - 1),
+            labelled(at)
         ));
     }
     let mut lines = vec![match actual.len() == expected.len() {
         true => format!("{} of {} record(s) differ", missing.len(), expected.len()),
         false => format!("{} record(s) instead of {}", actual.len(), expected.len()),
     }];
-    for record in missing.iter().take(RECORDS_SHOWN_MAX).map(|of| &expected[*of]) {
-        let nearest = (0..surplus.len().min(100)).min_by_key(|at| differences(record, surplus[*at]).len());
+    for &of in missing.iter().take(RECORDS_SHOWN_MAX) {
+        let record = &expected[of];
+        let nearest =
+            (0..surplus.len().min(100)).min_by_key(|at| differences(record, &actual[surplus[*at]]).len());
         match nearest.and_then(|at| surplus.remove(at)) {
-            Some(output) => {
+            Some(at) => {
                 lines.push(format!(
                     "  expected    {}\n  found       {}",
                     cut(yaml::expected(record)),
-                    found(output)
+                    found(at)
                 ));
-                let fields = differences(record, output).into_iter().take(FIELDS_SHOWN_MAX);
-                lines.extend(fields.map(|difference| format!("                {difference}")));
+                let fields = differences(record, &actual[at]).into_iter().take(FIELDS_SHOWN_MAX);
+                lines.extend(fields.map(|difference| format!("                {}{difference}", label(at))));
             }
-            None => lines.push(format!("  missing     {}", cut(yaml::expected(record)))),
+            None => lines.push(format!("  missing     {}{}", label(of), cut(yaml::expected(record)))),
         }
     }
     let room = RECORDS_SHOWN_MAX.saturating_sub(missing.len());
-    lines.extend(surplus.iter().take(room).map(|output| format!("  unexpected  {}", found(output))));
+    lines.extend(surplus.iter().take(room).map(|at| format!("  unexpected  {}", labelled(*at))));
     let more = missing.len().saturating_sub(RECORDS_SHOWN_MAX).max(surplus.len().saturating_sub(room));
     lines.extend((more > 0).then(|| format!("  and {more} more")));
     Some(lines.join("\n"))
@@ -238,7 +242,8 @@ mod tests {
             record: TrialRecord { value: Some(value.into()), ..TrialRecord::default() },
         };
         let actual: Vec<_> = actual.iter().map(output).collect();
-        describe(&expected, &actual, &pair(&expected, &actual), any_order).unwrap_or_default()
+        describe(&expected, &actual, &pair(&expected, &actual), any_order, |_| String::new())
+            .unwrap_or_default()
     }
 
     #[test]

@@ -320,7 +320,9 @@ impl<'a> Player<'a> {
         }
         let (owners, any_order) =
             (pair(&expected, &actual), step.any_order.or(self.case.any_order) == Some(true));
-        if let Some(problem) = problem.or_else(|| describe(&expected, &actual, &owners, any_order)) {
+        if let Some(problem) =
+            problem.or_else(|| describe(&expected, &actual, &owners, any_order, |_| String::new()))
+        {
             self.outcome.problems.push(format!("topic {topic}: {problem}"));
             self.outcome.differences.push(Difference { step: at, topic: topic.to_owned(), actual, owners });
         }

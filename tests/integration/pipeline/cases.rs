@@ -35,7 +35,7 @@ fn cases_pass_and_fail_with_the_reason() {
         "cases.yaml: keeps what is expensive  (",
         "FAILED",
         "1 record(s) instead of 2",
-        "missing     {value: {price: 16}}",
+        "missing     output 0: {value: {price: 16}}",
     ] {
         assert!(ended.stdout.contains(expected), "{expected}: {}", ended.stdout);
     }
@@ -202,7 +202,7 @@ fn cases_of_sinks_check_outputs_and_committed_offsets() {
     assert!(ended.stderr.contains("1 of 2 cases failed"), "{}", ended.stderr);
     let wrong = SINK.replace("committed: 3", "committed: 2").replace("value: '2'", "value: '3'");
     let ended = plugin_test(COUNTER, &wrong.replace("wait_ms: 100", "wait: 0.1s"), &[]);
-    for expected in [late, "3 records are committed, not 2", "value is \"2\", not \"3\""] {
+    for expected in [late, "3 records are committed, not 2", "output 0: value is \"2\", not \"3\""] {
         assert!(ended.stdout.contains(expected), "{expected}: {}", ended.stdout);
     }
 }

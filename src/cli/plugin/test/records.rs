@@ -41,7 +41,8 @@ fn in_milliseconds(record: &Record) -> Record {
 
 /// Describes how the outputs differ from the expected ones; none if they don't.
 pub(super) fn compare_outputs(expected: &[Record], actual: &[Actual], any_order: bool) -> Option<String> {
-    describe(expected, actual, &pair(expected, actual), any_order).map(|problem| format!("output: {problem}"))
+    describe(expected, actual, &pair(expected, actual), any_order, |at| format!("output {at}: "))
+        .map(|problem| format!("output: {problem}"))
 }
 
 /// Returns an output as one line. The value has no quotes, so that JSON stays readable.
@@ -102,6 +103,13 @@ mod tests {
     }
 
     #[test]
+    fn a_problem_names_the_index_of_its_output() {
+        assert!(problem("[a, b, c]", "[a, b, d]").contains("output 2: value is d, not c"));
+        assert!(problem("[a, b, c]", "[a, c]").contains("missing     output 1: {value: b}"));
+        assert!(problem("[a, b, c]", "[a, c, b]").contains("found       output 1: {value: c}"));
+    }
+
+    #[test]
     fn a_long_value_is_shown_from_its_first_difference_on() {
         let same = "x".repeat(SHOWN_BYTES_MAX);
         let found = problem(&format!("value: {same}a"), &format!("value: {same}b{same}"));
@@ -115,7 +123,7 @@ mod tests {
         let found = problem("[a]", &"- a\n".repeat(24));
         let found: Vec<&str> = found.lines().collect();
         assert_eq!(found[0], "output: 24 record(s) instead of 1");
-        assert_eq!(found[1], "  unexpected  {value: a}");
+        assert_eq!(found[1], "  unexpected  output 1: {value: a}");
         assert_eq!((found.len(), found[11]), (12, "  and 13 more"));
     }
 }
