@@ -52,6 +52,7 @@ pub(super) fn run(args: &PluginDevArgs, output: &mut Output) -> Result<(), Failu
         } else {
             build::run(&PluginBuildArgs { dir: None, release: false }, output)
         };
+        let has_built = !is_built && built.is_ok();
         is_built = built.is_ok();
         let shown = built.and_then(|()| show(args, output));
         output.flush()?;
@@ -61,7 +62,7 @@ pub(super) fn run(args: &PluginDevArgs, output: &mut Output) -> Result<(), Failu
             Err(failure) => print_error(&failure),
         }
         remark(format_args!("took {:.1} s; waiting for changes (Ctrl-C ends)", began.seconds()));
-        let changed = sources.next_changes()?;
+        let changed = sources.next_changes(has_built)?;
         remark(format_args!("\n{} has changed", changed[0].display()));
         let is_input = |path: &PathBuf| input.is_some() && path.canonicalize().ok() == input;
         is_built &= changed.iter().all(|path| path.starts_with(test::CASES_DIR) || is_input(path));

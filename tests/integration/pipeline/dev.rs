@@ -76,6 +76,16 @@ fn each_save_shows_the_outputs_and_a_failed_build_ends_nothing() {
 }
 
 #[test]
+fn saves_during_several_builds_in_a_row_are_all_built() {
+    let dev = Dev::start(&[]);
+    dev.until_shown("waiting for changes");
+    // The script stands in for an editor: it saves itself during five builds.
+    let script = "if [ $(wc -l < src/build.sh) -lt 6 ]; then echo >> src/build.sh; else exit 9; fi\n";
+    write(&dev.dir, "src/build.sh", script);
+    dev.until_shown("exit status: 9");
+}
+
+#[test]
 fn the_lines_of_a_file_pass_the_plugin_even_if_it_is_too_slow_for_one_call() {
     let dev = Dev::start(&["--input", "lines"]);
     dev.until_shown("some: {\"status\":404}");

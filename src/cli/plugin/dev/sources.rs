@@ -37,6 +37,8 @@ const SAVE_TIME: Duration = Duration::from_millis(50);
 const HASHED_BYTES_MAX: u64 = 1024 * 1024;
 /// A file that changes during this many builds in a row is taken for their output.
 const BUILDS_MAX: u32 = 3;
+/// The same for a file that an earlier build has left unchanged. An editor that saves while you type changes it often.
+const SOURCE_BUILDS_MAX: u32 = 50;
 
 #[derive(PartialEq)]
 struct Stamp {
@@ -53,6 +55,8 @@ pub(super) struct Sources {
     files: BTreeMap<PathBuf, Stamp>,
     /// The number of builds in a row during which a file has changed.
     builds: BTreeMap<PathBuf, u32>,
+    /// The files that a successful build has left unchanged.
+    untouched: BTreeSet<PathBuf>,
 }
 
 impl Sources {
@@ -72,18 +76,23 @@ impl Sources {
             outputs: Vec::new(),
             files: BTreeMap::new(),
             builds: BTreeMap::new(),
+            untouched: BTreeSet::new(),
         };
         sources.files = sources.scan()?;
         Ok(sources)
     }
 
     /// Returns the files that have changed during the last build, or else waits for a save. The list is not empty.
-    pub(super) fn next_changes(&mut self) -> Result<Vec<PathBuf>, Failure> {
+    pub(super) fn next_changes(&mut self, has_built: bool) -> Result<Vec<PathBuf>, Failure> {
         // Build tools write lock files again with the same content.
         let mut changed = self.changes(|old, new| old.content == new.content)?;
         self.builds =
             changed.iter().map(|path| (path.clone(), self.builds.get(path).unwrap_or(&0) + 1)).collect();
-        for path in changed.extract_if(.., |path| self.builds[&*path] >= BUILDS_MAX) {
+        if has_built {
+            self.untouched.extend(self.files.keys().filter(|path| !self.builds.contains_key(*path)).cloned());
+        }
+        let limit = |path: &Path| if self.untouched.contains(path) { SOURCE_BUILDS_MAX } else { BUILDS_MAX };
+        for path in changed.extract_if(.., |path| self.builds[&*path] >= limit(path)) {
             remark(format_args!(
                 "{} changes during each build: add it to .gitignore if the build writes it, or else save it again",
                 path.display()
