@@ -1,12 +1,14 @@
 //! Asks the coordinators for their groups, and computes the lag of groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use millstream_api::groups::{AssignedPartition, Group, GroupMember, GroupPartition};
 use millstream_client::{Coordinated, GroupDescription, GroupListing, Target};
 use millstream_runtime::stage::{TopicPartition, consumer_lag};
 use millstream_shared::refusal::status_of;
+use millstream_wire::ErrorCode;
 use millstream_wire::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use millstream_wire::offset_fetch_response::OffsetFetchResponseGroup;
 
@@ -17,6 +19,10 @@ use crate::admin::{Refused, refused, unavailable};
 const OFFSET_FETCH_VERSION: i16 = 8;
 /// Most groups in one request, so that its answer comes in time.
 const GROUPS_PER_REQUEST_MAX: usize = 200;
+
+/// A new coordinator loads its groups before it answers.
+const LOAD_BACKOFF: Duration = Duration::from_millis(100);
+const LOAD_RETRIES_MAX: u32 = 50;
 
 impl Survey {
     /// Returns the groups of all brokers that answer, sorted by name.
@@ -50,7 +56,15 @@ impl Survey {
             unavailable(why)
         };
         let names = [name.to_owned()];
-        let group = self.members(coordinator, &names).await.pop().ok_or_else(silent)?;
+        let mut retries = 0;
+        let group = loop {
+            let group = self.members(coordinator, &names).await.pop().ok_or_else(silent)?;
+            if group.refusal != Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) || retries == LOAD_RETRIES_MAX {
+                break group;
+            }
+            retries += 1;
+            tokio::time::sleep(LOAD_BACKOFF).await;
+        };
         if let Some(code) = group.refusal {
             return Err(refused(status_of(code), format!("can't describe group {name}: {}", code.message())));
         }
