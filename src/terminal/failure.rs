@@ -245,7 +245,6 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use millstream_api::error::FileProblem;
     use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
     use super::{Failure, explain};

@@ -443,13 +443,7 @@ impl Chain {
                 let at = current.records[rejected.index as usize].timestamp;
                 let output =
                     (self.timers_ms.is_some() && states.is_none()).then(|| (at, record.as_bytes().into()));
-                self.rejected.push(Rejection {
-                    origin,
-                    plugin: Some(index),
-                    reason,
-                    output,
-                    lacks_time: false,
-                });
+                self.rejected.push(Rejection { output, ..Rejection::new(origin, Some(index), reason) });
             }
             self.last = Some(index);
         }

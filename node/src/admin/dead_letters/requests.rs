@@ -5,7 +5,6 @@
 //! | one for each replay, so that it commits even if its client leaves | the node's `Permits` | its chunk is committed, and its time is over, its client has left, or no letter waits |
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::http::StatusCode;
