@@ -4,7 +4,7 @@
 //! ```text
 //! connection -> TLS -> guard (foreign web pages) -> console (its files) -> gate (login, permissions, audit log) -> handler
 //! ```
-//! `route.rs` has the table of the routes, and `docs/reference/admin-api.md` describes them.
+//! `route.rs` has the table of the routes, and `docs/reference/admin-routes.md` describes them.
 
 mod acls;
 mod audit;

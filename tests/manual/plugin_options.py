@@ -47,14 +47,15 @@ GUIDES = {
 def page(millstream: str) -> str:
     """Returns the page. `millstream` is the path of the binary."""
     sections = [INTRODUCTION]
-    for plugin in plugin_command(millstream, "list", "--builtin"):
-        schema = plugin_command(millstream, "inspect", plugin["name"])["config_schema"]
-        sections.append(section(plugin, schema))
+    # `plugin inspect` would compile each plugin.
+    schemas = output_of(millstream, "pipeline", "schema")["$defs"]
+    for plugin in output_of(millstream, "plugin", "list", "--builtin", "--json"):
+        sections.append(section(plugin, schemas[plugin["name"].replace("builtin:", "config-")]))
     return "\n".join(sections)
 
 
-def plugin_command(millstream: str, *arguments: str) -> Any:
-    return json.loads(subprocess.check_output([millstream, "plugin", *arguments, "--json"]))
+def output_of(*command: str) -> Any:
+    return json.loads(subprocess.check_output(command))
 
 
 def section(plugin: dict[str, Any], schema: Schema) -> str:
@@ -102,9 +103,11 @@ def has_rows(form: Schema) -> bool:
 
 
 def forms(schema: Schema) -> list[Schema]:
-    """Returns the alternatives that a schema allows, except null."""
+    """Returns the alternatives that a schema allows, except null and a variable of the pipeline file."""
     if "anyOf" in schema:
         return [form for alternative in schema["anyOf"] for form in forms(alternative)]
+    if schema.get("pattern", "").startswith(r"\$\{"):
+        return [] if schema["type"] == "string" else [schema | {"type": schema["type"][0]}]
     return [] if schema.get("type") == "null" else [schema]
 
 
@@ -114,7 +117,7 @@ def type_of(schema: Schema) -> str:
 
 def type_of_element(schema: Schema) -> str:
     text = type_of(schema)
-    return f"({text})" if len(forms(schema)) > 1 or "enum" in schema else text
+    return f"({text})" if len(forms(schema)) > 1 or "enum" in forms(schema)[0] else text
 
 
 def type_of_form(form: Schema) -> str:
