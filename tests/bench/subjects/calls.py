@@ -3,6 +3,7 @@
 import asyncio
 import json
 import runpy
+import time
 from functools import cache, partial
 from typing import Any
 
@@ -19,6 +20,8 @@ RECORDS = 25_000
 CONCURRENCY = 256
 BUILTIN = "builtin:http"
 FAULTS = ("hang", "429", "500", "endless")
+# A virtual machine returns unused memory to its host, and is slower after a wait. So both sides wait equally long.
+WAIT_SECONDS = 15
 ALONE = "alone"
 BESIDE = "beside failing services"
 
@@ -74,6 +77,7 @@ def job(side: str, lab: Lab) -> Job:
 
 
 def start_failing_stages(node: Node) -> None:
+    started = time.monotonic()
     node.create("asked")
     node.fill("asked", ((b"one", b'{"n":%d}' % n, 0) for n in range(2000)))
     plugins = {f"ask-{fault}": plugin(BUILTIN, fault) for fault in FAULTS}
@@ -81,6 +85,7 @@ def start_failing_stages(node: Node) -> None:
     node.apply(json.dumps({"pipeline": "failing", "topics": {"answered": {}}, "plugins": plugins, "stages": stages}))
     reasons = ("has not answered", "answers 429", "answers 500", "more than 4 MiB")
     until("the status names all faults", lambda: all(map(str(node.control("status")).__contains__, reasons)), 0.5)
+    time.sleep(max(0, started + WAIT_SECONDS - time.monotonic()))
 
 
 CALLS = Benchmark(
@@ -89,7 +94,7 @@ CALLS = Benchmark(
     f"""
 A stage asks a service about each of {RECORDS:,} records of one partition, {CONCURRENCY} at a time. The service takes
 100 ms, so {10 * CONCURRENCY:,} records a second are possible. It runs in Python, on the same cores. Connections are
-idle at the end of each batch, and while the plugin starts the calls of the next one, which takes longest in scripts.
+idle at the end of each batch.
 **Check:** the outputs have the answers, in the order of the input.
 """,
     tuple(on_node(partial(job, side), side) for side in (BUILTIN, "TypeScript", "Python", "Go")),
@@ -108,11 +113,11 @@ OUTAGES = Benchmark(
     f"""
 `builtin:filter` reads {3 * jq.RECORDS:,} records. Four other stages call services that hang, answer 429, answer 500 and
 send 1 GB, {CONCURRENCY} calls at a time each. Three of them wait, and the last one stops at its first record. The
-services run in Python, on the same cores. **Check:** the status names each fault, and the outputs are the records that
-Python keeps.
+services run in Python, on the same cores. Both sides wait {WAIT_SECONDS} s before the filter starts. **Check:** the
+status names each fault, and the outputs are the records that Python keeps.
 """,
     (
-        on_node(partial(jq.job, jq.FILTER, times=3), ALONE),
+        on_node(partial(jq.job, jq.FILTER, times=3), ALONE, lambda _: time.sleep(WAIT_SECONDS)),
         on_node(partial(jq.job, jq.FILTER, times=3), BESIDE, start_failing_stages),
     ),
     (Quantity("the speed of a stage beside failing services", (BESIDE, RATE), (ALONE, RATE), unit="%"),),
