@@ -55,14 +55,12 @@ impl Clock for SystemClock {
 }
 
 /// A clock that only a test advances.
-#[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now: parking_lot::Mutex<Duration>,
     without_cpu: parking_lot::Mutex<Duration>,
 }
 
-#[cfg(any(test, feature = "testing"))]
 impl ManualClock {
     pub fn advance(&self, by: Duration) {
         *self.now.lock() += by;
@@ -75,7 +73,6 @@ impl ManualClock {
     }
 }
 
-#[cfg(any(test, feature = "testing"))]
 impl Clock for ManualClock {
     fn wall(&self) -> Duration {
         Duration::from_secs(1_767_225_600) + self.monotonic()

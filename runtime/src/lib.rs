@@ -42,6 +42,3 @@ pub mod stage;
 pub mod state;
 pub mod time;
 pub mod trial;
-
-#[cfg(any(test, feature = "testing"))]
-pub mod guests;

@@ -1,7 +1,6 @@
 //! Decodes and checks the outputs of a plugin: the packed encoding of `transform-batch.wit`, and the rules that both
 //! forms share. All input is untrusted until it has been checked.
 
-#[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 mod packed;
 mod undeclared;

@@ -317,7 +317,6 @@ impl Runtime {
     }
 
     /// Returns the state of each stage, source and sink, in the order of `status`.
-    #[cfg(feature = "testing")]
     pub fn run_states(&self) -> Vec<crate::stage::StageState> {
         self.running.lock().values().map(|running| running.shared.state()).collect()
     }

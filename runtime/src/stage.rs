@@ -33,7 +33,6 @@ mod status;
 mod task;
 mod worker;
 
-#[cfg(any(test, feature = "testing"))]
 pub use millstream_port::contract as port_contract;
 pub use ports::memory;
 pub use rejection::headers as dead_letter_headers;

@@ -261,7 +261,6 @@ mod tests {
     use super::*;
     use crate::clock::SystemClock;
     use crate::engine::EngineConfig;
-    use crate::guests;
     use crate::loader::PluginEngine;
     use crate::plugin::{Capabilities, StageNames, TracingLog};
 

@@ -64,6 +64,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("runtime/port", "sdk/record", ""),
     // Files that the tests and the binary embed.
     ("tests/plugins", "plugins/builtin", ""),
+    ("tests/text-guests", "sdk/record", ""),
     ("plugins/builtin", "", ""),
     ("sdk/templates", "", ""),
     ("node/console", "", ""),
@@ -147,11 +148,10 @@ fn the_table_names_real_crates_from_the_top_down() {
     assert_none(&violations);
 }
 
-/// Returns each crate of a registry with its features. A crate that build scripts use too may be there twice.
+/// Returns each crate with its features. A crate that build scripts use too may be there twice.
 fn features(arguments: &[&str]) -> BTreeSet<String> {
     let tree = cargo_tree(&[arguments, &["--prefix", "none", "--format", "{p} [{f}]"]].concat());
-    let is_ours = |line: &str| line.split(' ').next().is_some_and(|name| CRATES.folders.contains_key(name));
-    let lines = tree.lines().filter(|line| !line.is_empty() && !is_ours(line));
+    let lines = tree.lines().filter(|line| !line.is_empty());
     lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 

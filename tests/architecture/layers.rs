@@ -107,7 +107,6 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     ("batch", ""),
     ("clock", ""),
     ("grants", ""),
-    ("guests", ""),
     ("limits", ""),
     ("own_plugins", ""),
     ("partitioner", ""),

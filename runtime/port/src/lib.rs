@@ -8,7 +8,7 @@
 //! changelog     reads the topics that contain the state of stages
 //! stored_name   the name under which a stage's offsets and state are stored
 //! beat          lets the periodic work of all stages share its wake-ups
-//! contract      the checks that every port must pass (feature `testing`)
+//! contract      the checks that every port must pass
 //! ```
 
 mod beat;
@@ -18,7 +18,6 @@ mod stage_port;
 mod stored_name;
 mod topic;
 
-#[cfg(feature = "testing")]
 pub mod contract;
 
 pub use beat::on_beat;

@@ -6,7 +6,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::PluginEngine;
 use crate::engine::{CompileError, Compiler, EngineConfig, InProcessCompiler, PluginForm};
-use crate::guests;
 
 fn engine() -> PluginEngine {
     PluginEngine::new(EngineConfig { instances_max: 4, ..EngineConfig::default() })

@@ -17,7 +17,6 @@ use crate::batch::Position;
 use crate::clock::SystemClock;
 use crate::engine::EngineConfig;
 use crate::environment::Environment;
-use crate::guests;
 use crate::inline::OnFailure;
 use crate::loader::PluginEngine;
 use crate::stage::{Delivery, OnError};

@@ -9,10 +9,10 @@ use crate::batch::InputBatch;
 use crate::batch::tests::sample;
 use crate::clock::SystemClock;
 use crate::engine::{Contract, EngineConfig};
-use crate::guests::{self, AGREE, Guest, REFUSE, batch_guest, batch_guest_of, returning};
 use crate::limits::PluginLimits;
 use crate::loader::PluginEngine;
 use crate::outputs::{OutputError, Transformed};
+use guests::{AGREE, Guest, REFUSE, batch_guest, batch_guest_of, returning};
 
 struct Run {
     lines: Arc<Lines>,

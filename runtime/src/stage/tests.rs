@@ -22,7 +22,6 @@ use crate::clock::{ManualClock, SharedClock, SystemClock};
 use crate::engine::EngineConfig;
 use crate::environment::Environment;
 use crate::grants::Grants;
-use crate::guests;
 use crate::limits::PluginLimits;
 use crate::loader::PluginEngine;
 use crate::pipeline::Pipeline;

@@ -1,7 +1,6 @@
 //! Hostile plugins, one after another and all at once. Each must end within its limits and report the reason, and other
 //! clients must not be affected.
 
-use millstream_runtime::guests;
 use millstream_wire::ErrorCode;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::process::Child;
 
-use millstream_runtime::guests::{KEEP_ALL, batch_guest};
+use guests::{KEEP_ALL, batch_guest};
 
 use super::*;
 

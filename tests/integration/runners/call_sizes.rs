@@ -1,6 +1,6 @@
 //! Plugins that exceed a limit with many records, and not with few.
 
-use millstream_runtime::guests::{self, KEEP_ALL};
+use guests::KEEP_ALL;
 use millstream_runtime::inline::{InlineAnswer, InlineBatch, InlineSpec, OnFailure};
 use serde_json::json;
 

@@ -3,8 +3,8 @@
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::guests::batch_guest;
 use crate::outputs::OutputError;
+use guests::batch_guest;
 
 async fn check_error(wasm: &[u8], kind: &str, expect: &str) {
     let error = transform(wasm).await.expect_err("this module fails");

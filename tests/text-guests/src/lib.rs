@@ -11,7 +11,7 @@ use wit_parser::Resolve;
 /// See `batch_guest`.
 fn component(world: &str, module: &str) -> Vec<u8> {
     let mut resolve = Resolve::default();
-    let wit = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk/wit/0.2");
+    let wit = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sdk/wit/0.2");
     let (package, _) = resolve.push_path(wit).expect("the contract parses");
     let world = resolve.select_world(&[package], Some(world)).expect("the world exists");
     let mut core = wat::parse_str(module).unwrap_or_else(|error| panic!("{error}\n{module}"));
