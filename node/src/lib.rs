@@ -46,9 +46,7 @@ use millstream_broker::hooks::Hooks;
 use millstream_broker::run::{AdminSecurity, Listeners, RunningBroker, StartError, Starting};
 use millstream_broker::security::certificate_names;
 use millstream_pipelines::signature::SignaturePolicy;
-use millstream_pipelines::{
-    Bindings, Dependencies, NodeFlows, PluginStoreError, Plugins, Services, StateStores, memory,
-};
+use millstream_pipelines::{Bindings, Dependencies, NodeFlows, PluginStoreError, Plugins, Services};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::engine::{
     Compiler, EngineConfig, InProcessCompiler, machine_cores, register_metrics,
@@ -59,6 +57,7 @@ use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::RuntimeMetrics;
 use millstream_shared::compile_plugin;
+use millstream_stores::{StateStores, memory};
 use prometheus_client::registry::Registry;
 use rustix::process::geteuid;
 use tokio::net::TcpListener;

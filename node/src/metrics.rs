@@ -7,8 +7,8 @@ use std::{fmt, fs};
 
 use millstream_broker::clock::SystemClock;
 use millstream_broker::run::RunningBroker;
-use millstream_pipelines::memory;
 use millstream_runtime::runtime::Runtime;
+use millstream_stores::memory;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};

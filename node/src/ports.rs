@@ -16,9 +16,10 @@ use millstream_client::{
     ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
     TransportError,
 };
-use millstream_pipelines::{StateStores, TRANSACTIONAL_ID_PREFIX, client_id_of};
+use millstream_pipelines::{TRANSACTIONAL_ID_PREFIX, client_id_of};
 use millstream_runtime::stage::{AnyPort, Delivery, PortError, PortFactory, PortRequest};
 use millstream_runtime::state::StateBackend;
+use millstream_stores::StateStores;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 

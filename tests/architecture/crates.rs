@@ -25,7 +25,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "node",
         "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
-         node/shared node/http sdk/formats sdk/record sdk/units",
+         node/shared node/stores node/http sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // The code that both a node and the command line run. It needs no broker.
@@ -39,9 +39,11 @@ const TABLE: &[(&str, &str, &str)] = &[
     // Pipelines reach their cluster through traits and the client, never through the broker.
     (
         "node/pipelines",
-        "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record sdk/units sdk/value",
+        "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record sdk/units sdk/value \
+         node/stores",
         "openssl redb tokio wasmtime",
     ),
+    ("node/stores", "broker/base runtime sdk/record", "openssl redb tokio wasmtime"),
     // The broker knows no plugins. openraft brings clap along.
     (
         "broker",

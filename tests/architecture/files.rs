@@ -27,7 +27,7 @@ fn files_have_a_limited_length() {
 #[test]
 fn each_library_is_used_only_by_its_modules() {
     let owners: [(&str, &[&str]); 5] = [
-        ("redb::", &["broker/log", "broker/src/metadata", "node/pipelines/src/state_stores"]),
+        ("redb::", &["broker/log", "broker/src/metadata", "node/stores"]),
         ("openraft::", &["broker/src/metadata"]),
         ("bincode::", &["broker/src/codec"]),
         ("Agent::config_builder", &["node/http"]),

@@ -9,6 +9,7 @@ use millstream_runtime::clock::SharedClock;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::runtime::Runtime;
+use millstream_stores::StateStores;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -17,7 +18,6 @@ use crate::bindings::Bindings;
 use crate::client_ids::PRINCIPAL;
 use crate::flows::NodeFlows;
 use crate::plugins::Plugins;
-use crate::state_stores::StateStores;
 
 /// Everything that pipelines get from the node. All jobs share it, and it holds none of them.
 pub struct Dependencies {

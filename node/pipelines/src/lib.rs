@@ -22,7 +22,6 @@
 //! kafka             the three traits on any Kafka cluster, for workers
 //! sandbox           runs the jq condition of a search
 //! dead_letters      the errors of dead letters, and the memory of their replays
-//! state_stores      the local copies of the state of stages
 //! ```
 //!
 //! Each job owns its state. Other jobs change it only through the job's methods.
@@ -49,7 +48,6 @@ mod hex;
 pub mod history;
 mod inspect;
 mod kafka;
-pub mod memory;
 mod offsets;
 mod pauses;
 mod pipelines;
@@ -66,7 +64,6 @@ mod schema;
 mod services;
 pub mod signature;
 mod stage_topics;
-mod state_stores;
 mod stored;
 #[doc(hidden)]
 pub mod testing;
@@ -105,8 +102,6 @@ pub use self::schema::PluginSchemas;
 pub use self::services::Services;
 pub use self::stage_topics::growth::grows_with_input;
 pub use self::stage_topics::{is_node_topic, use_of_topic};
-pub use self::state_stores::StateStores;
-pub use self::state_stores::allocator::return_free_memory;
 pub use self::stored::history::written_topics;
 pub use self::stored::lineage::{Inheritance, Lineage, PartNames, Quoted};
 pub use self::uploads::Uploads;

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition, TopicSpec};
 use millstream_runtime::stage::StageSpec;
+use millstream_stores::TOMBSTONES_KEPT_MS;
 
 use crate::backend::TopicError;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::problems::{error_of, warning_of};
-use crate::state_stores::TOMBSTONES_KEPT_MS;
 use crate::stored::applied_specs;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";

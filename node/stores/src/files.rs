@@ -20,7 +20,7 @@ const NEED_FACTOR: u64 = 4;
 const NEED_BYTES_MIN: u64 = 1 << 20;
 
 /// See the module's documentation.
-pub(super) struct Files {
+pub(crate) struct Files {
     caches: Arc<MemoryPool>,
     open: Arc<AtomicUsize>,
     open_max: usize,
@@ -33,8 +33,8 @@ pub(super) struct Files {
 }
 
 /// The file of one store, open or closed.
-pub(super) struct Slot {
-    pub(super) state: Mutex<State>,
+pub(crate) struct Slot {
+    pub(crate) state: Mutex<State>,
     /// The most bytes of keys and values that it has had.
     stored_bytes: AtomicU64,
     cache_bytes_wanted: AtomicU64,
@@ -42,7 +42,7 @@ pub(super) struct Slot {
     last_call: AtomicU64,
 }
 
-pub(super) enum State {
+pub(crate) enum State {
     Open(Arc<StoreFile>),
     /// Closed to make room, or after an error of the disk.
     Closed,
@@ -51,13 +51,13 @@ pub(super) enum State {
 }
 
 /// The cache of an open file, and its place among the open files. Dropping it returns both.
-pub(super) struct FileLease {
+pub(crate) struct FileLease {
     cache: MemoryLease,
     open: Arc<AtomicUsize>,
 }
 
 impl Files {
-    pub(super) fn new(caches: Arc<MemoryPool>, open_max: usize) -> Self {
+    pub(crate) fn new(caches: Arc<MemoryPool>, open_max: usize) -> Self {
         Self {
             caches,
             open: Arc::default(),
@@ -70,12 +70,12 @@ impl Files {
     }
 
     /// Returns the number of open files.
-    pub(super) fn open_count(&self) -> usize {
+    pub(crate) fn open_count(&self) -> usize {
         self.open.load(Ordering::Relaxed)
     }
 
     /// Returns the slot of another store, which is closed.
-    pub(super) fn add(&self) -> Arc<Slot> {
+    pub(crate) fn add(&self) -> Arc<Slot> {
         let slot = Arc::new(Slot {
             state: Mutex::new(State::Closed),
             stored_bytes: AtomicU64::new(0),
@@ -92,17 +92,17 @@ impl Files {
         slots.iter().filter_map(Weak::upgrade).collect()
     }
 
-    pub(super) fn calls(&self) -> u64 {
+    pub(crate) fn calls(&self) -> u64 {
         self.calls.load(Ordering::Relaxed)
     }
 
-    pub(super) fn count_call(&self, slot: &Slot) {
+    pub(crate) fn count_call(&self, slot: &Slot) {
         slot.last_call.store(self.calls.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
     }
 
     /// Returns what a slot needs to open its file. If too many are open, closes those that were used least recently. Files
     /// that are in a call stay open.
-    pub(super) fn lease(&self, slot: &Slot) -> FileLease {
+    pub(crate) fn lease(&self, slot: &Slot) -> FileLease {
         if self.open.fetch_add(1, Ordering::Relaxed) >= self.open_max {
             self.warned.call_once(|| {
                 tracing::warn!(
@@ -122,7 +122,7 @@ impl Files {
     }
 
     /// Divides the memory for caches among the stores. Returns their number. Blocks.
-    pub(super) fn divide_caches(&self) -> usize {
+    pub(crate) fn divide_caches(&self) -> usize {
         let slots = self.slots();
         let stored: Vec<u64> = slots.iter().map(|slot| slot.stored_bytes.load(Ordering::Relaxed)).collect();
         let sizes = cache_sizes(&stored, self.caches.bytes_max());
@@ -136,7 +136,7 @@ impl Files {
     }
 
     /// Closes a file whose cache is too large, or too small while there is memory for a larger one.
-    pub(super) fn resize(&self, slot: &Slot) {
+    pub(crate) fn resize(&self, slot: &Slot) {
         let wanted = slot.cache_bytes_wanted.load(Ordering::Relaxed);
         slot.close_if(|has| has > wanted || (has < wanted && has + self.caches.free() >= wanted));
     }
@@ -159,7 +159,7 @@ fn cache_sizes(stored_bytes: &[u64], bytes_max: u64) -> Vec<u64> {
 }
 
 impl Slot {
-    pub(super) fn set_stored_bytes(&self, bytes: u64) {
+    pub(crate) fn set_stored_bytes(&self, bytes: u64) {
         self.stored_bytes.fetch_max(bytes, Ordering::Relaxed);
     }
 
@@ -178,7 +178,7 @@ impl Slot {
 }
 
 impl FileLease {
-    pub(super) fn cache_bytes(&self) -> u64 {
+    pub(crate) fn cache_bytes(&self) -> u64 {
         self.cache.bytes()
     }
 }

@@ -15,19 +15,19 @@ const TRAILER_BYTES: usize = POSITION_BYTES + size_of::<u32>() + CHECKSUM_BYTES;
 const CHECKSUM_BYTES: usize = size_of::<u32>();
 
 /// A key and a value of redb that are not verified yet.
-pub(super) struct Found<'a> {
+pub(crate) struct Found<'a> {
     start: AccessGuard<'a, &'static [u8]>,
     sealed: AccessGuard<'a, &'static [u8]>,
 }
 
 /// The start of a range, and its sealed block.
-pub(super) type Copied = (Vec<u8>, Vec<u8>);
+pub(crate) type Copied = (Vec<u8>, Vec<u8>);
 
 /// Entries in the order of their keys, and the range that they belong to.
-pub(super) struct Block<'a> {
-    pub(super) start: &'a [u8],
+pub(crate) struct Block<'a> {
+    pub(crate) start: &'a [u8],
     /// The start of the next block. Empty if there is none.
-    pub(super) end: &'a [u8],
+    pub(crate) end: &'a [u8],
     /// Each entry has the length of its key, the key and the value.
     bytes: &'a [u8],
     /// The position of each entry in `bytes`.
@@ -36,14 +36,14 @@ pub(super) struct Block<'a> {
 
 /// Entries in the order of their keys, from which blocks are made.
 #[derive(Default)]
-pub(super) struct Entries {
+pub(crate) struct Entries {
     bytes: Vec<u8>,
     positions: Vec<usize>,
 }
 
 impl<'a> Found<'a> {
     /// Searches the block whose range has the key.
-    pub(super) fn search(
+    pub(crate) fn search(
         blocks: &'a impl ReadableTable<&'static [u8], &'static [u8]>,
         key: &[u8],
     ) -> Result<Self, Error> {
@@ -52,19 +52,19 @@ impl<'a> Found<'a> {
     }
 
     /// Returns the block, if it is intact and has the range of the key that was searched.
-    pub(super) fn verify(&self, key: &[u8]) -> Result<Block<'_>, Error> {
+    pub(crate) fn verify(&self, key: &[u8]) -> Result<Block<'_>, Error> {
         Block::verify(self.start.value(), self.sealed.value(), key)
     }
 
     /// Returns a copy, so that the table can be changed.
-    pub(super) fn to_vecs(&self) -> Copied {
+    pub(crate) fn to_vecs(&self) -> Copied {
         (self.start.value().to_vec(), self.sealed.value().to_vec())
     }
 }
 
 impl<'a> Block<'a> {
     /// Decodes a block, if it is intact and has the range of the key.
-    pub(super) fn verify(start: &'a [u8], sealed: &'a [u8], key: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn verify(start: &'a [u8], sealed: &'a [u8], key: &[u8]) -> Result<Self, Error> {
         Self::decode(start, verified(start, sealed)?).filter(|block| block.covers(key)).ok_or_else(misled)
     }
 
@@ -78,11 +78,11 @@ impl<'a> Block<'a> {
         Some(Self { start, end, bytes, positions: positions.as_chunks().0 })
     }
 
-    pub(super) fn covers(&self, key: &[u8]) -> bool {
+    pub(crate) fn covers(&self, key: &[u8]) -> bool {
         self.start <= key && (self.end.is_empty() || key < self.end)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.positions.len()
     }
 
@@ -91,18 +91,18 @@ impl<'a> Block<'a> {
     }
 
     /// Returns the key and the value of an entry.
-    pub(super) fn entry(&self, index: usize) -> (&'a [u8], &'a [u8]) {
+    pub(crate) fn entry(&self, index: usize) -> (&'a [u8], &'a [u8]) {
         split_entry(&self.bytes[self.position(index)..self.position(index + 1)])
     }
 
     /// Returns the index of a key's entry, or else that of the first entry behind the key.
-    pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
+    pub(crate) fn find(&self, key: &[u8]) -> Result<usize, usize> {
         self.positions.binary_search_by(|at| split_entry(&self.bytes[widen(*at)..]).0.cmp(key))
     }
 }
 
 impl Entries {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.positions.len()
     }
 
@@ -110,24 +110,24 @@ impl Entries {
         self.positions.get(index).copied().unwrap_or(self.bytes.len())
     }
 
-    pub(super) fn key(&self, index: usize) -> &[u8] {
+    pub(crate) fn key(&self, index: usize) -> &[u8] {
         split_entry(&self.bytes[self.positions[index]..]).0
     }
 
-    pub(super) fn push(&mut self, key: &[u8], value: &[u8]) {
+    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) {
         self.positions.push(self.bytes.len());
         put_varint(&mut self.bytes, i32::try_from(key.len()).expect("a batch is smaller"));
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
     }
 
-    pub(super) fn extend(&mut self, block: &Block<'_>, entries: Range<usize>) {
+    pub(crate) fn extend(&mut self, block: &Block<'_>, entries: Range<usize>) {
         let (first, here) = (block.position(entries.start), self.bytes.len());
         self.bytes.extend_from_slice(&block.bytes[first..block.position(entries.end)]);
         self.positions.extend(block.positions[entries].iter().map(|at| widen(*at) - first + here));
     }
 
-    pub(super) fn remove_first(&mut self, count: usize) {
+    pub(crate) fn remove_first(&mut self, count: usize) {
         let bytes = self.position(count);
         self.bytes.drain(..bytes);
         self.positions.drain(..count);
@@ -135,7 +135,7 @@ impl Entries {
     }
 
     /// Returns a sealed block of some entries. All of them begin within 64 KiB.
-    pub(super) fn encode(&self, entries: Range<usize>, start: &[u8], end: &[u8]) -> Vec<u8> {
+    pub(crate) fn encode(&self, entries: Range<usize>, start: &[u8], end: &[u8]) -> Vec<u8> {
         let narrow = |number: usize| u16::try_from(number).expect("a page is smaller").to_le_bytes();
         let first = self.position(entries.start);
         let mut sealed = Vec::with_capacity(self.encoded_bytes(entries.clone()) + end.len());
@@ -149,7 +149,7 @@ impl Entries {
     }
 
     /// Returns the size of a block of some entries, without its range.
-    pub(super) fn encoded_bytes(&self, entries: Range<usize>) -> usize {
+    pub(crate) fn encoded_bytes(&self, entries: Range<usize>) -> usize {
         let bytes = self.position(entries.end) - self.position(entries.start);
         bytes + entries.len() * POSITION_BYTES + TRAILER_BYTES
     }
@@ -170,13 +170,13 @@ fn misled() -> Error {
 }
 
 /// Appends the checksum of key and value to the value.
-pub(super) fn seal(key: &[u8], value: &mut Vec<u8>) {
+pub(crate) fn seal(key: &[u8], value: &mut Vec<u8>) {
     let checksum = checksum(key, value);
     value.extend_from_slice(&checksum.to_le_bytes());
 }
 
 /// Returns the value of a sealed one, if its checksum is right.
-pub(super) fn verified<'a>(key: &[u8], sealed: &'a [u8]) -> Result<&'a [u8], Error> {
+pub(crate) fn verified<'a>(key: &[u8], sealed: &'a [u8]) -> Result<&'a [u8], Error> {
     match sealed.split_last_chunk::<CHECKSUM_BYTES>() {
         Some((value, stored)) if checksum(key, value) == u32::from_le_bytes(*stored) => Ok(value),
         _ => Err(Error::Corrupted("the checksum of a value is wrong".to_owned())),

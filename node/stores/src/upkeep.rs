@@ -7,8 +7,8 @@ use millstream_base::own_problems::{OwnProblems, Problem};
 use tokio_util::sync::CancellationToken;
 
 use super::{FULL_DISK_REMEDY, StateStores};
+use crate::allocator;
 use crate::memory;
-use crate::state_stores::allocator;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A disk with less room counts as full: a write of a store would hardly fit.
@@ -30,7 +30,7 @@ struct Round {
 
 impl StateStores {
     /// Runs until `stop` is cancelled.
-    pub(crate) async fn keep(self: Arc<Self>, problems: OwnProblems, stop: CancellationToken) {
+    pub async fn keep(self: Arc<Self>, problems: OwnProblems, stop: CancellationToken) {
         let mut last = Round::default();
         while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
             let (stores, problems) = (Arc::clone(&self), problems.clone());

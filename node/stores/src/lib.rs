@@ -4,10 +4,11 @@
 //! These files are caches. The changelog has all that they contain, so a file that is damaged, outdated or of another
 //! topic is deleted, and the runtime reads the changelog from its beginning.
 
-pub(crate) mod allocator;
+mod allocator;
 mod block;
 mod file;
 mod files;
+pub mod memory;
 mod merge;
 mod metrics;
 mod store;
@@ -26,12 +27,13 @@ use millstream_runtime::state::{
     CHANGELOG_PREFIX, Changelog, LocalStore, LocalStores, StateBudget, StateError, TABLE_SEPARATOR,
 };
 
+pub use self::allocator::return_free_memory;
 use self::file::CopyOf;
 use self::files::Files;
 use self::store::Store;
 
 /// Compaction keeps the tombstones of a changelog for this time: `delete.retention.ms`.
-pub(crate) const TOMBSTONES_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
+pub const TOMBSTONES_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 /// Separates the parts of a file's name. Names of pipelines and stages don't contain it.
 const SEPARATOR: char = '+';
@@ -76,7 +78,7 @@ impl StateStores {
 
     /// Deletes the files of all stages but those for which `is_needed` returns true. It gets the names of the pipeline
     /// and of the stage. None of the deleted stores may be open.
-    pub(crate) fn retain(&self, is_needed: impl Fn(&str, &str) -> bool) {
+    pub fn retain(&self, is_needed: impl Fn(&str, &str) -> bool) {
         self.budget.forget_stages(|pipeline, stage| !is_needed(pipeline, stage));
         if let Err(error) = self.try_retain(is_needed) {
             tracing::warn!(dir = %self.dir.display(), %error, "can't delete the state of stages that are gone");

@@ -27,7 +27,7 @@ const DENSE_KEYS: u64 = 16;
 const GATHERED_BYTES_MAX: usize = 16 * PAGE_BYTES_MAX;
 
 /// See the module's documentation.
-pub(super) struct Merge<'a, 'txn> {
+pub(crate) struct Merge<'a, 'txn> {
     blocks: &'a mut Table<'txn, &'static [u8], &'static [u8]>,
     size: &'a mut StoreSize,
     pages: &'static [usize],
@@ -39,7 +39,7 @@ pub(super) struct Merge<'a, 'txn> {
 
 impl<'a, 'txn> Merge<'a, 'txn> {
     /// Prepares a write of this many changes. `size` follows them.
-    pub(super) fn new(
+    pub(crate) fn new(
         blocks: &'a mut Table<'txn, &'static [u8], &'static [u8]>,
         size: &'a mut StoreSize,
         changes: usize,
@@ -49,7 +49,7 @@ impl<'a, 'txn> Merge<'a, 'txn> {
     }
 
     /// Writes changes until there are none, or until blocks with `replaced_bytes_max` are replaced.
-    pub(super) fn run<'c>(
+    pub(crate) fn run<'c>(
         mut self,
         changes: &mut Peekable<impl Iterator<Item = StoreChange<'c>>>,
         replaced_bytes_max: u64,

@@ -29,14 +29,14 @@ const REPLACED_BYTES_MIN: u64 = 4 << 20;
 
 /// The partition of a changelog that a file is a copy of.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CopyOf {
-    pub(super) topic_id: String,
-    pub(super) partition: i32,
+pub(crate) struct CopyOf {
+    pub(crate) topic_id: String,
+    pub(crate) partition: i32,
 }
 
 /// The contents of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Header {
+pub(crate) struct Header {
     format: u32,
     #[serde(flatten)]
     copy_of: CopyOf,
@@ -49,7 +49,7 @@ pub(super) struct Header {
 
 impl Header {
     /// Returns the reason why the file can't be used for this partition. It must have been written since `oldest_ms`.
-    pub(super) fn check(&self, wanted: &CopyOf, oldest_ms: i64) -> Result<(), String> {
+    pub(crate) fn check(&self, wanted: &CopyOf, oldest_ms: i64) -> Result<(), String> {
         self.check_partition(wanted)?;
         match self.saved() {
             Some(saved) if saved.saved_ms < oldest_ms => Err("it was not written for a long time".to_owned()),
@@ -57,7 +57,7 @@ impl Header {
         }
     }
 
-    pub(super) fn check_partition(&self, wanted: &CopyOf) -> Result<(), String> {
+    pub(crate) fn check_partition(&self, wanted: &CopyOf) -> Result<(), String> {
         if self.format != FORMAT_VERSION {
             return Err(format!("it has format {}, not {FORMAT_VERSION}", self.format));
         }
@@ -70,31 +70,31 @@ impl Header {
         }
     }
 
-    pub(super) fn saved(&self) -> Option<Saved> {
+    pub(crate) fn saved(&self) -> Option<Saved> {
         self.next_offset.map(|next_offset| Saved { next_offset, saved_ms: self.saved_ms })
     }
 
-    pub(super) fn size(&self) -> StoreSize {
+    pub(crate) fn size(&self) -> StoreSize {
         StoreSize { keys: self.keys, bytes: self.bytes }
     }
 }
 
 type Blocks = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
-pub(super) struct StoreFile {
+pub(crate) struct StoreFile {
     /// None only while it is dropped.
     database: Option<Database>,
     lease: FileLease,
 }
 
 impl StoreFile {
-    pub(super) fn open(path: &Path, lease: FileLease) -> Result<Self, Error> {
+    pub(crate) fn open(path: &Path, lease: FileLease) -> Result<Self, Error> {
         let cache_bytes = usize::try_from(lease.cache_bytes()).expect("a cache has some megabytes");
         let database = Builder::new().set_cache_size(cache_bytes).create(path)?;
         Ok(Self { database: Some(database), lease })
     }
 
-    pub(super) fn cache_bytes(&self) -> u64 {
+    pub(crate) fn cache_bytes(&self) -> u64 {
         self.lease.cache_bytes()
     }
 
@@ -103,7 +103,7 @@ impl StoreFile {
     }
 
     /// Returns None if the file is new.
-    pub(super) fn header(&self) -> Result<Option<Header>, Error> {
+    pub(crate) fn header(&self) -> Result<Option<Header>, Error> {
         match self.database().begin_read()?.open_table(HEADER) {
             Err(TableError::TableDoesNotExist(_)) => Ok(None),
             table => Ok(Some(read_header(&table?)?)),
@@ -111,7 +111,7 @@ impl StoreFile {
     }
 
     /// Makes a new file the empty store of this partition. The first write syncs it.
-    pub(super) fn begin(&self, copy_of: CopyOf) -> Result<(), Error> {
+    pub(crate) fn begin(&self, copy_of: CopyOf) -> Result<(), Error> {
         let mut transaction = self.database().begin_write()?;
         transaction.set_durability(Durability::None)?;
         let empty = Entries::default().encode(0..0, &[], &[]);
@@ -123,7 +123,7 @@ impl StoreFile {
     }
 
     /// Passes the value of each key that has one to `each`.
-    pub(super) fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), Error> {
+    pub(crate) fn get_each(&self, keys: &[&[u8]], each: &mut EachValue<'_>) -> Result<(), Error> {
         let (blocks, mut keys) = (self.blocks()?, keys.iter().enumerate().peekable());
         while let Some((_, first)) = keys.peek() {
             let found = Found::search(&blocks, first)?;
@@ -138,12 +138,12 @@ impl StoreFile {
     }
 
     /// Returns the blocks as they are now.
-    pub(super) fn blocks(&self) -> Result<Blocks, Error> {
+    pub(crate) fn blocks(&self) -> Result<Blocks, Error> {
         Ok(self.database().begin_read()?.open_table(BLOCKS)?)
     }
 
     /// Writes the changes in one or more transactions, and `saved` with the last one.
-    pub(super) fn write(&self, changes: &mut SortedChanges<'_, '_>, saved: Saved) -> Result<(), Error> {
+    pub(crate) fn write(&self, changes: &mut SortedChanges<'_, '_>, saved: Saved) -> Result<(), Error> {
         let (count, mut changes) = (changes.len(), changes.peekable());
         loop {
             let mut transaction = self.database().begin_write()?;

@@ -21,7 +21,7 @@ use super::block::Found;
 use super::file::{CopyOf, StoreFile};
 use super::files::{FileLease, Files, Slot, State};
 
-pub(super) struct Store {
+pub(crate) struct Store {
     path: PathBuf,
     copy_of: CopyOf,
     files: Arc<Files>,
@@ -30,7 +30,7 @@ pub(super) struct Store {
 
 impl Store {
     /// Opens a store. If its file can't be used, an empty one takes its place.
-    pub(super) fn open(
+    pub(crate) fn open(
         path: PathBuf,
         copy_of: CopyOf,
         files: &Arc<Files>,
@@ -175,7 +175,7 @@ fn open_file(
     })
 }
 
-pub(super) fn delete(path: &Path) -> Result<(), StateError> {
+pub(crate) fn delete(path: &Path) -> Result<(), StateError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(StateError::Unavailable(format!("can't delete {}: {error}", path.display())))
