@@ -231,15 +231,24 @@ impl AdminClient {
     }
 
     fn answer<T: DeserializeOwned>(&self, sent: Result<Response, ureq::Error>) -> Result<T, Failure> {
+        serde_json::from_slice(&self.body(sent)?).map_err(|error| self.unreadable(&error.into()))
+    }
+
+    /// Reads the whole body first: serde_json compiles each type's parser again for each kind of input.
+    fn body(&self, sent: Result<Response, ureq::Error>) -> Result<Vec<u8>, Failure> {
         let mut response = self.accepted(sent)?;
-        let answer = match response.status() {
-            StatusCode::NO_CONTENT => serde_json::from_str("{}").map_err(ureq::Error::from),
-            _ => response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_json(),
-        };
-        answer.map_err(|error| Failure::Admin {
+        if response.status() == StatusCode::NO_CONTENT {
+            return Ok(b"{}".to_vec());
+        }
+        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+        body.map_err(|error| self.unreadable(&error))
+    }
+
+    fn unreadable(&self, error: &ureq::Error) -> Failure {
+        Failure::Admin {
             address: self.address().to_owned(),
             reason: format!("the answer can't be read ({error}); is this a Millstream admin listener?"),
-        })
+        }
     }
 
     fn accepted(&self, sent: Result<Response, ureq::Error>) -> Result<Response, Failure> {
