@@ -1,8 +1,9 @@
 //! Embeds the files that `millstream plugin new` writes: the templates, the contract and the SDKs'
 //! sources, which are on no registry.
 //!
-//! The generated `OUT_DIR/templates.rs` is a list of (folder, files), where each file is a (path, text). The folder
-//! of a template is its path two levels below `sdk/templates`, such as `rust/any` or `roles/sink`.
+//! The generated `OUT_DIR/templates.rs` is a list of (folder, files), where each file is a path and a range of the
+//! text in `OUT_DIR/templates.zst`. The folder of a template is its path two levels below `sdk/templates`, such as
+//! `rust/any` or `roles/sink`.
 
 use std::env;
 use std::fmt::Write as _;
@@ -89,19 +90,31 @@ fn embed(root: &Path, out: &Path) -> Result<(), String> {
         files.retain(|(path, _)| !path.split('/').any(is_left_out));
         folders.push((format!("{language}/sdk"), files));
     }
+    write(folders, out)
+}
 
+fn write(folders: Vec<(String, Files)>, out: &Path) -> Result<(), String> {
     let mut source = "&[\n".to_owned();
+    let mut texts = String::new();
     for (folder, files) in folders {
         writeln!(source, "    ({folder:?}, &[").map_err(|error| error.to_string())?;
         for (path, file) in files {
-            writeln!(source, "        ({path:?}, include_str!({file:?})),")
+            let start = texts.len();
+            texts += &read(&file)?;
+            // Cargo would take a file that this script has written as changed, and run the script again.
+            if !file.starts_with(out) {
+                watch(&file);
+            }
+            writeln!(source, "        ({path:?}, {start}..{}),", texts.len())
                 .map_err(|error| error.to_string())?;
         }
         source.push_str("    ]),\n");
     }
     source.push_str("]\n");
-    let target = out.join("templates.rs");
-    fs::write(&target, source).map_err(|error| format!("can't write {}: {error}", target.display()))
+    zstd::bulk::compress(texts.as_bytes(), zstd::DEFAULT_COMPRESSION_LEVEL)
+        .and_then(|compressed| fs::write(out.join("templates.zst"), compressed))
+        .and_then(|()| fs::write(out.join("templates.rs"), source))
+        .map_err(|error| format!("can't write to {}: {error}", out.display()))
 }
 
 fn is_left_out(name: &str) -> bool {
@@ -191,15 +204,18 @@ fn merged(dependency: Value, of_crate: &Value) -> Result<Value, String> {
     Ok(Value::Table(merged))
 }
 
-/// Tells cargo to run this script again when `path` changes. Rustc itself watches the files that it includes.
+/// Tells cargo to run this script again when `path` changes.
 fn watch(path: &Path) {
     println!("cargo::rerun-if-changed={}", path.display());
 }
 
+fn read(path: &Path) -> Result<String, String> {
+    fs::read_to_string(path).map_err(|error| format!("can't read {}: {error}", path.display()))
+}
+
 fn read_toml(path: &Path) -> Result<Table, String> {
     watch(path);
-    let text = fs::read_to_string(path).map_err(|error| format!("can't read {}: {error}", path.display()))?;
-    text.parse().map_err(|error| format!("{}: {error}", path.display()))
+    read(path)?.parse().map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Adds all files below `path` to `files`, as files below `folder`.

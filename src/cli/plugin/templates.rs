@@ -1,7 +1,6 @@
 //! The templates of `millstream plugin new`, which are embedded in this binary.
 
 use clap::ValueEnum;
-use millstream_templates::FOLDERS;
 
 use crate::input::units::word_of;
 
@@ -93,12 +92,9 @@ impl std::str::FromStr for NewName {
 
 /// Returns the files of a new project, each as a path and a text.
 pub(super) fn files(language: Language, role: Role, name: &NewName) -> Vec<(&'static str, String)> {
-    let folder = |wanted: &String| {
-        let mut found = FOLDERS.iter().filter(move |(folder, _)| folder == wanted);
-        found.next().map(|(_, files)| *files).expect("the build embeds a folder for each of these")
-    };
+    let folder = |name: &String| millstream_templates::folder(name).expect("the build embeds each of these");
     let folders = language.folders(role);
-    let all: Vec<(&str, &str)> = folders.iter().flat_map(folder).copied().collect();
+    let all: Vec<(&str, &str)> = folders.iter().flat_map(folder).collect();
     let notes = all.iter().find(|(path, _)| *path == NOTES).map_or("", |(_, text)| text.trim_end());
     let language = language.to_string();
     let filled = |text: &str| {
