@@ -4,10 +4,13 @@
 
 use std::sync::Arc;
 
+use axum::extract::Request;
 use axum::handler::Handler;
 use axum::http::StatusCode;
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use axum::{Router, middleware};
+use futures_util::future::BoxFuture;
 use millstream_api::openapi::{self, Description};
 use millstream_api::route::{self as api, Endpoint, Method};
 use millstream_broker::security::acl::Operation;
@@ -243,6 +246,18 @@ impl Route {
     }
 }
 
+/// A handler without its type. axum's services are then compiled once, not for each route.
+#[derive(Clone)]
+struct AnyHandler(Arc<dyn Fn(Request, AdminParts) -> BoxFuture<'static, Response> + Send + Sync>);
+
+impl Handler<(), AdminParts> for AnyHandler {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, parts: AdminParts) -> Self::Future {
+        self.0(request, parts)
+    }
+}
+
 /// Handlers, each with its route.
 #[derive(Default)]
 pub(super) struct Routes(Vec<(Route, MethodRouter<AdminParts>)>);
@@ -267,6 +282,8 @@ impl Routes {
     where
         H: Handler<T, AdminParts> + Handles<E, Args>,
     {
+        let handler =
+            AnyHandler(Arc::new(move |request, parts| Box::pin(handler.clone().call(request, parts))));
         self.0
             .push((Route { description: E::description(), needs, body }, on(filter_of(E::METHOD), handler)));
         self
