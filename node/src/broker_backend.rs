@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use millstream_broker::admin;
 use millstream_broker::config::validate_topic_config;
 use millstream_broker::group::GroupId;
@@ -91,18 +91,16 @@ impl ClusterState for Image {
 
 struct Images(ImageWatch);
 
-#[async_trait]
 impl Watch for Images {
     fn snapshot(&mut self) -> Snapshot {
         snapshot_of(self.0.image())
     }
 
-    async fn changed(&mut self) -> Option<Snapshot> {
-        self.0.changed().await.map(snapshot_of)
+    fn changed(&mut self) -> BoxFuture<'_, Option<Snapshot>> {
+        Box::pin(async move { self.0.changed().await.map(snapshot_of) })
     }
 }
 
-#[async_trait]
 impl Documents for BrokerBackend {
     fn snapshot(&self) -> Snapshot {
         snapshot_of(self.0.metadata().image())
@@ -112,30 +110,41 @@ impl Documents for BrokerBackend {
         Box::new(Images(self.0.metadata().watch()))
     }
 
-    async fn put(
-        &self,
-        kind: &str,
-        name: &str,
+    fn put<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
         bytes: Vec<u8>,
         replaces: Option<u64>,
-    ) -> Result<u64, DocumentError> {
-        self.0.metadata().put_document(kind, name, bytes, replaces).await.map_err(document_error)
+    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
+        Box::pin(async move {
+            self.0.metadata().put_document(kind, name, bytes, replaces).await.map_err(document_error)
+        })
     }
 
-    async fn put_compared(
-        &self,
-        kind: &str,
-        name: &str,
+    fn put_compared<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
         bytes: Vec<u8>,
         replaces: u64,
         newest: u64,
-    ) -> Result<u64, DocumentError> {
-        let put = self.0.metadata().put_compared_document(kind, name, bytes, replaces, newest);
-        put.await.map_err(document_error)
+    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
+        Box::pin(async move {
+            let put = self.0.metadata().put_compared_document(kind, name, bytes, replaces, newest);
+            put.await.map_err(document_error)
+        })
     }
 
-    async fn delete(&self, kind: &str, name: &str, version: Option<u64>) -> Result<(), DocumentError> {
-        self.0.metadata().delete_document(kind, name, version).await.map_err(document_error)
+    fn delete<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
+        version: Option<u64>,
+    ) -> BoxFuture<'a, Result<(), DocumentError>> {
+        Box::pin(async move {
+            self.0.metadata().delete_document(kind, name, version).await.map_err(document_error)
+        })
     }
 }
 
@@ -149,7 +158,6 @@ pub(crate) fn document_error(error: ProposeError) -> DocumentError {
     }
 }
 
-#[async_trait]
 impl Topics for BrokerBackend {
     fn config(&self, topic: &str, key: &str) -> Option<String> {
         self.0.topic_config(topic, key)
@@ -189,61 +197,68 @@ impl Topics for BrokerBackend {
         self.0.check_topic(name, partitions, config).map_err(topic_error)
     }
 
-    async fn ensure(
-        &self,
-        name: &str,
+    fn ensure<'a>(
+        &'a self,
+        name: &'a str,
         partitions: Option<i32>,
         config: BTreeMap<String, String>,
-    ) -> Result<bool, TopicError> {
-        self.0.ensure_topic(name, partitions, config).await.map_err(topic_error)
+    ) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move { self.0.ensure_topic(name, partitions, config).await.map_err(topic_error) })
     }
 
-    async fn add_partitions(&self, id: Uuid, total: i32) -> Result<(), TopicError> {
-        let metadata = self.0.metadata();
-        let failed = |error: ProposeError| topic_error(error.into());
-        let command = metadata.create_partitions_command(TopicId(id), total).map_err(failed)?;
-        metadata.propose(command).await.map(drop).map_err(failed)
+    fn add_partitions(&self, id: Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move {
+            let metadata = self.0.metadata();
+            let failed = |error: ProposeError| topic_error(error.into());
+            let command = metadata.create_partitions_command(TopicId(id), total).map_err(failed)?;
+            metadata.propose(command).await.map(drop).map_err(failed)
+        })
     }
 
-    async fn set_config(
-        &self,
-        name: &str,
+    fn set_config<'a>(
+        &'a self,
+        name: &'a str,
         config: BTreeMap<String, String>,
         validate_only: bool,
-    ) -> Result<(), TopicError> {
-        let id = self.0.metadata().image().topic(name).map(|topic| topic.id);
-        let id = id.ok_or_else(|| topic_error(admin::TopicError::Unknown(name.to_owned())))?;
-        for (key, value) in &config {
-            validate_topic_config(key, value).map_err(|error| topic_error(error.into()))?;
-        }
-        if validate_only {
-            return Ok(());
-        }
-        let changes = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
-        let command = Command::ConfigChange { resource: ConfigResource::Topic(id), changes };
-        self.0.metadata().propose(command).await.map(drop).map_err(|error| topic_error(error.into()))
+    ) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            let id = self.0.metadata().image().topic(name).map(|topic| topic.id);
+            let id = id.ok_or_else(|| topic_error(admin::TopicError::Unknown(name.to_owned())))?;
+            for (key, value) in &config {
+                validate_topic_config(key, value).map_err(|error| topic_error(error.into()))?;
+            }
+            if validate_only {
+                return Ok(());
+            }
+            let changes = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
+            let command = Command::ConfigChange { resource: ConfigResource::Topic(id), changes };
+            self.0.metadata().propose(command).await.map(drop).map_err(|error| topic_error(error.into()))
+        })
     }
 
-    async fn delete(&self, name: &str) -> Result<(), TopicError> {
-        self.0.delete_own_topic(name).await.map_err(topic_error)
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move { self.0.delete_own_topic(name).await.map_err(topic_error) })
     }
 
     fn check_view(&self, name: &str, source: &str) -> Result<(), TopicError> {
         self.0.check_view(name, source).map_err(topic_error)
     }
 
-    async fn put_view(&self, name: &str, source: &str) -> Result<bool, TopicError> {
-        self.0.put_view(name, source).await.map_err(topic_error)
+    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move { self.0.put_view(name, source).await.map_err(topic_error) })
     }
 
-    async fn delete_view(&self, name: &str) -> Result<(), TopicError> {
-        match self.0.delete_view(name).await {
-            // Another broker has deleted it already.
-            Err(
-                admin::TopicError::UnknownView(_) | admin::TopicError::Rejected(Rejection::UnknownView(_)),
-            ) => Ok(()),
-            deleted => deleted.map_err(topic_error),
-        }
+    fn delete_view<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            match self.0.delete_view(name).await {
+                // Another broker has deleted it already.
+                Err(
+                    admin::TopicError::UnknownView(_)
+                    | admin::TopicError::Rejected(Rejection::UnknownView(_)),
+                ) => Ok(()),
+                deleted => deleted.map_err(topic_error),
+            }
+        })
     }
 
     fn keep_offsets(&self, groups: BTreeSet<String>) {
@@ -259,7 +274,6 @@ pub(crate) fn topic_error(error: admin::TopicError) -> TopicError {
     }
 }
 
-#[async_trait]
 impl Peers for BrokerBackend {
     fn own_id(&self) -> BrokerId {
         self.0.metadata().node_id()
@@ -283,30 +297,38 @@ impl Peers for BrokerBackend {
         ClusterLevel { current: level.current, remedy }
     }
 
-    async fn query_others(&self, name: &str, argument: Vec<u8>) -> Vec<(BrokerId, Vec<u8>)> {
-        self.0.query_others(name, argument).await
+    fn query_others<'a>(
+        &'a self,
+        name: &'a str,
+        argument: Vec<u8>,
+    ) -> BoxFuture<'a, Vec<(BrokerId, Vec<u8>)>> {
+        Box::pin(async move { self.0.query_others(name, argument).await })
     }
 
-    async fn query(&self, id: BrokerId, name: &str, argument: Vec<u8>) -> Option<Vec<u8>> {
-        self.0.query_broker(id, name, argument).await
+    fn query<'a>(&'a self, id: BrokerId, name: &'a str, argument: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
+        Box::pin(async move { self.0.query_broker(id, name, argument).await })
     }
 
-    async fn fetch_file(&self, name: &str) -> Result<Vec<u8>, String> {
-        let mut packed = Vec::new();
-        for (name, start) in pieces(name) {
-            if packed.len() == start {
-                packed.append(&mut self.0.fetch_file(&name).await?);
+    fn fetch_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let mut packed = Vec::new();
+            for (name, start) in pieces(name) {
+                if packed.len() == start {
+                    packed.append(&mut self.0.fetch_file(&name).await?);
+                }
             }
-        }
-        Ok(packed)
+            Ok(packed)
+        })
     }
 
-    async fn share_file(&self, name: &str, bytes: &[u8]) -> Vec<(BrokerId, String)> {
-        let mut failed = Vec::new();
-        for (name, start) in pieces(name) {
-            let Some(piece) = piece(bytes, start) else { break };
-            failed.extend(self.0.share_file(&name, piece).await);
-        }
-        failed
+    fn share_file<'a>(&'a self, name: &'a str, bytes: &'a [u8]) -> BoxFuture<'a, Vec<(BrokerId, String)>> {
+        Box::pin(async move {
+            let mut failed = Vec::new();
+            for (name, start) in pieces(name) {
+                let Some(piece) = piece(bytes, start) else { break };
+                failed.extend(self.0.share_file(&name, piece).await);
+            }
+            failed
+        })
     }
 }

@@ -5,7 +5,6 @@ mod placement;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -31,33 +30,36 @@ const LENGTH_BYTES: usize = 4;
 
 pub(crate) struct LocalPorts(pub(crate) Arc<NodeConnector>);
 
-#[async_trait]
 impl PortFactory for LocalPorts {
-    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
-        let client_id = client_id_of(&request.pipeline, &request.stage);
-        let config = PortConfig {
-            reads_as: request.reads_as.clone(),
-            writes_as: request.writes_as.clone(),
-            group_instance_id: Some(instance_id(&client_id, request.task, self.0.node_id)),
-            changelog: request.changelog.clone(),
-            skips: request.skips.clone(),
-            is_strict: request.is_strict,
-            ..PortConfig::new(&client_id, &request.group, request.from.clone())
-        };
-        let (connector, tasks) = (&self.0, &self.0.tasks);
-        match request.delivery {
-            Delivery::ExactlyOnce => {
-                let transactional_id = transactional_id(&request, self.0.node_id);
-                let port =
-                    ClientPort::open_transactional(connector.clone(), config, &transactional_id, tasks)
-                        .await?;
-                port.spawn_evictions(connector.clone(), tasks, |eviction| {
-                    evict_fenced(Arc::clone(connector), request, eviction)
-                });
-                Ok(Box::new(port))
+    fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
+        Box::pin(async move {
+            let client_id = client_id_of(&request.pipeline, &request.stage);
+            let config = PortConfig {
+                reads_as: request.reads_as.clone(),
+                writes_as: request.writes_as.clone(),
+                group_instance_id: Some(instance_id(&client_id, request.task, self.0.node_id)),
+                changelog: request.changelog.clone(),
+                skips: request.skips.clone(),
+                is_strict: request.is_strict,
+                ..PortConfig::new(&client_id, &request.group, request.from.clone())
+            };
+            let (connector, tasks) = (&self.0, &self.0.tasks);
+            match request.delivery {
+                Delivery::ExactlyOnce => {
+                    let transactional_id = transactional_id(&request, self.0.node_id);
+                    let port =
+                        ClientPort::open_transactional(connector.clone(), config, &transactional_id, tasks)
+                            .await?;
+                    port.spawn_evictions(connector.clone(), tasks, |eviction| {
+                        evict_fenced(Arc::clone(connector), request, eviction)
+                    });
+                    Ok(Box::new(port) as AnyPort)
+                }
+                Delivery::AtLeastOnce => {
+                    Ok(Box::new(ClientPort::open(connector.clone(), config, tasks)) as AnyPort)
+                }
             }
-            Delivery::AtLeastOnce => Ok(Box::new(ClientPort::open(connector.clone(), config, tasks))),
-        }
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use millstream_port::{
     Changelog, ChangelogBounds, ChangelogPart, Changelogs, FetchedPartition, PortError, SeekTo, StateError,
     TABLE_SEPARATOR, TopicEnds, TopicPartition,
@@ -103,19 +103,24 @@ impl ClusterChangelogs {
     }
 }
 
-#[async_trait]
 impl Changelogs for ClusterChangelogs {
-    async fn bounds(&self, of: &Changelog) -> Result<ChangelogBounds, StateError> {
-        self.ask(of, Question::Bounds).await
+    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
+        Box::pin(async move { self.ask(of, Question::Bounds).await })
     }
 
-    async fn ends(&self, of: &Changelog, partitions: &[i32]) -> Result<TopicEnds, StateError> {
-        let of = Changelog { partition: ALL_PARTITIONS, ..of.clone() };
-        self.ask(&of, |answer| Question::Ends(partitions.to_vec(), answer)).await
+    fn ends<'a>(
+        &'a self,
+        of: &'a Changelog,
+        partitions: &'a [i32],
+    ) -> BoxFuture<'a, Result<TopicEnds, StateError>> {
+        Box::pin(async move {
+            let of = Changelog { partition: ALL_PARTITIONS, ..of.clone() };
+            self.ask(&of, |answer| Question::Ends(partitions.to_vec(), answer)).await
+        })
     }
 
-    async fn read(&self, of: &Changelog, from: i64) -> Result<ChangelogPart, StateError> {
-        self.ask(of, move |answer| Question::Read(from, answer)).await
+    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
+        Box::pin(async move { self.ask(of, move |answer| Question::Read(from, answer)).await })
     }
 }
 

@@ -6,7 +6,6 @@ mod port_producer;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_port::{
@@ -363,35 +362,43 @@ impl ClientPort {
     }
 }
 
-#[async_trait]
 impl StagePort for ClientPort {
-    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
-        match tokio::time::timeout(max_wait, self.poll_inbox()).await {
-            Ok(polled) => polled.map_err(|error| error.to_port_error()),
-            Err(_) => Ok(Polled::default()),
-        }
-    }
-
-    async fn poll_revoked(&self) -> Vec<TopicPartition> {
-        let mut inbox = self.inbox.lock().await;
-        while self.reported().is_some() {
-            if let Some(Ok(polled)) = self.assignment_change(&mut inbox) {
-                return polled.revoked;
+    fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>> {
+        Box::pin(async move {
+            match tokio::time::timeout(max_wait, self.poll_inbox()).await {
+                Ok(polled) => polled.map_err(|error| error.to_port_error()),
+                Err(_) => Ok(Polled::default()),
             }
-            if inbox.ownership.changed().await.is_err() {
-                break;
+        })
+    }
+
+    fn poll_revoked(&self) -> BoxFuture<'_, Vec<TopicPartition>> {
+        Box::pin(async move {
+            let mut inbox = self.inbox.lock().await;
+            while self.reported().is_some() {
+                if let Some(Ok(polled)) = self.assignment_change(&mut inbox) {
+                    return polled.revoked;
+                }
+                if inbox.ownership.changed().await.is_err() {
+                    break;
+                }
             }
-        }
-        std::future::pending().await
+            std::future::pending().await
+        })
     }
 
-    async fn commit(&self, commit: Commit) -> Result<(), PortError> {
-        self.write(commit).await.map_err(|error| error.to_port_error())
+    fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
+        Box::pin(async move { self.write(commit).await.map_err(|error| error.to_port_error()) })
     }
 
-    async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError> {
-        let described = retry(RETRY_TIMEOUT, || self.try_describe_topics(topics)).await;
-        described.map_err(|error| error.to_port_error())
+    fn describe_topics<'a>(
+        &'a self,
+        topics: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Vec<Option<TopicInfo>>, PortError>> {
+        Box::pin(async move {
+            let described = retry(RETRY_TIMEOUT, || self.try_describe_topics(topics)).await;
+            described.map_err(|error| error.to_port_error())
+        })
     }
 
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
@@ -400,35 +407,50 @@ impl StagePort for ClientPort {
         }
     }
 
-    async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        let found = self.fetch_offsets(partitions, true).await?;
-        Ok(partitions.iter().map(|partition| found.get(partition).map(|(offset, _)| *offset)).collect())
+    fn committed<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<i64>>, PortError>> {
+        Box::pin(async move {
+            let found = self.fetch_offsets(partitions, true).await?;
+            Ok(partitions.iter().map(|partition| found.get(partition).map(|(offset, _)| *offset)).collect())
+        })
     }
 
-    async fn last_commits(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
-        let found = self.fetch_offsets(partitions, false).await?;
-        let commit = |of: &TopicPartition| {
-            let (next_offset, metadata) = found.get(of)?;
-            let (topic, metadata) = (Arc::clone(&of.topic), metadata.as_str().into());
-            Some(CommittedOffset { topic, partition: of.partition, next_offset: *next_offset, metadata })
-        };
-        Ok(partitions.iter().map(commit).collect())
+    fn last_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<CommittedOffset>>, PortError>> {
+        Box::pin(async move {
+            let found = self.fetch_offsets(partitions, false).await?;
+            let commit = |of: &TopicPartition| {
+                let (next_offset, metadata) = found.get(of)?;
+                let (topic, metadata) = (Arc::clone(&of.topic), metadata.as_str().into());
+                Some(CommittedOffset { topic, partition: of.partition, next_offset: *next_offset, metadata })
+            };
+            Ok(partitions.iter().map(commit).collect())
+        })
     }
 
-    async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
-        self.end_last_transaction().await.map_err(|error| error.to_port_error())?;
-        let found = retry(RETRY_TIMEOUT, || last_value(&self.cluster, partition, key));
-        // A partition without a leader yields neither records nor an error.
-        let late = |_| PortError::Unavailable(format!("{} was not read in time", partition.topic));
-        let found = tokio::time::timeout(RETRY_TIMEOUT, found).await.map_err(late)?;
-        found.map_err(|error| error.to_port_error())
+    fn last_value<'a>(
+        &'a self,
+        partition: &'a TopicPartition,
+        key: &'a [u8],
+    ) -> BoxFuture<'a, Result<Option<Bytes>, PortError>> {
+        Box::pin(async move {
+            self.end_last_transaction().await.map_err(|error| error.to_port_error())?;
+            let found = retry(RETRY_TIMEOUT, || last_value(&self.cluster, partition, key));
+            // A partition without a leader yields neither records nor an error.
+            let late = |_| PortError::Unavailable(format!("{} was not read in time", partition.topic));
+            let found = tokio::time::timeout(RETRY_TIMEOUT, found).await.map_err(late)?;
+            found.map_err(|error| error.to_port_error())
+        })
     }
 
-    async fn close(self: Box<Self>) {
-        Self::close(*self).await;
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            Self::close(*self).await;
+        })
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use millstream_client::{ClientPort, Connector, Eviction, PortConfig};
 use millstream_pipelines::backend::{Documents as _, Peers as _, Topics as _};
 use millstream_pipelines::{KafkaBackend, client_id_of, grows_with_input};
@@ -24,33 +24,35 @@ pub(super) struct KafkaPorts {
     pub(super) tasks: TaskTracker,
 }
 
-#[async_trait]
 impl PortFactory for KafkaPorts {
-    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
-        let Self { backend, connector, tasks } = self;
-        backend.check_offsets(&request).await?;
-        let client_id = client_id_of(&request.pipeline, &request.stage);
-        // Without `changelog`, the group assigns ranges. The replicas of a changelog say nothing about workers.
-        let config = PortConfig {
-            group_instance_id: Some(instance_id(&client_id, request.task, backend.own_id())),
-            skips: request.skips.clone(),
-            is_strict: request.is_strict,
-            ..PortConfig::new(&client_id, &request.group, request.from.clone())
-        };
-        let may_grow =
-            |topic: &&Arc<str>| request.changelog.is_some() && !topic.starts_with(REPARTITION_PREFIX);
-        let may_outgrow_state = request.from.iter().filter(may_grow).map(ToString::to_string).collect();
-        let port = match request.delivery {
-            Delivery::ExactlyOnce => {
-                let id = transactional_id(&request, backend.own_id());
-                let port = ClientPort::open_transactional(Arc::clone(connector), config, &id, tasks).await?;
-                let evict = |eviction| evict_dead(Arc::clone(backend), request, eviction);
-                port.spawn_evictions(Arc::clone(connector), tasks, evict);
-                port
-            }
-            Delivery::AtLeastOnce => ClientPort::open(Arc::clone(connector), config, tasks),
-        };
-        Ok(Box::new(KafkaPort { port, backend: Arc::clone(backend), may_outgrow_state }))
+    fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
+        Box::pin(async move {
+            let Self { backend, connector, tasks } = self;
+            backend.check_offsets(&request).await?;
+            let client_id = client_id_of(&request.pipeline, &request.stage);
+            // Without `changelog`, the group assigns ranges. The replicas of a changelog say nothing about workers.
+            let config = PortConfig {
+                group_instance_id: Some(instance_id(&client_id, request.task, backend.own_id())),
+                skips: request.skips.clone(),
+                is_strict: request.is_strict,
+                ..PortConfig::new(&client_id, &request.group, request.from.clone())
+            };
+            let may_grow =
+                |topic: &&Arc<str>| request.changelog.is_some() && !topic.starts_with(REPARTITION_PREFIX);
+            let may_outgrow_state = request.from.iter().filter(may_grow).map(ToString::to_string).collect();
+            let port = match request.delivery {
+                Delivery::ExactlyOnce => {
+                    let id = transactional_id(&request, backend.own_id());
+                    let port =
+                        ClientPort::open_transactional(Arc::clone(connector), config, &id, tasks).await?;
+                    let evict = |eviction| evict_dead(Arc::clone(backend), request, eviction);
+                    port.spawn_evictions(Arc::clone(connector), tasks, evict);
+                    port
+                }
+                Delivery::AtLeastOnce => ClientPort::open(Arc::clone(connector), config, tasks),
+            };
+            Ok(Box::new(KafkaPort { port, backend: Arc::clone(backend), may_outgrow_state }) as AnyPort)
+        })
     }
 }
 
@@ -84,51 +86,67 @@ pub(super) struct KafkaPort {
     may_outgrow_state: Vec<String>,
 }
 
-#[async_trait]
 impl StagePort for KafkaPort {
     /// A stage with state must stop before it maps a record that was written after its input has grown. Nobody tells a
     /// worker of new partitions, so it asks after each fetch.
-    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
-        let polled = self.port.poll(max_wait).await?;
-        if !polled.fetched.is_empty() && !self.may_outgrow_state.is_empty() {
-            self.backend.update_partitions(&self.may_outgrow_state).await.map_err(PortError::Unavailable)?;
-        }
-        Ok(polled)
+    fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>> {
+        Box::pin(async move {
+            let polled = self.port.poll(max_wait).await?;
+            if !polled.fetched.is_empty() && !self.may_outgrow_state.is_empty() {
+                self.backend
+                    .update_partitions(&self.may_outgrow_state)
+                    .await
+                    .map_err(PortError::Unavailable)?;
+            }
+            Ok(polled)
+        })
     }
 
-    async fn poll_revoked(&self) -> Vec<TopicPartition> {
-        self.port.poll_revoked().await
+    fn poll_revoked(&self) -> BoxFuture<'_, Vec<TopicPartition>> {
+        self.port.poll_revoked()
     }
 
-    async fn commit(&self, commit: Commit) -> Result<(), PortError> {
-        self.port.commit(commit).await
+    fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
+        self.port.commit(commit)
     }
 
-    async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError> {
-        self.port.describe_topics(topics).await
+    fn describe_topics<'a>(
+        &'a self,
+        topics: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Vec<Option<TopicInfo>>, PortError>> {
+        self.port.describe_topics(topics)
     }
 
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
         self.port.seek(partition, to);
     }
 
-    async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        self.port.committed(partitions).await
+    fn committed<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<i64>>, PortError>> {
+        self.port.committed(partitions)
     }
 
-    async fn last_commits(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
-        self.port.last_commits(partitions).await
+    fn last_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<CommittedOffset>>, PortError>> {
+        self.port.last_commits(partitions)
     }
 
-    async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
-        self.port.last_value(partition, key).await
+    fn last_value<'a>(
+        &'a self,
+        partition: &'a TopicPartition,
+        key: &'a [u8],
+    ) -> BoxFuture<'a, Result<Option<Bytes>, PortError>> {
+        self.port.last_value(partition, key)
     }
 
-    async fn close(self: Box<Self>) {
-        self.port.close().await;
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.port.close().await;
+        })
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
 use crate::stage_port::PortError;
 
@@ -91,26 +91,31 @@ impl From<StateError> for PortError {
 }
 
 /// Reads changelogs.
-#[async_trait]
 pub trait Changelogs: Send + Sync + 'static {
     /// Returns the present bounds.
-    async fn bounds(&self, of: &Changelog) -> Result<ChangelogBounds, StateError>;
+    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>>;
 
     /// Returns the present ends of these partitions of the topic of `of`, in their order. A stage asks for the end
     /// offsets of its tables after each fetch.
-    async fn ends(&self, of: &Changelog, partitions: &[i32]) -> Result<TopicEnds, StateError> {
-        let mut ends = TopicEnds::default();
-        for &partition in partitions {
-            let bounds = self.bounds(&Changelog { partition, ..of.clone() }).await?;
-            ends.topic_id = bounds.topic_id;
-            ends.offsets.push(bounds.end_offset);
-        }
-        Ok(ends)
+    fn ends<'a>(
+        &'a self,
+        of: &'a Changelog,
+        partitions: &'a [i32],
+    ) -> BoxFuture<'a, Result<TopicEnds, StateError>> {
+        Box::pin(async move {
+            let mut ends = TopicEnds::default();
+            for &partition in partitions {
+                let bounds = self.bounds(&Changelog { partition, ..of.clone() }).await?;
+                ends.topic_id = bounds.topic_id;
+                ends.offsets.push(bounds.end_offset);
+            }
+            Ok(ends)
+        })
     }
 
     /// Reads committed records from an offset on, some megabytes at most. Waits up to about a second while there are none, and
     /// then returns no batches.
-    async fn read(&self, of: &Changelog, from: i64) -> Result<ChangelogPart, StateError>;
+    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>>;
 }
 
 /// Tells where the partitions of topics are. Its functions return at once.

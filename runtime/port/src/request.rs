@@ -4,15 +4,14 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use crate::stage_port::{AnyPort, PortError, TopicPartition};
 use crate::stored_name::StoredName;
 
 /// Opens the ports of stages, sources and sinks.
-#[async_trait]
 pub trait PortFactory: Send + Sync + 'static {
-    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError>;
+    fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>>;
 }
 
 pub type AnyFactory = Arc<dyn PortFactory>;

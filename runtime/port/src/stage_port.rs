@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
 use crate::topic::TopicInfo;
 
@@ -91,43 +91,52 @@ pub enum PortError {
 ///
 /// `poll` and `commit` may be in flight at the same time, one of each. Both are dropped without notice when the
 /// stage stops.
-#[async_trait]
 pub trait StagePort: Send + Sync + 'static {
     /// Waits at most `max_wait` for records or a change of assignment.
-    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError>;
+    fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>>;
 
     /// A poll of a member that has no room for records. It returns only [`Polled::revoked`], and waits for that. Nothing is lost
     /// if it is dropped.
-    async fn poll_revoked(&self) -> Vec<TopicPartition>;
+    fn poll_revoked(&self) -> BoxFuture<'_, Vec<TopicPartition>>;
 
     /// Writes the outputs and the position, and commits the offsets.
     ///
     /// With `Delivery::ExactlyOnce`, readers of committed records see all of this or nothing. After an error, they
     /// see nothing, unless it is [`PortError::Undecided`] or [`PortError::Fenced`]. With `Delivery::AtLeastOnce`,
     /// outputs may have been written in spite of an error.
-    async fn commit(&self, commit: Commit) -> Result<(), PortError>;
+    fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>>;
 
     /// Returns partitions and limits of each topic; none for a topic that does not exist.
-    async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError>;
+    fn describe_topics<'a>(
+        &'a self,
+        topics: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Vec<Option<TopicInfo>>, PortError>>;
 
     /// Moves the position of an assigned partition. Later polls return records from there. Does nothing if the
     /// partition is not assigned.
     fn seek(&self, partition: &TopicPartition, to: SeekTo);
 
     /// Returns the group's committed offset of each partition, in their order.
-    async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError>;
+    fn committed<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<i64>>, PortError>>;
 
     /// Does the same, with the metadata of the offsets. It does not wait for open transactions.
-    async fn last_commits(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<Option<CommittedOffset>>, PortError>;
+    fn last_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<CommittedOffset>>, PortError>>;
 
     /// Returns the value of the partition's last record with this key.
-    async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError>;
+    fn last_value<'a>(
+        &'a self,
+        partition: &'a TopicPartition,
+        key: &'a [u8],
+    ) -> BoxFuture<'a, Result<Option<Bytes>, PortError>>;
 
     /// Leaves the group.
-    async fn close(self: Box<Self>);
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()>;
 }
 
 pub type AnyPort = Box<dyn StagePort>;

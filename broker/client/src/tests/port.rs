@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use millstream_port::{
     AnyPort, Commit, CommittedOffset, Delivery, FetchedPartition, OutputBatch, Polled, PortError,
     PortFactory, PortRequest, StagePort, TopicInfo, TopicRules, contract,
@@ -78,16 +78,19 @@ fn produced(broker: &FakeBroker, partition: usize) -> i64 {
 
 struct Ports(Arc<FakeBroker>);
 
-#[async_trait]
 impl PortFactory for Ports {
-    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
-        let (config, tasks) = (PortConfig::new("test", &request.group, request.from), TaskTracker::new());
-        match request.delivery {
-            Delivery::ExactlyOnce => Ok(Box::new(
-                ClientPort::open_transactional(self.0.clone(), config, &request.stage, &tasks).await?,
-            )),
-            Delivery::AtLeastOnce => Ok(Box::new(ClientPort::open(self.0.clone(), config, &tasks))),
-        }
+    fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
+        Box::pin(async move {
+            let (config, tasks) = (PortConfig::new("test", &request.group, request.from), TaskTracker::new());
+            match request.delivery {
+                Delivery::ExactlyOnce => Ok(Box::new(
+                    ClientPort::open_transactional(self.0.clone(), config, &request.stage, &tasks).await?,
+                ) as AnyPort),
+                Delivery::AtLeastOnce => {
+                    Ok(Box::new(ClientPort::open(self.0.clone(), config, &tasks)) as AnyPort)
+                }
+            }
+        })
     }
 }
 

@@ -1,12 +1,11 @@
 //! Reads, writes and watches the documents that all nodes of a cluster share.
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use super::Snapshot;
 
 /// A small replicated store with compare-and-set. All nodes see the writes in the same order. When a write returns,
 /// the snapshots of this node include it. A write may take effect although its future was dropped.
-#[async_trait]
 pub trait Documents: Send + Sync {
     /// Returns the newest state that this node knows.
     fn snapshot(&self) -> Snapshot;
@@ -15,37 +14,41 @@ pub trait Documents: Send + Sync {
 
     /// Stores a document and returns its version. With `replaces`, the present document must have that version;
     /// `Some(0)` requires that there is none.
-    async fn put(
-        &self,
-        kind: &str,
-        name: &str,
+    fn put<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
         bytes: Vec<u8>,
         replaces: Option<u64>,
-    ) -> Result<u64, DocumentError>;
+    ) -> BoxFuture<'a, Result<u64, DocumentError>>;
 
     /// Stores a document that the caller has compared with all others of its kind. It is a conflict, too, if one of
     /// those has a higher version than `newest`.
-    async fn put_compared(
-        &self,
-        kind: &str,
-        name: &str,
+    fn put_compared<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
         bytes: Vec<u8>,
         replaces: u64,
         newest: u64,
-    ) -> Result<u64, DocumentError>;
+    ) -> BoxFuture<'a, Result<u64, DocumentError>>;
 
     /// Deletes a document. With `version`, the document must have that version.
-    async fn delete(&self, kind: &str, name: &str, version: Option<u64>) -> Result<(), DocumentError>;
+    fn delete<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
+        version: Option<u64>,
+    ) -> BoxFuture<'a, Result<(), DocumentError>>;
 }
 
 /// Follows the changes of documents, topics and brokers. It may skip intermediate snapshots.
-#[async_trait]
 pub trait Watch: Send {
     /// Returns the newest snapshot, and marks it as seen.
     fn snapshot(&mut self) -> Snapshot;
 
     /// Waits for a snapshot that has not been seen. Returns none when the backend has stopped.
-    async fn changed(&mut self) -> Option<Snapshot>;
+    fn changed(&mut self) -> BoxFuture<'_, Option<Snapshot>>;
 }
 
 /// The reason why a document was not written or deleted, with the backend's message.

@@ -1,11 +1,10 @@
 //! Reaches the other nodes that run the same pipelines.
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
 
 /// The nodes of a cluster. The implementation passes the queries and files that it receives to `ClusterQueries` and
 /// `Plugins`.
-#[async_trait]
 pub trait Peers: Send + Sync {
     /// Returns the id of this node.
     fn own_id(&self) -> BrokerId;
@@ -22,16 +21,20 @@ pub trait Peers: Send + Sync {
     fn has_acls(&self) -> bool;
 
     /// Sends a query to all other nodes. Returns the answers that arrive soon.
-    async fn query_others(&self, name: &str, argument: Vec<u8>) -> Vec<(BrokerId, Vec<u8>)>;
+    fn query_others<'a>(
+        &'a self,
+        name: &'a str,
+        argument: Vec<u8>,
+    ) -> BoxFuture<'a, Vec<(BrokerId, Vec<u8>)>>;
 
     /// Sends a query to one other node. Returns none if it does not answer soon.
-    async fn query(&self, id: BrokerId, name: &str, argument: Vec<u8>) -> Option<Vec<u8>>;
+    fn query<'a>(&'a self, id: BrokerId, name: &'a str, argument: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>>;
 
     /// Fetches a file that another node has. The error says why none has sent it.
-    async fn fetch_file(&self, name: &str) -> Result<Vec<u8>, String>;
+    fn fetch_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>>;
 
     /// Makes a file outlast the loss of this node. Returns the nodes that have not stored it, with the reasons.
-    async fn share_file(&self, name: &str, bytes: &[u8]) -> Vec<(BrokerId, String)>;
+    fn share_file<'a>(&'a self, name: &'a str, bytes: &'a [u8]) -> BoxFuture<'a, Vec<(BrokerId, String)>>;
 }
 
 /// The features that all nodes of a cluster understand. The level never falls.

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem};
 
 use super::health::Health;
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.
-#[async_trait]
 pub trait Topics: Send + Sync {
     /// Returns the effective value of a topic's configuration; none if there is no such topic or key. Must not block.
     fn config(&self, topic: &str, key: &str) -> Option<String>;
@@ -22,13 +21,17 @@ pub trait Topics: Send + Sync {
     fn is_internal(&self, topic: &str) -> bool;
 
     /// Brings the snapshots and `config` up to date for the topics of a file, before the file is checked.
-    async fn update_for(&self, _file: &ApplyRequest) -> Result<(), TopicError> {
-        Ok(())
+    fn update_for<'a>(&'a self, _file: &'a ApplyRequest) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move { Ok(()) })
     }
 
     /// Returns the problems that a file has only on this kind of cluster. `checked` is none if it has other errors.
-    async fn check_pipeline(&self, _spec: &PipelineSpec, _checked: Option<&Pipeline>) -> Vec<Problem> {
-        Vec::new()
+    fn check_pipeline<'a>(
+        &'a self,
+        _spec: &'a PipelineSpec,
+        _checked: Option<&'a Pipeline>,
+    ) -> BoxFuture<'a, Vec<Problem>> {
+        Box::pin(async move { Vec::new() })
     }
 
     /// Returns the pipelines that feed those of this node, and that its documents lack.
@@ -37,7 +40,9 @@ pub trait Topics: Send + Sync {
     }
 
     /// Brings `upstream` up to date, if that is due.
-    async fn find_upstream(&self) {}
+    fn find_upstream(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {})
+    }
 
     /// True if the standbys of a stage are on the brokers with the replicas of its changelog.
     fn has_standbys_on_replicas(&self) -> bool {
@@ -64,35 +69,35 @@ pub trait Topics: Send + Sync {
 
     /// Creates a topic unless it exists. Returns true if it was created. Without `partitions`, it gets the cluster's
     /// default.
-    async fn ensure(
-        &self,
-        name: &str,
+    fn ensure<'a>(
+        &'a self,
+        name: &'a str,
         partitions: Option<i32>,
         config: BTreeMap<String, String>,
-    ) -> Result<bool, TopicError>;
+    ) -> BoxFuture<'a, Result<bool, TopicError>>;
 
     /// Raises the number of partitions of the topic with this id to `total`.
-    async fn add_partitions(&self, id: uuid::Uuid, total: i32) -> Result<(), TopicError>;
+    fn add_partitions(&self, id: uuid::Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>>;
 
     /// Sets keys of a topic's configuration, and leaves the others. With `validate_only`, it only checks the values.
-    async fn set_config(
-        &self,
-        name: &str,
+    fn set_config<'a>(
+        &'a self,
+        name: &'a str,
         config: BTreeMap<String, String>,
         validate_only: bool,
-    ) -> Result<(), TopicError>;
+    ) -> BoxFuture<'a, Result<(), TopicError>>;
 
     /// Deletes a changelog or a repartition topic. Succeeds if it does not exist.
-    async fn delete(&self, name: &str) -> Result<(), TopicError>;
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
 
     /// Checks whether `put_view` would succeed. Changes nothing. A cluster without views refuses every view.
     fn check_view(&self, name: &str, source: &str) -> Result<(), TopicError>;
 
     /// Makes `name` a view of the topic `source`. Returns true if anything has changed.
-    async fn put_view(&self, name: &str, source: &str) -> Result<bool, TopicError>;
+    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>>;
 
     /// Deletes a view. Succeeds if it does not exist.
-    async fn delete_view(&self, name: &str) -> Result<(), TopicError>;
+    fn delete_view<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
 
     /// Keeps the committed offsets of these groups from expiring while they have no members. Replaces the groups of
     /// the last call.

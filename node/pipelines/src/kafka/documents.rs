@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use millstream_client::retry;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
@@ -125,7 +125,6 @@ fn require_version(
     }
 }
 
-#[async_trait]
 impl Documents for KafkaBackend {
     fn snapshot(&self) -> Snapshot {
         self.state()
@@ -135,37 +134,48 @@ impl Documents for KafkaBackend {
         Box::new(States(self.state.subscribe()))
     }
 
-    async fn put(
-        &self,
-        kind: &str,
-        name: &str,
+    fn put<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
         bytes: Vec<u8>,
         replaces: Option<u64>,
-    ) -> Result<u64, DocumentError> {
-        let check = |state: &State| require_version(state, kind, name, replaces);
-        self.write(kind, name, Some(&bytes), &check).await
+    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
+        Box::pin(async move {
+            let check = |state: &State| require_version(state, kind, name, replaces);
+            self.write(kind, name, Some(&bytes), &check).await
+        })
     }
 
-    async fn put_compared(
-        &self,
-        kind: &str,
-        name: &str,
+    fn put_compared<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
         bytes: Vec<u8>,
         replaces: u64,
         newest: u64,
-    ) -> Result<u64, DocumentError> {
-        let check = |state: &State| match state.newest_document(kind) > newest {
-            true => Err(DocumentError::Conflict(format!("another {kind} has changed meanwhile"))),
-            false => require_version(state, kind, name, Some(replaces)),
-        };
-        self.write(kind, name, Some(&bytes), &check).await
+    ) -> BoxFuture<'a, Result<u64, DocumentError>> {
+        Box::pin(async move {
+            let check = |state: &State| match state.newest_document(kind) > newest {
+                true => Err(DocumentError::Conflict(format!("another {kind} has changed meanwhile"))),
+                false => require_version(state, kind, name, Some(replaces)),
+            };
+            self.write(kind, name, Some(&bytes), &check).await
+        })
     }
 
-    async fn delete(&self, kind: &str, name: &str, version: Option<u64>) -> Result<(), DocumentError> {
-        let check = |state: &State| match state.document(kind, name) {
-            None => Err(DocumentError::Missing(format!("there is no {kind} {name}"))),
-            Some(_) => require_version(state, kind, name, version),
-        };
-        self.write(kind, name, None, &check).await.map(drop)
+    fn delete<'a>(
+        &'a self,
+        kind: &'a str,
+        name: &'a str,
+        version: Option<u64>,
+    ) -> BoxFuture<'a, Result<(), DocumentError>> {
+        Box::pin(async move {
+            let check = |state: &State| match state.document(kind, name) {
+                None => Err(DocumentError::Missing(format!("there is no {kind} {name}"))),
+                Some(_) => require_version(state, kind, name, version),
+            };
+            self.write(kind, name, None, &check).await.map(drop)
+        })
     }
 }

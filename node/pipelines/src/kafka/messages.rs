@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
@@ -162,7 +161,6 @@ impl KafkaBackend {
     }
 }
 
-#[async_trait]
 impl Peers for KafkaBackend {
     fn own_id(&self) -> BrokerId {
         *self.id.get().expect("the worker has registered")
@@ -192,21 +190,29 @@ impl Peers for KafkaBackend {
         false
     }
 
-    async fn query_others(&self, name: &str, argument: Vec<u8>) -> Vec<(BrokerId, Vec<u8>)> {
-        let others = self.live_members().into_iter().filter(|id| *id != self.own_id()).collect();
-        self.ask(others, name, &argument).await
+    fn query_others<'a>(
+        &'a self,
+        name: &'a str,
+        argument: Vec<u8>,
+    ) -> BoxFuture<'a, Vec<(BrokerId, Vec<u8>)>> {
+        Box::pin(async move {
+            let others = self.live_members().into_iter().filter(|id| *id != self.own_id()).collect();
+            self.ask(others, name, &argument).await
+        })
     }
 
-    async fn query(&self, id: BrokerId, name: &str, argument: Vec<u8>) -> Option<Vec<u8>> {
-        self.ask(vec![id], name, &argument).await.pop().map(|(_, answer)| answer)
+    fn query<'a>(&'a self, id: BrokerId, name: &'a str, argument: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
+        Box::pin(async move { self.ask(vec![id], name, &argument).await.pop().map(|(_, answer)| answer) })
     }
 
-    async fn fetch_file(&self, name: &str) -> Result<Vec<u8>, String> {
-        self.read_file(name).await
+    fn fetch_file<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move { self.read_file(name).await })
     }
 
-    async fn share_file(&self, name: &str, bytes: &[u8]) -> Vec<(BrokerId, String)> {
-        let failure = self.write_file(name, bytes).await.err();
-        failure.map(|why| (self.own_id(), why)).into_iter().collect()
+    fn share_file<'a>(&'a self, name: &'a str, bytes: &'a [u8]) -> BoxFuture<'a, Vec<(BrokerId, String)>> {
+        Box::pin(async move {
+            let failure = self.write_file(name, bytes).await.err();
+            failure.map(|why| (self.own_id(), why)).into_iter().collect()
+        })
     }
 }

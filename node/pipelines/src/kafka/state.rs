@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use millstream_base::ids::BrokerId;
 use millstream_client::{TopicConfig, TopicDescription};
 use serde::de::DeserializeOwned;
@@ -145,14 +145,15 @@ impl ClusterState for State {
 
 pub(super) struct States(pub(super) watch::Receiver<Arc<State>>);
 
-#[async_trait]
 impl Watch for States {
     fn snapshot(&mut self) -> Snapshot {
         Arc::<State>::clone(&self.0.borrow_and_update())
     }
 
-    async fn changed(&mut self) -> Option<Snapshot> {
-        self.0.changed().await.ok()?;
-        Some(self.snapshot())
+    fn changed(&mut self) -> BoxFuture<'_, Option<Snapshot>> {
+        Box::pin(async move {
+            self.0.changed().await.ok()?;
+            Some(self.snapshot())
+        })
     }
 }

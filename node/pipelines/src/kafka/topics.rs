@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_base::ids::BrokerId;
@@ -211,14 +210,13 @@ impl KafkaBackend {
     }
 }
 
-#[async_trait]
 impl Topics for KafkaBackend {
     fn upstream(&self) -> Arc<[PipelineSpec]> {
         Arc::clone(&self.upstream.pipelines.lock())
     }
 
-    async fn find_upstream(&self) {
-        self.update_upstream().await
+    fn find_upstream(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move { self.update_upstream().await })
     }
 
     fn config(&self, topic: &str, key: &str) -> Option<String> {
@@ -242,39 +240,47 @@ impl Topics for KafkaBackend {
             || matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
     }
 
-    async fn update_for(&self, file: &ApplyRequest) -> Result<(), TopicError> {
-        let spec = spec_of_file(&self.snapshot(), &file.file, &file.text);
-        let Some(spec) = spec.filter(|spec| spec.name == self.pipeline) else { return Ok(()) };
-        self.followed.lock().extend(needs::topics_of(&spec));
-        let outputs = spec.stages.iter().flat_map(needs::outputs);
-        self.written.lock().extend(outputs.map(|(topic, _)| topic.clone()));
-        self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
-        self.describe(true).await.map_err(topic_error)
+    fn update_for<'a>(&'a self, file: &'a ApplyRequest) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            let spec = spec_of_file(&self.snapshot(), &file.file, &file.text);
+            let Some(spec) = spec.filter(|spec| spec.name == self.pipeline) else { return Ok(()) };
+            self.followed.lock().extend(needs::topics_of(&spec));
+            let outputs = spec.stages.iter().flat_map(needs::outputs);
+            self.written.lock().extend(outputs.map(|(topic, _)| topic.clone()));
+            self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
+            self.describe(true).await.map_err(topic_error)
+        })
     }
 
-    async fn check_pipeline(&self, spec: &PipelineSpec, checked: Option<&Pipeline>) -> Vec<Problem> {
-        let refusals = needs::refusals(spec, &self.pipeline);
-        if !refusals.is_empty() {
-            return refusals;
-        }
-        if checked.is_none() {
-            return self.refused_topics(spec, None).await;
-        }
-        if let Err(missing) = self.check_rights(spec, checked).await {
-            return vec![error_at(&spec.file, Place::default(), missing, None)];
-        }
-        let has_source = spec.stages.iter().any(|part| part.runner == Some(RunnerKind::Source));
-        let policy = self.config(POSITIONS_TOPIC, CLEANUP_POLICY).filter(|policy| *policy != "compact");
-        if let Some(policy) = policy.filter(|_| has_source) {
-            let message = format!(
-                "topic {POSITIONS_TOPIC} has {CLEANUP_POLICY}={policy}, so sources would lose their positions"
-            );
-            let remedy = format!("set its {CLEANUP_POLICY} to compact");
-            return vec![error_at(&spec.file, Place::default(), message, Some(remedy))];
-        }
-        let refused = self.refused_topics(spec, checked).await;
-        let used = self.used_topics(spec).await;
-        [refused, used, self.retention_warnings(spec)].concat()
+    fn check_pipeline<'a>(
+        &'a self,
+        spec: &'a PipelineSpec,
+        checked: Option<&'a Pipeline>,
+    ) -> BoxFuture<'a, Vec<Problem>> {
+        Box::pin(async move {
+            let refusals = needs::refusals(spec, &self.pipeline);
+            if !refusals.is_empty() {
+                return refusals;
+            }
+            if checked.is_none() {
+                return self.refused_topics(spec, None).await;
+            }
+            if let Err(missing) = self.check_rights(spec, checked).await {
+                return vec![error_at(&spec.file, Place::default(), missing, None)];
+            }
+            let has_source = spec.stages.iter().any(|part| part.runner == Some(RunnerKind::Source));
+            let policy = self.config(POSITIONS_TOPIC, CLEANUP_POLICY).filter(|policy| *policy != "compact");
+            if let Some(policy) = policy.filter(|_| has_source) {
+                let message = format!(
+                    "topic {POSITIONS_TOPIC} has {CLEANUP_POLICY}={policy}, so sources would lose their positions"
+                );
+                let remedy = format!("set its {CLEANUP_POLICY} to compact");
+                return vec![error_at(&spec.file, Place::default(), message, Some(remedy))];
+            }
+            let refused = self.refused_topics(spec, checked).await;
+            let used = self.used_topics(spec).await;
+            [refused, used, self.retention_warnings(spec)].concat()
+        })
     }
 
     fn has_standbys_on_replicas(&self) -> bool {
@@ -295,73 +301,82 @@ impl Topics for KafkaBackend {
         Ok(())
     }
 
-    async fn ensure(
-        &self,
-        name: &str,
+    fn ensure<'a>(
+        &'a self,
+        name: &'a str,
         partitions: Option<i32>,
         config: TopicConfig,
-    ) -> Result<bool, TopicError> {
-        self.followed.lock().insert(name.to_owned());
-        let topic = NewTopic { name, partitions, replicas: None, config: &config };
-        let give_up_at = Instant::now() + RETRY_TIME_MAX;
-        loop {
-            match self.create_missing(topic).await {
-                Err(TopicAdminError::Unavailable(_)) if Instant::now() < give_up_at => {
-                    sleep(RETRY_WAIT).await
+    ) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move {
+            self.followed.lock().insert(name.to_owned());
+            let topic = NewTopic { name, partitions, replicas: None, config: &config };
+            let give_up_at = Instant::now() + RETRY_TIME_MAX;
+            loop {
+                match self.create_missing(topic).await {
+                    Err(TopicAdminError::Unavailable(_)) if Instant::now() < give_up_at => {
+                        sleep(RETRY_WAIT).await
+                    }
+                    created => return created.map_err(|error| creation_error(error, topic)),
                 }
-                created => return created.map_err(|error| creation_error(error, topic)),
             }
-        }
+        })
     }
 
-    async fn add_partitions(&self, id: Uuid, total: i32) -> Result<(), TopicError> {
-        let state = self.state();
-        let found = state.topics.iter().find(|(_, topic)| topic.id == id);
-        let (name, _) = found.ok_or_else(|| topic_error(TopicAdminError::Unknown))?;
-        self.admin.add_partitions(name, total).await.map_err(topic_error)?;
-        let has_grown = |state: &State| state.topics.get(name).is_none_or(|of| of.partitions >= total);
-        self.describe_until(has_grown).await.map_err(topic_error)
+    fn add_partitions(&self, id: Uuid, total: i32) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move {
+            let state = self.state();
+            let found = state.topics.iter().find(|(_, topic)| topic.id == id);
+            let (name, _) = found.ok_or_else(|| topic_error(TopicAdminError::Unknown))?;
+            self.admin.add_partitions(name, total).await.map_err(topic_error)?;
+            let has_grown = |state: &State| state.topics.get(name).is_none_or(|of| of.partitions >= total);
+            self.describe_until(has_grown).await.map_err(topic_error)
+        })
     }
 
-    async fn set_config(
-        &self,
-        name: &str,
+    fn set_config<'a>(
+        &'a self,
+        name: &'a str,
         config: TopicConfig,
         validate_only: bool,
-    ) -> Result<(), TopicError> {
-        self.admin.set_config(name, &config, validate_only).await.map_err(topic_error)?;
-        // Kafka shows a value in a form of its own, so any change of the configuration counts.
-        let before = self.state().configs.get(name).cloned();
-        let is_shown = |state: &State| {
-            let has_all = |now: &TopicConfig| config.iter().all(|(key, value)| now.get(key) == Some(value));
-            let now = state.configs.get(name);
-            validate_only || now != before.as_ref() || now.is_none_or(has_all)
-        };
-        self.describe_until(is_shown).await.map_err(topic_error)
+    ) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            self.admin.set_config(name, &config, validate_only).await.map_err(topic_error)?;
+            // Kafka shows a value in a form of its own, so any change of the configuration counts.
+            let before = self.state().configs.get(name).cloned();
+            let is_shown = |state: &State| {
+                let has_all =
+                    |now: &TopicConfig| config.iter().all(|(key, value)| now.get(key) == Some(value));
+                let now = state.configs.get(name);
+                validate_only || now != before.as_ref() || now.is_none_or(has_all)
+            };
+            self.describe_until(is_shown).await.map_err(topic_error)
+        })
     }
 
-    async fn delete(&self, name: &str) -> Result<(), TopicError> {
-        self.followed.lock().insert(name.to_owned());
-        self.describe_followed().await.map_err(topic_error)?;
-        let Some(id) = self.state().topics.get(name).map(|topic| topic.id) else { return Ok(()) };
-        match self.admin.delete(name).await {
-            Ok(()) | Err(TopicAdminError::Unknown) => {}
-            Err(error) => return Err(topic_error(error)),
-        }
-        let is_gone = |state: &State| state.topics.get(name).is_none_or(|topic| topic.id != id);
-        self.describe_until(is_gone).await.map_err(topic_error)
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move {
+            self.followed.lock().insert(name.to_owned());
+            self.describe_followed().await.map_err(topic_error)?;
+            let Some(id) = self.state().topics.get(name).map(|topic| topic.id) else { return Ok(()) };
+            match self.admin.delete(name).await {
+                Ok(()) | Err(TopicAdminError::Unknown) => {}
+                Err(error) => return Err(topic_error(error)),
+            }
+            let is_gone = |state: &State| state.topics.get(name).is_none_or(|topic| topic.id != id);
+            self.describe_until(is_gone).await.map_err(topic_error)
+        })
     }
 
     fn check_view(&self, _name: &str, _source: &str) -> Result<(), TopicError> {
         Err(TopicError::Refused(NO_VIEWS.to_owned()))
     }
 
-    async fn put_view(&self, name: &str, source: &str) -> Result<bool, TopicError> {
-        self.check_view(name, source).map(|()| false)
+    fn put_view<'a>(&'a self, name: &'a str, source: &'a str) -> BoxFuture<'a, Result<bool, TopicError>> {
+        Box::pin(async move { self.check_view(name, source).map(|()| false) })
     }
 
-    async fn delete_view(&self, _name: &str) -> Result<(), TopicError> {
-        Ok(())
+    fn delete_view<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        Box::pin(async move { Ok(()) })
     }
 
     /// Kafka has no way to keep them. A stage whose offsets have expired stops: see `expiry`.

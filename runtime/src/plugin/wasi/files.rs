@@ -30,7 +30,7 @@ struct Listing {
 /// The unread rest of a file.
 struct Rest(Bytes);
 
-#[async_trait::async_trait]
+#[wasmtime_wasi::async_trait]
 impl Pollable for Rest {
     async fn ready(&mut self) {}
 }

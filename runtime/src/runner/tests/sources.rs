@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use millstream_api::stage::StageState;
 use millstream_record::Compression;
 use prometheus_client::registry::Registry;
@@ -152,11 +152,12 @@ async fn messages_are_written_together_with_their_position() {
 /// Ports that never open, like those that wait for the coordinator of transactions.
 struct Unavailable(Arc<Notify>);
 
-#[async_trait]
 impl PortFactory for Unavailable {
-    async fn open(&self, _: PortRequest) -> Result<AnyPort, PortError> {
-        self.0.notify_one();
-        std::future::pending().await
+    fn open(&self, _: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
+        Box::pin(async move {
+            self.0.notify_one();
+            std::future::pending().await
+        })
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use millstream_port::{
     AnyPort, Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, PortFactory,
     PortRequest, SeekTo, StagePort, TopicInfo, TopicPartition, TopicRules,
@@ -236,12 +236,14 @@ pub struct MemoryPort {
     positions: Mutex<BTreeMap<TopicPartition, i64>>,
 }
 
-#[async_trait]
 impl PortFactory for MemoryCluster {
-    async fn open(&self, request: PortRequest) -> Result<AnyPort, PortError> {
-        self.state.lock().opened += 1;
-        let PortRequest { group, from, .. } = request;
-        Ok(Box::new(MemoryPort { cluster: self.clone(), group, from, positions: Mutex::default() }))
+    fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
+        Box::pin(async move {
+            self.state.lock().opened += 1;
+            let PortRequest { group, from, .. } = request;
+            Ok(Box::new(MemoryPort { cluster: self.clone(), group, from, positions: Mutex::default() })
+                as AnyPort)
+        })
     }
 }
 
@@ -318,80 +320,91 @@ impl Log {
     }
 }
 
-#[async_trait]
 impl StagePort for MemoryPort {
-    async fn poll(&self, max_wait: Duration) -> Result<Polled, PortError> {
-        self.cluster.observer.iter().for_each(|observer| observer.called());
-        let mut changed = self.cluster.changed.subscribe();
-        let wait = async {
+    fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>> {
+        Box::pin(async move {
+            self.cluster.observer.iter().for_each(|observer| observer.called());
+            let mut changed = self.cluster.changed.subscribe();
+            let wait = async {
+                loop {
+                    let polled = self.try_poll();
+                    if !(polled.fetched.is_empty() && polled.revoked.is_empty() && polled.assigned.is_empty())
+                    {
+                        return polled;
+                    }
+                    if changed.changed().await.is_err() {
+                        return polled;
+                    }
+                }
+            };
+            Ok(tokio::time::timeout(max_wait, wait).await.unwrap_or_default())
+        })
+    }
+
+    fn poll_revoked(&self) -> BoxFuture<'_, Vec<TopicPartition>> {
+        Box::pin(async move {
+            let mut changed = self.cluster.changed.subscribe();
             loop {
-                let polled = self.try_poll();
-                if !(polled.fetched.is_empty() && polled.revoked.is_empty() && polled.assigned.is_empty()) {
-                    return polled;
-                }
-                if changed.changed().await.is_err() {
-                    return polled;
+                let revoked = self.take_revoked();
+                if !revoked.is_empty() || changed.changed().await.is_err() {
+                    return revoked;
                 }
             }
-        };
-        Ok(tokio::time::timeout(max_wait, wait).await.unwrap_or_default())
+        })
     }
 
-    async fn poll_revoked(&self) -> Vec<TopicPartition> {
-        let mut changed = self.cluster.changed.subscribe();
-        loop {
-            let revoked = self.take_revoked();
-            if !revoked.is_empty() || changed.changed().await.is_err() {
-                return revoked;
+    fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
+        Box::pin(async move {
+            self.cluster.observer.iter().for_each(|observer| observer.called());
+            let is_held = {
+                let mut state = self.cluster.state.lock();
+                state.held += u64::from(state.is_held);
+                state.is_held
+            };
+            if is_held {
+                self.cluster.until(|cluster| !cluster.state.lock().is_held).await;
             }
-        }
-    }
-
-    async fn commit(&self, commit: Commit) -> Result<(), PortError> {
-        self.cluster.observer.iter().for_each(|observer| observer.called());
-        let is_held = {
-            let mut state = self.cluster.state.lock();
-            state.held += u64::from(state.is_held);
-            state.is_held
-        };
-        if is_held {
-            self.cluster.until(|cluster| !cluster.state.lock().is_held).await;
-        }
-        let mut lost = Ok(());
-        {
-            let mut state = self.cluster.state.lock();
-            if !state.commit_errors.is_empty() {
-                match state.commit_errors.remove(0) {
-                    undecided @ PortError::Undecided(_) => lost = Err(undecided),
-                    error => return Err(error),
+            let mut lost = Ok(());
+            {
+                let mut state = self.cluster.state.lock();
+                if !state.commit_errors.is_empty() {
+                    match state.commit_errors.remove(0) {
+                        undecided @ PortError::Undecided(_) => lost = Err(undecided),
+                        error => return Err(error),
+                    }
                 }
+                let bytes = commit.outputs.iter().map(|output| output.bytes.len()).sum();
+                state.commit_bytes_max = state.commit_bytes_max.max(bytes);
+                for output in commit.outputs.iter().chain(&commit.position) {
+                    state.refuse(output, self.cluster.clock.wall_ms())?;
+                    state.append(&output.topic, output.partition, &output.bytes)?;
+                }
+                for offset in &commit.offsets {
+                    let partition =
+                        TopicPartition { topic: Arc::clone(&offset.topic), partition: offset.partition };
+                    state.offsets.insert((self.group.clone(), partition), offset.clone());
+                }
+                state.commits += 1;
             }
-            let bytes = commit.outputs.iter().map(|output| output.bytes.len()).sum();
-            state.commit_bytes_max = state.commit_bytes_max.max(bytes);
-            for output in commit.outputs.iter().chain(&commit.position) {
-                state.refuse(output, self.cluster.clock.wall_ms())?;
-                state.append(&output.topic, output.partition, &output.bytes)?;
-            }
-            for offset in &commit.offsets {
-                let partition =
-                    TopicPartition { topic: Arc::clone(&offset.topic), partition: offset.partition };
-                state.offsets.insert((self.group.clone(), partition), offset.clone());
-            }
-            state.commits += 1;
-        }
-        self.cluster.notify();
-        self.cluster.observer.iter().for_each(|observer| observer.committed(&commit));
-        lost
+            self.cluster.notify();
+            self.cluster.observer.iter().for_each(|observer| observer.committed(&commit));
+            lost
+        })
     }
 
-    async fn describe_topics(&self, topics: &[Arc<str>]) -> Result<Vec<Option<TopicInfo>>, PortError> {
-        let state = self.cluster.state.lock();
-        let described = topics.iter().map(|name| {
-            let Topic { logs, rules } = state.topics.get(name)?;
-            let partitions = i32::try_from(logs.len()).expect("tests make few partitions");
-            Some(TopicInfo { partitions, rules: rules.clone() })
-        });
-        Ok(described.collect())
+    fn describe_topics<'a>(
+        &'a self,
+        topics: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Vec<Option<TopicInfo>>, PortError>> {
+        Box::pin(async move {
+            let state = self.cluster.state.lock();
+            let described = topics.iter().map(|name| {
+                let Topic { logs, rules } = state.topics.get(name)?;
+                let partitions = i32::try_from(logs.len()).expect("tests make few partitions");
+                Some(TopicInfo { partitions, rules: rules.clone() })
+            });
+            Ok(described.collect())
+        })
     }
 
     fn seek(&self, partition: &TopicPartition, to: SeekTo) {
@@ -413,50 +426,71 @@ impl StagePort for MemoryPort {
         self.cluster.notify();
     }
 
-    async fn committed(&self, partitions: &[TopicPartition]) -> Result<Vec<Option<i64>>, PortError> {
-        Ok(self.last_commits(partitions).await?.into_iter().map(|last| Some(last?.next_offset)).collect())
+    fn committed<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<i64>>, PortError>> {
+        Box::pin(async move {
+            Ok(self.last_commits(partitions).await?.into_iter().map(|last| Some(last?.next_offset)).collect())
+        })
     }
 
-    async fn last_commits(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<Vec<Option<CommittedOffset>>, PortError> {
-        Ok(partitions.iter().map(|of| self.cluster.committed(&self.group, &of.topic, of.partition)).collect())
+    fn last_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<CommittedOffset>>, PortError>> {
+        Box::pin(async move {
+            Ok(partitions
+                .iter()
+                .map(|of| self.cluster.committed(&self.group, &of.topic, of.partition))
+                .collect())
+        })
     }
 
-    async fn last_value(&self, partition: &TopicPartition, key: &[u8]) -> Result<Option<Bytes>, PortError> {
-        let mut last = None;
-        for batch in self.cluster.read(&partition.topic, partition.partition) {
-            let batch = RecordBatch::new(&batch).expect("it was checked when it was appended");
-            let section = batch.uncompressed_records(usize::MAX).expect("stages write what can be read");
-            for record in RecordIter::new(&section) {
-                let record = record.expect("it was checked when it was appended");
-                if record.key == Some(key) {
-                    last = record.value.map(Bytes::copy_from_slice);
+    fn last_value<'a>(
+        &'a self,
+        partition: &'a TopicPartition,
+        key: &'a [u8],
+    ) -> BoxFuture<'a, Result<Option<Bytes>, PortError>> {
+        Box::pin(async move {
+            let mut last = None;
+            for batch in self.cluster.read(&partition.topic, partition.partition) {
+                let batch = RecordBatch::new(&batch).expect("it was checked when it was appended");
+                let section = batch.uncompressed_records(usize::MAX).expect("stages write what can be read");
+                for record in RecordIter::new(&section) {
+                    let record = record.expect("it was checked when it was appended");
+                    if record.key == Some(key) {
+                        last = record.value.map(Bytes::copy_from_slice);
+                    }
                 }
             }
-        }
-        Ok(last)
+            Ok(last)
+        })
     }
 
-    async fn close(self: Box<Self>) {}
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {})
+    }
 }
 
 /// Any topic of this cluster can be a changelog.
-#[async_trait]
 impl Changelogs for MemoryCluster {
-    async fn bounds(&self, of: &Changelog) -> Result<ChangelogBounds, StateError> {
-        let end_offset = self.log_of(of, |log| log.end)?;
-        let topic_id = of.topic.to_string();
-        Ok(ChangelogBounds { topic_id, start_offset: 0, stable_offset: end_offset, end_offset })
+    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
+        Box::pin(async move {
+            let end_offset = self.log_of(of, |log| log.end)?;
+            let topic_id = of.topic.to_string();
+            Ok(ChangelogBounds { topic_id, start_offset: 0, stable_offset: end_offset, end_offset })
+        })
     }
 
-    async fn read(&self, of: &Changelog, from: i64) -> Result<ChangelogPart, StateError> {
-        let arrived = self.until(|cluster| cluster.log_of(of, |log| log.end > from).unwrap_or(true));
-        let _ = tokio::time::timeout(Duration::from_secs(1), arrived).await;
-        let fetched = self.log_of(of, |log| log.fetch(from))?;
-        let (batches, next_offset) = fetched.unwrap_or((Bytes::new(), from));
-        Ok(ChangelogPart { batches, next_offset })
+    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
+        Box::pin(async move {
+            let arrived = self.until(|cluster| cluster.log_of(of, |log| log.end > from).unwrap_or(true));
+            let _ = tokio::time::timeout(Duration::from_secs(1), arrived).await;
+            let fetched = self.log_of(of, |log| log.fetch(from))?;
+            let (batches, next_offset) = fetched.unwrap_or((Bytes::new(), from));
+            Ok(ChangelogPart { batches, next_offset })
+        })
     }
 }
 

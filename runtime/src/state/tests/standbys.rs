@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use super::*;
 
@@ -14,18 +14,19 @@ struct Watched {
     reads: Arc<Mutex<Vec<(String, i64)>>>,
 }
 
-#[async_trait]
 impl Changelogs for Watched {
-    async fn bounds(&self, of: &Changelog) -> Result<ChangelogBounds, StateError> {
-        self.cluster.bounds(of).await
+    fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>> {
+        Box::pin(async move { self.cluster.bounds(of).await })
     }
 
-    async fn read(&self, of: &Changelog, from: i64) -> Result<ChangelogPart, StateError> {
-        let part = Changelogs::read(&self.cluster, of, from).await?;
-        if !part.batches.is_empty() {
-            self.reads.lock().unwrap().push((of.topic.to_string(), from));
-        }
-        Ok(part)
+    fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
+        Box::pin(async move {
+            let part = Changelogs::read(&self.cluster, of, from).await?;
+            if !part.batches.is_empty() {
+                self.reads.lock().unwrap().push((of.topic.to_string(), from));
+            }
+            Ok(part)
+        })
     }
 }
 
