@@ -61,8 +61,11 @@ pub(super) fn run(args: &PluginDevArgs, output: &mut Output) -> Result<(), Failu
             Err(failure @ (Failure::ReaderGone | Failure::Output(_))) => return Err(failure),
             Err(failure) => print_error(&failure),
         }
+        let mut changed = sources.changed_meanwhile(has_built)?;
         remark(format_args!("took {:.1} s; waiting for changes (Ctrl-C ends)", began.seconds()));
-        let changed = sources.next_changes(has_built)?;
+        if changed.is_empty() {
+            changed = sources.next_save()?;
+        }
         remark(format_args!("\n{} has changed", changed[0].display()));
         let is_input = |path: &PathBuf| input.is_some() && path.canonicalize().ok() == input;
         is_built &= changed.iter().all(|path| path.starts_with(test::CASES_DIR) || is_input(path));

@@ -82,8 +82,8 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Returns the files that have changed during the last build, or else waits for a save. The list is not empty.
-    pub(super) fn next_changes(&mut self, has_built: bool) -> Result<Vec<PathBuf>, Failure> {
+    /// Returns the files that have changed during the last build.
+    pub(super) fn changed_meanwhile(&mut self, has_built: bool) -> Result<Vec<PathBuf>, Failure> {
         // Build tools write lock files again with the same content.
         let mut changed = self.changes(|old, new| old.content == new.content)?;
         self.builds =
@@ -98,12 +98,19 @@ impl Sources {
                 path.display()
             ));
         }
-        while changed.is_empty() {
+        Ok(changed)
+    }
+
+    /// Waits for a save, and returns the files that have changed. The list is not empty.
+    pub(super) fn next_save(&mut self) -> Result<Vec<PathBuf>, Failure> {
+        loop {
             self.events.recv().map_err(unwatchable)?;
             std::thread::sleep(SAVE_TIME);
-            changed = self.changes(Stamp::eq)?;
+            let changed = self.changes(Stamp::eq)?;
+            if !changed.is_empty() {
+                return Ok(changed);
+            }
         }
-        Ok(changed)
     }
 
     fn changes(&mut self, is_same: fn(&Stamp, &Stamp) -> bool) -> Result<Vec<PathBuf>, Failure> {
