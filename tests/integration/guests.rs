@@ -1,8 +1,7 @@
 //! Checks the compiled test plugins: their format, and that they import nothing that the host does not offer.
 
 use millstream_builtin::{BUILTINS, Builtin};
-use millstream_runtime::engine::{EngineConfig, PluginForm};
-use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::engine::PluginForm;
 use sha2::{Digest as _, Sha256};
 
 const GUESTS: [(&str, &str); 7] = [
@@ -40,7 +39,7 @@ fn guests_are_components_of_the_contract() {
 fn builtins_are_sorted_by_name_and_match_their_roles() {
     let names = millstream_builtin::names();
     assert!(names.is_sorted(), "{names:?}");
-    let engine = PluginEngine::new(EngineConfig { instances_max: 4, ..EngineConfig::default() });
+    let engine = crate::compiled::engine();
     for builtin @ Builtin { name, role, sha256, .. } in &BUILTINS {
         let component = builtin.component();
         assert_eq!(hex::encode(Sha256::digest(&component)), *sha256, "{name}");
@@ -59,7 +58,7 @@ fn builtins_are_sorted_by_name_and_match_their_roles() {
 /// These modules are built with Redpanda's SDK and rustc, and not changed afterwards.
 #[test]
 fn modules_of_redpandas_sdk_are_plugins() {
-    let engine = PluginEngine::new(EngineConfig { instances_max: 4, ..EngineConfig::default() });
+    let engine = crate::compiled::engine();
     for path in MODULES {
         let guest = std::fs::read(path).unwrap();
         assert!(guest.starts_with(MODULE), "{path}");
@@ -75,7 +74,7 @@ fn contains(guest: &[u8], name: &str) -> bool {
 /// Each plugin imports only the interfaces that it uses, so that it needs few grants.
 #[test]
 fn sources_and_sinks_import_only_what_they_use() {
-    let engine = PluginEngine::new(EngineConfig { instances_max: 4, ..EngineConfig::default() });
+    let engine = crate::compiled::engine();
     for (path, imported, others) in [
         (test_plugins::FILE_LINES, &["producer", "positions", "files"][..], &["consumer", "secrets"][..]),
         (test_plugins::COUNTER, &["producer", "consumer", "metrics"], &["positions", "files", "secrets"]),

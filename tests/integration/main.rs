@@ -23,6 +23,7 @@ mod registry_client;
 mod wire_client;
 
 // Support for these tests only.
+mod compiled;
 mod polling;
 
 // The life of a node.

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use millstream_record::{BatchBuilder, Compression, Header, RecordBatch, RecordIter, decompress};
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
-use millstream_runtime::engine::EngineConfig;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::inline::{InlineAnswer, InlineBatch};
@@ -58,7 +57,7 @@ impl Fixture {
         let handle = tokio::runtime::Handle::current();
         let runtime =
             Runtime::new(cluster.clone(), metrics, SystemClock::shared(), Environment::default(), handle);
-        let engine = PluginEngine::new(EngineConfig { instances_max: 8, ..EngineConfig::default() });
+        let engine = crate::compiled::engine();
         Self { cluster, runtime, engine }
     }
 
@@ -167,7 +166,7 @@ impl TopicCatalogue for OneTopic {
 
 /// Validates a pipeline. The paths of its plugins must be absolute.
 async fn validated(pipeline: String) -> Validated {
-    let engine = PluginEngine::new(EngineConfig { instances_max: 8, ..EngineConfig::default() });
+    let engine = crate::compiled::engine();
     let check = move || {
         let spec = parse("p.yaml", &pipeline).expect("it is well-formed");
         let (plugins, clock) = (DirPlugins { dir: PathBuf::new() }, SystemClock::shared());

@@ -15,11 +15,9 @@ use bytes::Bytes;
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
-use millstream_runtime::engine::EngineConfig;
 use millstream_runtime::environment::Environment;
 use millstream_runtime::grants::{Grants, RunnerKind};
 use millstream_runtime::limits::PluginLimits;
-use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::Pipeline;
 use millstream_runtime::plugin::Plugin;
 use millstream_runtime::runtime::{Applied, Runtime};
@@ -55,7 +53,7 @@ impl Fixture {
         let handle = tokio::runtime::Handle::current();
         let clock = SystemClock::shared();
         let runtime = Runtime::new(cluster.clone(), metrics, clock, environment, handle);
-        let engine = PluginEngine::new(EngineConfig { instances_max: 8, ..EngineConfig::default() });
+        let engine = crate::compiled::engine();
         let wasm = std::fs::read(plugin).expect("the guest is there");
         Self { cluster, runtime, runner: Arc::new(engine.load(&wasm).expect("it is a plugin")) }
     }

@@ -22,6 +22,8 @@ const DATA: &str = "data";
 const STDERR: &str = "stderr.log";
 const CONFIG: &str = "server.properties";
 const PLUGIN_CACHE: &str = "MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR";
+/// All tests share this cache, because hundreds of them run the same few plugins.
+pub(crate) const COMPILED: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled");
 
 /// Settings of a node, except its addresses and its directory.
 #[derive(Debug, Clone, Default)]
@@ -294,8 +296,7 @@ pub(crate) fn set_environment(command: &mut Command) {
             command.env_remove(variable);
         }
     }
-    // All nodes share this cache, because hundreds of them run the same few plugins.
-    command.env(PLUGIN_CACHE, concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
+    command.env(PLUGIN_CACHE, COMPILED);
 }
 
 /// The exit status and the output of a process that has ended.

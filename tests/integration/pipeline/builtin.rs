@@ -104,8 +104,12 @@ fn settings_of(plugin: &str, role: &str) -> BTreeSet<String> {
         _ => "input: []".to_owned(),
     };
     let case = format!("name: n\nconfig: {{zzz: 1}}\nsecrets: {{s: x}}\noutput: []\n{more}\n");
-    let (_dir, case) = pipeline_file(&case);
-    let tested = millstream(&["plugin", "test", plugin, &text(&case), "--json"]);
+    let (dir, case) = pipeline_file(&case);
+    let builtin = millstream_builtin::BUILTINS.iter().find(|builtin| builtin.reference() == plugin);
+    crate::compiled::copy_for_commands(builtin.expect("it is built in"), dir.path());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
+    command.args(["plugin", "test", plugin, &text(&case), "--json"]).env("XDG_CACHE_HOME", dir.path());
+    let tested = run_to_end(&mut command);
     let reports: Value = serde_json::from_str(&tested.stdout).expect("JSON");
     let problem = reports[0]["problems"][0].as_str().unwrap_or_default();
     let (_, known) = problem.split_once("unknown field `zzz`, expected ").expect(problem);

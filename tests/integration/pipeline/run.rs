@@ -48,7 +48,7 @@ impl Home {
         let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
         command.args(["run", "job/p.yaml"]).args(args).current_dir(home).env_clear();
         command.env("TMPDIR", home.join("tmp"));
-        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
+        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", crate::node::COMPILED);
         command.stdout(File::create(home.join("stdout")).expect(USABLE));
         command.stderr(File::create(home.join("stderr")).expect(USABLE));
         command

@@ -56,7 +56,7 @@ impl Worker {
         let mut command = Command::new(env!("CARGO_BIN_EXE_millstream"));
         command.args(["run", "p.yaml", "--json", "--data-dir", "data", "--bootstrap", cluster]).args(args);
         command.current_dir(dir.path()).env_clear().stdin(Stdio::null()).stdout(Stdio::null());
-        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/compiled"));
+        command.env("MILLSTREAM_CONFIG_PLUGIN_CACHE_DIR", crate::node::COMPILED);
         let child = command
             .stderr(File::create(dir.path().join("stderr")).expect("the directory is writable"))
             .spawn()

@@ -12,7 +12,7 @@ const HUNGRY: &str = "(drop (memory.grow (i32.const 10000))) unreachable";
 const VERBOSE: &str = "(return (call $ok (call $alloc (i32.const 40000000)) (i32.const 40000000)))";
 
 fn plugin(name: &str, wasm: &[u8]) -> StagePlugin {
-    let engine = PluginEngine::new(EngineConfig { instances_max: 8, ..EngineConfig::default() });
+    let engine = crate::compiled::engine();
     StagePlugin {
         name: name.to_owned(),
         plugin: Arc::new(engine.load(wasm).expect("it is a plugin")),
