@@ -53,18 +53,7 @@ const PLUGINS: [Plugins; 3] = [
 ];
 
 /// The sources of the packages outside of `plugins/`.
-const SOURCES: [&str; 10] = [
-    "sdk/conformance/asking",
-    "sdk/conformance/batch",
-    "sdk/conformance/calling",
-    "sdk/conformance/calls",
-    "sdk/conformance/keeping",
-    "sdk/conformance/lent",
-    "sdk/conformance/sink",
-    "sdk/conformance/source",
-    "sdk/conformance/typed",
-    "tests/guests",
-];
+const SOURCES: [&str; 2] = ["sdk/conformance", "tests/guests"];
 
 fn main() {
     // For this line, Cargo fails and prints only the message. If the script itself failed, Cargo would print all its
