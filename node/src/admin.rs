@@ -282,7 +282,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         PipelineError::Check(error) => check_failed(error),
     };
     let problems = if let PipelineError::Problems(problems) = error { problems } else { Vec::new() };
-    (status, Json(ErrorBody { error: text, problems })).into_response()
+    (status, Json(ErrorBody { error: text, problems, needs_signature: false })).into_response()
 }
 
 #[cfg(test)]

@@ -258,7 +258,7 @@ impl AdminClient {
 
     fn refused(&self, response: &mut Response) -> Failure {
         let status = response.status();
-        let ErrorBody { error, problems } = response.body_mut().read_json().unwrap_or_default();
+        let ErrorBody { error, problems, .. } = response.body_mut().read_json().unwrap_or_default();
         if let Err(failure) = report_problems(&problems) {
             return failure;
         }

@@ -13,6 +13,9 @@ pub struct ErrorBody {
     /// The problems of a pipeline's file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<FileProblem>,
+    /// True if an uploaded plugin's signature is missing or is not accepted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_signature: bool,
 }
 
 /// A problem of a pipeline's file.

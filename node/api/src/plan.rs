@@ -167,4 +167,7 @@ pub struct Drift {
     pub message: String,
     /// The values in the cluster as `old`, and those in the file as `new`.
     pub changes: Vec<ValueChange>,
+    /// True for a canary that `apply` does not end.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub canary_continues: bool,
 }

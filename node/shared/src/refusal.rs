@@ -42,7 +42,7 @@ pub fn unavailable(why: impl ToString) -> Refused {
 }
 
 pub fn failed(status: StatusCode, error: impl ToString) -> Response {
-    (status, Json(ErrorBody { error: error.to_string(), problems: Vec::new() })).into_response()
+    (status, Json(ErrorBody { error: error.to_string(), ..ErrorBody::default() })).into_response()
 }
 
 impl From<CheckError> for Refused {

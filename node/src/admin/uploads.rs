@@ -3,10 +3,13 @@
 use axum::Json;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use millstream_api::error::ErrorBody;
 use millstream_api::plugins::{InspectedPlugin, SIGNATURE_HEADER, StoredPlugin, plugin_hash};
 use millstream_pipelines::PluginStoreError;
+use millstream_pipelines::signature::SignatureError;
 
 use super::extract::Path;
 use super::{AdminParts, Answer, Refused, refused, unprocessable};
@@ -20,12 +23,16 @@ pub(super) async fn upload(
     Path(sha256): Path<String>,
     headers: HeaderMap,
     body: Bytes,
-) -> Result<StatusCode, Refused> {
+) -> Result<StatusCode, Response> {
     store(node, Some(sha256), &headers, body).await.map(|_| StatusCode::NO_CONTENT)
 }
 
 /// For clients that can't compute a sha-256, such as browsers on a page without TLS.
-pub(super) async fn add(node: AdminParts, headers: HeaderMap, body: Bytes) -> Answer<StoredPlugin> {
+pub(super) async fn add(
+    node: AdminParts,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<StoredPlugin>, Response> {
     store(node, None, &headers, body).await.map(Json)
 }
 
@@ -34,7 +41,7 @@ async fn store(
     sha256: Option<String>,
     headers: &HeaderMap,
     body: Bytes,
-) -> Result<StoredPlugin, Refused> {
+) -> Result<StoredPlugin, Response> {
     let signature = headers.get(SIGNATURE_HEADER).map(|header| BASE64_STANDARD.decode(header)).transpose();
     let signature = signature
         .map_err(|error| unprocessable(format!("header {SIGNATURE_HEADER} is not base64: {error}")))?;
@@ -43,7 +50,15 @@ async fn store(
         let stored = node.uploads.put(&sha256, &body, signature.as_deref());
         stored.map(|()| StoredPlugin { sha256, bytes: body.len() as u64 })
     };
-    tokio::task::spawn_blocking(put).await?.map_err(store_failed)
+    tokio::task::spawn_blocking(put).await.map_err(Refused::from)?.map_err(upload_failed)
+}
+
+fn upload_failed(error: PluginStoreError) -> Response {
+    // No signature helps if the node can't read its trusted keys.
+    let needs_signature =
+        matches!(&error, PluginStoreError::Signature(cause) if !matches!(cause, SignatureError::Keys(_)));
+    let Refused(status, error) = store_failed(error);
+    (status, Json(ErrorBody { error, problems: Vec::new(), needs_signature })).into_response()
 }
 
 pub(super) async fn inspect(node: AdminParts, Path(sha256): Path<String>) -> Answer<InspectedPlugin> {

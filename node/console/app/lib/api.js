@@ -22,11 +22,13 @@ export class ApiError extends Error {
    * @param {number} status 0 if the node did not answer
    * @param {string} message
    * @param {Api<'FileProblem'>[]} problems
+   * @param {boolean} needsSignature
    */
-  constructor(status, message, problems = []) {
+  constructor(status, message, problems = [], needsSignature = false) {
     super(message);
     this.status = status;
     this.problems = problems;
+    this.needsSignature = needsSignature;
   }
 }
 
@@ -86,7 +88,7 @@ export async function request(method, path, parameters, { body, headers, signal 
   reachable.set(true);
   if (response.status === 401 && !headers?.authorization && sentToken === token.value) loginExpired.set(true);
   const message = reason ?? `the answer is ${response.status} ${response.statusText}`;
-  throw new ApiError(response.status, message, refusal?.problems);
+  throw new ApiError(response.status, message, refusal?.problems, refusal?.needs_signature);
 }
 
 /** Finds out whether the node answers, and sets `reachable`. */

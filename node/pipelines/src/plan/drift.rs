@@ -65,9 +65,10 @@ impl Comparison<'_> {
                 found.push(Drift { changes, ..drift("plugin", &plugin.name, &message) });
             }
             if let Some(canary) = &old.canary {
-                let effect = if new.canary.is_some() { "it continues" } else { "apply ends it" };
+                let canary_continues = new.canary.is_some();
+                let effect = if canary_continues { "it continues" } else { "apply ends it" };
                 let message = format!("runs version {} as a canary; {effect}", canary.version);
-                found.push(drift("plugin", &plugin.name, &message));
+                found.push(Drift { canary_continues, ..drift("plugin", &plugin.name, &message) });
             }
         }
         found
@@ -75,5 +76,5 @@ impl Comparison<'_> {
 }
 
 fn drift(kind: &str, name: &str, message: &str) -> Drift {
-    Drift { kind: kind.to_owned(), name: name.to_owned(), message: message.to_owned(), changes: Vec::new() }
+    Drift { kind: kind.to_owned(), name: name.to_owned(), message: message.to_owned(), ..Drift::default() }
 }

@@ -129,11 +129,10 @@ function Component({ component, isSigned }) {
   return html`<${Facts} items=${items} />`;
 }
 
-/** @param {{error: Error, files: File[], setFiles: (files: File[]) => void}} props */
+/** @param {{error: Error & {needsSignature?: boolean}, files: File[], setFiles: (files: File[]) => void}} props */
 function Refusal({ error, files, setFiles }) {
-  const needsSignature = /\bsign/.test(error.message) && files.some((file) => !isSignature(file));
   const add = (/** @type {File[]} */ chosen) => setFiles([...files.filter((file) => !isSignature(file)), ...chosen]);
-  const actions = needsSignature
+  const actions = error.needsSignature
     ? html`<${FileButton} small accept=".sig" onFiles=${add}>Add its .sig file<//>`
     : html`<${FileButton} small onFiles=${setFiles}>Choose another file<//>`;
   return html`<${Notice} tone="danger" role="alert" actions=${actions}><${Prose} text=${sentence(error.message)} /><//>`;

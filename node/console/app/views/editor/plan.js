@@ -23,7 +23,7 @@ const EFFECTS = {
 };
 
 /** @param {Api<'Drift'>} drift */
-const isUndone = ({ kind, message }) => kind === 'plugin' && !message.endsWith('it continues');
+const isUndone = (drift) => drift.kind === 'plugin' && !drift.canary_continues;
 
 /** Returns a sentence for each thing that is lost, repeated or undone. @param {Api<'PipelinePlan'>} plan */
 export function lossesOf({ parts, plugins, drift, problems }) {

@@ -23,7 +23,8 @@ export async function upload(files, signal) {
   /** @type {Record<string, string>} */
   const headers = {};
   if (signature) {
-    if (signature.size > SIGNATURE_BYTES_MAX) throw new Error(`${signature.name} is too large for a signature`);
+    if (signature.size > SIGNATURE_BYTES_MAX)
+      throw Object.assign(new Error(`${signature.name} is too large for a signature`), { needsSignature: true });
     headers['millstream-signature'] = btoa(String.fromCharCode(...new Uint8Array(await signature.arrayBuffer())));
   }
   // A folder, or a file that has changed since it was chosen, fails here and not as a lost connection.
