@@ -31,10 +31,7 @@ pub struct TimeField {
 impl TimeField {
     /// `path` is `a.b.0` or a JSON Pointer, as for `by`. The error has a message and a remedy.
     pub fn new(path: &str, format: Option<&str>, zone: Option<&str>) -> Result<Self, (String, String)> {
-        let field = FieldPath::new(path).map_err(|reason| {
-            let (message, remedy) = reason.rsplit_once(": ").unwrap_or((&reason, ""));
-            (message.to_owned(), remedy.to_owned())
-        })?;
+        let field = FieldPath::parse(path)?;
         let zone = zone.map(|name| {
             let remedy = "use a name like Asia/Tokyo or UTC, or an offset like \"+09:00\"";
             zone_of(name).ok_or_else(|| (format!("{name:?} is not a time zone"), remedy.to_owned()))

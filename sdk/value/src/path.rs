@@ -38,26 +38,42 @@ pub struct FieldPath {
     text: Option<String>,
 }
 
+fn with_remedy((message, remedy): (String, String)) -> String {
+    format!("{message}: {remedy}")
+}
+
 impl FieldPath {
     /// Reads a path.
     pub fn new(path: &str) -> Result<Self, String> {
+        Self::parse(path).map_err(with_remedy)
+    }
+
+    /// Like [`Self::new`], for the host, which shows the message and the remedy of an error separately.
+    #[doc(hidden)]
+    pub fn parse(path: &str) -> Result<Self, (String, String)> {
         if path.len() > BYTES_MAX {
-            return Err(format!("the path of a field has {} bytes: use up to {BYTES_MAX}", path.len()));
+            let message = format!("the path of a field has {} bytes", path.len());
+            return Err((message, format!("use up to {BYTES_MAX}")));
         }
         let steps: Vec<_> = match path.strip_prefix('/') {
             Some(pointer) => pointer.split('/').map(unescape).collect(),
             None => path.split('.').map(str::to_owned).collect(),
         };
         if !path.starts_with('/') && steps.iter().any(String::is_empty) {
-            return Err(format!("{path:?} is not a field: use names with dots between them, like user.name"));
+            let remedy = "use names with dots between them, like user.name";
+            return Err((format!("{path:?} is not a field"), remedy.to_owned()));
         }
-        Ok(Self { text: Some(path.to_owned()), ..Self::direct(steps)? })
+        Ok(Self { text: Some(path.to_owned()), ..Self::of_steps(steps)? })
     }
 
     /// Returns a path that leads only to the direct field with these names.
     pub fn direct(steps: Vec<String>) -> Result<Self, String> {
+        Self::of_steps(steps).map_err(with_remedy)
+    }
+
+    fn of_steps(steps: Vec<String>) -> Result<Self, (String, String)> {
         if !(1..=STEPS_MAX).contains(&steps.len()) {
-            return Err(format!("a field has {} names: use up to {STEPS_MAX}", steps.len()));
+            return Err((format!("a field has {} names", steps.len()), format!("use up to {STEPS_MAX}")));
         }
         Ok(Self { steps, text: None })
     }
