@@ -7,7 +7,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Error, Options, Spanned};
 
 use super::problem::{Place, Problems};
-use super::yaml::yaml_options;
+use super::yaml::{PlainMessages, yaml_options};
 
 /// Maximum size of a pipeline file. Such files are written by hand.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -59,10 +59,8 @@ pub(super) fn parse(text: &str, options: Options, problems: &mut Problems) -> Op
                 return None;
             }
             // The library appends the position to its message. Problems show the position first.
-            let message = error.without_snippet().to_string();
+            let message = reported(&error).render_with_formatter(&PlainMessages);
             let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
-            let message =
-                message.split_once(", set DuplicateKeyPolicy").map_or(message, |(message, _)| message);
             problems.error(place, format!("invalid YAML: {message}"), None);
             None
         }
@@ -72,6 +70,16 @@ pub(super) fn parse(text: &str, options: Options, problems: &mut Problems) -> Op
 /// Returns all values of a pipeline file, to compare it with another one. Null if it is not valid YAML.
 pub fn file_values(text: &str) -> serde_json::Value {
     parse(text, yaml_options(), &mut Problems::new("")).map_or(serde_json::Value::Null, |root| root.to_json())
+}
+
+/// A duplicate key is reported without the positions of the aliases that lead to it.
+fn reported(error: &Error) -> &Error {
+    match error.without_snippet() {
+        Error::AliasError { error, .. } if matches!(reported(error), Error::DuplicateMappingKey { .. }) => {
+            reported(error)
+        }
+        error => error,
+    }
 }
 
 /// Returns a message and a remedy for errors that the library explains to programmers, with names of its functions.
