@@ -39,9 +39,13 @@ pub(crate) fn instantiate<T: Transform>(config: &str) -> Result<Box<dyn Instance
 /// `null`.
 pub(crate) fn config<C: serde::de::DeserializeOwned>(text: &str) -> Result<C> {
     if !matches!(text.trim(), "null" | "{}") {
-        return serde_json::from_str(text).map_err(|error| match error.to_string() {
-            reason if reason.contains("expected unit") => Error::stop("it takes no `config`: delete it"),
-            reason => Error::stop(reason),
+        return serde_json::from_str(text).map_err(|error| {
+            let is_unit = size_of::<C>() == 0 && serde_json::from_str::<C>("null").is_ok();
+            if is_unit && error.is_data() {
+                Error::stop("it takes no `config`: delete it")
+            } else {
+                Error::stop(error)
+            }
         });
     }
     serde_json::from_str("{}").or_else(|error| serde_json::from_str("null").map_err(|_| Error::stop(error)))
@@ -148,5 +152,6 @@ mod tests {
             assert!(config::<Required>(text).unwrap_err().reason().starts_with("missing field `every`"));
         }
         assert_eq!(config::<()>(r#"{"a": 1}"#), Err(Error::stop("it takes no `config`: delete it")));
+        assert!(config::<NoConfig>(r#"{"a": 1}"#).unwrap_err().reason().starts_with("unknown field `a`"));
     }
 }
