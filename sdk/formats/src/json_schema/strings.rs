@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use boon::{SchemaIndex, Schemas};
+use boon::{SchemaIndex, Schemas, ValidationError};
+use regex_syntax::ast::{self, ErrorKind};
 use serde_json::{Value, json};
 
 use super::draft;
@@ -131,7 +132,6 @@ impl Matchers {
 
     /// Refuses a pattern that is wrong in every dialect. One that only boon can't evaluate may still be registered.
     pub(super) fn pattern(&mut self, text: &str) -> Result<Arc<Matcher>, String> {
-        const MISTAKES: [&str; 4] = ["unclosed", "unopened", "missing expression", "start must be <="];
         if let Some(matcher) = self.all.get(&(text.to_owned(), false)) {
             return Ok(Arc::clone(matcher));
         }
@@ -145,18 +145,10 @@ impl Matchers {
         }
         if let Some((schemas, index)) = self.matcher("regex", true, 0).compiled()
             && let Err(error) = schemas.validate(&text.into(), *index)
+            && let Some(reason) = error.causes.iter().find_map(syntax_error)
+            && is_wrong_in_every_dialect(reason, text)
         {
-            let message: String = error.causes.iter().map(|cause| cause.kind.to_string()).collect();
-            let reason = message.rsplit("error: ").next().unwrap_or_default();
-            // In other dialects, `[` within a class and a single `{` are ordinary characters.
-            let is_dialect =
-                reason.contains("counted") || (reason.contains("unclosed char") && text.contains(']'));
-            if !is_dialect && MISTAKES.iter().any(|mistake| reason.contains(mistake)) {
-                return Err(format!(
-                    "the pattern {} is not a regular expression: {reason:.200}",
-                    shortened(text)
-                ));
-            }
+            return Err(format!("the pattern {} is not a regular expression: {reason}", shortened(text)));
         }
         Ok(self.matcher(text, false, size))
     }
@@ -164,6 +156,27 @@ impl Matchers {
     fn matcher(&mut self, text: &str, is_format: bool, size: usize) -> Arc<Matcher> {
         let new = || Arc::new(Matcher { text: text.to_owned(), is_format, size, compiled: OnceLock::new() });
         Arc::clone(self.all.entry((text.to_owned(), is_format)).or_insert_with(new))
+    }
+}
+
+/// Returns the error of the parser that boon uses. This needs the same version of regex-syntax as boon has.
+fn syntax_error<'e>(cause: &'e ValidationError<'_, '_>) -> Option<&'e ErrorKind> {
+    let boon::ErrorKind::Format { err, .. } = &cause.kind else { return None };
+    err.downcast_ref::<ast::Error>().map(ast::Error::kind)
+}
+
+/// In other dialects, `[` within a class and a single `{` are ordinary characters.
+fn is_wrong_in_every_dialect(error: &ErrorKind, pattern: &str) -> bool {
+    match error {
+        ErrorKind::ClassUnclosed => !pattern.contains(']'),
+        ErrorKind::ClassRangeInvalid
+        | ErrorKind::GroupNameUnexpectedEof
+        | ErrorKind::GroupUnclosed
+        | ErrorKind::GroupUnopened
+        | ErrorKind::RepetitionCountInvalid
+        | ErrorKind::RepetitionMissing
+        | ErrorKind::SpecialWordBoundaryUnclosed => true,
+        _ => false,
     }
 }
 
