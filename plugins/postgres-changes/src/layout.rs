@@ -262,10 +262,10 @@ enum TopicRefusal {
 impl TopicRefusal {
     /// The plugin contract has only the host's text for it.
     fn of(reason: &str) -> Option<Self> {
-        if reason.contains("bytes") {
+        if reason.contains("bytes is too large for topic") {
             Some(Self::TooLarge)
         } else {
-            reason.contains("key").then_some(Self::NoKey)
+            reason.contains("takes no record without a key").then_some(Self::NoKey)
         }
     }
 }
@@ -285,5 +285,6 @@ mod tests {
             Some(TopicRefusal::NoKey)
         );
         assert_eq!(TopicRefusal::of("topic \"t\" does not exist"), None);
+        assert_eq!(TopicRefusal::of("topic \"key-bytes\" does not exist"), None);
     }
 }
