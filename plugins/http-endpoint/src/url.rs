@@ -52,6 +52,7 @@ pub fn in_ascii(url: &str) -> String {
 }
 
 /// Returns the absolute URL of `target`, which may be relative to `base`.
+// By hand: fluent-uri refuses `?page[at]=2`, and the crate url changes `?name='a'` to `?name=%27a%27`.
 pub fn resolve(base: &str, target: &str) -> String {
     // Servers send spaces and letters beyond ASCII without encoding them.
     let target = percent_encode(target.trim().as_bytes(), IN_LINK).to_string();

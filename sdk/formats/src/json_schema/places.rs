@@ -220,6 +220,7 @@ impl<'a> Places<'a> {
 }
 
 /// Resolves a relative URL. The base may be relative too, as the name of a reference is.
+// By hand: the crates url and fluent-uri both refuse to resolve `item.json` against the base `shop/order.json`.
 fn join(base: &str, relative: &str) -> String {
     let relative = relative.trim_end_matches('#');
     if relative.split('/').next().is_some_and(|first| first.contains(':')) {
