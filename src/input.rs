@@ -10,4 +10,5 @@ pub(crate) mod pipeline_files;
 pub(crate) mod schema_files;
 pub(crate) mod text;
 pub(crate) mod units;
+pub(crate) mod url;
 pub(crate) mod variables;

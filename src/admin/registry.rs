@@ -8,7 +8,6 @@ use millstream_http::{tls_config, usual_trust};
 use millstream_registry::Reference;
 pub(crate) use millstream_shared::registry_client::path_of;
 use millstream_shared::registry_client::{Cause, Client, Refusal, authorization};
-use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -17,6 +16,7 @@ use zeroize::Zeroizing;
 
 use crate::admin::client::AdminClient;
 use crate::admin::credentials::{StoredCredentials, authority_of_environment};
+use crate::input::url::UrlParts;
 use crate::terminal::failure::Failure;
 
 /// The variable with the login for `--registry`.
@@ -190,11 +190,9 @@ pub(crate) fn found<T>(answer: Result<T, Failure>) -> Result<Option<T>, Failure>
 
 /// Returns the origin of a URL, its path, and the login in it. No error quotes the URL.
 fn split_url(url: &str) -> Result<(String, String, Option<Zeroizing<String>>), &'static str> {
-    let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
-    // Secrets of Confluent Cloud have slashes, which people don't escape.
-    let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
-    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let origin = format!("{}://{host}", scheme.to_ascii_lowercase());
+    let parts = UrlParts::of(url.trim());
+    let (host, path) = parts.rest.split_at(parts.rest.find('/').unwrap_or(parts.rest.len()));
+    let origin = format!("{}://{host}", parts.scheme.as_deref().unwrap_or("http"));
     let uri = format!("{origin}{path}").parse::<Uri>().ok();
     let is_valid = uri.is_some_and(|uri| {
         let has_valid_port = uri.port_u16().is_some() || uri.host() == Some(host);
@@ -205,8 +203,7 @@ fn split_url(url: &str) -> Result<(String, String, Option<Zeroizing<String>>), &
             "the URL of the schema registry is not valid: write it like https://registry.example:8081",
         );
     }
-    let login = login.map(|login| Zeroizing::new(percent_decode_str(login).decode_utf8_lossy().into_owned()));
-    Ok((origin, path.trim_end_matches('/').to_owned(), login))
+    Ok((origin, path.trim_end_matches('/').to_owned(), parts.decoded_login().map(Zeroizing::new)))
 }
 
 #[cfg(test)]

@@ -2,12 +2,12 @@
 
 use millstream_auth::Property;
 use millstream_shared::registry_client::RegistryAddress;
-use percent_encoding::percent_decode_str;
 use tokio_rustls::rustls::ClientConfig;
 use zeroize::Zeroizing;
 
 use super::settings::{ClientSettings, Setting};
 use super::{java, tls};
+use crate::input::url::UrlParts;
 
 const PREFIX: &str = "schema.registry.";
 
@@ -53,15 +53,13 @@ pub(super) fn address(
 fn split_url(url: &str) -> Result<(String, Option<String>), String> {
     let wrong =
         || "write the URL of the schema registry as http://HOST:PORT or https://HOST:PORT/PATH".to_owned();
-    let (scheme, rest) = url.split_once("://").ok_or_else(wrong)?;
-    let scheme = scheme.to_lowercase();
-    let (user_info, rest) = rest.rsplit_once('@').map_or((None, rest), |(info, rest)| (Some(info), rest));
-    let rest = rest.trim_end_matches('/');
-    if !matches!(scheme.as_str(), "http" | "https") || rest.is_empty() || rest.contains(['?', '#', ' ']) {
+    let parts = UrlParts::of(url);
+    let scheme = parts.scheme.as_deref().ok_or_else(wrong)?;
+    let rest = parts.rest.trim_end_matches('/');
+    if !matches!(scheme, "http" | "https") || rest.is_empty() || rest.contains(['?', '#', ' ']) {
         return Err(wrong());
     }
-    let user_info = user_info.map(|info| percent_decode_str(info).decode_utf8_lossy().into_owned());
-    Ok((format!("{scheme}://{rest}"), user_info))
+    Ok((format!("{scheme}://{rest}"), parts.decoded_login()))
 }
 
 /// Reads `schema.registry.ssl.*`, which have the meaning of `ssl.*`. Without them, the system's authorities are trusted.
