@@ -47,10 +47,11 @@ pub(super) fn parse(body: &[u8], parameters: &SendParameters) -> Result<Vec<Reco
     if documents.is_empty() {
         return Err(invalid("the body has no record: send JSON, or JSON lines".to_owned()));
     }
-    let record = |(at, document): (usize, &RawValue)| {
-        record(document, parameters).map_err(|why| invalid(format!("record {}: {why}", at + 1)))
-    };
-    documents.into_iter().enumerate().map(record).collect()
+    let mut records = Vec::with_capacity(documents.len());
+    for (number, document) in (1..).zip(documents) {
+        records.push(record(document, parameters).map_err(|why| invalid(format!("record {number}: {why}")))?);
+    }
+    Ok(records)
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes.
