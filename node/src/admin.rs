@@ -70,6 +70,7 @@ use millstream_api::error::{ErrorBody, FileProblem};
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, Growth, RemoveOutcome};
 use millstream_api::plan::ApplyParameters;
 use millstream_api::status::{ReadyParameters, Status};
+use millstream_base::gather::Gather as _;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{PipelineError, VersionError};
@@ -178,7 +179,7 @@ async fn status(node: AdminParts, caller: Caller) -> Json<Status> {
 
 async fn topics(node: AdminParts) -> Json<BTreeMap<String, i32>> {
     let snapshot = node.broker.snapshot();
-    Json(snapshot.topics().iter().map(|topic| (topic.name.to_owned(), topic.partitions)).collect())
+    Json(snapshot.topics().iter().map(|topic| (topic.name.to_owned(), topic.partitions)).gather())
 }
 
 async fn growth(node: AdminParts, caller: Caller, Path(name): Path<String>) -> Answer<Growth> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_broker::admin;
 use millstream_broker::config::validate_topic_config;
 use millstream_broker::group::GroupId;
@@ -175,8 +176,8 @@ impl Topics for BrokerBackend {
         let fenced = image.brokers().map(|broker| broker.id).filter(|id| !image.is_alive(*id));
         Health {
             is_cut_off: metadata.is_cut_off(),
-            fenced: fenced.map(|id| (id, image.member(id).map(|member| member.address.clone()))).collect(),
-            topics: topics.iter().filter_map(of_topic).collect(),
+            fenced: fenced.map(|id| (id, image.member(id).map(|member| member.address.clone()))).gather(),
+            topics: topics.iter().filter_map(of_topic).gather(),
         }
     }
 
@@ -230,7 +231,7 @@ impl Topics for BrokerBackend {
             if validate_only {
                 return Ok(());
             }
-            let changes = config.into_iter().map(|(key, value)| (key, Some(value))).collect();
+            let changes = config.into_iter().map(|(key, value)| (key, Some(value))).gather();
             let command = Command::ConfigChange { resource: ConfigResource::Topic(id), changes };
             self.0.metadata().propose(command).await.map(drop).map_err(|error| topic_error(error.into()))
         })

@@ -5,6 +5,7 @@ pub(crate) mod used_subjects;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_broker::clock::{SharedClock, SystemClock};
 use millstream_broker::metadata::{Command, ConfigResource, SCHEMAS_TOPIC};
 use millstream_broker::run::RunningBroker;
@@ -62,7 +63,7 @@ impl TopicOwner for OwnTopic {
             tracing::warn!(
                 "setting cleanup.policy=compact for topic _schemas, so that retention deletes no schema"
             );
-            let changes = [(CLEANUP_POLICY.to_owned(), Some(COMPACT.to_owned()))].into_iter().collect();
+            let changes = [(CLEANUP_POLICY.to_owned(), Some(COMPACT.to_owned()))].into_iter().gather();
             let command = Command::ConfigChange { resource: ConfigResource::Topic(topic.id), changes };
             self.broker.metadata().propose(command).await.map(drop).map_err(unavailable)
         })

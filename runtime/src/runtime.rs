@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 pub use millstream_api::pipelines::StageChanges as Applied;
+use millstream_base::gather::Gather as _;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -134,7 +135,7 @@ impl Runtime {
         if let Some(backend) = &self.state {
             let of_state =
                 limits.iter().filter_map(|(prefix, of)| Some((prefix.clone(), of.state_bytes_max?)));
-            backend.stores.budget().set_limits(of_state.collect());
+            backend.stores.budget().set_limits(of_state.gather());
         }
     }
 
@@ -176,7 +177,7 @@ impl Runtime {
             return applied;
         }
         let wanted: BTreeMap<&str, &StageSpec> =
-            pipeline.stages.iter().map(|stage| (stage.name.as_str(), stage)).collect();
+            pipeline.stages.iter().map(|stage| (stage.name.as_str(), stage)).gather();
         let pauses = self.pauses.lock().get(&pipeline.name).cloned().unwrap_or_default();
         let (mut stopping, mut swapping) = (Vec::new(), Vec::new());
         for (name, running) in self.stages_of(&pipeline.name) {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use millstream_base::gather::Gather as _;
 use millstream_client::{GroupDescription, Target};
 use millstream_wire::ErrorCode;
 use rdkafka::error::RDKafkaErrorCode;
@@ -24,7 +25,7 @@ pub(crate) fn groups(
     only: Option<&str>,
 ) -> Result<Vec<GroupDescription>, Failure> {
     let listed = cluster.classic_groups(only)?.into_iter();
-    let mut groups: BTreeMap<_, _> = listed.map(|group| (group.name.clone(), group)).collect();
+    let mut groups: BTreeMap<_, _> = listed.map(|group| (group.name.clone(), group)).gather();
     if groups.values().any(GroupDescription::is_dead) {
         let requests = connection.requests()?;
         retrying(|| describe_dead(&requests, &mut groups))?;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
 use millstream_client::{GroupDescription, MemberDescription};
 use millstream_wire::ErrorCode;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -160,7 +161,7 @@ impl Cluster {
     pub(crate) fn addresses(&self, topic: &str) -> Result<BTreeMap<i32, String>, Failure> {
         let metadata = self.metadata(Some(topic), "list the brokers")?;
         let brokers = metadata.brokers().iter();
-        Ok(brokers.map(|broker| (broker.id(), format!("{}:{}", broker.host(), broker.port()))).collect())
+        Ok(brokers.map(|broker| (broker.id(), format!("{}:{}", broker.host(), broker.port()))).gather())
     }
 
     /// Waits until each of the topic's partitions has a leader. After creation, this takes a moment.
@@ -191,13 +192,13 @@ impl Cluster {
     ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Failure> {
         let starts = self.offsets(of, Position::Beginning)?;
         let ends = self.offsets(of, Position::End)?;
-        Ok(starts.into_iter().zip(ends.into_values()).map(|((key, start), end)| (key, start..end)).collect())
+        Ok(starts.into_iter().zip(ends.into_values()).map(|((key, start), end)| (key, start..end)).gather())
     }
 
     fn request_offsets(&self, partitions: &[TopicPartition], position: Position) -> Result<Offsets, Failure> {
         let offset = match position {
             Position::Offset(offset) => {
-                return Ok(partitions.iter().map(|partition| (partition.clone(), offset)).collect());
+                return Ok(partitions.iter().map(|partition| (partition.clone(), offset)).gather());
             }
             Position::Beginning => Offset::Beginning,
             Position::End => Offset::End,

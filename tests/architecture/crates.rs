@@ -25,7 +25,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "node",
         "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
-         node/shared node/stores node/http sdk/formats sdk/record sdk/units",
+         node/shared node/stores node/http broker/base sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // The code that both a node and the command line run. It needs no broker.
@@ -51,11 +51,11 @@ const TABLE: &[(&str, &str, &str)] = &[
         "clap openraft openssl redb tokio",
     ),
     ("broker/registry", "broker/client broker/wire runtime/port sdk/formats sdk/record", "openssl tokio"),
-    ("broker/client", "broker/auth broker/wire runtime/port sdk/record", "openssl tokio"),
+    ("broker/client", "broker/auth broker/base broker/wire runtime/port sdk/record", "openssl tokio"),
     // The runtime knows no Kafka protocol and no storage.
     (
         "runtime",
-        "node/api broker/auth runtime/port sdk/description sdk/record sdk/units sdk/value",
+        "node/api broker/auth broker/base runtime/port sdk/description sdk/record sdk/units sdk/value",
         "openssl tokio wasmtime",
     ),
     ("broker/auth", "node/api broker/base", "openssl tokio"),

@@ -6,5 +6,6 @@ pub mod blocking;
 pub mod caught_panic;
 pub mod clock;
 pub mod durable_dir;
+pub mod gather;
 pub mod ids;
 pub mod own_problems;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_port::TopicPartition;
 use millstream_wire::heartbeat_request::HeartbeatRequest;
 use millstream_wire::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -215,7 +216,7 @@ impl GroupClient {
             subscribers.push(Subscriber { member_id, group_instance_id, topics });
         }
         let topics: BTreeSet<String> =
-            subscribers.iter().flat_map(|subscriber| subscriber.topics.iter().cloned()).collect();
+            subscribers.iter().flat_map(|subscriber| subscriber.topics.iter().cloned()).gather();
         let described = self.describe(topics).await?;
         let count = |topic: &str| described.counts.get(topic).copied();
         let by_replicas = self.config.changelog.as_ref();

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use millstream_base::gather::Gather as _;
+
 /// A member of the group and its subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Subscriber {
@@ -34,7 +36,7 @@ pub(crate) fn assign(
         }
     }
     let mut assignment: BTreeMap<String, Partitions> =
-        subscribers.iter().map(|subscriber| (subscriber.member_id.clone(), Partitions::new())).collect();
+        subscribers.iter().map(|subscriber| (subscriber.member_id.clone(), Partitions::new())).gather();
     for (topic, members) in by_topic {
         let Some(count) = partitions_of(topic).and_then(|count| usize::try_from(count).ok()) else {
             continue;

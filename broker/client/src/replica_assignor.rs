@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use millstream_base::gather::Gather as _;
+
 use super::range_assignor::{Partitions, Subscriber};
 
 /// Precedes the broker id in the instance id of a stage's task.
@@ -43,9 +45,9 @@ pub(super) fn assign(
     }
     let assignment = tasks.into_iter().map(|Task { member_id, partitions, .. }| {
         let topics = topics.iter().filter(|_| !partitions.is_empty());
-        (member_id.to_owned(), topics.map(|topic| (topic.clone(), partitions.clone())).collect())
+        (member_id.to_owned(), topics.map(|topic| (topic.clone(), partitions.clone())).gather())
     });
-    Some(assignment.collect())
+    Some(assignment.gather())
 }
 
 struct Task<'a> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_port::TopicPartition;
 use millstream_wire::ErrorCode;
 use millstream_wire::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -161,7 +162,7 @@ impl TopicAdmin {
                     let pairs = result.configs.into_iter().map(|config| (config.name, config.value));
                     (result.resource_name.into_owned(), config_of(pairs))
                 });
-                configs.collect()
+                configs.gather()
             });
             Ok(answer.await?)
         })
@@ -264,7 +265,7 @@ impl TopicAdmin {
 }
 
 fn config_of<'a>(pairs: impl Iterator<Item = (Cow<'a, str>, Option<Cow<'a, str>>)>) -> TopicConfig {
-    pairs.filter_map(|(key, value)| Some((key.into_owned(), value?.into_owned()))).collect()
+    pairs.filter_map(|(key, value)| Some((key.into_owned(), value?.into_owned()))).gather()
 }
 
 fn incomplete() -> TopicAdminError {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_port::TopicPartition;
 use millstream_wire::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use millstream_wire::metadata_response::MetadataResponseTopic;
@@ -107,7 +108,7 @@ impl TopicClient {
         Box::pin(async move {
             let partitions: Vec<_> = partitions.iter().map(|index| self.partition(*index)).collect();
             let offsets = retry(RETRY_TIME_MAX, || offsets_at(&self.cluster, &partitions, timestamp)).await?;
-            Ok(partitions.iter().map(|of| (of.partition, offsets[of])).collect())
+            Ok(partitions.iter().map(|of| (of.partition, offsets[of])).gather())
         })
     }
 

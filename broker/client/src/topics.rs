@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_port::TopicRules;
 use millstream_wire::ErrorCode;
 use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -34,7 +35,7 @@ pub(crate) async fn partition_counts(
 pub(super) async fn replicas(cluster: &Cluster, topic: &str) -> Result<Vec<Vec<i32>>, ClientError> {
     let by_partition = |topic: &MetadataResponseTopic<'_>| {
         let partitions = topic.partitions.iter().map(|of| (of.partition_index, of.replica_nodes.clone()));
-        partitions.collect::<BTreeMap<_, _>>().into_values().collect()
+        partitions.gather::<BTreeMap<_, _>>().into_values().collect()
     };
     Ok(describe(cluster, [topic], by_partition).await?.remove(topic).unwrap_or_default())
 }
@@ -45,7 +46,7 @@ pub(crate) async fn topic_ids(
     topics: &BTreeSet<Arc<str>>,
 ) -> Result<BTreeMap<Arc<str>, Uuid>, ClientError> {
     let ids = describe(cluster, topics.iter().map(AsRef::as_ref), |topic| topic.topic_id).await?;
-    Ok(ids.into_iter().map(|(name, id)| (name.into(), id)).collect())
+    Ok(ids.into_iter().map(|(name, id)| (name.into(), id)).gather())
 }
 
 /// Returns the result of `read` for each topic that exists.
@@ -100,7 +101,7 @@ pub(crate) async fn topic_rules(
             }
             !code.is_error()
         });
-        shown.map(|result| (result.resource_name.clone().into_owned(), rules_of(result))).collect()
+        shown.map(|result| (result.resource_name.clone().into_owned(), rules_of(result))).gather()
     });
     match answer.await {
         // Not every service that speaks Kafka's protocol shows its configuration.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::{Offset, TopicIdPartition};
 
 pub use verify::{Finding, Verification, verify};
@@ -114,7 +115,7 @@ fn report(
     let row = reader.segment_row(schema::SEGMENT_SEAL)?;
     let seal = row.map(|row| SealRow::decode(&row)).transpose().map_err(StorageError::row(path))?;
     let mut partitions: BTreeMap<_, _> =
-        reader.checkpoint()?.into_iter().map(|(log, (tp, _))| (log, tp)).collect();
+        reader.checkpoint()?.into_iter().map(|(log, (tp, _))| (log, tp)).gather();
     let mut logs: BTreeMap<LogNumber, LogReport> = BTreeMap::new();
     let (mut end_commit, mut batch_bytes) = (header.first_commit, 0);
     reader.each_commit(|commit, row| {

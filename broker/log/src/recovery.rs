@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::TopicIdPartition;
 
 use self::old_transactions::OldTransactions;
@@ -261,7 +262,7 @@ impl NewestSegment {
             entries: batches,
             next_commit: self.next_commit,
         };
-        Ok((active, logs.collect()))
+        Ok((active, logs.gather()))
     }
 }
 

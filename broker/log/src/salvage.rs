@@ -25,6 +25,7 @@ use std::ops::{Bound, Range};
 use std::path::Path;
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::TopicIdPartition;
 use redb::StorageBackend;
 use redb::backends::FileBackend;
@@ -163,7 +164,7 @@ impl Survey {
             let ranges = self.ranges.remove(&number).unwrap_or_default();
             Some((number, SalvagedLog::new(partition, log, &ranges, now_ms)))
         });
-        logs.collect()
+        logs.gather()
     }
 
     fn rebuild(

@@ -5,6 +5,7 @@ use std::ops::Range as Offsets;
 use std::path::{Path, PathBuf};
 
 use bytes::{BufMut, BytesMut};
+use millstream_base::gather::Gather as _;
 use redb::{Database, WriteTransaction};
 
 use super::LogNumber;
@@ -80,7 +81,7 @@ impl SegmentBuilder {
     ) -> Result<(BTreeMap<LogNumber, Range>, u64), StorageError> {
         self.write_pieces(1)?;
         let seal = SealRow { end_commit, end_position: self.position };
-        let ranges = self.indexes.iter().map(|(log, index)| (*log, index.range)).collect();
+        let ranges = self.indexes.iter().map(|(log, index)| (*log, index.range)).gather();
         write_index_rows(&self.transaction, &self.path, self.indexes.into_iter(), &seal)?;
         self.transaction.commit().map_err(StorageError::segment(&self.path))?;
         Ok((ranges, seal.end_position))

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
+
 use super::TopicError;
 use crate::broker::Broker;
 use crate::ids::BrokerId;
@@ -55,14 +57,14 @@ fn throttle(image: &MetadataImage, moves: &[PlannedMove], bytes_per_second: i64)
         let change = |(key, replicas): (&str, BTreeSet<String>)| {
             let before = topic.configs.get(key).map(String::as_str).unwrap_or_default();
             let before = before.split(',').filter(|entry| !entry.is_empty()).map(str::to_owned);
-            let all: BTreeSet<String> = before.chain(replicas).collect();
+            let all: BTreeSet<String> = before.chain(replicas).gather();
             let text = joined(all.into_iter());
             // The replicas of thousands of partitions don't fit into a value. Then all replicas of the topic are
             // throttled.
             let fits = text.len() <= CONFIG_VALUE_BYTES_MAX && !text.starts_with('*');
             (key.to_owned(), Some(if fits { text } else { "*".to_owned() }))
         };
-        let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].into_iter().zip(replicas).map(change).collect();
+        let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].into_iter().zip(replicas).map(change).gather();
         commands.push(Command::ConfigChange { resource: ConfigResource::Topic(topic.id), changes });
     }
     for broker in image.brokers() {

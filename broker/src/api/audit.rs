@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Display};
 use std::net::IpAddr;
 
+use millstream_base::gather::Gather as _;
 use millstream_wire::add_raft_voter_request::AddRaftVoterRequest;
 use millstream_wire::add_raft_voter_response::AddRaftVoterResponse;
 use millstream_wire::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData};
@@ -143,7 +144,7 @@ impl AuditedChange {
     fn outcome(&self) -> String {
         let Some(outcomes) = &self.outcomes else { return "unknown: the client went away".to_owned() };
         let failures = outcomes.iter().filter(|code| code.is_error());
-        let codes: BTreeSet<ErrorCode> = failures.clone().copied().collect();
+        let codes: BTreeSet<ErrorCode> = failures.clone().copied().gather();
         let codes = codes.iter().map(ErrorCode::to_string).collect::<Vec<_>>().join(", ");
         match failures.count() {
             0 => "done".to_owned(),

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
+use millstream_base::gather::Gather as _;
 use regex_lite::Regex;
 
 use super::parse_properties;
@@ -38,7 +39,7 @@ impl<'a> Providers<'a> {
         environment: &'a [(String, String)],
     ) -> Self {
         let own = settings.filter(|(key, _)| key.starts_with(PROVIDERS));
-        let settings = own.map(|(key, value)| (key.to_owned(), value.trim().to_owned())).collect();
+        let settings = own.map(|(key, value)| (key.to_owned(), value.trim().to_owned())).gather();
         Self { settings, environment }
     }
 

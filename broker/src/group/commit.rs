@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use millstream_base::gather::Gather as _;
+
 use super::classic_group::ClassicGroup;
 use super::config::NAME_BYTES_MAX;
 use super::consumer::ConsumerGroup;
@@ -179,7 +181,7 @@ impl ClassicGroup {
             .chain(pending)
             .filter(|(name, _, offset)| *name == topic && offset.topic_id.is_none_or(|id| id == topic_id))
             .map(|(_, partition, _)| partition)
-            .collect();
+            .gather();
         partitions.into_iter().map(|partition| self.offset_tombstone(topic, partition)).collect()
     }
 

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use millstream_base::gather::Gather as _;
 use openraft::raft::VoteRequest;
 use openraft::{LogId, Vote};
 use parking_lot::Mutex;
@@ -124,7 +125,7 @@ impl Metadata {
         };
         let voters: Vec<u64> =
             membership.voter_ids().filter(|id| *id != controller.leader_id.node_id).collect();
-        let answers = join_all(voters.into_iter().map(ask)).await.into_iter().flatten().collect();
+        let answers = join_all(voters.into_iter().map(ask)).await.into_iter().flatten().gather();
         candidate(controller, membership.get_joint_config(), &answers) == Some(metrics.id)
     }
 

@@ -12,6 +12,8 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
+
 use super::command::counted;
 use super::image::{MetadataImage, TopicImage};
 use super::internal_topics::ManagedTopics;
@@ -148,7 +150,7 @@ impl<'a> Planner<'a> {
         let mut topics: Vec<_> = image.topics().collect();
         topics.sort_unstable_by_key(|topic| &topic.name);
         let mut partitions = Vec::with_capacity(image.partition_count());
-        let mut loads: BTreeMap<_, _> = image.brokers().map(|broker| (broker.id, Load::default())).collect();
+        let mut loads: BTreeMap<_, _> = image.brokers().map(|broker| (broker.id, Load::default())).gather();
         let mut of_topic = vec![BTreeMap::new(); topics.len()];
         for (at, topic) in topics.iter().enumerate() {
             for (index, partition) in topic.partitions() {
@@ -162,7 +164,7 @@ impl<'a> Planner<'a> {
                 partitions.push(Partition { topic: at, index, before: replicas.clone(), now: replicas });
             }
         }
-        let targets = image.alive_brokers().map(|broker| broker.id).collect();
+        let targets = image.alive_brokers().map(|broker| broker.id).gather();
         Self { image, managed, topics, partitions, targets, loads_before: loads.clone(), loads, of_topic }
     }
 
@@ -350,7 +352,7 @@ impl<'a> Planner<'a> {
         };
         let load =
             |(id, after): (BrokerId, Load)| (id, (loads_before.get(&id).copied().unwrap_or_default(), after));
-        MovePlan { moves: changed.map(planned).collect(), loads: loads.into_iter().map(load).collect() }
+        MovePlan { moves: changed.map(planned).collect(), loads: loads.into_iter().map(load).gather() }
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{BasicNode, CommittedLeaderId, EntryPayload, LogId, Membership, Vote};
 
@@ -20,7 +21,7 @@ impl Metadata {
         let metrics = self.raft().metrics().borrow().clone();
         let prev_log_id = self.raft().data_metrics().borrow().last_log;
         let nodes = metrics.membership_config.membership().nodes();
-        let nodes: BTreeMap<u64, BasicNode> = nodes.map(|(id, node)| (*id, node.clone())).collect();
+        let nodes: BTreeMap<u64, BasicNode> = nodes.map(|(id, node)| (*id, node.clone())).gather();
         let membership = Membership::new(vec![BTreeSet::from([metrics.id])], nodes);
         let term = metrics.current_term + 1;
         let leader = u64::from(lost.0.unsigned_abs());

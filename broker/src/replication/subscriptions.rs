@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
 use tokio::time::Instant;
 
 use crate::ids::{LeaderEpoch, TopicIdPartition};
@@ -80,7 +81,7 @@ impl Subscriptions {
         self.by_slot.clear();
         self.ended.clear();
         self.next_slot = 0;
-        self.due = self.wanted.keys().map(|key| (now, *key)).collect();
+        self.due = self.wanted.keys().map(|key| (now, *key)).gather();
         for wanted in self.wanted.values_mut() {
             (wanted.slot, wanted.due, wanted.retry_delay) = (None, now, RETRY_FIRST);
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use millstream_base::gather::Gather as _;
 use serde::{Deserialize, Serialize};
 
 use super::RunningBroker;
@@ -41,6 +42,6 @@ impl RunningBroker {
             }
         });
         let own = (self.metadata().node_id(), self.unwritable_log_dirs());
-        join_all(others).await.into_iter().flatten().chain([own]).collect()
+        join_all(others).await.into_iter().flatten().chain([own]).gather()
     }
 }

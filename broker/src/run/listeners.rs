@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use tokio::net::{TcpListener, lookup_host};
 
 use super::StartError;
@@ -90,7 +91,7 @@ pub(super) async fn publish(metadata: &Metadata, listeners: &[BoundListener]) ->
         .iter()
         .rev()
         .map(|listener| (listener.security.name.clone(), listener.advertised.clone()))
-        .collect();
+        .gather();
     let (own, id, image) =
         (BrokerListeners { listeners: addresses }, metadata.node_id().to_string(), metadata.image());
     let is_plain = matches!(listeners, [one] if one.security.protocol == SecurityProtocol::Plaintext);

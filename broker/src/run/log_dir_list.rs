@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use millstream_base::gather::Gather as _;
 use uuid::Uuid;
 
 use super::replace_file::replace_file;
@@ -26,7 +27,7 @@ impl LogDirList {
     pub(super) fn read(data_dir: &Path) -> io::Result<Self> {
         let path = data_dir.join(FILE_NAME);
         let dirs = match fs::read_to_string(&path) {
-            Ok(text) => Some(text.lines().filter_map(parse).collect()),
+            Ok(text) => Some(text.lines().filter_map(parse).gather()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 
 use super::RunningBroker;
 use super::gauges::{LAGS_MAX, lag_of};
@@ -76,7 +77,7 @@ pub(super) fn answer_ranges(broker: &Broker, argument: &[u8]) -> Result<Vec<u8>,
         let Some(readable) = broker.readable(topic) else { continue };
         let led = readable.topic.partitions().filter(|partition| partition.is_leader());
         let led = led.map(|partition| (partition.id.partition.0, range_of(partition)));
-        ranges.insert(topic.to_owned(), led.collect());
+        ranges.insert(topic.to_owned(), led.gather());
     }
     serde_json::to_vec(&ranges).map_err(|error| error.to_string())
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_runtime::limits::PrefixLimits;
 use millstream_runtime::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -92,7 +93,7 @@ fn all(snapshot: &Snapshot) -> BTreeMap<String, PrefixLimits> {
         .filter_map(|(prefix, document)| {
             Some((prefix.to_owned(), serde_json::from_slice(document.bytes).ok()?))
         })
-        .collect()
+        .gather()
 }
 
 /// Passes the limits to the runtime at once, so that no stage starts without them. The future passes later changes on, until

@@ -26,6 +26,7 @@ pub(crate) mod stalled;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use millstream_base::gather::Gather as _;
 use millstream_runtime::inline::InlineSpec;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, Validated};
 use millstream_runtime::runner::POSITIONS_TOPIC;
@@ -86,7 +87,7 @@ impl Runner {
     pub(crate) fn hold_until_applied(&self, pipelines: &[String]) {
         let snapshot = self.node.snapshot();
         let stored = |name: &String| Some((name.clone(), snapshot.document(PIPELINE, name)?.version));
-        self.held.get_or_init(|| pipelines.iter().filter_map(stored).collect());
+        self.held.get_or_init(|| pipelines.iter().filter_map(stored).gather());
     }
 
     fn is_held(&self, name: &str, version: u64) -> bool {
@@ -296,7 +297,7 @@ impl Runner {
         let specs: BTreeMap<_, _> = snapshot
             .documents(PIPELINE)
             .map(|(name, of)| (name, PipelineDocument::spec_in(of.bytes)))
-            .collect();
+            .gather();
         self.node.state_stores.retain(|pipeline, stage| match specs.get(pipeline) {
             Some(Some(spec)) => spec.stages.iter().any(|of| of.name == stage),
             // Its document can't be read, so it may have any stage.

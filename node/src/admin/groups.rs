@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use millstream_api::groups::{
     Group, GroupList, GroupListParameters, GroupParameters, GroupSort, ListedGroup,
 };
+use millstream_base::gather::Gather as _;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_client::GroupListing;
@@ -94,7 +95,7 @@ fn to_describe(found: Vec<GroupListing>, page: &Page, sort: GroupSort) -> Result
 }
 
 fn rows(found: Vec<GroupListing>, described: Vec<Group>, stages: &StageNames) -> Vec<ListedGroup> {
-    let described: BTreeMap<String, Group> = described.into_iter().map(|of| (of.name.clone(), of)).collect();
+    let described: BTreeMap<String, Group> = described.into_iter().map(|of| (of.name.clone(), of)).gather();
     let row = |GroupListing { name, group_type, state, protocol_type, .. }| {
         let group = described.get(&name);
         let partitions = group.into_iter().flat_map(|group| &group.partitions);

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use axum::Json;
 use millstream_api::history::{History, HistoryParameters, Traffic, TrafficParameters};
+use millstream_base::gather::Gather as _;
 use millstream_broker::clock::SystemClock;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
@@ -97,7 +98,7 @@ pub(super) async fn traffic_of(
         let traffic = Traffic { records_in: newest(Metric::RecordsIn)?, bytes_in: newest(Metric::BytesIn)? };
         Some((topic, traffic))
     };
-    shown.into_iter().filter_map(of_topic).collect()
+    shown.into_iter().filter_map(of_topic).gather()
 }
 
 fn last_slots(count: u32) -> RangeInclusive<u32> {

@@ -11,6 +11,7 @@ use millstream_api::history::Traffic;
 use millstream_api::topics::{
     ListedTopic, Partition, Topic, TopicKind, TopicList, TopicListParameters, TopicSort,
 };
+use millstream_base::gather::Gather as _;
 use millstream_broker::security::Resource;
 use millstream_pipelines::backend::Snapshot;
 use millstream_pipelines::is_node_topic;
@@ -124,10 +125,10 @@ fn to_measure<'a>(
 /// Returns the replication factor of each topic. A view has that of its source.
 fn replication_factors(snapshot: &Snapshot) -> BTreeMap<&str, usize> {
     let topics = snapshot.topics();
-    let by_id: BTreeMap<_, usize> = topics.iter().map(|topic| (topic.id, topic.replicas)).collect();
+    let by_id: BTreeMap<_, usize> = topics.iter().map(|topic| (topic.id, topic.replicas)).gather();
     let views =
         snapshot.views().into_iter().filter_map(|view| Some((view.name, *by_id.get(&view.source_id)?)));
-    topics.iter().map(|topic| (topic.name, topic.replicas)).chain(views).collect()
+    topics.iter().map(|topic| (topic.name, topic.replicas)).chain(views).gather()
 }
 
 pub(super) async fn describe(node: AdminParts, caller: Caller, Path(name): Path<String>) -> Answer<Topic> {

@@ -7,6 +7,7 @@ use millstream_api::plugins::{
     self, ApproveRequest, DeployOutcome, DeployRequest, ListedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest,
 };
+use millstream_base::gather::Gather as _;
 use millstream_pipelines::{PipelineError, Version, Versions, WaitingVersion, to_api};
 use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
@@ -31,10 +32,10 @@ pub(super) async fn list(node: AdminParts, caller: Caller) -> Json<ListedPlugins
     };
     let seen = node.deployments.versions().into_iter().filter(|(pipeline, _)| viewer.sees(pipeline));
     let all = seen.map(|(pipeline, plugins)| {
-        let plugins = plugins.into_iter().map(|plugin| listed(&pipeline, plugin)).collect();
+        let plugins = plugins.into_iter().map(|plugin| listed(&pipeline, plugin)).gather();
         (pipeline, plugins)
     });
-    Json(all.collect())
+    Json(all.gather())
 }
 
 pub(super) async fn deploy(

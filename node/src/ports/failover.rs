@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use millstream_base::gather::Gather as _;
 use millstream_broker::ids::BrokerId;
 use millstream_broker::metadata::{BrokerEpoch, Metadata, MetadataImage};
 use millstream_client::Eviction;
@@ -42,7 +43,7 @@ fn fenced(image: &MetadataImage) -> BTreeSet<(BrokerId, BrokerEpoch)> {
         .brokers()
         .filter(|broker| !image.is_alive(broker.id))
         .map(|broker| (broker.id, broker.epoch))
-        .collect()
+        .gather()
 }
 
 /// Evicts the task of a fenced broker, unless the broker comes back first.

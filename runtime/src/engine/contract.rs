@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use millstream_base::gather::Gather as _;
 use wasmtime::component::Component;
 
 use super::outline::Outline;
@@ -181,7 +182,7 @@ pub(super) fn is_runner(component: &Component) -> bool {
 pub(super) fn needs(component: &Component) -> BTreeSet<Capability> {
     let component_type = component.component_type();
     let imports = || component_type.imports(component.engine()).map(|(name, _)| name);
-    let mut needs: BTreeSet<_> = imports().filter_map(Capability::of_import).collect();
+    let mut needs: BTreeSet<_> = imports().filter_map(Capability::of_import).gather();
     if imports().any(|name| name.starts_with(ROLE)) {
         needs.retain(|need| {
             !matches!(need, Capability::Consumer | Capability::Producer | Capability::Positions)

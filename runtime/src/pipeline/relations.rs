@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
+
 use super::problem::Problems;
 use super::spec::{OnErrorSpec, PipelineSpec, Repartition, StageDefinition};
 use crate::batch::Position;
@@ -155,7 +157,7 @@ type Reached<'a> = BTreeMap<&'a str, Option<(&'a str, &'a str)>>;
 
 /// Returns all topics that the output of `stage` can reach.
 fn reached<'a>(stage: &'a StageDefinition, readers: &BTreeMap<&str, Vec<Link<'a>>>) -> Reached<'a> {
-    let mut reached: Reached<'a> = outputs(stage).map(|topic| (topic, None)).collect();
+    let mut reached: Reached<'a> = outputs(stage).map(|topic| (topic, None)).gather();
     let mut open: Vec<&str> = reached.keys().copied().collect();
     while let Some(topic) = open.pop() {
         for Link { pipeline, stage } in readers.get(topic).into_iter().flatten() {

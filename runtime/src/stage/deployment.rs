@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -198,7 +199,7 @@ impl Deployments {
             false => self.set(&mut state, Arc::new(Deployment { generation, ..Deployment::clone(&next) })),
         };
         let wanted = if fits { prepared } else { Vec::new() };
-        state.prepared = (0..).zip(wanted).collect();
+        state.prepared = (0..).zip(wanted).gather();
         drop(state);
         drop(unused);
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_port::{Changelog, StateError};
 use parking_lot::Mutex;
 
@@ -175,7 +176,7 @@ impl StateCall {
     /// Lets the call note the keys that it looks up in these tables.
     pub(crate) fn noting<'a>(self, tables: impl Iterator<Item = &'a str>) -> Self {
         Self {
-            looked_up: Mutex::new(tables.map(|table| (table.to_owned(), Default::default())).collect()),
+            looked_up: Mutex::new(tables.map(|table| (table.to_owned(), Default::default())).gather()),
             ..self
         }
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
+use millstream_base::gather::Gather as _;
 use millstream_port::{Changelog, ChangelogBounds, StateError};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -107,7 +108,7 @@ impl Snapshot {
     /// Returns an empty state with the tables of `state`.
     pub(crate) fn of_tables(state: &PartitionState) -> Self {
         let tables = state.tables.iter().map(|(name, table)| (name.clone(), table.pinned()));
-        Self { tables: tables.collect(), ..Self::default() }
+        Self { tables: tables.gather(), ..Self::default() }
     }
 
     /// Lets the next reads see the present rows of the tables.

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use millstream_base::gather::Gather as _;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
@@ -97,10 +98,10 @@ fn read_all(args: &ConsumeArgs, topic: &BenchTopic) -> Result<(Read, u64), Failu
     let there: u64 = held.values().map(|range| range.end.abs_diff(range.start)).sum();
     let wanted = there.min(args.load.records);
     let full = held.iter().filter(|(_, range)| !range.is_empty());
-    let starts = full.map(|(key, range)| (key.clone(), range.start)).collect();
+    let starts = full.map(|(key, range)| (key.clone(), range.start)).gather();
     let mut readers = Vec::new();
     for share in split_evenly(&starts, args.consumers) {
-        let unread = share.keys().map(|key| (key.1, held[key].end)).collect();
+        let unread = share.keys().map(|key| (key.1, held[key].end)).gather();
         readers.push(Reader { consumer: assigned_consumer(topic, &share, "true")?, unread });
     }
     let bar = progress::bar("consuming", wanted);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
+use millstream_base::gather::Gather as _;
 use serde_json::Value;
 
 use super::records::{Actual, Binary, Record};
@@ -137,7 +138,7 @@ fn differences(expected: &Record, output: &Actual) -> Vec<String> {
     }
     if let Some(headers) = &expected.headers {
         let actual: BTreeMap<_, _> =
-            record.headers.iter().map(|(key, value)| (key, value.as_deref())).collect();
+            record.headers.iter().map(|(key, value)| (key, value.as_deref())).gather();
         for (key, value) in headers {
             match actual.get(key) {
                 Some(actual) => compare_field(&format!("header {key}"), value, *actual, &mut found),

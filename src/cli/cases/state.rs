@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
+use millstream_base::gather::Gather as _;
 use millstream_runtime::trial::TrialEntry;
 use serde_json::Value;
 
@@ -27,8 +28,8 @@ pub(in crate::cli) fn compare_stores<E: Display>(
             }
         };
         let found = found.into_iter().map(|(key, value)| (String::from_utf8_lossy(&key).into_owned(), value));
-        let found: BTreeMap<String, Vec<u8>> = found.collect();
-        for key in expected.keys().chain(found.keys()).collect::<BTreeSet<_>>() {
+        let found: BTreeMap<String, Vec<u8>> = found.gather();
+        for key in expected.keys().chain(found.keys()).gather::<BTreeSet<&String>>() {
             let expected = expected.get(key).unwrap_or(&Value::Null);
             let found = found.get(key).map(Vec::as_slice);
             if !is_same(expected, found) {

@@ -17,6 +17,7 @@ use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::joined;
 use millstream_api::position::Position;
+use millstream_base::gather::Gather as _;
 
 /// How long a member that has printed its last record looks for the ends of its partitions.
 const SKIP_SECONDS_MAX: f64 = 3.0;
@@ -63,7 +64,7 @@ impl Source {
             }
             _ => BTreeMap::new(),
         };
-        let first_ends = first_ends.into_iter().map(|((_, partition), end)| (partition, end)).collect();
+        let first_ends = first_ends.into_iter().map(|((_, partition), end)| (partition, end)).gather();
         let reset = match args.from {
             Some(Position::Beginning) => "earliest",
             _ => "latest",
@@ -99,7 +100,7 @@ impl Source {
         if args.until_end {
             let mut ends = cluster.offsets(&partitions, Position::End)?;
             ends.retain(|partition, end| starts[partition] < *end);
-            unread = Some(ends.into_iter().map(|((_, partition), end)| (partition, end)).collect());
+            unread = Some(ends.into_iter().map(|((_, partition), end)| (partition, end)).gather());
         }
         Self::of_partitions(&args.connection, &starts, unread)
     }
@@ -108,8 +109,8 @@ impl Source {
     pub(crate) fn of_ranges(connection: &Connection, topic: &str, ranges: &Ranges) -> Result<Self, Failure> {
         let filled = || ranges.iter().filter(|(_, range)| !range.is_empty());
         let starts =
-            filled().map(|(partition, range)| ((topic.to_owned(), *partition), range.start)).collect();
-        let unread = filled().map(|(partition, range)| (*partition, range.end)).collect();
+            filled().map(|(partition, range)| ((topic.to_owned(), *partition), range.start)).gather();
+        let unread = filled().map(|(partition, range)| (*partition, range.end)).gather();
         Self::of_partitions(connection, &starts, Some(unread))
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use millstream_api::route;
 use millstream_api::status::{NotRunning, Status};
+use millstream_base::gather::Gather as _;
 use millstream_runtime::printable::printable;
 use serde::Serialize;
 
@@ -120,7 +121,7 @@ fn inspect(args: &ListArgs, reader: &Reader<'_>, stages: Vec<String>) -> Result<
     let (mut newest, mut causes) = (BTreeMap::new(), Causes::default());
     let scanned = reader::newest_ranges(&held, args.scan);
     let mut letters: BTreeMap<i32, i64> =
-        scanned.iter().map(|(partition, range)| (*partition, range.start - held[partition].start)).collect();
+        scanned.iter().map(|(partition, range)| (*partition, range.start - held[partition].start)).gather();
     reader.read(&scanned, |letter| {
         newest.insert(letter.partition, letter.timestamp);
         *letters.entry(letter.partition).or_default() += 1;

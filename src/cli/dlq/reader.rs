@@ -16,6 +16,7 @@ use crate::terminal::clock::Stopwatch;
 use crate::terminal::failure::Failure;
 use crate::terminal::interrupt::Interrupt;
 use millstream_api::position::Position;
+use millstream_base::gather::Gather as _;
 use millstream_pipelines::dead_letters::{Letter, Replayed};
 
 /// The most offsets that are read to count letters.
@@ -43,7 +44,7 @@ impl Reader<'_> {
     pub(super) fn offset_ranges(&self, partition: Option<i32>) -> Result<Ranges, Failure> {
         let wanted = self.cluster.partitions(&[self.topic.to_owned()], partition.as_slice(), "read")?;
         let held = self.cluster.held(&wanted)?;
-        Ok(held.into_iter().map(|((_, partition), range)| (partition, range)).collect())
+        Ok(held.into_iter().map(|((_, partition), range)| (partition, range)).gather())
     }
 
     /// Cuts the ranges in `held` so that they begin at `position`.
@@ -143,7 +144,7 @@ pub(super) fn newest_ranges(held: &Ranges, offsets: u64) -> Ranges {
     let last = |(partition, range): (&i32, &Range<i64>)| {
         (*partition, range.end.saturating_sub(share).max(range.start)..range.end)
     };
-    held.iter().map(last).collect()
+    held.iter().map(last).gather()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use clap::Args;
 use millstream_api::dead_letters::{LetterFilter, LetterPlace, ReplayOutcome, ReplayRequest};
 use millstream_api::position::Position;
+use millstream_base::gather::Gather as _;
 use millstream_pipelines::dead_letters::{Replayed, replay_group};
 use millstream_shared::codecs::query::Query;
 use millstream_shared::dead_letters::replay_without_node;
@@ -122,7 +123,7 @@ pub(super) fn run(args: &ReplayArgs, output: &mut Output) -> Result<(), Failure>
     if let Some(Ok(replayed)) = progress.map(|progress| replayed(topic, &progress, &held)) {
         report.left = left(&reader, &replayed).ok();
         if !args.dry_run {
-            report.positions = replayed.iter().map(|(partition, of)| (*partition, of.offset())).collect();
+            report.positions = replayed.iter().map(|(partition, of)| (*partition, of.offset())).gather();
         }
     }
     // The report is printed after a failure, too. Then the replay's failure takes precedence over that of printing.
@@ -167,7 +168,7 @@ fn replay(args: &ReplayArgs, interrupt: &Interrupt, report: &mut Report) -> Resu
 fn replayed(topic: &str, progress: &Cluster, held: &Ranges) -> Result<BTreeMap<i32, Replayed>, Failure> {
     let partitions: Vec<_> = held.keys().map(|index| (topic.to_owned(), *index)).collect();
     let committed = progress.committed(&partitions)?.into_iter();
-    Ok(committed.map(|((_, partition), of)| (partition, Replayed::new(of.offset, &of.metadata))).collect())
+    Ok(committed.map(|((_, partition), of)| (partition, Replayed::new(of.offset, &of.metadata))).gather())
 }
 
 /// Returns the number of letters that are left for the next replay.

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use millstream_api::pipelines::ResetOffset;
+use millstream_base::gather::Gather as _;
 use serde::Serialize;
 
 use crate::kafka::connection::Connection;
@@ -58,7 +59,7 @@ pub(super) fn run(args: &ResetArgs, output: &mut Output) -> Result<(), Failure> 
         // An offset that a partition does not hold is replaced by the nearest one.
         Position::Offset(offset) => {
             let held = cluster.held(&partitions)?.into_iter();
-            held.map(|(key, range)| (key, Position::within(offset, range.start, range.end))).collect()
+            held.map(|(key, range)| (key, Position::within(offset, range.start, range.end))).gather()
         }
         position => cluster.offsets(&partitions, position)?,
     };

@@ -3,6 +3,7 @@
 use clap::Args;
 use millstream_api::plugins::{ApproveRequest, Grants, RejectRequest};
 use millstream_api::route;
+use millstream_base::gather::Gather as _;
 use millstream_runtime::grants::{HostGrant, TcpGrant};
 
 use super::versions::{PluginArgs, report};
@@ -64,11 +65,11 @@ fn file(text: &str) -> Result<(String, String), &'static str> {
 
 pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(), Failure> {
     let grants = Grants {
-        subjects: args.subjects.iter().cloned().collect(),
-        secrets: args.secrets.iter().cloned().collect(),
-        files: args.files.iter().cloned().collect(),
-        read: args.read.iter().cloned().collect(),
-        write: args.write.iter().cloned().collect(),
+        subjects: args.subjects.iter().cloned().gather(),
+        secrets: args.secrets.iter().cloned().gather(),
+        files: args.files.iter().cloned().gather(),
+        read: args.read.iter().cloned().gather(),
+        write: args.write.iter().cloned().gather(),
         http: args.http.iter().map(ToString::to_string).collect(),
         tcp: args.tcp.iter().map(ToString::to_string).collect(),
     };

@@ -3,6 +3,7 @@
 use clap::Args;
 use millstream_api::plugins::DeployRequest;
 use millstream_api::route;
+use millstream_base::gather::Gather as _;
 use millstream_runtime::limits::PluginLimits;
 use millstream_units::{Unit, has_suffix};
 use serde_json::Value;
@@ -42,7 +43,7 @@ fn change(text: &str) -> Result<(String, Value), String> {
 
 pub(super) fn run(args: &PluginLimitsArgs, output: &mut Output) -> Result<(), Failure> {
     if !args.changes.is_empty() {
-        let limits = Some(args.changes.iter().cloned().collect());
+        let limits = Some(args.changes.iter().cloned().gather());
         let request = DeployRequest { limits, ..DeployRequest::default() };
         let route = route::Deploy::request(&args.of.name.pipeline, &args.of.name.plugin).with_json();
         let outcome = AdminClient::new(&args.of.connection).send(&route, &request)?;

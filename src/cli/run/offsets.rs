@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::stage::Stage;
+use millstream_base::gather::Gather as _;
 use millstream_client::{
     ClientError, ClientPort, Cluster, Connector, GroupClient, PortConfig, TIMESTAMP_EARLIEST,
     high_watermarks, offsets_at, retry,
@@ -58,7 +59,7 @@ impl Kafka {
                 .extend(numbers.map(|partition| TopicPartition { topic: Arc::clone(topic), partition }));
         }
         let ends = self.ask(|| high_watermarks(&self.cluster, &partitions))?;
-        Ok(ends.into_iter().filter(|(_, end)| *end > 0).collect())
+        Ok(ends.into_iter().filter(|(_, end)| *end > 0).gather())
     }
 
     /// Returns the next offset that a group reads in each partition of `ends`.
@@ -74,7 +75,7 @@ impl Kafka {
         let position = |of: &TopicPartition| {
             committed.get(of).map(|(offset, _)| *offset).max(starts.get(of).copied()).unwrap_or(0)
         };
-        Ok(partitions.iter().map(|of| (of.clone(), position(of))).collect())
+        Ok(partitions.iter().map(|of| (of.clone(), position(of))).gather())
     }
 
     fn ask<T, F: Future<Output = Result<T, ClientError>>>(

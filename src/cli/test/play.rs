@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
 use millstream_runtime::batch::Position;
 use millstream_runtime::runtime::Lockstep;
 use millstream_runtime::stage::{OnError, StageStatus};
@@ -242,7 +243,7 @@ impl<'a> Player<'a> {
         }
         let mut problems = Vec::new();
         let mut expected: BTreeMap<&str, _> =
-            step.refused.iter().map(|(topic, parts)| (&**topic, parts.iter())).collect();
+            step.refused.iter().map(|(topic, parts)| (&**topic, parts.iter())).gather();
         for (topic, records) in writes {
             let mut refused = self.lockstep.write(topic, &records).await;
             refused.retain(|(_, reason)| {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use millstream_api::stage::{BrokerPart, Stage};
 use millstream_api::status::Status;
+use millstream_base::gather::Gather as _;
 
 /// One broker's part of a stage, with the time of the answer that it came with.
 pub(super) type TimedPart = (f64, BrokerPart);
@@ -20,7 +21,7 @@ pub(super) struct Sample {
 impl Sample {
     pub(super) fn new(status: Status, taken_at: f64) -> Self {
         let timed = |stage: &Stage| stage.brokers.iter().map(|part| (taken_at, part.clone())).collect();
-        let parts = status.stages.iter().map(|stage| (key(stage), timed(stage))).collect();
+        let parts = status.stages.iter().map(|stage| (key(stage), timed(stage))).gather();
         Self { taken_at, status, parts }
     }
 

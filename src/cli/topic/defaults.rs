@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args};
+use millstream_base::gather::Gather as _;
 use millstream_broker::config::{
     ConfigDef, Effect, TOPIC_CONFIGS, coarser_keys, default_configs, topic_config,
 };
@@ -149,7 +150,7 @@ fn change(args: &DefaultsArgs, output: &mut Output) -> Result<(), Failure> {
         return Err(Failure::client("change the defaults of topics", reason));
     }
     if output.json() {
-        return output.document(&Changed { defaults: changes.into_iter().collect(), altered: !args.dry_run });
+        return output.document(&Changed { defaults: changes.into_iter().gather(), altered: !args.dry_run });
     }
     let verb = if args.dry_run { "would be" } else { "is" };
     changes.into_iter().try_for_each(|(name, value)| match value {

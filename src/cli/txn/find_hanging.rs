@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use millstream_api::groups::AssignedPartition as Partition;
 use millstream_api::timestamp;
+use millstream_base::gather::Gather as _;
 use millstream_wire::ErrorCode;
 use millstream_wire::list_transactions_request::ListTransactionsRequest;
 
@@ -51,7 +52,7 @@ pub(super) fn run(args: &FindHangingArgs, output: &mut Output) -> Result<(), Fai
     hanging.retain(|open| !is_coordinated(open, &coordinated));
     if !hanging.is_empty() {
         let later = ask()?.found;
-        let still_open: BTreeSet<_> = later.iter().map(place).collect();
+        let still_open: BTreeSet<_> = later.iter().map(place).gather();
         hanging.retain(|open| still_open.contains(&place(open)));
     }
     print(&hanging, output)?;
@@ -95,7 +96,7 @@ fn ask_leaders(brokers: &Brokers<'_>, topics: &[Topic]) -> Answer<OpenTransactio
 
 /// Asks all coordinators about the producers of these transactions.
 fn coordinated(brokers: &Brokers<'_>, open: &[OpenTransaction]) -> Result<Coordinated, Failure> {
-    let producer_ids: BTreeSet<i64> = open.iter().map(|open| open.producer_id).collect();
+    let producer_ids: BTreeSet<i64> = open.iter().map(|open| open.producer_id).gather();
     let mut coordinated = Coordinated::new();
     // Without ids, the request would be for all producers.
     if producer_ids.is_empty() {

@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
+use millstream_base::gather::Gather as _;
 use millstream_broker::config::{BrokerConfig, ENVIRONMENT_PREFIX, HostPort, Listener};
 use millstream_broker::metadata::is_member_dir;
 use millstream_node::NodeError;
@@ -253,7 +254,7 @@ impl LocalCluster<'_> {
                 let failed = |error| Failure::Node(format!("can't start broker {}: {error}", broker.id));
                 spawned.map_err(failed)?;
             }
-            let mut waiting: BTreeSet<u16> = some.iter().map(|broker| broker.id).collect();
+            let mut waiting: BTreeSet<u16> = some.iter().map(|broker| broker.id).gather();
             while !waiting.is_empty() {
                 match processes.next().await {
                     Event::Serves(id, password) => {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use millstream_auth::{Property, SecurityProtocol};
+use millstream_base::gather::Gather as _;
 use tokio_rustls::rustls::SupportedProtocolVersion;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 
@@ -104,7 +105,7 @@ pub(super) fn check(properties: &[Property], protocol: SecurityProtocol) -> Resu
 /// Checks the login of a command that uses OAUTHBEARER. `chosen` are the settings of `-X`, which override the file.
 pub(super) fn check_oauth(of_file: &[Property], chosen: &[Property]) -> Result<(), String> {
     let last: BTreeMap<&str, &str> =
-        of_file.iter().chain(chosen).map(|of| (of.key.as_str(), of.value.as_str())).collect();
+        of_file.iter().chain(chosen).map(|of| (of.key.as_str(), of.value.as_str())).gather();
     for (key, value) in last {
         if begins_with(key, &["sasl.", "https.", "enable.sasl."])
             && !value.is_empty()

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use millstream_auth::{Property, Trust, parse_jaas, read_truststore};
+use millstream_base::gather::Gather as _;
 use millstream_client::{Login, TokenError};
 use millstream_http::usual_trust;
 use zeroize::Zeroizing;
@@ -186,7 +187,7 @@ impl<'a> Written<'a> {
             }
         };
         // The last value of a repeated name takes effect.
-        let by_name: BTreeMap<&str, &str> = of_java.chain(of_librdkafka).collect();
+        let by_name: BTreeMap<&str, &str> = of_java.chain(of_librdkafka).gather();
         by_name.into_iter().map(checked).collect()
     }
 }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_port::TopicPartition;
 use millstream_wire::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use millstream_wire::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
@@ -56,7 +57,7 @@ impl Transaction {
         coordinated: &Coordinated,
         batches: &[PendingBatch],
     ) -> Result<(), ClientError> {
-        let partitions: BTreeSet<&TopicPartition> = batches.iter().map(|batch| &batch.partition).collect();
+        let partitions: BTreeSet<&TopicPartition> = batches.iter().map(|batch| &batch.partition).gather();
         if partitions.is_empty() {
             return Ok(());
         }

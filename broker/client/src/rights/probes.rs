@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use millstream_auth::acl::{Operation, ResourceType};
+use millstream_base::gather::Gather as _;
 use millstream_record::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use millstream_wire::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use millstream_wire::describe_groups_request::DescribeGroupsRequest;
@@ -47,7 +48,7 @@ pub(super) async fn denied(
 fn without(needed: &Operations, authorized: i32) -> Operations {
     let is_denied =
         |operation: &Operation| authorized != NOT_REPORTED && authorized & (1 << operation.code()) == 0;
-    needed.iter().copied().filter(is_denied).collect()
+    needed.iter().copied().filter(is_denied).gather()
 }
 
 async fn denied_on_topic(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::{Offset, TopicIdPartition};
 use millstream_record::RecordBatch;
 use redb::TableHandle;
@@ -164,7 +165,7 @@ type RebuiltIndex = (BTreeMap<LogNumber, LogInner>, SealRow);
 fn rebuild_index(reader: &SegmentReader<'_>, segment: &Arc<Segment>) -> Result<RebuiltIndex, StorageError> {
     // A log's part of this segment begins at its log end in the checkpoint.
     let states = reader.checkpoint()?.into_iter();
-    let mut logs: BTreeMap<_, _> = states.map(|(log, (_, state))| (log, LogInner::new(state))).collect();
+    let mut logs: BTreeMap<_, _> = states.map(|(log, (_, state))| (log, LogInner::new(state))).gather();
     let mut seal = SealRow { end_commit: 0, end_position: 0 };
     reader.each_commit(|commit, row| {
         seal.end_commit = commit + 1;

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::{Offset, TopicIdPartition};
 
 use super::parts::{Part, Parts};
@@ -95,7 +96,7 @@ impl History {
         let parts = self.logs.iter_mut().filter_map(|(number, log)| {
             Some((*number, Part::of_span(log.inner.spans.pop()?, !log.lacks_changes)))
         });
-        Ok(parts.collect())
+        Ok(parts.gather())
     }
 
     /// Notes that commits are missing here.

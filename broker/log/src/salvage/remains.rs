@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::TopicIdPartition;
 use redb::TableHandle;
 
@@ -141,7 +142,7 @@ impl Remains {
             incomplete: BTreeSet::new(),
             lacks_end: blocks.lacks_end,
             is_damaged: !file.corrections.is_empty() || !tree.bad_pages.is_empty(),
-            blocks: Blocks { file, pieces: pieces.collect(), strays: BTreeMap::new() },
+            blocks: Blocks { file, pieces: pieces.gather(), strays: BTreeMap::new() },
         };
         for (table, name, _) in TABLES {
             let found = tree.take(name);

@@ -1,6 +1,7 @@
 //! AlterConfigs: replaces the whole configuration of a topic, of a group, of a broker, or of all brokers. Keys that the
 //! request leaves out are reset to their defaults.
 
+use millstream_base::gather::Gather as _;
 use millstream_wire::ErrorCode;
 use millstream_wire::alter_configs_request::{AlterConfigsRequest, AlterableConfig};
 use millstream_wire::alter_configs_response::AlterConfigsResponse;
@@ -34,7 +35,7 @@ fn to_edit(
     configs: &[AlterableConfig<'_>],
 ) -> Result<ConfigEdit, Refused> {
     let own = target.own(image);
-    let mut changes: ConfigChanges = own.keys().map(|key| (key.clone(), None)).collect();
+    let mut changes: ConfigChanges = own.keys().map(|key| (key.clone(), None)).gather();
     let repeated = repeated(configs.iter().map(|config| &*config.name));
     for config in configs {
         let refused = |what: &str| (ErrorCode::INVALID_REQUEST, format!("{} {what}", config.name));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millstream_base::gather::Gather as _;
 use millstream_wire::ErrorCode;
 use millstream_wire::describe_client_quotas_request::{ComponentData, DescribeClientQuotasRequest};
 use millstream_wire::describe_client_quotas_response::{
@@ -38,7 +39,7 @@ pub(in crate::api) async fn handle(
             let found: BTreeMap<QuotaEntity, _> = QuotaDocument::all(&context.broker.metadata.image())
                 .filter(|document| selects(&wanted, request.strict, &document.entity))
                 .map(|document| (document.entity, document.limits))
-                .collect();
+                .gather();
             let entries = Some(found.into_iter().map(entry).collect());
             DescribeClientQuotasResponse { error_message: None, entries, ..Default::default() }
         }

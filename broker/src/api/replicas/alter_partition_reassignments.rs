@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use millstream_base::gather::Gather as _;
 use millstream_wire::ErrorCode;
 use millstream_wire::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition,
@@ -100,7 +101,7 @@ fn factor_change(broker: &Broker, topic: &str, wanted: &ReassignablePartition) -
     let factor = match under_way.first() {
         Some((_, under_way)) => {
             let all = under_way.replicas.iter().chain(&under_way.adding);
-            all.filter(|id| !under_way.removing.contains(id)).collect::<BTreeSet<_>>().len()
+            all.filter(|id| !under_way.removing.contains(id)).copied().gather::<BTreeSet<_>>().len()
         }
         None => {
             let image = broker.metadata.image();

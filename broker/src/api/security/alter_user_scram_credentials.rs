@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
 use millstream_wire::ErrorCode;
 use millstream_wire::alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
 use millstream_wire::alter_user_scram_credentials_response::{
@@ -65,7 +66,7 @@ fn mechanism(code: i8) -> Result<ScramMechanism, Refused> {
 
 async fn alter(broker: &Broker, user: &str, changes: Vec<Change>) -> Result<(), Refused> {
     let changes: Vec<_> = changes.into_iter().collect::<Result<_, _>>()?;
-    let mechanisms: BTreeSet<ScramMechanism> = changes.iter().map(|(mechanism, _)| *mechanism).collect();
+    let mechanisms: BTreeSet<ScramMechanism> = changes.iter().map(|(mechanism, _)| *mechanism).gather();
     if mechanisms.len() < changes.len() {
         let message = "the request changes a credential of the user twice".to_owned();
         return Err((ErrorCode::DUPLICATE_RESOURCE, message));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use millstream_base::gather::Gather as _;
 use millstream_wire::ErrorCode;
 use millstream_wire::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use millstream_wire::create_topics_response::{
@@ -114,7 +115,7 @@ fn assignment(topic: &CreatableTopic<'_>) -> Result<Vec<Vec<BrokerId>>, TopicErr
         .map(|assigned| {
             (assigned.partition_index, assigned.broker_ids.iter().map(|&id| BrokerId(id)).collect())
         })
-        .collect();
+        .gather();
     let consecutive =
         by_index.len() == topic.assignments.len() && by_index.keys().copied().eq(0..by_index.len() as i32);
     match consecutive {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_wire::ErrorCode;
 use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::metadata_response::{
@@ -138,7 +139,7 @@ struct VisibleCluster<'a> {
 impl<'a> VisibleCluster<'a> {
     fn new(context: &'a RequestContext, image: &'a Arc<MetadataImage>, has_operations: bool) -> Self {
         let address = |alive: &BrokerImage| Some((alive.id, context.address_of(image, alive)?));
-        let addresses = image.alive_brokers().filter_map(address).collect();
+        let addresses = image.alive_brokers().filter_map(address).gather();
         Self { context, image, addresses, has_operations }
     }
 
@@ -148,7 +149,7 @@ impl<'a> VisibleCluster<'a> {
         let address =
             |id: &BrokerId| Some((*id, self.context.address_of(self.image, self.image.broker(*id)?)?));
         let stopped: BTreeMap<_, _> =
-            stopped.iter().filter(|id| !self.addresses.contains_key(id)).filter_map(address).collect();
+            stopped.iter().filter(|id| !self.addresses.contains_key(id)).filter_map(address).gather();
         let describe = |(id, address): (&BrokerId, &HostPort)| MetadataResponseBroker {
             node_id: id.0,
             host: address.host.clone().into(),

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
+
 use super::member::{Consumer, millis};
 use super::new_topics::NewTopics;
 use super::outbox::{Key, Outbox};
@@ -151,7 +153,7 @@ impl ConsumerGroup {
         }
         if profile.pattern.is_some() && old.is_none_or(|old| old.profile.pattern != profile.pattern) {
             let patterns = self.members.values().map(|member| &member.profile).chain([profile]);
-            let patterns: BTreeSet<_> = patterns.filter_map(|profile| profile.pattern.as_ref()).collect();
+            let patterns: BTreeSet<&str> = patterns.filter_map(|profile| profile.pattern.as_deref()).gather();
             if patterns.len() > PATTERNS_MAX {
                 return Err(GroupError::InvalidHeartbeat(
                     "the group has 100 different patterns: subscribe with one of them, or use another group",

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
+
 use super::group::{ConsumerGroup, Phase};
 use super::member::Consumer;
 use super::outbox::Key;
@@ -149,9 +151,9 @@ fn converted(
     let current = CurrentAssignment {
         epoch,
         previous_epoch: epoch,
-        assigned: target.iter().map(|partition| (*partition, epoch)).collect(),
+        assigned: target.iter().map(|partition| (*partition, epoch)).gather(),
         // A cooperative member reads the partitions that it has lost until it joins again.
-        revoking: subscription.owned.difference(&target).map(|partition| (*partition, epoch)).collect(),
+        revoking: subscription.owned.difference(&target).map(|partition| (*partition, epoch)).gather(),
         is_waiting: false,
     };
     let protocols = member.protocols.clone();

@@ -5,6 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
+
 use super::group::ConsumerGroup;
 use super::member::Consumer;
 use super::outbox::Key;
@@ -47,7 +49,7 @@ impl ConsumerGroup {
 
     fn look_up_topics(&mut self, view: &Arc<dyn ClusterView>) {
         let found = self.subscribed_names().filter_map(|name| Some((name.clone(), view.topic(name)?)));
-        self.topics = found.collect();
+        self.topics = found.gather();
         let topics_hash = hash(&self.topics);
         // A log that ends inside a snapshot may lack a member's target.
         let has_gaps = self.seen_view.replace(Arc::downgrade(view)).is_none() && {
@@ -82,7 +84,7 @@ impl ConsumerGroup {
         for member in self.members().values() {
             let ids = match topic_ids.last() {
                 Some((last, ids)) if last.topics().eq(member.topics()) => Rc::clone(ids),
-                _ => Rc::new(member.topics().filter_map(|name| Some(self.topics.get(name)?.0)).collect()),
+                _ => Rc::new(member.topics().filter_map(|name| Some(self.topics.get(name)?.0)).gather()),
             };
             topic_ids.push((member, ids));
         }
@@ -94,7 +96,7 @@ impl ConsumerGroup {
             current: &member.target,
         });
         let subscribers: Vec<_> = subscribers.collect();
-        let targets = assignor.assign(&subscribers, &self.topics.values().copied().collect());
+        let targets = assignor.assign(&subscribers, &self.topics.values().copied().gather());
         for (id, target) in ids.iter().zip(targets) {
             self.set_target(id, target);
         }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
+
 use super::group::{ConsumerGroup, Phase};
 use super::member::Consumer;
 use super::outbox::Key;
@@ -148,13 +150,13 @@ impl ConsumerGroup {
             self.members().values().filter(|member| member.profile.pattern.as_deref() == Some(pattern));
         let mut matches: Vec<_> = members.map(|member| &member.matched).collect();
         matches.dedup();
-        let names: BTreeSet<&String> = matches.iter().flat_map(|names| names.iter()).collect();
+        let names: BTreeSet<&String> = matches.iter().flat_map(|names| names.iter()).gather();
         let mut bytes = 0;
         let fits = |name: &&String| {
             bytes += name.len() + FRAMING_BYTES;
             bytes <= PROFILE_BYTES_MAX
         };
-        (!matches.is_empty()).then(|| Arc::new(names.into_iter().take_while(fits).cloned().collect()))
+        (!matches.is_empty()).then(|| Arc::new(names.into_iter().take_while(fits).cloned().gather()))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use millstream_api::pipelines::ApplyRequest;
+use millstream_base::gather::Gather as _;
 use millstream_runtime::pipeline::{
     PipelineSpec, Planned, Problem, Repartition, Severity, Shuffle, StageDefinition, World, make_plan,
 };
@@ -108,5 +109,5 @@ fn earlier_shuffles(spec: &PipelineSpec, snapshot: &Snapshot) -> BTreeMap<String
     let parts = Part::all_of(&spec.clone().with_stored_names(&stored_names(spec, snapshot)));
     let shuffle =
         |part: Part| Some((part.name, known.iter().find(|old| old.stored_as == part.stored_as)?.shuffle));
-    parts.into_iter().filter_map(shuffle).collect()
+    parts.into_iter().filter_map(shuffle).gather()
 }

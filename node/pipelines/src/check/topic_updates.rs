@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
 use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Severity, TopicCatalogue, TopicSpec,
 };
@@ -31,7 +32,7 @@ pub(crate) fn differences(defined: &[TopicSpec], known: &dyn TopicCatalogue) -> 
         let values =
             config.iter().map(|(key, wanted)| (key.clone(), (known.config_of(name, key), wanted.clone())));
         let config: BTreeMap<_, _> =
-            values.filter(|(_, (has, wanted))| has.as_ref() != Some(wanted)).collect();
+            values.filter(|(_, (has, wanted))| has.as_ref() != Some(wanted)).gather();
         let differs = partitions.is_some() || !config.is_empty();
         differs.then(|| TopicDifference { name: name.clone(), place: *place, partitions, config })
     };
@@ -99,7 +100,7 @@ impl TopicDifference {
     }
 
     fn settings(&self) -> BTreeMap<String, String> {
-        self.config.iter().map(|(key, (_, wanted))| (key.clone(), wanted.clone())).collect()
+        self.config.iter().map(|(key, (_, wanted))| (key.clone(), wanted.clone())).gather()
     }
 }
 

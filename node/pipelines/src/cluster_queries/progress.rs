@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::Problem;
 
@@ -64,7 +65,7 @@ impl ClusterQueries {
             // Read again each time: a broker that has died is not waited for.
             let others =
                 self.node.peers.live_members().into_iter().filter(|id| *id != self.node.peers.own_id());
-            let behind = compare(&snapshot, others.collect(), &answers.into_iter().collect());
+            let behind = compare(&snapshot, others.collect(), &answers.into_iter().gather());
             if behind.is_settled() {
                 return behind;
             }

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use millstream_base::gather::Gather as _;
+
 use super::letter::Letter;
 
 /// Brokers accept 4096 bytes of metadata by default. The rest is for the letters of a chunk that fails in part.
@@ -36,8 +38,8 @@ impl Replayed {
         let words = metadata.split(' ');
         Self {
             offset,
-            ranges: words.clone().filter_map(range).collect(),
-            causes: words.filter_map(cause).collect(),
+            ranges: words.clone().filter_map(range).gather(),
+            causes: words.filter_map(cause).gather(),
         }
     }
 

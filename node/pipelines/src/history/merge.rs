@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use millstream_api::history::{Curve, DiskHistory, MissingBroker};
+use millstream_base::gather::Gather as _;
 
 use super::{INTERVAL_MS, Line, Metric};
 
@@ -113,7 +114,7 @@ impl ClusterHistory {
         let earliest = firsts().map(|(_, first)| first).min();
         let late = firsts().filter(|(_, first)| Some(*first) > earliest);
         let late = late.map(|(broker, first)| (broker, Some(self.start_ms() + first as i64 * INTERVAL_MS)));
-        let all: BTreeSet<_> = late.chain(self.silent.iter().map(|broker| (*broker, None))).collect();
+        let all: BTreeSet<_> = late.chain(self.silent.iter().map(|broker| (*broker, None))).gather();
         all.into_iter().map(|(broker, until_ms)| MissingBroker { broker, until_ms }).collect()
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_api::plugins::plugin_hash;
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
 use millstream_base::own_problems::Problem;
 use millstream_runtime::pipeline::BUILTIN;
@@ -69,7 +70,7 @@ impl KafkaBackend {
     /// Returns the dead workers, each with the version of the document that says so.
     pub fn dead_workers(&self) -> BTreeSet<(BrokerId, u64)> {
         let dead = self.state().workers().into_iter().filter(|of| of.registration.dead_since_ms.is_some());
-        dead.map(|worker| (worker.id, worker.version)).collect()
+        dead.map(|worker| (worker.id, worker.version)).gather()
     }
 
     /// Registers the worker, unless live workers run another file. Returns true if it has to apply its file.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
 use millstream_client::{ClientError, ReadRecord, retry};
 use parking_lot::Mutex;
@@ -137,7 +138,7 @@ impl KafkaBackend {
             waiting.retain(|_, sender| !sender.is_closed());
             waiting.insert(id, sender);
         }
-        let mut partial: BTreeMap<BrokerId, Vec<Bytes>> = to.iter().map(|id| (*id, Vec::new())).collect();
+        let mut partial: BTreeMap<BrokerId, Vec<Bytes>> = to.iter().map(|id| (*id, Vec::new())).gather();
         let (query, mut answers) = (Message::Query { id, to, name: name.to_owned() }, Vec::new());
         if !matches!(timeout(ANSWER_TIME_MAX, self.send(&query, argument)).await, Ok(Ok(()))) {
             return answers;

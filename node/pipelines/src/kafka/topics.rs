@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
+use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
 use millstream_client::{NewTopic, Target, TopicAdminError, TopicConfig};
 use millstream_runtime::grants::RunnerKind;
@@ -34,7 +35,7 @@ impl KafkaBackend {
         let config = |pairs: &[(&str, &str)]| -> TopicConfig {
             // The workers' clocks may be wrong, and the cluster may have a lower limit for batches.
             let common = [("message.timestamp.type", "LogAppendTime"), ("max.message.bytes", "1048588")];
-            common.iter().chain(pairs).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+            common.iter().chain(pairs).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).gather()
         };
         let compacted = || config(&[(CLEANUP_POLICY, "compact")]);
         let brief =
@@ -230,8 +231,8 @@ impl Topics for KafkaBackend {
         let of_topic = |name: &&str| Some(((*name).to_owned(), state.topic_health(name)?));
         Health {
             is_cut_off: state.is_outdated,
-            fenced: state.fenced_brokers().into_iter().map(with_address).collect(),
-            topics: topics.iter().filter_map(of_topic).collect(),
+            fenced: state.fenced_brokers().into_iter().map(with_address).gather(),
+            topics: topics.iter().filter_map(of_topic).gather(),
         }
     }
 

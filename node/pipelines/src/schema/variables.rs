@@ -1,5 +1,6 @@
 //! Lets a JSON Schema accept `${NAME}` wherever it accepts a scalar. Editors see a file before its variables are replaced.
 
+use millstream_base::gather::Gather as _;
 use serde_json::{Map, Value, json};
 
 /// The pattern of a text with a variable.
@@ -35,7 +36,7 @@ fn allow_in_scalar(schema: &mut Map<String, Value>) {
         if !schema.contains_key("anyOf") {
             let keywords = ["type", "enum", "const"].into_iter();
             let listed: Map<String, Value> =
-                keywords.filter_map(|key| Some((key.to_owned(), schema.remove(key)?))).collect();
+                keywords.filter_map(|key| Some((key.to_owned(), schema.remove(key)?))).gather();
             schema.insert("anyOf".to_owned(), json!([listed, { "type": "string", "pattern": VARIABLE }]));
         }
         return;

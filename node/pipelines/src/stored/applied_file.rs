@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::pipelines::AppliedFile;
+use millstream_base::gather::Gather as _;
 use millstream_runtime::passwords::hide_passwords;
 use millstream_runtime::pipeline::{BUILTIN, refuse_passwords};
 
@@ -49,11 +50,11 @@ fn deployed(document: &PipelineDocument, applied: &BTreeMap<String, String>) -> 
     let replacement = |(file, sha256): (&String, &String)| {
         let users = plugins.iter().filter(|plugin| plugin.file == *file);
         let versions = users.filter_map(|plugin| document.versions.get(&plugin.name));
-        let mut running: BTreeSet<&String> = versions.map(|versions| &versions.active().sha256).collect();
+        let mut running: BTreeSet<&String> = versions.map(|versions| &versions.active().sha256).gather();
         let only = running.pop_first().filter(|only| running.is_empty() && *only != sha256)?;
         Some((file.clone(), only.clone()))
     };
-    applied.iter().filter_map(replacement).collect()
+    applied.iter().filter_map(replacement).gather()
 }
 
 #[cfg(test)]

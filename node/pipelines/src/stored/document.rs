@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::pipelines::ApplyRequest;
+use millstream_base::gather::Gather as _;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{
     PipelineSpec, Plan, Problem, parse, parse_level_1, parse_planned, parse_yaml_1_1,
@@ -147,7 +148,7 @@ impl PipelineDocument {
         let level = if spec.level > 1 { LEVEL_2 } else { "" };
         let in_file = spec.stages.iter().filter(|stage| stage.name == stage.name_in_file());
         let stored_as =
-            in_file.filter_map(|stage| Some((stage.name.clone(), stage.stored_as.clone()?))).collect();
+            in_file.filter_map(|stage| Some((stage.name.clone(), stage.stored_as.clone()?))).gather();
         Self {
             file,
             text: format!("{YAML_1_2}{level}{text}"),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use millstream_client::{Cluster, GroupClient, PortConfig, SoleMember, TopicClient, retry};
 use millstream_pipelines::dead_letters::{Letter, Replayed, replay_group};
 use millstream_runtime::stage::CommittedOffset;
@@ -36,7 +37,7 @@ impl ReplayGroup {
         Ok(committed
             .into_iter()
             .map(|(of, (offset, noted))| (of.partition, Replayed::new(offset, &noted)))
-            .collect())
+            .gather())
     }
 
     /// Like `read`, but for a caller who may not see the group no letter is done. The reason comes second.

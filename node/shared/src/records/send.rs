@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use millstream_api::records::{SendOutcome, SentRecord, SentState};
 use millstream_base::clock::SystemClock;
+use millstream_base::gather::Gather as _;
 use millstream_client::{AppendFailure, AppendedBatch, TopicClient};
 use millstream_record::{BatchBuilder, Compression, Header};
 use millstream_runtime::partitioner::Partitioner;
@@ -186,7 +187,7 @@ impl Written {
         self.code = error.code();
         let Refused(status, why) = error.into();
         let mut blamed: BTreeMap<usize, String> =
-            records.into_iter().filter(|(at, _)| *at < places.len()).collect();
+            records.into_iter().filter(|(at, _)| *at < places.len()).gather();
         if blamed.is_empty() {
             blamed.insert(0, why);
         }

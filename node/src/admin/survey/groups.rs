@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use millstream_api::groups::{AssignedPartition, Group, GroupMember, GroupPartition};
+use millstream_base::gather::Gather as _;
 use millstream_client::{Coordinated, GroupDescription, GroupListing, Target};
 use millstream_runtime::stage::{TopicPartition, consumer_lag};
 use millstream_shared::refusal::status_of;
@@ -116,7 +117,7 @@ impl Survey {
         let to = Target::Broker(coordinator);
         let call = self.cluster.call_in_version(to, OFFSET_FETCH_VERSION, &request, |response, _| {
             let fetched = response.groups.iter().filter(|group| !group.error_code.is_error());
-            fetched.map(|group| (group.group_id.to_string(), offsets_of(group))).collect::<BTreeMap<_, _>>()
+            fetched.map(|group| (group.group_id.to_string(), offsets_of(group))).gather::<BTreeMap<_, _>>()
         });
         self.ask(coordinator, call).await.unwrap_or_default()
     }
@@ -187,7 +188,7 @@ fn offsets_of(group: &OffsetFetchResponseGroup<'_>) -> Vec<GroupPartition> {
 /// Names the member of each partition, adds the assigned partitions that have no offset, and sorts all.
 fn with_assignments(mut group: Group) -> Group {
     let mut rows: BTreeMap<(String, i32), GroupPartition> =
-        group.partitions.drain(..).map(|of| ((of.topic.clone(), of.partition), of)).collect();
+        group.partitions.drain(..).map(|of| ((of.topic.clone(), of.partition), of)).gather();
     for member in &group.members {
         for AssignedPartition { topic, partition } in &member.assignment {
             let new = || GroupPartition { topic: topic.clone(), partition: *partition, ..Default::default() };

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millstream_base::gather::Gather as _;
 use millstream_description::Takes;
 
 use super::super::problem::{Problems, Severity};
@@ -36,7 +37,7 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
             let Some(applied) = spec.plan.as_deref() else {
                 let described =
                     spec.stages.iter().map(|of| (of.name.clone(), of.descriptions().cloned().collect()));
-                facts.descriptions = described.collect();
+                facts.descriptions = described.gather();
                 let parts = decide(spec, &facts, &mut problems);
                 found.insert(spec.name.clone(), compare(spec, &parts, &problems));
                 continue;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
 use millstream_description::{Description, Groups, Keys, Kind, Takes};
 
 use super::super::problem::Problems;
@@ -50,7 +51,7 @@ pub(super) fn kinds(
 ) -> BTreeMap<String, Kind> {
     let mut planner = Planner { spec, facts, parts: parts.clone(), problems: &mut Problems::new("") };
     let topics = spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to));
-    topics.filter_map(|(topic, _)| Some((topic.clone(), planner.topic(topic).kind?))).collect()
+    topics.filter_map(|(topic, _)| Some((topic.clone(), planner.topic(topic).kind?))).gather()
 }
 
 /// True if the records of a topic or view are outputs of this part.

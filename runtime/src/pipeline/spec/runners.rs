@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
+use millstream_base::gather::Gather as _;
+
 use super::super::fields::{Fields, string, strings};
 use super::super::node::Node;
 use super::super::problem::{Place, Problems};
@@ -119,12 +121,12 @@ pub(super) fn grants(node: &Node, what: &str, problems: &mut Problems) -> Grants
     };
     let secrets =
         fields.take("secrets").map(|node| strings(node, &format!("the secrets of {what}"), problems));
-    let secrets: BTreeSet<String> = secrets.into_iter().flatten().map(|(name, _)| name).collect();
+    let secrets: BTreeSet<String> = secrets.into_iter().flatten().map(|(name, _)| name).gather();
     let mut paths = |key: &'static str, kind: &str| -> BTreeMap<_, _> {
         let path = |name: &str, _: Place, node: &Node, problems: &mut Problems| {
             Some((name.to_owned(), string(node, &format!("{kind} {name:?} of {what}"), problems)?))
         };
-        entries(fields.take(key), key, problems, path).into_iter().collect()
+        entries(fields.take(key), key, problems, path).into_iter().gather()
     };
     let files = paths("files", "file");
     let read = paths("read", "directory");
@@ -133,7 +135,7 @@ pub(super) fn grants(node: &Node, what: &str, problems: &mut Problems) -> Grants
     let tcp = fields.take("tcp").map(|node| hosts(node, what, &TCP, problems)).unwrap_or_default();
     let subjects =
         fields.take("subjects").map(|node| strings(node, &format!("a subject of {what}"), problems));
-    let subjects = subjects.into_iter().flatten().map(|(name, _)| name).collect();
+    let subjects = subjects.into_iter().flatten().map(|(name, _)| name).gather();
     fields.finish(problems);
     let grants = Grants { secrets, files, read, write, http, tcp, subjects };
     if let Err(error) = grants.validate() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_base::gather::Gather as _;
 use parking_lot::Mutex;
 
 use crate::pipeline::{PipelineSpec, flow_to};
@@ -30,7 +31,7 @@ impl MemoryFlows {
     pub(super) fn new(spec: &PipelineSpec, cluster: MemoryCluster) -> Self {
         let flow =
             |name: &String| Some((name.clone(), flow_to(std::slice::from_ref(spec), &spec.name, name)?));
-        let mut flows: BTreeMap<_, _> = spec.stages.iter().filter_map(|stage| flow(&stage.name)).collect();
+        let mut flows: BTreeMap<_, _> = spec.stages.iter().filter_map(|stage| flow(&stage.name)).gather();
         // Topics in memory have no transactions.
         flows.values_mut().flat_map(|flow| &mut flow.stages).for_each(|stage| stage.is_transactional = false);
         Self { cluster, flows, requests: Mutex::default() }

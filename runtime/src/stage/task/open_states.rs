@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use millstream_base::gather::Gather as _;
 use millstream_port::{AnyPort, PortError, TopicPartition};
 
 use super::Ended;
@@ -51,7 +52,7 @@ async fn open_state(
     let committed = port.committed(&partitions).await?;
     let positions = partitions.iter().zip(&committed);
     let positions = positions.filter_map(|(of, offset)| Some((Arc::clone(&of.topic), (*offset)?)));
-    states.open(number, positions.collect()).await?;
+    states.open(number, positions.gather()).await?;
     Ok(partitions.into_iter().zip(committed).collect())
 }
 

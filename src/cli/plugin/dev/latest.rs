@@ -1,5 +1,6 @@
 //! Reads the latest records of a topic, without a consumer group.
 
+use millstream_base::gather::Gather as _;
 use millstream_runtime::trial::TrialRecord;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message as _};
@@ -20,7 +21,7 @@ pub(super) fn records(connection: &Connection, topic: &str, count: u16) -> Resul
     let offsets = 2 * i64::from(count);
     let held = cluster.held(&partitions)?.into_iter();
     let ranges =
-        held.map(|((_, index), held)| (index, held.start.max(held.end - offsets)..held.end)).collect();
+        held.map(|((_, index), held)| (index, held.start.max(held.end - offsets)..held.end)).gather();
     let mut source = Source::of_ranges(connection, topic, &ranges)?;
     let mut records = Vec::new();
     let began = Stopwatch::start();

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, SystemTime};
 
+use millstream_base::gather::Gather as _;
 use notify::{ErrorKind, Event, RecommendedWatcher, RecursiveMode, Watcher as _};
 
 use crate::cli::plugin::project::Project;
@@ -115,7 +116,7 @@ impl Sources {
 
     fn changes(&mut self, is_same: fn(&Stamp, &Stamp) -> bool) -> Result<Vec<PathBuf>, Failure> {
         let files = self.scan()?;
-        let paths: BTreeSet<&PathBuf> = files.keys().chain(self.files.keys()).collect();
+        let paths: BTreeSet<&PathBuf> = files.keys().chain(self.files.keys()).gather();
         let differs = |path: &&PathBuf| {
             self.files.get(*path).zip(files.get(*path)).is_none_or(|(old, new)| !is_same(old, new))
         };

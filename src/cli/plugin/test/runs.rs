@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_base::gather::Gather as _;
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::grants::{Access, Grants, HostGrant, RunnerKind, TcpGrant};
@@ -169,8 +170,8 @@ async fn outcome(
         config: case.config.to_string(),
         limits: case.limits.clone(),
         grants: Grants {
-            secrets: case.secrets.keys().cloned().collect(),
-            files: case.files.keys().map(|name| (name.clone(), name.clone())).collect(),
+            secrets: case.secrets.keys().cloned().gather(),
+            files: case.files.keys().map(|name| (name.clone(), name.clone())).gather(),
             subjects: BTreeSet::new(),
             read,
             write,

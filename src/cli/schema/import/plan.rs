@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_base::gather::Gather as _;
+
 use super::contents::{Contents, Place, Settings};
 use crate::admin::registry::Version;
 
@@ -47,7 +49,7 @@ impl<'a> Plan<'a> {
     ) -> Self {
         let mut plan = Self::default();
         plan.find_clashes(theirs, ours, is_same);
-        let referenced: BTreeSet<Place> = theirs.versions.values().flat_map(references_of).collect();
+        let referenced: BTreeSet<Place> = theirs.versions.values().flat_map(references_of).gather();
         let mut last_deletes = Vec::new();
         for version in plan.in_order(theirs) {
             let place = place_of(version);
@@ -85,7 +87,7 @@ impl<'a> Plan<'a> {
         is_same: impl Fn(&Version, &Version) -> bool,
     ) {
         let by_id: BTreeMap<u32, &Version> =
-            ours.versions.values().map(|version| (version.id, version)).collect();
+            ours.versions.values().map(|version| (version.id, version)).gather();
         for (place, version) in &theirs.versions {
             let Version { subject, version: number, id, .. } = version;
             if let Some(other) = by_id.get(id)
@@ -153,7 +155,7 @@ impl Settings {
         Self {
             compatibility: self.compatibility.clone().or_else(|| fallback.compatibility.clone()),
             normalize: self.normalize.or(fallback.normalize),
-            added: fallback.added.clone().into_iter().chain(self.added.clone()).collect(),
+            added: fallback.added.clone().into_iter().chain(self.added.clone()).gather(),
         }
     }
 
