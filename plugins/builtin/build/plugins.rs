@@ -1,8 +1,7 @@
 //! Compiles plugins to WebAssembly for two build scripts: that of `plugins/builtin`, which embeds them, and that
 //! of `tests/plugins`.
 //!
-//! A nested cargo compiles them in `target/guests`. Debug builds, release builds, tests and clippy share that
-//! directory. The plugins share the crates in it that are compiled for the host.
+//! A nested cargo compiles them in `target/guests`. Debug builds, tests and clippy share the result.
 
 use std::env;
 use std::ffi::OsString;
@@ -10,8 +9,6 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
-
-const PROFILE: &str = "guest";
 
 /// The sources that plugins share. `Cargo.lock` represents the crates from the registry.
 const SHARED_SOURCES: &[&str] = &[
@@ -85,7 +82,7 @@ pub(crate) fn build(root: &Path, out: &Path, plugins: &Plugins) -> Result<Vec<(S
     ensure_target(plugins.target)?;
     let target_directory = target_directory(root, out).join("guests");
     compile(root, &target_directory, plugins)?;
-    let built = target_directory.join(plugins.target).join(PROFILE);
+    let built = target_directory.join(plugins.target).join(profile());
     let mut copies = Vec::new();
     for package in plugins.packages {
         let file = (plugins.file)(package);
@@ -96,6 +93,15 @@ pub(crate) fn build(root: &Path, out: &Path, plugins: &Plugins) -> Result<Vec<(S
         copies.push((package.replace('-', "_").to_uppercase(), copy));
     }
     Ok(copies)
+}
+
+pub(crate) fn is_release() -> bool {
+    env::var("PROFILE").is_ok_and(|profile| profile == "release")
+}
+
+/// Returns the profile of the workspace with which plugins are compiled.
+fn profile() -> &'static str {
+    if is_release() { "guest" } else { "guest-dev" }
 }
 
 /// Returns the root of the workspace.
@@ -140,7 +146,7 @@ fn has_target(target: &str) -> Result<bool, String> {
 fn compile(root: &Path, target_directory: &Path, plugins: &Plugins) -> Result<(), String> {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["build", "--locked", "--target", plugins.target, "--profile", PROFILE, "--target-dir"]);
+    command.args(["build", "--locked", "--target", plugins.target, "--profile", profile(), "--target-dir"]);
     command.arg(target_directory).arg("--manifest-path").arg(root.join("Cargo.toml"));
     for package in plugins.packages {
         command.args(["--package", package]);

@@ -19,9 +19,9 @@ trap '"$millstream" pipeline delete "$PIPELINE" --admin "$MILLSTREAM_ADMIN" > /d
 # The tests' plugins are compiled into the same directory. With the features that the last two packages turn on, cargo
 # finds these plugins there.
 guests=$target/guests
-(cd "$root" && cargo build --quiet --locked --profile guest --target wasm32-wasip2 --target-dir "$guests" \
+(cd "$root" && cargo build --quiet --locked --profile guest-dev --target wasm32-wasip2 --target-dir "$guests" \
   --package filter --package mask --package counter --package access-log-parser --package aggregate) || exit 1
-cp "$guests/wasm32-wasip2/guest/"{filter,mask,counter}.wasm "$work"
+cp "$guests/wasm32-wasip2/guest-dev/"{filter,mask,counter}.wasm "$work"
 sed "s/RUN/$run_id/g" "$here/pipeline.yaml" > "$work/pipeline.yaml"
 "$millstream" apply "$work/pipeline.yaml" --admin "$MILLSTREAM_ADMIN" || exit 1
 
