@@ -8,11 +8,18 @@
 //!
 //! All other plugins are for tests, and `tests/plugins` compiles them.
 
+#[path = "src/dictionary.rs"]
+mod dictionary;
 #[path = "build/plugins.rs"]
 mod plugins;
 
+use std::path::Path;
+
 use plugins::Plugins;
 use sha2::{Digest as _, Sha256};
+use zstd::bulk::Compressor;
+
+const RELEASE_LEVEL: i32 = 19;
 
 const BUILTIN: Plugins = Plugins {
     target: "wasm32-wasip2",
@@ -64,11 +71,14 @@ fn build() -> Result<(), String> {
     let root = plugins::workspace()?;
     let out = plugins::directory("OUT_DIR")?;
     println!("cargo::metadata=dir={}", out.display());
-    for (name, path) in plugins::build(&root, &out, &BUILTIN)? {
-        let component =
-            std::fs::read(&path).map_err(|error| format!("can't read {}: {error}", path.display()))?;
+    let built = plugins::build(&root, &out, &BUILTIN)?;
+    let level = if plugins::is_release() { RELEASE_LEVEL } else { zstd::DEFAULT_COMPRESSION_LEVEL };
+    for (package, (name, path)) in BUILTIN.packages.iter().zip(built) {
+        let dictionary = dictionary::of(package).map(|other| read(&out.join(plugins::component_file(other))));
+        let component = read(&path)?;
         let compressed = path.with_extension("wasm.zst");
-        zstd::bulk::compress(&component, zstd::DEFAULT_COMPRESSION_LEVEL)
+        Compressor::with_dictionary(level, &dictionary.transpose()?.unwrap_or_default())
+            .and_then(|mut compressor| compressor.compress(&component))
             .and_then(|bytes| plugins::write_if_changed(&compressed, &bytes))
             .map_err(|error| format!("can't write {}: {error}", compressed.display()))?;
         println!("cargo::rustc-env=GUEST_{name}={}", compressed.display());
@@ -76,4 +86,8 @@ fn build() -> Result<(), String> {
         println!("cargo::rustc-env=SHA256_{name}={sha256}");
     }
     Ok(())
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("can't read {}: {error}", path.display()))
 }

@@ -3,6 +3,10 @@
 //! The build script compiles their components from `plugins/NAME`. This crate depends on no other crate of the
 //! workspace, so that its build script starts early and runs while they compile.
 
+mod dictionary;
+
+use std::io::Read as _;
+
 use serde::{Serialize, Serializer};
 
 /// The prefix of a built-in plugin's name in a pipeline.
@@ -28,7 +32,12 @@ pub struct Builtin {
 impl Builtin {
     /// Returns the component. Each call decompresses it.
     pub fn component(&self) -> Vec<u8> {
-        zstd::decode_all(self.compressed).expect("the build script has compressed it")
+        let dictionary = dictionary::of(self.name).and_then(find).map(Self::component).unwrap_or_default();
+        let mut component = Vec::new();
+        zstd::Decoder::with_dictionary(self.compressed, &dictionary)
+            .and_then(|mut decoder| decoder.read_to_end(&mut component))
+            .expect("the build script has compressed it");
+        component
     }
 
     /// Returns the name as a pipeline writes it, with the prefix `builtin:`.
