@@ -152,7 +152,9 @@ fn the_table_names_real_crates_from_the_top_down() {
 
 /// Returns each crate with its features. A crate that build scripts use too may be there twice.
 fn features(arguments: &[&str]) -> BTreeSet<String> {
-    let tree = cargo_tree(&[arguments, &["--prefix", "none", "--format", "{p} [{f}]"]].concat());
+    // Without a target, cargo shows a crate once if macros and the program use it with equal features.
+    let format = ["--target", "host-tuple", "--prefix", "none", "--format", "{p} [{f}]"];
+    let tree = cargo_tree(&[arguments, &format].concat());
     let lines = tree.lines().filter(|line| !line.is_empty());
     lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
