@@ -11,7 +11,7 @@ use redb::{
 use serde::{Deserialize, Serialize};
 
 use super::block::{Entries, Found, seal, verified};
-use super::files::FileLease;
+use super::lease::FileLease;
 use super::merge::Merge;
 
 const FORMAT_VERSION: u32 = 2;

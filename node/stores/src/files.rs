@@ -6,10 +6,11 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Once, Weak};
 
-use millstream_runtime::state::{MemoryLease, MemoryPool};
+use millstream_runtime::state::MemoryPool;
 use parking_lot::Mutex;
 
 use super::file::StoreFile;
+use super::lease::FileLease;
 
 /// A larger cache gains little, because the kernel caches the files as well.
 const CACHE_BYTES_MAX: u64 = 32 << 20;
@@ -48,12 +49,6 @@ pub(crate) enum State {
     Closed,
     /// Deleted, for this reason.
     Damaged(String),
-}
-
-/// The cache of an open file, and its place among the open files. Dropping it returns both.
-pub(crate) struct FileLease {
-    cache: MemoryLease,
-    open: Arc<AtomicUsize>,
 }
 
 impl Files {
@@ -174,18 +169,6 @@ impl Slot {
         if is_closed {
             *state = State::Closed;
         }
-    }
-}
-
-impl FileLease {
-    pub(crate) fn cache_bytes(&self) -> u64 {
-        self.cache.bytes()
-    }
-}
-
-impl Drop for FileLease {
-    fn drop(&mut self) {
-        self.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

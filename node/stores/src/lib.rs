@@ -8,6 +8,7 @@ mod allocator;
 mod block;
 mod file;
 mod files;
+mod lease;
 pub mod memory;
 mod merge;
 mod metrics;

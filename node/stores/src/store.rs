@@ -19,7 +19,8 @@ use rustix::io::Errno;
 use super::FULL_DISK_REMEDY;
 use super::block::Found;
 use super::file::{CopyOf, StoreFile};
-use super::files::{FileLease, Files, Slot, State};
+use super::files::{Files, Slot, State};
+use super::lease::FileLease;
 
 pub(crate) struct Store {
     path: PathBuf,
