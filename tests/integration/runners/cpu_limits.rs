@@ -8,10 +8,10 @@ async fn a_throttled_sink_commits_before_it_waits() {
     let fixture = Fixture::new();
     fixture.append("in", 0, &["a"]);
     fixture.apply(fixture.slow_sink("busy")).await;
-    // Its start alone may use up its credit, so only a wait after its work counts.
-    fixture.until("it has computed", |fixture| fixture.status().plugins[0].usage.cpu_us > 200_000).await;
-    let before = fixture.status().plugins[0].usage.throttled_us;
-    fixture.until("it waits", |fixture| fixture.status().plugins[0].usage.throttled_us > before).await;
+    // Its start can make it wait too, but only for a fraction of a second.
+    fixture
+        .until("it waits long", |fixture| fixture.status().plugins[0].usage.throttled_us > 5_000_000)
+        .await;
     assert_eq!((fixture.values("out"), fixture.committed(0)), (vec!["a".to_owned()], Some(1)));
     // A new version does not have to wait, and does not process the committed record again.
     let swapped = async {
