@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use redb::{BackendError, StorageBackend};
 
+use super::file_sync::FileSync;
 use super::places::Places;
 
 thread_local! {
@@ -50,6 +51,7 @@ pub(crate) fn failed_read(panic: Box<dyn Any + Send>) -> Result<io::Error, Box<d
 pub struct AnyBackend {
     /// Also for reads without redb.
     pub(crate) file: Arc<dyn StorageBackend>,
+    pub(crate) sync: Arc<FileSync>,
     /// The places of the pieces that redb reads or writes. `None` if the file has no pieces.
     places: Option<Arc<Places>>,
     is_read_only: bool,
@@ -59,7 +61,9 @@ pub struct AnyBackend {
 
 impl AnyBackend {
     pub fn writable(file: Box<dyn StorageBackend>) -> Self {
-        Self { file: file.into(), places: None, is_read_only: false, is_covered: true }
+        let file: Arc<dyn StorageBackend> = file.into();
+        let sync = Arc::new(FileSync::new(Arc::clone(&file)));
+        Self { file, sync, places: None, is_read_only: false, is_covered: true }
     }
 
     pub(crate) fn read_only(file: Box<dyn StorageBackend>) -> Self {
@@ -98,6 +102,7 @@ impl StorageBackend for AnyBackend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        self.sync.check()?;
         match self.file.read(offset, out).or_else(|_| self.file.read(offset, out)) {
             Err(error) if self.is_read_only || IS_READER.get() => {
                 resume_unwind(Box::new(FailedRead(error.into())))
@@ -111,14 +116,16 @@ impl StorageBackend for AnyBackend {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.sync.complete()?;
         self.file.set_len(len)
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
-        self.file.sync_data()
+        Ok(self.sync.request()?)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        self.sync.complete()?;
         self.file.write(offset, data)?;
         self.observe(offset, data);
         Ok(())

@@ -78,7 +78,7 @@ impl Commit {
         })
     }
 
-    /// Writes the commit and syncs it.
+    /// Writes the commit in one transaction.
     pub(crate) fn write(
         &self,
         database: &Database,
@@ -87,7 +87,7 @@ impl Commit {
         position: u64,
     ) -> Result<(), StorageError> {
         let path = &segment.path;
-        // Without a reader, redb frees the replaced pages in a second transaction, between the sync and the
+        // Without a reader, redb frees the replaced pages in a second transaction, before the
         // acknowledgements. With one, it frees them in the next commit, which takes less time and writes a page less.
         let _reader = database.begin_read().map_err(StorageError::segment(path))?;
         let transaction = database.begin_write().map_err(StorageError::segment(path))?;

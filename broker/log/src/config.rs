@@ -13,6 +13,9 @@ pub struct LogDirConfig {
     pub segment_entries_max: usize,
     /// Most bytes that one commit takes from the queue.
     pub commit_bytes_max: usize,
+    /// The next commit is prepared during the sync of the last one if that commit and the queue each have this many
+    /// bytes. Smaller commits stay on one thread, and the next one collects commands until the sync ends.
+    pub overlap_bytes_min: usize,
     /// Most bytes in the queue. A second limit: the broker's request memory already limits them.
     pub queue_bytes_max: usize,
     /// Memory for the batches of the latest commits.
@@ -31,6 +34,7 @@ impl Default for LogDirConfig {
             segment_bytes: 512 << 20,
             segment_entries_max: 250_000,
             commit_bytes_max: COMMIT_BYTES_MAX,
+            overlap_bytes_min: 1 << 20,
             queue_bytes_max: 256 << 20,
             tail_cache_bytes: 32 << 20,
             block_cache_bytes: 16 << 20,

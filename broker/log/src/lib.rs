@@ -4,6 +4,7 @@
 //! Log::append ─> Queue ─> Writer (one thread per log dir)
 //!                            │  Commit: the commands that were queued during the last sync
 //!                            │  one redb transaction, one sync: blocks + entries
+//!                            │  under load, a second thread syncs and publishes while the writer continues
 //!                            ├─> TailCache (the same bytes)  ─> Log::read_cached
 //!                            ├─> LogInner: state, spans      ─> offsets, epochs, producers
 //!                            └─> LogListener::flushed
@@ -49,6 +50,7 @@ mod retention_notes;
 pub mod scrub;
 
 mod commit;
+mod file_sync;
 mod identity;
 mod in_flight;
 mod piece_buffers;

@@ -32,7 +32,7 @@ use super::segment::Segment;
 use super::span::Span;
 use super::state::{Change, LogState};
 
-/// Receives the events of a log, on the writer thread of the log dir. Must not block.
+/// Receives the events of a log, in order, on the writer thread or the sync thread of the log dir. Must not block.
 pub trait LogListener: Send + Sync {
     /// All batches before this offset are written or being written, and followers may read them. Called only if other
     /// brokers replicate the log.

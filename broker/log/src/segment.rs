@@ -24,6 +24,7 @@ use super::backend::{AnyBackend, as_reader, failed_read};
 use super::config::COMMIT_BYTES_MAX;
 use super::disk::{Access, Disk};
 use super::error::StorageError;
+use super::file_sync::FileSync;
 use super::pages::{self, Tables};
 use super::places::Places;
 use super::schema::{ABORTED, INDEX, SegmentKind};
@@ -117,6 +118,20 @@ impl Segment {
     ) -> Result<T, StorageError> {
         match &*self.file.read() {
             SegmentFile::Writable(database) => no_panic(&self.path, || write(database)),
+            other => panic!("segment {} is written while {other:?}", self.number),
+        }
+    }
+
+    /// Does the same as [`write`](Self::write), but the commit is on disk only when the returned sync is complete.
+    pub(crate) fn write_unsynced(
+        &self,
+        write: impl FnOnce(&Database) -> Result<(), StorageError>,
+    ) -> Result<Arc<FileSync>, StorageError> {
+        match &*self.file.read() {
+            SegmentFile::Writable(opened) => {
+                opened.sync.deferring(|| no_panic(&self.path, || write(&opened.database)))?;
+                Ok(Arc::clone(&opened.sync))
+            }
             other => panic!("segment {} is written while {other:?}", self.number),
         }
     }
@@ -302,6 +317,7 @@ pub(crate) struct WasRepaired(pub(crate) bool);
 pub(crate) struct Opened<D> {
     pub(crate) database: D,
     pieces: PieceFile,
+    sync: Arc<FileSync>,
 }
 
 impl<D> Deref for Opened<D> {
@@ -337,10 +353,11 @@ pub(crate) fn open_and_repair(
         let system_file = file.system_file().cloned();
         let backend = AnyBackend::writable(file).noting(Arc::clone(&places));
         let pieces = PieceFile { file: Arc::clone(&backend.file), system_file, places };
+        let sync = Arc::clone(&backend.sync);
         let database = builder.create_with_backend(backend).map_err(StorageError::segment(path))?;
         // After a crash, redb reads the last commit before it decides whether to undo it.
         pieces.places.clear();
-        Ok((Opened { database, pieces }, WasRepaired(was_repaired.get())))
+        Ok((Opened { database, pieces, sync }, WasRepaired(was_repaired.get())))
     })
 }
 
@@ -357,8 +374,9 @@ pub(crate) fn open_read_only(
         let pieces = PieceFile { file: Arc::clone(&backend.file), system_file, places };
         let mut builder = Builder::new();
         builder.set_cache_size(READ_CACHE_BYTES);
+        let sync = Arc::clone(&backend.sync);
         let database = builder.open_read_only_with_backend(backend).map_err(StorageError::segment(path))?;
-        Ok(Opened { database, pieces })
+        Ok(Opened { database, pieces, sync })
     })
 }
 

@@ -10,6 +10,7 @@ mod file_parts;
 mod files;
 mod identity;
 mod inspect;
+mod overlap;
 mod places;
 mod reclaim;
 mod salvage;
@@ -38,12 +39,13 @@ fn tp(partition: i32) -> TopicIdPartition {
     TopicIdPartition { topic_id: TopicId(Uuid::from_u128(1)), partition: PartitionIndex(partition) }
 }
 
-/// Returns a configuration with small segments.
+/// Returns a configuration with small segments, in which small commits overlap, too.
 fn small_segments() -> LogDirConfig {
     LogDirConfig {
         segment_bytes: 20_000,
         tail_cache_bytes: 8_000,
         open_segments_max: 2,
+        overlap_bytes_min: 0,
         ..Default::default()
     }
 }

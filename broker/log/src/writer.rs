@@ -2,18 +2,30 @@
 //!
 //! Commands that are queued while one commit is synced form the next commit. There is no linger time.
 //!
+//! Under load, the sync thread syncs and publishes a commit while the writer prepares the next one: it copies the
+//! batches, fills redb's pages and computes their checksums. Its first write waits for that sync (`file_sync.rs`).
+//!
+//! ```text
+//! writer:       prepare 1 | write 1 | prepare 2 | wait | write 2   | prepare 3
+//! sync thread:                      | sync 1           | publish 1 | sync 2
+//! ```
+//!
+//! **Invariant**: the sync thread works only during `Writer::overlap`. So commits are published in order, and a roll
+//! or a close finds all of them published.
+//!
 //! A simulation has no threads: it opens a log dir without a writer thread, and decides when the writer takes a step.
+
+mod syncing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::SyncSender;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use self::syncing::{Barrier, InFlightLogs, SyncThread, UnsyncedCommit, answer, publish_in_flight};
 use super::LogNumber;
 use super::commit::{COMMIT_ENTRIES_MAX, Commit};
 use super::error::StorageError;
-use super::metrics::CommitStats;
 use super::partition::{Command, DirShared, Log};
 use super::roll::{SEGMENT_NUMBER_STEP, create_segment, write_seal};
 use super::schema::SealRow;
@@ -35,7 +47,7 @@ pub(crate) struct Active {
 pub struct Writer {
     pub(crate) shared: Arc<DirShared>,
     pub(crate) active: Active,
-    /// The logs whose creation is on disk. A checkpoint has the states of these logs.
+    /// The logs whose creation is written. A checkpoint has the states of these logs.
     pub(crate) logs: BTreeMap<LogNumber, Arc<Log>>,
     pub(crate) sealing: Sealing,
     pub(crate) last_commit: LastCommit,
@@ -62,7 +74,10 @@ pub(crate) enum Sealing {
 impl Writer {
     /// Writes commits until the log dir is closed or fails.
     pub(crate) fn run(mut self) {
-        while self.begin().is_some_and(|begun| self.finish(begun)) {}
+        std::thread::scope(|scope| {
+            let sync_thread = SyncThread::start(scope, Arc::clone(&self.shared));
+            self.write_commits(sync_thread.as_ref());
+        });
         self.join_seal();
         if !self.shared.is_fenced()
             && let Err(error) = self.active.segment.close_writable()
@@ -71,9 +86,68 @@ impl Writer {
         }
     }
 
+    fn write_commits(&mut self, sync_thread: Option<&SyncThread>) {
+        while let Some(begun) = self.begin() {
+            let mut written = self.write(begun);
+            while let Some(sync_thread) = sync_thread
+                && let Some(last) = self.take_to_overlap(&mut written)
+            {
+                let Some(next) = self.overlap(sync_thread, last, written.barriers) else { return };
+                written = next;
+            }
+            if !self.complete(written) {
+                return;
+            }
+        }
+    }
+
+    /// Takes the commit if it is large, another large one is queued, and nothing must happen between the two.
+    fn take_to_overlap(&self, written: &mut Written) -> Option<UnsyncedCommit> {
+        if written.roll || written.confirm || self.is_full() {
+            return None;
+        }
+        let bytes_min = self.shared.config.overlap_bytes_min;
+        let commit = written.commit.as_mut().ok()?;
+        commit.take_if(|last| last.commit.bytes >= bytes_min as u64 && self.shared.queue.has_bytes(bytes_min))
+    }
+
+    /// Prepares and writes the next commit, while the sync thread syncs and publishes the last one. `None` if the log
+    /// dir has failed.
+    fn overlap(
+        &mut self,
+        sync_thread: &SyncThread,
+        last: UnsyncedCommit,
+        barriers: Vec<Barrier>,
+    ) -> Option<Written> {
+        let (outcome, next) = sync_thread.sync_during(last, barriers, |in_flight| {
+            let begun = self.build()?;
+            // If the sync thread has panicked, `sync_during` panics, too.
+            let _ = in_flight.send(self.in_flight(&begun));
+            Some(self.write(begun))
+        });
+        let next = next?;
+        if outcome.is_err() {
+            answer(next.barriers, &outcome);
+            return None;
+        }
+        Some(next)
+    }
+
     /// Waits for commands, builds a commit from the queued ones, and lets followers read it. `None` if the queue is
     /// closed and empty, or if the log dir has failed.
     pub fn begin(&mut self) -> Option<PendingCommit> {
+        let begun = self.build()?;
+        publish_in_flight(self.in_flight(&begun));
+        Some(begun)
+    }
+
+    fn in_flight(&self, begun: &PendingCommit) -> InFlightLogs {
+        let Some(commit) = &begun.commit else { return Vec::new() };
+        let logs = commit.in_flight(self.active.position);
+        logs.map(|(touched, in_flight)| (Arc::clone(&touched.log), in_flight)).collect()
+    }
+
+    fn build(&mut self) -> Option<PendingCommit> {
         let taken = self.shared.queue.take(self.shared.config.commit_bytes_max, COMMIT_ENTRIES_MAX)?;
         let (mut commands, mut barriers) = (Vec::with_capacity(taken.len()), Vec::new());
         let (mut roll, mut confirm) = (false, false);
@@ -95,18 +169,26 @@ impl Writer {
         }
         let started = self.shared.clock.monotonic();
         let commit = (!commands.is_empty()).then(|| Commit::build(commands, self.active.position));
-        if let Some(commit) = &commit {
-            for (touched, in_flight) in commit.in_flight(self.active.position) {
-                touched.log.publish_in_flight(in_flight);
-            }
-        }
         Some(PendingCommit { commit, started, barriers, roll, confirm })
     }
 
     /// Writes and syncs a commit. Returns false if the log dir has failed: then there are no more commits.
     pub fn finish(&mut self, begun: PendingCommit) -> bool {
+        let written = self.write(begun);
+        self.complete(written)
+    }
+
+    fn write(&mut self, begun: PendingCommit) -> Written {
         let PendingCommit { commit, started, barriers, roll, confirm } = begun;
-        let committed = commit.map_or(Ok(()), |commit| self.commit(commit, started));
+        let commit = commit.map(|commit| self.write_commit(commit, started)).transpose();
+        Written { commit, barriers, roll, confirm }
+    }
+
+    /// Syncs and publishes a commit on this thread. Returns false if the log dir has failed.
+    fn complete(&mut self, written: Written) -> bool {
+        let Written { commit, barriers, roll, confirm } = written;
+        let committed =
+            commit.and_then(|commit| commit.map_or(Ok(()), |commit| commit.sync_and_publish(&self.shared)));
         let committed = committed.and_then(|()| if confirm { self.confirm() } else { Ok(()) });
         let result =
             committed.and_then(|()| self.roll_if_due(roll)).map_err(|error| self.shared.fence(error));
@@ -119,27 +201,23 @@ impl Writer {
         self.shared.queue.is_empty()
     }
 
-    fn commit(&mut self, commit: Commit, started: Duration) -> Result<(), StorageError> {
+    fn write_commit(&mut self, commit: Commit, started: Duration) -> Result<UnsyncedCommit, StorageError> {
         let position = self.active.position;
         let segment = self.active.segment.clone();
         let number = self.active.next_commit;
-        segment.write(|database| commit.write(database, &segment, number, position))?;
+        let sync = segment.write_unsynced(|database| commit.write(database, &segment, number, position))?;
 
         self.last_commit = LastCommit::New;
         self.active.next_commit += 1;
         self.active.position += commit.bytes;
-        segment.set_bytes(self.active.position);
         self.active.entries += commit.batches;
-        let stats = CommitStats {
-            batches: commit.batches,
-            bytes: commit.bytes,
-            logs: commit.logs.len(),
-            duration: self.shared.clock.monotonic() - started,
-        };
-        self.publish(commit, &segment, position);
-        self.shared.metrics.committed(&stats);
-        self.shared.space.committed(stats.bytes, &*self.shared.disk, &self.shared.path);
-        Ok(())
+        for log in &commit.created {
+            self.logs.insert(log.number, Arc::clone(log));
+        }
+        for log in &commit.deleted {
+            self.logs.remove(&log.number);
+        }
+        Ok(UnsyncedCommit { commit, segment, position, sync, started })
     }
 
     fn confirm(&mut self) -> Result<(), StorageError> {
@@ -159,38 +237,17 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes a synced commit visible to readers, and then notifies the listeners.
-    fn publish(&mut self, commit: Commit, segment: &Arc<Segment>, position: u64) {
-        self.shared.tail_cache.push(segment.id, position, commit.chunks);
-        for log in commit.created {
-            self.logs.insert(log.number, log);
-        }
-        for log in &commit.deleted {
-            self.logs.remove(&log.number);
-        }
-        for touched in &commit.logs {
-            touched.log.apply(segment, &touched.changes);
-        }
-        for added in commit.added {
-            added.publish(&self.shared);
-        }
-        self.shared.notify_unless_fenced(|| {
-            for touched in &commit.logs {
-                touched.log.notify_flushed();
-            }
-        });
-        for log in commit.deleted {
-            log.inner_mut().clear();
-        }
+    fn is_full(&self) -> bool {
+        let config = &self.shared.config;
+        self.active.position >= config.segment_bytes || self.active.entries >= config.segment_entries_max
     }
 
     fn roll_if_due(&mut self, asked: bool) -> Result<(), StorageError> {
         let config = &self.shared.config;
         let (bytes, entries) = (self.active.position, self.active.entries);
-        let is_full = bytes >= config.segment_bytes || entries >= config.segment_entries_max;
         // On request, even an empty segment is rolled: the numbers between two segments limit how many compacted ones
         // fit there.
-        if !is_full && !asked {
+        if !self.is_full() && !asked {
             return Ok(());
         }
         // Only one segment is sealed at a time, which limits the indexes in memory. If the disk is too slow for that,
@@ -256,20 +313,19 @@ fn next_number(number: u32) -> u32 {
     number.checked_add(SEGMENT_NUMBER_STEP).expect("segments' numbers don't run out")
 }
 
-type Answer = SyncSender<Result<(), Arc<StorageError>>>;
-
 /// A commit that is about to be written.
 pub struct PendingCommit {
     commit: Option<Commit>,
     started: Duration,
-    barriers: Vec<Answer>,
+    barriers: Vec<Barrier>,
     roll: bool,
     confirm: bool,
 }
 
-fn answer(barriers: Vec<Answer>, result: &Result<(), Arc<StorageError>>) {
-    for barrier in barriers {
-        // The receiver may not exist any more.
-        let _ = barrier.send(result.clone());
-    }
+/// A [`PendingCommit`] between its write and its sync.
+struct Written {
+    commit: Result<Option<UnsyncedCommit>, StorageError>,
+    barriers: Vec<Barrier>,
+    roll: bool,
+    confirm: bool,
 }

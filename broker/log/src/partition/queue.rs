@@ -126,6 +126,12 @@ impl Queue {
         self.state.lock().commands.is_empty()
     }
 
+    /// Returns true if commands are queued, with at least `bytes_min` bytes in total.
+    pub(crate) fn has_bytes(&self, bytes_min: usize) -> bool {
+        let state = self.state.lock();
+        !state.commands.is_empty() && state.bytes >= bytes_min
+    }
+
     /// Waits for commands, and takes as many as fit into one commit. `None` once the queue is closed and empty.
     pub(crate) fn take(&self, commit_bytes_max: usize, commit_entries_max: usize) -> Option<Vec<Command>> {
         let mut state = self.state.lock();

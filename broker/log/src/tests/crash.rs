@@ -153,6 +153,7 @@ impl Run {
             segment_bytes: 2_000 + random.below(20_000),
             segment_entries_max: 5 + random.below(60) as usize,
             commit_bytes_max: 500 + random.below(20_000) as usize,
+            overlap_bytes_min: [0, 1_000, usize::MAX][(seed % 3) as usize],
             tail_cache_bytes: random.below(20_000) as usize,
             block_cache_bytes: random.below(20_000) as usize,
             open_segments_max: 1 + random.below(3) as usize,
