@@ -15,7 +15,7 @@ use millstream_client::{
     ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
     TransportError,
 };
-use millstream_pipelines::{TRANSACTIONAL_ID_PREFIX, client_id_of};
+use millstream_pipelines::{TRANSACTIONAL_ID_PREFIX, check_shuffle_offsets, client_id_of};
 use millstream_runtime::stage::{AnyPort, Delivery, PortError, PortFactory, PortRequest};
 use millstream_runtime::state::StateBackend;
 use millstream_stores::StateStores;
@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use self::failover::evict_fenced;
 use self::placement::ReplicaPlacement;
+use crate::broker_backend::snapshot_of;
 
 /// The size of the length field in front of each response.
 const LENGTH_BYTES: usize = 4;
@@ -33,6 +34,8 @@ pub(crate) struct LocalPorts(pub(crate) Arc<NodeConnector>);
 impl PortFactory for LocalPorts {
     fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
         Box::pin(async move {
+            let snapshot = snapshot_of(self.0.broker.metadata().image());
+            check_shuffle_offsets(snapshot, self.0.clone(), &request).await?;
             let client_id = client_id_of(&request.pipeline, &request.stage);
             let config = PortConfig {
                 reads_as: request.reads_as.clone(),

@@ -4,6 +4,7 @@ mod changes;
 mod pauses;
 mod plugins;
 mod resets;
+mod shuffles;
 mod stage_topics;
 mod test_node;
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use millstream_base::gather::Gather as _;
 use millstream_port::TopicPartition;
 use millstream_wire::ErrorCode;
@@ -24,6 +24,8 @@ use uuid::Uuid;
 use super::cluster::Cluster;
 use super::connection::{CallError, REQUEST_TIMEOUT};
 use super::error::{ClientError, with_causes};
+use crate::by_topic::by_topic;
+use crate::offsets::Offsets;
 use crate::topics::RESOURCE_TOPIC;
 
 /// The operation of IncrementalAlterConfigs that sets a key.
@@ -243,24 +245,53 @@ impl TopicAdmin {
         })
     }
 
-    /// Deletes the records of a partition that come before `offset`.
-    pub fn delete_records<'a>(&'a self, of: &'a TopicPartition, offset: i64) -> Answer<'a, ()> {
+    /// Deletes the records before these offsets, with one request to each leader.
+    pub fn delete_records<'a>(&'a self, starts: &'a Offsets) -> Answer<'a, ()> {
         Box::pin(async move {
-            let asked = std::slice::from_ref(of);
-            self.0.forget_leaders(asked);
-            let leader = match self.0.leaders(asked).await?.remove(0) {
-                Ok(leader) => leader,
-                Err(code) => return check(code, None),
-            };
-            let partitions = vec![DeleteRecordsPartition { partition_index: of.partition, offset }];
-            let topics = vec![DeleteRecordsTopic { name: Cow::Borrowed(&of.topic), partitions }];
-            let request = DeleteRecordsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS };
-            let answer = self.0.call_leader(leader, asked, REQUEST_TIMEOUT, &request, |response, _| {
-                let result = response.topics.first().and_then(|topic| topic.partitions.first());
-                check(result.ok_or_else(incomplete)?.error_code, None)
-            });
-            answer.await?
+            let partitions: Vec<TopicPartition> = starts.keys().cloned().collect();
+            self.0.forget_leaders(&partitions);
+            let leaders = self.0.leaders(&partitions).await?;
+            let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+            for (of, leader) in partitions.into_iter().zip(leaders) {
+                match leader {
+                    Ok(leader) => by_leader.entry(leader).or_default().push(of),
+                    Err(code) => check(code, None)?,
+                }
+            }
+            let mut answers = Vec::new();
+            for (leader, led) in &by_leader {
+                answers.push(self.delete_records_at(*leader, led, starts));
+            }
+            let answers = join_all(answers).await;
+            answers.into_iter().collect()
         })
+    }
+
+    async fn delete_records_at(
+        &self,
+        leader: i32,
+        led: &[TopicPartition],
+        starts: &Offsets,
+    ) -> Result<(), TopicAdminError> {
+        let asked = |of: &TopicPartition| {
+            (
+                Arc::clone(&of.topic),
+                DeleteRecordsPartition { partition_index: of.partition, offset: starts[of] },
+            )
+        };
+        let mut topics = Vec::new();
+        for (name, partitions) in by_topic(led.iter().map(asked)) {
+            topics.push(DeleteRecordsTopic { name: Cow::Owned(name.to_string()), partitions });
+        }
+        let request = DeleteRecordsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS };
+        let answer = self.0.call_leader(leader, led, REQUEST_TIMEOUT, &request, |response, _| {
+            if response.topics.is_empty() {
+                return Err(incomplete());
+            }
+            let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
+            results.try_for_each(|result| check(result.error_code, None))
+        });
+        answer.await?
     }
 }
 

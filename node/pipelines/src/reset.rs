@@ -7,6 +7,7 @@
 //! reader starts over with what the writer sends.
 
 pub(crate) mod replay;
+mod reshuffle;
 mod results;
 
 use std::sync::Arc;
@@ -16,14 +17,15 @@ use millstream_api::pipelines::{ResetOffset, ResetOutcome, ResetRequest, ResetSt
 use millstream_api::position::Position;
 use millstream_client::{ClientError, ClientPort, GroupClient, PortConfig, retry};
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::StageDefinition;
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartition};
+use tokio::sync::OwnedMutexGuard;
 
 use crate::attempts::{Permit, run_to_completion};
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID, TRANSACTIONAL_ID_PREFIX};
-use crate::error::{PipelineError, ResetError};
+use crate::error::{PauseError, PipelineError, ResetError};
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, reset_targets};
 use crate::pauses::stages;
 use crate::pipelines::Pipelines;
@@ -36,12 +38,15 @@ use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
 /// The batches of tombstones in one commit.
 const BATCHES_TOGETHER: usize = 256;
 
+/// The guards of `applying` and `pausing`.
+type Locks = (OwnedMutexGuard<()>, OwnedMutexGuard<()>);
+
 /// The reset of a stage.
 pub(crate) struct Planned {
     pub(crate) stage: StageDefinition,
     pub(crate) group: GroupClient,
     pub(crate) offsets: Vec<ResetOffset>,
-    /// True if it loses its state because a stage in front of it goes back.
+    /// True if it loses its state because a stage in front of it goes back, or the reader of its shuffle does.
     pub(crate) begins_anew: bool,
     /// The stage that reads the repartition topic of this one, if it has to start over.
     reader: Option<StageDefinition>,
@@ -72,14 +77,44 @@ impl Pipelines {
         let locked = (self.applying.lock().await, self.pauser.pausing.lock().await);
         let spec = applied_spec(&self.node.snapshot(), pipeline)?;
         permit().map_err(PipelineError::Forbidden)?;
-        let mut stages = stages(&spec, stage)?;
-        if stage.is_some() {
-            let writer = stages[0];
-            stages.extend(spec.stages.iter().filter(|reader| writer.repartitions_for(reader)));
-        }
-        let (pauses, version) = pauses_of(&self.node.snapshot(), pipeline);
-        check_reset(pipeline, stage, &stages, &pauses?, request)?;
-        self.wait_until_paused(pipeline, version).await?;
+        let version = self.check_paused(&spec, stage, request).await?;
+        let rewind = self.plan_rewind(&spec, stage, request).await?;
+        let mut outcome = match rewind.writer {
+            Some((writer, request)) => {
+                let reshuffling = Arc::clone(self).reshuffle(locked, spec, writer, request);
+                run_to_completion(&self.node.tasks, reshuffling).await?
+            }
+            None => self.reset_locked(locked, version, spec, stage, request, false).await?,
+        };
+        outcome.warnings.extend(rewind.warning);
+        Ok(outcome)
+    }
+
+    /// Checks a request, and waits until its stages are paused on all brokers. Returns the version of the pauses.
+    async fn check_paused(
+        &self,
+        spec: &PipelineSpec,
+        stage: Option<&str>,
+        request: &ResetRequest,
+    ) -> Result<u64, PipelineError> {
+        let (pauses, version) = pauses_of(&self.node.snapshot(), &spec.name);
+        check_reset(&spec.name, stage, &stages_to_reset(spec, stage)?, &pauses?, request)?;
+        self.wait_until_paused(&spec.name, version).await?;
+        Ok(version)
+    }
+
+    /// `version` is that of the pauses. With `begins_anew`, the stages lose their state even if no offset goes back.
+    async fn reset_locked(
+        self: &Arc<Self>,
+        locked: Locks,
+        version: u64,
+        spec: PipelineSpec,
+        stage: Option<&str>,
+        request: &ResetRequest,
+        begins_anew: bool,
+    ) -> Result<ResetOutcome, PipelineError> {
+        let pipeline = spec.name.as_str();
+        let mut stages = stages_to_reset(&spec, stage)?;
         let cluster = self.node.cluster(RESET_CLIENT_ID);
         let is_replayed = stage.is_none() && request.to != Position::End;
         let mut replay =
@@ -103,7 +138,7 @@ impl Pipelines {
                 }
             }
             let reader = reader.filter(|_| request.is_for_all()).cloned();
-            planned.push(Planned { stage: stage.clone(), group, offsets, begins_anew: false, reader });
+            planned.push(Planned { stage: stage.clone(), group, offsets, begins_anew, reader });
         }
         replay.skip_rewritten(&mut planned, request.to).await?;
         let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
@@ -324,6 +359,19 @@ impl Pipelines {
         port.close().await;
         written
     }
+}
+
+/// Returns all stages, or the named one and the reader of the repartition topic that it writes.
+fn stages_to_reset<'a>(
+    spec: &'a PipelineSpec,
+    named: Option<&str>,
+) -> Result<Vec<&'a StageDefinition>, PauseError> {
+    let mut stages = stages(spec, named)?;
+    if named.is_some() {
+        let writer = stages[0];
+        stages.extend(spec.stages.iter().filter(|reader| writer.repartitions_for(reader)));
+    }
+    Ok(stages)
 }
 
 /// Returns an error if the stages can't be reset as requested. `named` is the only one of them, unless all are reset.

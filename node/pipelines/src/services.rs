@@ -12,6 +12,7 @@ use crate::prefix_limits;
 use crate::prefix_limits::Limits;
 use crate::run::stalled;
 use crate::sandbox::Sandbox;
+use crate::stage_topics::processed::Trimmer;
 use crate::stage_topics::{growth, input_limits};
 use crate::stored::applied_specs;
 use crate::uploads::Uploads;
@@ -57,7 +58,7 @@ impl Services {
     /// Starts the applied pipelines, and the tasks that run as long as the node. Plugins that are put into `watch_dir`
     /// are deployed.
     pub fn spawn_tasks(&self, watch_dir: Option<PathBuf>) {
-        let Pipelines { node, runner, .. } = &*self.pipelines;
+        let Pipelines { node, runner, pauser, .. } = &*self.pipelines;
         let Dependencies { documents, runtime, flows, state_stores, problems, tasks, stop, .. } = &**node;
         tasks.spawn(prefix_limits::follow(documents.watch(), Arc::clone(runtime), stop.clone()));
         tasks.spawn(Arc::clone(state_stores).keep(problems.clone(), stop.clone()));
@@ -69,6 +70,8 @@ impl Services {
         tasks.spawn(stalled::watch(Arc::clone(node)));
         tasks.spawn(growth::grow_changelogs(Arc::clone(node)));
         tasks.spawn(input_limits::follow(Arc::clone(node)));
+        let trimmer = Trimmer::new(node, &runner.run_state, &pauser.pausing);
+        tasks.spawn(stop.clone().run_until_cancelled_owned(trimmer.run()));
         let events = runtime.events().expect("the events are taken only here");
         tasks.spawn(Arc::clone(&self.deployments).follow_stages(events));
         tasks.spawn(Arc::clone(&self.queries).close_unread_taps());

@@ -5,6 +5,7 @@ pub(crate) mod changelogs;
 pub(crate) mod growth;
 pub(crate) mod input_limits;
 pub(crate) mod key_moves;
+pub(crate) mod processed;
 pub(crate) mod repartition;
 pub(crate) mod retire;
 pub(crate) mod views;

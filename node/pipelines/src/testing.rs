@@ -14,6 +14,7 @@ use crate::check_queue::CheckError;
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::run::stalled;
+use crate::stage_topics::processed::Trimmer;
 use crate::stage_topics::{changelogs, views};
 use crate::stored::applied_specs;
 
@@ -65,6 +66,10 @@ impl Internals {
 
     pub fn runs_sources(&self, snapshot: &Snapshot) -> bool {
         self.0.runner.runs_sources(snapshot)
+    }
+
+    pub async fn trim_shuffles(&self) {
+        Trimmer::new(&self.0.node, &self.0.runner.run_state, &self.0.pauser.pausing).trim_all().await;
     }
 
     pub async fn sync_views(&self) -> bool {

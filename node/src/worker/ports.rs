@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_client::{ClientPort, Connector, Eviction, PortConfig};
 use millstream_pipelines::backend::{Documents as _, Peers as _, Topics as _};
-use millstream_pipelines::{KafkaBackend, client_id_of, grows_with_input};
+use millstream_pipelines::{KafkaBackend, check_shuffle_offsets, client_id_of, grows_with_input};
 use millstream_runtime::stage::{
     AnyPort, Commit, CommittedOffset, Delivery, Polled, PortError, PortFactory, PortRequest,
     REPARTITION_PREFIX, SeekTo, StagePort, TopicInfo, TopicPartition,
@@ -29,6 +29,7 @@ impl PortFactory for KafkaPorts {
         Box::pin(async move {
             let Self { backend, connector, tasks } = self;
             backend.check_offsets(&request).await?;
+            check_shuffle_offsets(backend.snapshot(), Arc::clone(connector), &request).await?;
             let client_id = client_id_of(&request.pipeline, &request.stage);
             // Without `changelog`, the group assigns ranges. The replicas of a changelog say nothing about workers.
             let config = PortConfig {

@@ -20,6 +20,11 @@ pub trait Peers: Send + Sync {
     /// True if the cluster has access control entries.
     fn has_acls(&self) -> bool;
 
+    /// The same, but also true if this node can't see the entries.
+    fn may_have_acls(&self) -> bool {
+        self.has_acls()
+    }
+
     /// Sends a query to all other nodes. Returns the answers that arrive soon.
     fn query_others<'a>(
         &'a self,

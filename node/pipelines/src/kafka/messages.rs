@@ -191,6 +191,10 @@ impl Peers for KafkaBackend {
         false
     }
 
+    fn may_have_acls(&self) -> bool {
+        true
+    }
+
     fn query_others<'a>(
         &'a self,
         name: &'a str,

@@ -5,7 +5,7 @@
 //! gets `retention.ms=-1`, unless the file sets the key. A worker notes the topic's end from time to time, and deletes
 //! the records before an end that is older than the retention which the topic would have had.
 
-use millstream_client::{NewTopic, TopicConfig, high_watermarks};
+use millstream_client::{NewTopic, Offsets, TopicConfig, high_watermarks};
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
@@ -158,9 +158,9 @@ impl KafkaBackend {
                     *start = committed.get(of).map_or(0, |(offset, _)| *offset).min(*start);
                 }
             }
-            for (start, of) in starts.into_iter().zip(&partitions).filter(|(start, _)| *start > 0) {
-                self.admin.delete_records(of, start).await.map_err(|error| error.to_string())?;
-            }
+            let starts: Offsets =
+                partitions.iter().cloned().zip(starts).filter(|(_, start)| *start > 0).collect();
+            self.admin.delete_records(&starts).await.map_err(|error| error.to_string())?;
         }
         let ends = high_watermarks(&self.admin.0, &partitions).await.map_err(text_of)?;
         trimmed.ends.push((self.clock.wall_ms(), partitions.iter().map(|of| ends[of]).collect()));

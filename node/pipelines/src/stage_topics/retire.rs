@@ -16,6 +16,7 @@ use crate::backend::TopicError;
 use crate::client_ids::client_id_of;
 use crate::dependencies::Dependencies;
 use crate::offsets::group_client;
+use crate::stage_topics::processed::TRIMMED_SHUFFLE;
 use crate::stage_topics::repartition::{CLIENT_ID, unprocessed};
 use crate::stored::applied_specs;
 use crate::stored::document::PIPELINE;
@@ -128,6 +129,14 @@ async fn delete_unused(
         (true, _) => Err(InUse::Running(reader.name.clone())),
         (false, 1..) => Err(InUse::Unprocessed(lag)),
         (false, _) if is_wanted(node, topic) => Err(InUse::Wanted),
-        (false, _) => Ok(node.topics.delete(topic).await?),
+        (false, _) => {
+            let trimmed = node.snapshot().version(TRIMMED_SHUFFLE, topic);
+            node.topics.delete(topic).await?;
+            if trimmed > 0 {
+                // If the document stays, a reset only shuffles the input again without need.
+                let _ = node.documents.delete(TRIMMED_SHUFFLE, topic, Some(trimmed)).await;
+            }
+            Ok(())
+        }
     }
 }
