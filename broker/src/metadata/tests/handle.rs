@@ -176,7 +176,7 @@ async fn the_log_is_purged_and_the_file_stays_small() {
     for n in 0..1300 {
         metadata.put_document("pipeline", "p", vec![n as u8; 1000], None).await.unwrap();
     }
-    metadata.wait_for_purge(700).await;
+    metadata.wait_for_purge(1200).await;
     let before = bytes(&metadata.image());
     metadata.shutdown().await;
     let used = disk.disk.used_bytes();
