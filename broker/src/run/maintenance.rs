@@ -30,6 +30,11 @@ const FULL_DISK_INTERVAL: Duration = Duration::from_secs(10);
 const SEAL_INTERVAL: Duration = Duration::from_millis(200);
 const SEAL_CHECKS_MAX: u32 = 300;
 
+/// Each commit of a stage adds records to the topics of the coordinators, and nearly all are superseded at once. So at
+/// this interval, the newest segment is sealed for compaction if it has this many bytes of one of their partitions.
+const EARLY_SEAL_INTERVAL: Duration = Duration::from_secs(300);
+const EARLY_SEAL_BYTES: u64 = 1 << 20;
+
 const CUT_OFF_INTERVAL: Duration = Duration::from_millis(500);
 /// Shortest time between two disconnections. Clients come back if the other brokers knew no other leader either.
 const HANG_UP_INTERVAL: Duration = Duration::from_secs(10);
@@ -222,9 +227,15 @@ fn reclaim_all(broker: &Broker) {
 pub(super) async fn compact(broker: Arc<Broker>) {
     let interval = Duration::from_millis(broker.config.log_cleaner_backoff_ms.unsigned_abs());
     let keys_bytes_max = usize::try_from(broker.config.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX);
+    let mut early_seal_at = Instant::now() + EARLY_SEAL_INTERVAL;
     while broker.sleep(interval).await {
+        let seals_early = Instant::now() >= early_seal_at;
+        if seals_early {
+            early_seal_at = Instant::now() + EARLY_SEAL_INTERVAL;
+        }
         let compacting = Arc::clone(&broker);
-        let compacted = tokio::task::spawn_blocking(move || compact_all(&compacting, keys_bytes_max)).await;
+        let compacted =
+            tokio::task::spawn_blocking(move || compact_all(&compacting, keys_bytes_max, seals_early)).await;
         // Compaction reads bytes that clients chose. If it panics at one log, the other logs must still be compacted.
         if let Err(error) = compacted {
             tracing::error!(%error, "compaction panicked: starting it again");
@@ -232,12 +243,16 @@ pub(super) async fn compact(broker: Arc<Broker>) {
     }
 }
 
-fn compact_all(broker: &Broker, keys_bytes_max: usize) {
+fn compact_all(broker: &Broker, keys_bytes_max: usize, seals_early: bool) {
     let mut partitions = HashMap::new();
     for topic in broker.topics.all() {
         for partition in topic.partitions().filter(|_| topic.config.cleanup_policy.compact) {
             let id = partition.log.topic_id_partition();
-            partitions.insert(id, (Arc::clone(&topic.config), Arc::clone(partition)));
+            let segment_bytes = match seals_early && topic.is_internal() {
+                true => EARLY_SEAL_BYTES,
+                false => u64::from(topic.config.segment_bytes.unsigned_abs()),
+            };
+            partitions.insert(id, (Arc::clone(&topic.config), Arc::clone(partition), segment_bytes));
         }
     }
     if partitions.is_empty() {
@@ -245,13 +260,13 @@ fn compact_all(broker: &Broker, keys_bytes_max: usize) {
     }
     // The policy is queried just before a log is compacted, so that the upper bound is up to date.
     let policy = |log: &Log| {
-        let (config, partition) = partitions.get(&log.topic_id_partition())?;
+        let (config, partition, segment_bytes) = partitions.get(&log.topic_id_partition())?;
         Some(CompactionPolicy {
             min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,
             delete_retention_ms: config.delete_retention_ms,
-            segment_bytes: config.segment_bytes.unsigned_abs().into(),
+            segment_bytes: *segment_bytes,
             segment_ms: config.segment_ms,
             retention_ms: Some(config.retention_ms).filter(|&ms| config.cleanup_policy.delete && ms >= 0),
             upper_bound: partition.bounds().last_stable,
