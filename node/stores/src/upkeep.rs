@@ -17,6 +17,8 @@ const DISK_FREE_BYTES_MIN: u64 = 1 << 20;
 const GROWTH_DIVISOR: u64 = 16;
 /// While no store is used, freed memory is returned after this much growth.
 const IDLE_GROWTH_BYTES: u64 = 2 << 20;
+/// That growth also suffices after this many rounds: deploys and commits leave free memory in the heaps of many threads.
+const KEPT_ROUNDS_MAX: u64 = 30;
 
 /// The numbers after the last round.
 #[derive(Clone, Copy, Default)]
@@ -26,6 +28,8 @@ struct Round {
     calls: u64,
     /// The least memory of the process since memory was last returned.
     resident_bytes: u64,
+    /// The number of rounds since then.
+    kept_rounds: u64,
 }
 
 impl StateStores {
@@ -47,14 +51,23 @@ impl StateStores {
         }
         let resident_bytes = memory::resident().unwrap_or(0);
         let calls = self.files.calls();
-        let growth_max =
-            if calls == last.calls { IDLE_GROWTH_BYTES } else { self.budget.bytes_max() / GROWTH_DIVISOR };
+        let kept_rounds = last.kept_rounds + 1;
+        let growth_max = if calls == last.calls || kept_rounds >= KEPT_ROUNDS_MAX {
+            IDLE_GROWTH_BYTES
+        } else {
+            self.budget.bytes_max() / GROWTH_DIVISOR
+        };
         let has_grown = resident_bytes > last.resident_bytes + growth_max;
         if stores >= last.stores && !has_grown {
-            return Round { stores, calls, resident_bytes: resident_bytes.min(last.resident_bytes) };
+            return Round {
+                stores,
+                calls,
+                resident_bytes: resident_bytes.min(last.resident_bytes),
+                kept_rounds,
+            };
         }
         allocator::return_free_memory();
-        Round { stores, calls, resident_bytes: memory::resident().unwrap_or(0) }
+        Round { stores, calls, resident_bytes: memory::resident().unwrap_or(0), kept_rounds: 0 }
     }
 
     /// Reports a full disk before a write fails: stores are written only every few seconds.
