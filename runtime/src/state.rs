@@ -39,6 +39,7 @@ mod table;
 mod table_part;
 mod table_rows;
 mod timer;
+mod trim;
 
 pub use budget::StateBudget;
 pub use call::UsedFormats;

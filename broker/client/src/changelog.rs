@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_port::{
-    Changelog, ChangelogBounds, ChangelogPart, Changelogs, FetchedPartition, PortError, SeekTo, StateError,
-    TABLE_SEPARATOR, TopicEnds, TopicPartition,
+    CHANGELOG_PREFIX, Changelog, ChangelogBounds, ChangelogPart, Changelogs, FetchedPartition, PortError,
+    SeekTo, StateError, TABLE_SEPARATOR, TopicEnds, TopicPartition,
 };
 use millstream_record::RecordBatch;
 use parking_lot::Mutex;
@@ -28,6 +28,7 @@ use super::config::RETRY_TIMEOUT;
 use super::error::ClientError;
 use super::fetcher::Fetcher;
 use super::offsets::{Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, high_watermarks, offsets_at};
+use super::topic_admin::{TopicAdmin, TopicAdminError};
 use super::topic_ids::TopicIds;
 use super::transport::Connector;
 
@@ -121,6 +122,24 @@ impl Changelogs for ClusterChangelogs {
 
     fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>> {
         Box::pin(async move { self.ask(of, move |answer| Question::Read(from, answer)).await })
+    }
+
+    fn delete_before<'a>(
+        &'a self,
+        of: &'a Changelog,
+        topic_id: &'a str,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<(), StateError>> {
+        Box::pin(async move {
+            // A deletion waits for all replicas. It has a reader of its own, so that it delays no restore after a failover.
+            let mut reader = Reader::new(Arc::clone(&self.connector), of.clone());
+            let topic_id = topic_id.to_owned();
+            let (answer, answered) = oneshot::channel();
+            let deletion =
+                async move { unless_given_up(answer, reader.delete_before(&topic_id, offset)).await };
+            self.tasks.spawn_on(self.stop.clone().run_until_cancelled_owned(deletion), &self.runtime);
+            answered.await.unwrap_or_else(|_| Err(StateError::Unavailable("this node stops".to_owned())))
+        })
     }
 }
 
@@ -221,6 +240,21 @@ impl Reader {
         }
     }
 
+    async fn delete_before(&mut self, topic_id: &str, offset: i64) -> Result<(), StateError> {
+        let found = TopicIds::find(&self.cluster, std::slice::from_ref(&self.partition)).await;
+        let found = found.map_err(|error| state_error(&error))?;
+        let topic = &self.partition.topic;
+        let found_id = found.exists(topic).then(|| found.id(topic).to_string());
+        if found_id.as_deref() != Some(topic_id) {
+            return Err(StateError::Unavailable(format!("topic {topic} was deleted")));
+        }
+        let admin = TopicAdmin(Arc::clone(&self.cluster));
+        admin.delete_records(&self.partition, offset).await.map_err(|error| match error {
+            TopicAdminError::Forbidden(reason) => StateError::Fatal(reason),
+            other => StateError::Unavailable(other.to_string()),
+        })
+    }
+
     /// Looks the topic up. The next read starts over if the topic has another id.
     async fn find_topic(&mut self) -> Result<Arc<TopicIds>, StateError> {
         let found = TopicIds::find(&self.cluster, std::slice::from_ref(&self.partition)).await;
@@ -313,6 +347,11 @@ impl Reader {
             if position < from {
                 let topic = &self.partition.topic;
                 let reason = format!("topic {topic} ends before offset {from}: a broker has lost records");
+                return Err(StateError::Damaged(reason));
+            }
+            // The deleted records may have had tombstones for keys that the reader has.
+            if position > from && self.partition.topic.starts_with(CHANGELOG_PREFIX) {
+                let reason = format!("topic {} starts after offset {from} now", self.partition.topic);
                 return Err(StateError::Damaged(reason));
             }
             let last = RecordBatch::batches(&batches).filter_map(Result::ok).last();

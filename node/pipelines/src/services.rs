@@ -13,7 +13,7 @@ use crate::prefix_limits::Limits;
 use crate::run::stalled;
 use crate::sandbox::Sandbox;
 use crate::stage_topics::processed::Trimmer;
-use crate::stage_topics::{growth, input_limits};
+use crate::stage_topics::{changelogs, growth, input_limits};
 use crate::stored::applied_specs;
 use crate::uploads::Uploads;
 
@@ -68,6 +68,7 @@ impl Services {
         tasks.spawn(Arc::clone(flows).follow_flushes(stop.clone()));
         tasks.spawn(Arc::clone(flows).follow_faults(stop.clone()));
         tasks.spawn(stalled::watch(Arc::clone(node)));
+        tasks.spawn(changelogs::keep_trimmable(Arc::clone(node)));
         tasks.spawn(growth::grow_changelogs(Arc::clone(node)));
         tasks.spawn(input_limits::follow(Arc::clone(node)));
         let trimmer = Trimmer::new(node, &runner.run_state, &pauser.pausing);

@@ -90,7 +90,7 @@ impl From<StateError> for PortError {
     }
 }
 
-/// Reads changelogs.
+/// Reads changelogs, and deletes their old records.
 pub trait Changelogs: Send + Sync + 'static {
     /// Returns the present bounds.
     fn bounds<'a>(&'a self, of: &'a Changelog) -> BoxFuture<'a, Result<ChangelogBounds, StateError>>;
@@ -114,8 +114,19 @@ pub trait Changelogs: Send + Sync + 'static {
     }
 
     /// Reads committed records from an offset on, some megabytes at most. Waits up to about a second while there are none, and
-    /// then returns no batches.
+    /// then returns no batches. Fails with [`StateError::Damaged`] if a changelog starts after the offset.
     fn read<'a>(&'a self, of: &'a Changelog, from: i64) -> BoxFuture<'a, Result<ChangelogPart, StateError>>;
+
+    /// Deletes the records before an offset, if the topic still has this id. Fails with [`StateError::Fatal`] if the
+    /// cluster forbids that.
+    fn delete_before<'a>(
+        &'a self,
+        _of: &'a Changelog,
+        _topic_id: &'a str,
+        _offset: i64,
+    ) -> BoxFuture<'a, Result<(), StateError>> {
+        Box::pin(async { Err(StateError::Unavailable("this cluster deletes no records".to_owned())) })
+    }
 }
 
 /// Tells where the partitions of topics are. Its functions return at once.

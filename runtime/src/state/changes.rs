@@ -16,7 +16,7 @@ use super::key::{is_of_host, sorted};
 use super::local_store::StoreChange;
 
 /// Memory of a change besides its key and its value.
-const OVERHEAD_BYTES: usize = 32;
+pub(super) const OVERHEAD_BYTES: usize = 32;
 /// Bytes of replaced values that the buffer may have in any case.
 const UNUSED_BYTES_FREE: usize = 64 * 1024;
 

@@ -8,15 +8,18 @@
 //!
 //! The plugin sees all layers. Others see only what is committed.
 
+mod rewrite;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{ControlFlow, Range};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use millstream_port::{Changelog, StateError};
 use millstream_record::Compression;
 
+use self::rewrite::Rewrite;
 use super::changelog;
 use super::changes::Changes;
 use super::copy::LocalCopy;
@@ -44,6 +47,8 @@ pub(crate) struct PartitionState {
     confirmed: AtomicU64,
     /// Memory of the changes that were sent since the end of the changelog was last noted.
     sent_bytes: AtomicUsize,
+    /// True while a rewrite has keys left.
+    has_slices: AtomicBool,
 }
 
 #[derive(Default)]
@@ -53,6 +58,7 @@ struct Memory {
     sent: VecDeque<(u64, Changes)>,
     sent_count: u64,
     end: Option<ChangelogEnd>,
+    rewrite: Rewrite,
     event_time: Option<i64>,
     /// The event time that the changes have. It moves in memory alone until a batch or a timer depends on it.
     written_time: Option<i64>,
@@ -121,6 +127,7 @@ impl PartitionState {
             snapshots: Snapshots::default(),
             confirmed: AtomicU64::new(0),
             sent_bytes: AtomicUsize::new(0),
+            has_slices: AtomicBool::new(false),
         };
         let event_time = state.get(EVENT_TIME)?;
         state.lock().event_time =
@@ -295,6 +302,7 @@ impl PartitionState {
         let gathered = std::mem::take(&mut memory.gathered);
         let batches = changelog::encode(&gathered, compression, now_ms);
         self.sent_bytes.fetch_add(gathered.bytes(), Ordering::Relaxed);
+        memory.rewrite.count_unit(&gathered);
         memory.sent_count += 1;
         let number = memory.sent_count;
         memory.sent.push_back((number, gathered));
@@ -327,9 +335,12 @@ impl PartitionState {
         Ok(due)
     }
 
-    /// Returns a time of the node's clock before which no timer is due.
+    /// Returns a time of the node's clock before which no timer is due, and no slice of a rewrite.
     pub(crate) fn next_timer(&self) -> i64 {
         let memory = self.lock();
+        if memory.is_slice_due() {
+            return i64::MIN;
+        }
         let next = TimerClock::ALL.into_iter().zip(memory.quiet_until).map(|(clock, until)| match clock {
             // Such a timer is due at once, or waits for the event time.
             TimerClock::Event if until < i64::MAX && memory.event_time >= Some(until) => i64::MIN,

@@ -8,9 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use millstream_api::base64_bytes;
 pub use millstream_api::state::PartitionState as StatePartition;
 use millstream_port::{Changelog, Placement, StateError, on_beat};
@@ -31,6 +32,7 @@ use super::lookup::Lookup;
 use super::partition::PartitionState;
 use super::standby::{Standby, StateStandby};
 use super::table::{StageTable, TableCopy, Tables};
+use super::trim::Trim;
 use crate::clock::SharedClock;
 
 /// The interval at which the local stores of partitions that have moved away are deleted.
@@ -45,6 +47,9 @@ const END_BYTES: usize = 256 * 1024;
 const END_TICKS: u64 = 10;
 /// The local store of a state without changes is looked after once in this many ticks, because that takes a thread.
 const UNCHANGED_TICKS: u64 = 30;
+/// The time between two rounds of [trimming](super::trim), and the partitions that are rewritten at the same time.
+const TRIM_INTERVAL: Duration = Duration::from_secs(20);
+const REWRITES_MAX: usize = 8;
 
 /// An entry of a store, as it is committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +85,8 @@ pub(crate) struct StageStates {
     restores: Arc<Semaphore>,
     /// Notified when a slot is free again.
     freed: Notify,
+    /// Notified when the rewrite of a state begins.
+    rewrite_begun: Notify,
 }
 
 impl StageStates {
@@ -101,6 +108,7 @@ impl StageStates {
             followers,
             restores: Arc::new(Semaphore::new(STANDBY_RESTORES_MAX)),
             freed: Notify::new(),
+            rewrite_begun: Notify::new(),
         }
     }
 
@@ -234,7 +242,8 @@ impl StageStates {
                 let _ = self.tables.add_partitions(&self.changelog).await;
             }
         };
-        let keeping = async { tokio::join!(saving, placing, sweeping, growing, self.read_ends()) };
+        let keeping =
+            async { tokio::join!(saving, placing, sweeping, growing, self.read_ends(), self.trim_all()) };
         stop.run_until_cancelled(keeping).await;
         tasks.wait().await;
         self.close_all().await;
@@ -296,6 +305,53 @@ impl StageStates {
             if let Err(error) = saved.await {
                 log_unsaved(&self.changelog(partition), &error);
             }
+        }
+    }
+
+    async fn trim_all(&self) {
+        let mut has_warned = false;
+        loop {
+            tokio::time::sleep(on_beat(TRIM_INTERVAL)).await;
+            // With this setting, an administrator asks for the history of the state.
+            if self.placement.config(self.topic(), "min.compaction.lag.ms").is_some_and(|lag| lag != "0") {
+                continue;
+            }
+            for partitions in self.numbers().chunks(REWRITES_MAX) {
+                let rounds: Vec<_> = partitions.iter().map(|partition| self.trim(*partition)).collect();
+                for outcome in join_all(rounds).await {
+                    match outcome {
+                        Ok(()) => {}
+                        Err(StateError::Fatal(reason)) if !has_warned => {
+                            has_warned = true;
+                            tracing::warn!(
+                                topic = %self.topic(), reason,
+                                "can't delete old records of a changelog: that needs cluster level 4, and permission to delete"
+                            );
+                        }
+                        Err(error) => {
+                            tracing::debug!(topic = %self.topic(), %error, "can't trim a changelog now")
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Runs a round of [trimming](super::trim), if the partition is open.
+    pub(super) async fn trim(&self, partition: i32) -> Result<(), StateError> {
+        let Some(state) = self.of(partition).map(|state| Arc::downgrade(&state)) else { return Ok(()) };
+        let changelogs = &**self.copies.changelogs();
+        Trim { changelogs, of: self.changelog(partition), state, begun: &self.rewrite_begun }.run().await
+    }
+
+    /// Waits until one of these states has slices to rewrite. Never blocks.
+    pub(crate) async fn until_slices(&self, states: &[Weak<PartitionState>]) {
+        loop {
+            let begun = self.rewrite_begun.notified();
+            if states.iter().filter_map(Weak::upgrade).any(|state| state.has_slices()) {
+                return;
+            }
+            begun.await;
         }
     }
 

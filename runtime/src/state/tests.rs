@@ -3,6 +3,7 @@
 mod budget;
 mod standbys;
 mod tables;
+mod trims;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

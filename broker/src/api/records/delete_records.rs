@@ -20,12 +20,17 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Delete, ResourceType::Topi
 /// Stands for the high watermark: all records that consumers can read are deleted.
 const HIGH_WATERMARK: i64 = -1;
 const NO_WATERMARK: i64 = -1;
+/// From this cluster level on, each reader of a changelog notices if records are deleted before it has read them.
+const TRIMMED_CHANGELOGS_LEVEL: i32 = 4;
 
 pub(in crate::api) async fn handle(
     context: &RequestContext,
     request: DeleteRecordsRequest<'_>,
 ) -> DeleteRecordsResponse<'static> {
     let deadline = Instant::now() + admin_timeout(request.timeout_ms);
+    // Stages trim their changelogs, which are compacted. Only the clients of pipelines have no quotas.
+    let may_trim =
+        !context.peer.has_quotas && context.broker.metadata.image().level() >= TRIMMED_CHANGELOGS_LEVEL;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         // A client that may not delete records doesn't learn whether the topic exists.
@@ -36,7 +41,7 @@ pub(in crate::api) async fn handle(
         let deleting = topic.partitions.iter().map(async |wanted| {
             // Replicas that don't answer are removed from the ISR, which may take longer than the client waits.
             let readable = readable.as_ref().map_err(|error_code| *error_code);
-            let deleted = tokio::time::timeout_at(deadline, delete(readable, wanted)).await;
+            let deleted = tokio::time::timeout_at(deadline, delete(readable, wanted, may_trim)).await;
             let deleted = deleted.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
             DeleteRecordsPartitionResult {
                 partition_index: wanted.partition_index,
@@ -53,13 +58,14 @@ pub(in crate::api) async fn handle(
 async fn delete(
     topic: Result<&Readable, ErrorCode>,
     wanted: &DeleteRecordsPartition,
+    may_trim: bool,
 ) -> Result<Offset, ErrorCode> {
     let Readable { topic, view } = topic?;
     // A view has no records of its own.
     if topic.is_internal() || view.is_some() {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    if !topic.config.cleanup_policy.delete {
+    if !topic.config.cleanup_policy.delete && !may_trim {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
     let partition =

@@ -4,7 +4,9 @@
 //! A changelog stays when its pipeline is deleted, like the committed offsets: they continue together when the pipeline
 //! is applied again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition, TopicSpec};
 use millstream_runtime::stage::StageSpec;
@@ -21,6 +23,17 @@ const COMPACT: &str = "compact";
 /// The controller gives a changelog this many replicas, if there are as many brokers.
 const REPLICAS: usize = 3;
 
+/// With these settings, Kafka deletes records on request, and none by itself. They must be set together.
+const TRIMMABLE: [(&str, &str); 3] =
+    [(CLEANUP_POLICY, "compact,delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+/// From this cluster level on, each worker notices if records are deleted before it has read them.
+const TRIMMABLE_LEVEL: i32 = 4;
+const TRIMMABLE_INTERVAL: Duration = Duration::from_secs(10);
+/// Kafka frees only whole segments, so ten minutes replace its default of a week.
+const SEGMENT_MS: &str = "segment.ms";
+const SEGMENT_MS_DEFAULT: &str = "604800000";
+const SEGMENT_MS_SHORT: &str = "600000";
+
 /// Returns the configuration of a changelog.
 pub(crate) fn config() -> BTreeMap<String, String> {
     BTreeMap::from([
@@ -29,6 +42,59 @@ pub(crate) fn config() -> BTreeMap<String, String> {
         // Kafka's default. The node may have a lower one, and the runtime fills batches up to this.
         ("max.message.bytes".to_owned(), "1048588".to_owned()),
     ])
+}
+
+/// Lets the stages of a worker delete old records of their changelogs, until the node stops. A Millstream broker allows
+/// that to its own stages without any setting.
+pub(crate) async fn keep_trimmable(node: Arc<Dependencies>) {
+    if !node.topics.trims_topics() {
+        return;
+    }
+    let mut refused = BTreeSet::new();
+    let follow = async {
+        loop {
+            tokio::time::sleep(TRIMMABLE_INTERVAL).await;
+            for change in missing_settings(&node) {
+                if refused.contains(&change) {
+                    continue;
+                }
+                let (topic, settings) = &change;
+                let outcome = node.topics.set_config(topic, settings.clone(), false).await;
+                if let Err(TopicError::Refused(reason)) = outcome {
+                    tracing::warn!(
+                        %topic, ?settings, reason,
+                        "the cluster refuses settings that keep a changelog small: ask an administrator to set them"
+                    );
+                    refused.insert(change);
+                }
+            }
+        }
+    };
+    node.stop.run_until_cancelled(follow).await;
+}
+
+/// Returns changelogs with settings that they lack. A policy may refuse one group of settings and accept the other.
+fn missing_settings(node: &Dependencies) -> Vec<(String, BTreeMap<String, String>)> {
+    let mut missing = Vec::new();
+    if node.peers.cluster_level().current < TRIMMABLE_LEVEL {
+        return missing;
+    }
+    for spec in applied_specs(&node.snapshot()) {
+        for topic in spec.stages.iter().map(|stage| stage.stored_name(&spec.name).changelog()) {
+            if has_setting(node, &topic, CLEANUP_POLICY, COMPACT) {
+                let settings = TRIMMABLE.map(|(key, value)| (key.to_owned(), value.to_owned()));
+                missing.push((topic.clone(), BTreeMap::from(settings)));
+            }
+            if has_setting(node, &topic, SEGMENT_MS, SEGMENT_MS_DEFAULT) {
+                missing.push((topic, BTreeMap::from([(SEGMENT_MS.to_owned(), SEGMENT_MS_SHORT.to_owned())])));
+            }
+        }
+    }
+    missing
+}
+
+fn has_setting(node: &Dependencies, topic: &str, key: &str, value: &str) -> bool {
+    node.topics.config(topic, key).is_some_and(|found| found == value)
 }
 
 /// Returns the problems that the changelogs of a pipeline would have. Its topics need not exist yet.
@@ -141,8 +207,9 @@ pub(crate) fn check_changelog(
         );
         return failed(message, remedy);
     }
+    let is_trimmable = || TRIMMABLE.iter().all(|(key, value)| has_setting(node, &changelog, key, value));
     match node.topics.config(&changelog, CLEANUP_POLICY) {
-        Some(policy) if policy != COMPACT => {
+        Some(policy) if policy != COMPACT && !is_trimmable() => {
             let message = format!(
                 "topic {changelog} would lose the state of stage {name:?}, because its {CLEANUP_POLICY} is \
                  {policy}, not {COMPACT}"

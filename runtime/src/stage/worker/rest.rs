@@ -69,6 +69,7 @@ impl Resting {
             }
             () = shared.deployments.replaced(generation) => {}
             () = until_wall_time(&shared, self.wall_timer) => {}
+            () = until_slices(&shared, &self.states), if has_job => {}
             () = until_moment(&shared, checked, self.event_timer, &mut self.missed_time), if has_job => {}
         }
         true
@@ -80,6 +81,12 @@ impl Resting {
         states.iter().filter_map(Weak::upgrade).for_each(|state| state.advance(missed_time));
         Self::after_work(processor, jobs, job).await
     }
+}
+
+/// Waits until one of the states must be written to its changelog again.
+async fn until_slices(shared: &StageShared, open: &[Weak<PartitionState>]) {
+    let Some(states) = &shared.states else { return pending().await };
+    states.until_slices(open).await;
 }
 
 async fn until_wall_time(shared: &StageShared, at: Option<i64>) {

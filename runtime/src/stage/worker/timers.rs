@@ -149,6 +149,11 @@ impl BatchProcessor {
             for clock in TimerClock::ALL {
                 self.fire_timers(&state, clock).await?;
             }
+            if self.owned.contains(partition)
+                && state.gather_slice().map_err(|error| Halt::NoRoom(error.to_string()))?
+            {
+                self.change_by_timers(StateChanges::of_event_time(Arc::clone(&state)));
+            }
             self.renew_notes(&state);
             if let Some(event_time) = self.shared.event_time.as_ref().filter(|_| state.uses_event_time()) {
                 event_time.use_at(state.event_time());
