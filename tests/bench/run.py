@@ -4,26 +4,14 @@
     tests/bench/run.py                  # the group `goals`
     tests/bench/run.py --only produce   # one benchmark; the page keeps the results of the others
     tests/bench/run.py --smoke          # try it out
+    tests/bench/run.py --only joins --side Millstream --peer-binary old=PATH --rounds 10 --out DIR   # two builds
 
 It needs Linux, Maven, a JDK, Node.js and Go. It fetches Apache Kafka, the other peers and confluent-kafka into
 ~/.cache/millstream-bench. MILLSTREAM names the binary, if it is not the release build. All data lies in TMPDIR, which
 must be on the disk that is to be measured.
 """
 
-import os
-import sys
-
-from frame.python import python_with
-
-CLIENT = "confluent-kafka==2.16.1"
-
-
-def enter_environment() -> None:
-    """Starts this script again in a Python that has the Kafka client, unless it runs there."""
-    python = python_with(CLIENT)
-    if os.path.realpath(sys.prefix) != os.path.realpath(python.parents[1]):
-        os.execv(python, [python, *sys.argv])
-
+from frame.python import enter_environment
 
 if __name__ == "__main__":
     enter_environment()

@@ -1,8 +1,9 @@
 """Clients of a broker, which are the same for Millstream and for Apache Kafka. All are built on librdkafka."""
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
@@ -18,6 +19,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
+from frame import wire
 from frame.lab import PATIENCE_SECONDS, Lab, require, until
 from frame.process import Process, call_for_json
 
@@ -31,6 +33,22 @@ class Broker:
     lab: Lab
     address: str
     process: Process
+    # The other brokers of its cluster.
+    others: list[Process] = field(default_factory=list, kw_only=True)
+
+    @property
+    def processes(self) -> list[Process]:
+        return [self.process, *self.others]
+
+    def cpu_seconds(self) -> float:
+        return sum(process.cpu_seconds() for process in self.processes)
+
+    def peak_megabytes(self) -> float:
+        return sum(process.peak_megabytes() for process in self.processes)
+
+    def settle(self) -> None:
+        for process in self.processes:
+            process.settle()
 
     def settings(self) -> dict[str, Any]:
         return {"bootstrap.servers": self.address, "log_level": 0}
@@ -63,6 +81,23 @@ class Broker:
 
     def topics(self) -> set[str]:
         return set(self.admin_client.list_topics(timeout=PATIENCE_SECONDS).topics)
+
+    def topic_bytes(self) -> Counter[str]:
+        """Returns the size of the batches of each topic, in all replicas."""
+        sizes: Counter[str] = Counter()
+        for address in self.address.split(","):
+            host, _, port = address.rpartition(":")
+            with wire.connect(host, int(port)) as connection:
+                sizes.update(connection.topic_bytes())
+        return sizes
+
+    def require_replicated(self) -> None:
+        """In a cluster, checks that each broker has each partition in sync, also those of internal topics."""
+        if not self.others:
+            return
+        for name, topic in self.admin_client.list_topics(timeout=PATIENCE_SECONDS).topics.items():
+            for each in topic.partitions.values():
+                require(len(each.isrs) == len(self.processes), f"{name}-{each.id} has the ISR {each.isrs}")
 
     def delete(self, topics: Iterable[str]) -> None:
         if names := list(topics):

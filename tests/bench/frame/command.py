@@ -1,6 +1,7 @@
 """The command line of `run.py`."""
 
 import argparse
+import dataclasses
 import os
 import signal
 import sys
@@ -12,10 +13,10 @@ from datetime import date
 from pathlib import Path
 
 from frame import java, page, results, rounds
-from frame.lab import BENCH, ROOT, Failure, Lab, Shared
+from frame.lab import BENCH, ROOT, Failure, Lab, Shared, measured_binary, require
 from frame.model import Benchmark, Quantity, Samples
 from frame.process import call
-from frame.tables import figures_table, quantities_table
+from frame.tables import difference, figures_table, quantities_table
 
 ROUNDS_MIN = 3
 
@@ -36,13 +37,14 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
     add("--rounds", type=int, help=f"the number of runs of each side [default: {ROUNDS_MIN}]")
     add("--access-log", type=Path, metavar="FILE", help="a log in the combined format, in place of the generated one")
     add("--no-peers", action="store_true", help="leave out the sides that need Java; needs --out or --smoke")
+    add("--side", nargs="+", action="extend", metavar="NAME", help="run only these sides; needs --out or --smoke")
     add("--peer-binary", metavar="LABEL=PATH", help="compare with another Millstream binary, in place of the peers")
     add("--commit", help="the commit of the binary [default: that of this checkout]")
     add("--out", type=Path, metavar="DIR", help="write results, page and chart below DIR, and not into this checkout")
     options = parser.parse_args()
     options.out = options.out or (ROOT / "target/bench-smoke" if options.smoke else ROOT)
     options.rounds = (1 if options.smoke else ROUNDS_MIN) if options.rounds is None else options.rounds
-    options.binary = os.path.abspath(os.environ.get("MILLSTREAM") or ROOT / "target/release/millstream")
+    options.binary = measured_binary()
     options.other = None
     if options.peer_binary:
         label, _, path = options.peer_binary.partition("=")
@@ -51,7 +53,10 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
         options.other = (label, os.path.abspath(path))
     if options.rounds < 1:
         parser.error("--rounds must be at least 1")
-    if options.out.resolve() == ROOT and (options.rounds < ROUNDS_MIN or options.no_peers or options.smoke):
+    if unknown := set(options.side or ()) - {side.name for benchmark in benchmarks for side in benchmark.sides}:
+        parser.error(f"no benchmark has the side {min(unknown)!r}")
+    is_partial = options.rounds < ROUNDS_MIN or options.no_peers or options.side or options.smoke
+    if options.out.resolve() == ROOT and is_partial:
         parser.error(f"BENCHMARKS.md needs the full sizes, the peers and {ROUNDS_MIN} rounds: add --out DIR")
     if not options.page and not os.access(options.binary, os.X_OK):
         parser.error(f"there is no {options.binary}: run `cargo build --release`, or set MILLSTREAM")
@@ -70,16 +75,19 @@ def checkout_commit() -> str:
 def beside_binary(benchmark: Benchmark, label: str, samples: Samples) -> str:
     """Compares the first figure of each side with that of the other binary."""
     ratios = []
-    for side in (side.name for side in benchmark.sides if side.name in samples):
+    for side in (side.name for side in benchmark.sides if rounds.beside(side.name, label) in samples):
         column = next(iter(samples[side]))
         other = rounds.beside(side, label)
         ratios.append(Quantity(f"{side}: {column} vs {label}", (side, column), (other, column)))
-    return quantities_table(ratios, samples)
+    verdicts = [f"{ratio.text}: {difference(ratio.values(samples))}" for ratio in ratios]
+    return "\n".join([quantities_table(ratios, samples), *verdicts])
 
 
 def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directory: Path) -> None:
     started = time.monotonic()
-    sides = rounds.lineup(benchmark, lab, not options.no_peers, options.other)
+    wanted = tuple(side for side in benchmark.sides if not options.side or side.name in options.side)
+    sides = rounds.lineup(dataclasses.replace(benchmark, sides=wanted), lab, not options.no_peers, options.other)
+    require(sides, f"the options leave out all sides: {'; '.join(side.name for side in benchmark.sides)}")
     has_peers = any(side.needs_kafka for side, _ in sides)
     if not has_peers:
         # Even an idle Kafka takes CPU time.

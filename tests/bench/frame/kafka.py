@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from frame.broker import Broker
 from frame.java import JAVA, STREAMS, classpath
-from frame.lab import Lab, until
+from frame.lab import PATIENCE_SECONDS, Lab, until
 from frame.process import Command, call, free_ports, running
 
 # Beside Kafka's defaults: internal topics fit one broker, a group starts at once, and deleted topics free the disk.
@@ -27,6 +27,13 @@ transaction.state.log.min.isr=1
 group.initial.rebalance.delay.ms=0
 log.segment.delete.delay.ms=0
 log.initial.task.delay.ms=0
+"""
+REPLICATED = """
+default.replication.factor=3
+min.insync.replicas=2
+offsets.topic.replication.factor=3
+transaction.state.log.replication.factor=3
+transaction.state.log.min.isr=2
 """
 # The options of Kafka's own start script.
 OPTIONS = ("-server", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
@@ -53,6 +60,8 @@ def new_kafka(lab: Lab, count: int = 1, settings: str = "", format_options: Comm
             call([*java, "kafka.tools.StorageTool", "format", f"--cluster-id={cluster}", "-c", file, *format_options])
             process = stack.enter_context(running([*java, "kafka.Kafka", file], directory / "kafka.log"))
             brokers.append(Broker(lab, addresses, process))
+        for broker in brokers:
+            broker.others = [other.process for other in brokers if other is not broker]
 
         def listens(broker: Broker, port: int) -> bool:
             broker.process.require_running()
@@ -72,20 +81,25 @@ def topics_removed(kafka: Broker) -> Iterator[None]:
     finally:
         if kafka.process.child.poll() is None:
             kafka.delete(kafka.topics() - kept)
-            kafka.process.settle()
+            kafka.settle()
 
 
-def warm_kafka(lab: Lab) -> Broker:
+def warm_kafka(lab: Lab, is_cluster: bool = False) -> Broker:
     """Returns the Kafka that all benchmarks share. It has served enough to have compiled its hot code."""
+    count = 3 if is_cluster else 1
 
     @contextlib.contextmanager
     def start() -> Iterator[Broker]:
-        with new_kafka(lab) as (kafka,):
+        # The other kind of Kafka would take CPU time, even while it is idle.
+        lab.servers.close()
+        with new_kafka(lab, count, REPLICATED if is_cluster else "") as (kafka, *_):
+            metadata = kafka.admin_client.list_topics
+            until("all brokers are registered", lambda: len(metadata(timeout=PATIENCE_SECONDS).brokers) == count)
             kafka.bench("consume", lab.size(500_000, 1000))
             kafka.bench(
                 "produce", lab.size(300_000, 1000), "--size", 100, "--batch-bytes", 4096, "--transaction-ms", 20
             )
-            kafka.process.settle()
+            kafka.settle()
             yield kafka
 
-    return lab.servers.get("kafka", start)
+    return lab.servers.get(f"{count} Kafka", start)

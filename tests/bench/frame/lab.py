@@ -13,6 +13,7 @@ BENCH = Path(__file__).resolve().parent.parent
 ROOT = BENCH.parent.parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "millstream-bench"
 PATIENCE_SECONDS = 180
+PAUSE_SECONDS = 3
 
 T = TypeVar("T")
 
@@ -24,6 +25,10 @@ class Failure(Exception):
 def require(condition: object, message: str) -> None:
     if not condition:
         raise Failure(message)
+
+
+def measured_binary() -> str:
+    return os.path.abspath(os.environ.get("MILLSTREAM") or ROOT / "target/release/millstream")
 
 
 def until(what: str, condition: Callable[[], object], interval: float = 0.1, seconds: int = PATIENCE_SECONDS) -> None:
@@ -39,11 +44,11 @@ class Shared(contextlib.ExitStack):
     def __init__(self) -> None:
         super().__init__()
         self.things: dict[str, Any] = {}
-        self.callback(self.things.clear)
 
     def get(self, name: str, make: Callable[[], contextlib.AbstractContextManager[T]]) -> T:
         if name not in self.things:
             self.things[name] = self.enter_context(make())
+            self.callback(self.things.pop, name)
         return self.things[name]
 
 
@@ -63,6 +68,15 @@ class Lab:
 
     def size(self, full: int, smoke: int) -> int:
         return smoke if self.is_smoke else full
+
+    def pause(self) -> None:
+        """Keeps the last run from affecting the next one.
+
+        The disk writes what that run has left unsynced. And a virtual machine may return freed memory to its host after
+        2 s: until then, new pages of a file cost less CPU time.
+        """
+        os.sync()
+        time.sleep(self.size(PAUSE_SECONDS, 0))
 
     @contextlib.contextmanager
     def directory(self) -> Iterator[Path]:

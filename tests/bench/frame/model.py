@@ -3,7 +3,7 @@
 import statistics
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from frame.lab import Lab
 
@@ -26,6 +26,11 @@ class Side:
     prepare: Callable[[Lab], AbstractContextManager[Run]]
     # True if it runs Apache Kafka. `--peer-binary` and `--no-peers` leave these out.
     needs_kafka: bool = False
+    # True if it is only there for comparison, like the disk. `--peer-binary` does not run it a second time.
+    is_reference: bool = False
+
+    def as_reference(self) -> "Side":
+        return replace(self, is_reference=True)
 
 
 def simple_side(name: str, run: Callable[[Lab], Figures], needs_kafka: bool = False) -> Side:
@@ -48,6 +53,8 @@ class Quantity:
     in_every_round: bool = False
     # Its label in the chart, if it belongs there.
     chart: str | None = None
+    # Takes the place of `over` in the rounds in which it is greater.
+    or_over: tuple[str, str] | None = None
 
     @property
     def is_goal(self) -> bool:
@@ -58,6 +65,8 @@ class Quantity:
         values = samples.get(self.of[0], {}).get(self.of[1], [])
         if self.over:
             divisors = samples.get(self.over[0], {}).get(self.over[1], [])
+            if self.or_over:
+                divisors = list(map(max, divisors, samples.get(self.or_over[0], {}).get(self.or_over[1], [])))
             values = [value / divisor for value, divisor in zip(values, divisors, strict=False) if divisor]
         return [100 * value for value in values] if self.over and self.unit == "%" else values
 

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import mmap
+import urllib.request
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
@@ -10,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from frame.broker import Broker
-from frame.lab import CACHE, Failure, Lab, until
+from frame.lab import CACHE, Failure, Lab, require, until
 from frame.process import Command, call_for_json, free_ports, running
 from launcher import ANY_PORTS  # frame.process has added its directory to the path
 
@@ -39,6 +40,17 @@ class Node(Broker):
         """Runs a command of `millstream` that takes `--admin`, and returns its JSON."""
         return call_for_json([self.lab.binary, *arguments, "--admin", self.admin])
 
+    def metrics(self) -> str:
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(f"http://{self.admin}/metrics") as response:
+            return response.read().decode()
+
+    def counter(self, prefix: str) -> float:
+        """Returns the sum of the series that begin with `millstream_` and the prefix."""
+        lines = [line for line in self.metrics().splitlines() if line.startswith(f"millstream_{prefix}")]
+        require(lines, f"the node has no metric millstream_{prefix}")
+        return sum(float(line.split()[-1]) for line in lines)
+
     def apply(self, pipeline: str) -> None:
         file = self.directory / "pipeline.yaml"
         file.write_text(pipeline)
@@ -63,17 +75,18 @@ def new_node(lab: Lab, flags: Command = ANY_PORTS, env: Mapping[str, str] | None
 
 
 @contextlib.contextmanager
-def new_cluster(lab: Lab) -> Iterator[list[Node]]:
+def new_cluster(lab: Lab, env: Mapping[str, str] | None = None) -> Iterator[list[Node]]:
     """Runs three brokers, which all vote. Clients of each know the addresses of all."""
     with contextlib.ExitStack() as stack:
         nodes, ports = [], free_ports(3)
         for number, port in enumerate(ports, 1):
             flags = [*ANY_PORTS[:4], "--inter-broker", f"127.0.0.1:{port}", "--node-id", number]
             joining = ["--join", f"127.0.0.1:{ports[0]}"] if nodes else []
-            nodes.append(stack.enter_context(new_node(lab, [*flags, *joining])))
+            nodes.append(stack.enter_context(new_node(lab, [*flags, *joining], env)))
         addresses = ",".join(node.address for node in nodes)
         for node in nodes:
             node.address = addresses
+            node.others = [other.process for other in nodes if other is not node]
 
         def all_vote() -> bool:
             with contextlib.suppress(Failure):
@@ -82,3 +95,11 @@ def new_cluster(lab: Lab) -> Iterator[list[Node]]:
 
         until("all brokers vote", all_vote)
         yield nodes
+
+
+@contextlib.contextmanager
+def replicated_node(lab: Lab) -> Iterator[Node]:
+    """Returns one of three brokers. Topics get three replicas, of which two must be in sync."""
+    with new_cluster(lab, {"MILLSTREAM_CONFIG_MIN_INSYNC_REPLICAS": "2"}) as nodes:
+        yield nodes[0]
+        nodes[0].require_replicated()

@@ -73,6 +73,11 @@ class Process(launcher.Process):
     def peak_megabytes(self) -> float:
         return self.megabytes("VmHWM")
 
+    def written_bytes(self) -> int:
+        """Returns the bytes of the pages of files that the process has made dirty so far."""
+        counters = dict(line.split(": ") for line in Path(f"/proc/{self.pid}/io").read_text().splitlines())
+        return int(counters["write_bytes"])
+
     def settle(self) -> None:
         """Waits until the process has done its work in the background, such as deleting topics, for 30 s at most."""
         for _ in range(100):

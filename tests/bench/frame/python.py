@@ -1,11 +1,14 @@
 """Virtual environments in the cache."""
 
+import os
 import subprocess
 import sys
 import venv
 from pathlib import Path
 
 from frame.lab import CACHE
+
+CLIENT = "confluent-kafka==2.16.1"
 
 
 def python_with(package: str) -> Path:
@@ -17,3 +20,10 @@ def python_with(package: str) -> Path:
         subprocess.run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", package], check=True)
         (home / "complete").touch()
     return python
+
+
+def enter_environment() -> None:
+    """Starts this script again in a Python that has the Kafka client, unless it runs there."""
+    python = python_with(CLIENT)
+    if os.path.realpath(sys.prefix) != os.path.realpath(python.parents[1]):
+        os.execv(python, [python, *sys.argv])

@@ -20,7 +20,7 @@ def lineup(benchmark: Benchmark, lab: Lab, has_peers: bool, other: tuple[str, st
     for side in benchmark.sides:
         if not side.needs_kafka or (has_peers and not other):
             sides.append((side, lab))
-            if other:
+            if other and not side.is_reference:
                 renamed = dataclasses.replace(side, name=beside(side.name, other[0]))
                 sides.append((renamed, dataclasses.replace(lab, binary=other[1])))
     return sides

@@ -1,5 +1,6 @@
 """Numbers and tables in Markdown."""
 
+import math
 import statistics
 from collections.abc import Iterable, Sequence
 
@@ -28,6 +29,25 @@ def figures_table(samples: Samples) -> str:
     return table(["", *columns], rows)
 
 
+def median_interval(values: Sequence[float]) -> tuple[float, float] | None:
+    """Returns a confidence interval of at least 95 % for the median, by the sign test. That needs six values."""
+    ordered = sorted(values)
+    interval = None
+    chance = 0.0
+    for outside in range(len(ordered) // 2):
+        chance += 2 * math.comb(len(ordered), outside) / 2 ** len(ordered)
+        if chance <= 0.05:
+            interval = (ordered[outside], ordered[-1 - outside])
+    return interval
+
+
+def difference(ratios: Sequence[float]) -> str:
+    """Says whether the ratios differ from 1 by more than chance explains."""
+    if not (interval := median_interval(ratios)):
+        return "too few rounds to tell: use --rounds 6 or more"
+    return "higher" if interval[0] > 1 else "lower" if interval[1] < 1 else "no difference is proven"
+
+
 def bound(goal: Quantity) -> str:
     limit = f"≤ {goal.at_most:g}" if goal.at_least is None else f"≥ {goal.at_least:g}"
     return f"{limit} {goal.unit}".strip() + (" in every round" if goal.in_every_round else "")
@@ -44,5 +64,6 @@ def quantities_table(quantities: Iterable[Quantity], samples: Samples) -> str:
         if values := quantity.values(samples):
             goal = f"{bound(quantity)}: {verdict(quantity, samples)}" if quantity.is_goal else ""
             median = f"{number(statistics.median(values))} {quantity.unit}".strip()
-            rows.append([quantity.text, median, ", ".join(map(number, values)), goal])
-    return table(["", "median", "each round", "goal"], rows) if rows else ""
+            interval = " to ".join(map(number, median_interval(values) or ()))
+            rows.append([quantity.text, median, interval, ", ".join(map(number, values)), goal])
+    return table(["", "median", "95 % interval", "each round", "goal"], rows) if rows else ""

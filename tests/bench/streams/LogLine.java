@@ -6,6 +6,7 @@ import java.util.regex.Pattern;
 
 /** A parsed line of an access log, for Kafka Streams and for Flink. `json` is as `builtin:access-log-parser` writes it. */
 record LogLine(String client, int status, long bytes, String json) {
+    static final long WINDOW_MS = 60_000;
     private static final Pattern COMBINED = Pattern.compile(
         "([^ ]++) [^ ]++ ([^ ]++) \\[([^\\]]++)\\] \"([A-Z]++) ([^ ?]++)(?:\\?([^ ]*+))? ([^\"]++)\" "
             + "(\\d{3}) (\\d++|-) \"([^\"]*+)\" \"([^\"]*+)\"?");
@@ -40,6 +41,16 @@ record LogLine(String client, int status, long bytes, String json) {
     /** Returns an output of the job, as `builtin:aggregate` writes it. */
     static String totals(long count, long bytes) {
         return "{\"bytes\":" + bytes + ",\"n\":" + count + "}";
+    }
+
+    static long windowStart(long time) {
+        return time - time % WINDOW_MS;
+    }
+
+    /** Returns the result of a closed window, as `builtin:aggregate` writes it. */
+    static String window(long status, long start, long count, long bytes) {
+        return "{\"status\":" + status + ",\"start\":" + start + ",\"end\":" + (start + WINDOW_MS)
+            + ",\"bytes\":" + bytes + ",\"n\":" + count + "}";
     }
 
     private static String optional(String field) {

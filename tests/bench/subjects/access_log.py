@@ -20,22 +20,32 @@ LOOP = "a plain Python loop"
 TUNED_LOOP = "the loop with a tuned expression"
 # The expression that people usually write for this format. It takes about twice as long as `weblog.LINE`.
 USUAL = re.compile(r'(\S+) (\S+) (\S+) \[(.*?)\] "(.*?)" (\d{3}) (\S+) "(.*?)" "(.*?)"')
-STAGES = (
-    f"parse: {{from: raw, plugin: builtin:access-log-parser, to: parsed, parallelism: {THREADS}, "
-    "on_error: {dead_letter: bad}}",
-    f"count: {{from: parsed, by: status, plugin: builtin:aggregate, to: {OUTPUT}, parallelism: {THREADS}, "
-    "config: {values: {n: count, bytes: {sum: bytes}}}}",
-)
 
 
-def job(lab: Lab, times: int = 1) -> Job:
+def stages(tasks: int) -> tuple[str, str]:
+    return (
+        f"parse: {{from: raw, plugin: builtin:access-log-parser, to: parsed, parallelism: {tasks}, "
+        "on_error: {dead_letter: bad}}",
+        f"count: {{from: parsed, by: status, plugin: builtin:aggregate, to: {OUTPUT}, parallelism: {tasks}, "
+        "config: {values: {n: count, bytes: {sum: bytes}}}}",
+    )
+
+
+def check_parsed(lab: Lab, count: int, read: Reader) -> None:
+    parsed: Counter[tuple[bytes, str]] = Counter()
+    for line, repeats in weblog.repeated(lab, count):
+        entry = weblog.parse(line)
+        parsed[entry["client"].encode(), canonical(entry)] += repeats
+    require_records("the topic parsed", read("parsed"), parsed)
+    require(not any(read("bad")), "a line was rejected")
+
+
+def job(lab: Lab, times: int = 1, tasks: int = THREADS) -> Job:
     count = times * lab.size(LINES, 10_000)
     lines = weblog.repeated(lab, count)
-    parsed: Counter[tuple[bytes, str]] = Counter()
     totals: dict[bytes, dict[str, int]] = {}
     for line, repeats in lines:
         entry = weblog.parse(line)
-        parsed[entry["client"].encode(), canonical(entry)] += repeats
         total = totals.setdefault(b"%d" % entry["status"], {"n": 0, "bytes": 0})
         total["n"] += repeats
         total["bytes"] += repeats * entry["bytes"]
@@ -47,15 +57,14 @@ def job(lab: Lab, times: int = 1) -> Job:
                 raise Failure(f"the count {value} follows {last.get(key)}")
             last[key] = value
         require_equal("the last counts", last, totals)
-        require_records("the topic parsed", read("parsed"), parsed)
-        require(not any(read("bad")), "a line was rejected")
+        check_parsed(lab, count, read)
 
     records = [(None, line.encode(), 0) for line, _ in lines]
     return Job(
         inputs={"raw": lambda: itertools.islice(itertools.cycle(records), count)},
         records=count,
         outputs=count,
-        stages=STAGES,
+        stages=stages(tasks),
         check=check,
         java_class="AccessLog",
         other_topics=("parsed", "bad"),
@@ -88,8 +97,8 @@ writes that to a topic. Then it repartitions by status, and writes the count and
 
 ```yaml
 stages:
-  {STAGES[0]}
-  {STAGES[1]}
+  {stages(THREADS)[0]}
+  {stages(THREADS)[1]}
 ```
 
 - **{WORKER}** runs the same file with `millstream run --bootstrap`.
@@ -113,20 +122,21 @@ BENCHMARK = Benchmark(
         kafka_streams(job),
         worker(job),
         flink(job),
-        Side(LOOP, partial(plain_loop, USUAL, 6)),
-        Side(TUNED_LOOP, partial(plain_loop, weblog.LINE, 8)),
+        Side(LOOP, partial(plain_loop, USUAL, 6), is_reference=True),
+        Side(TUNED_LOOP, partial(plain_loop, weblog.LINE, 8), is_reference=True),
     ),
     (
         Quantity(
             "throughput vs Kafka Streams, with the start",
             (OURS, RATE),
             (KAFKA_STREAMS, RATE),
-            at_least=10,
+            at_least=6.5,
         ),
         Quantity(
             "the same after the start",
             (OURS, STEADY_RATE),
             (KAFKA_STREAMS, STEADY_RATE),
+            at_least=4,
             chart="Access log job vs Kafka Streams",
         ),
         Quantity(

@@ -8,7 +8,7 @@ from typing import Any
 
 from frame.broker import Record
 from frame.checks import decoded, require_equal
-from frame.job import OUTPUT, RATE, STEADY_RATE, STORES, THREADS, Job, Reader
+from frame.job import CHANGELOG, INPUT, OUTPUT, RATE, STEADY_RATE, STORES, THREADS, Job, Reader
 from frame.lab import Failure, Lab, require
 from frame.model import OURS, Benchmark, Quantity
 from frame.runners import KAFKA_STREAMS, MakeJob, kafka_streams, on_node
@@ -88,13 +88,16 @@ def join_job(lab: Lab, times: int = 1) -> Job:
         return key(number), {"order": value(number), "payment": value(orders + number)}
 
     config = "{topics: {order: orders, payment: payments}, within: 10s, grace: 10s}"
+    inputs = {"orders": records(orders, orders), "payments": payments}
     return Job(
-        inputs={"orders": records(orders, orders), "payments": payments},
+        inputs=inputs,
         records=2 * orders,
         outputs=len(paid),
         stages=stage("join", config, "from: [orders, payments]"),
         check=lambda read: require_each_once(read, paid, lambda pair: pair["order"]["id"], output),
         java_class="Join",
+        input_bytes=sum(len(each[0] or b"") + len(each[1]) for topic in inputs.values() for each in topic()),
+        shows_changelog=True,
     )
 
 
@@ -145,6 +148,8 @@ def benchmark(name: str, title: str, job: MakeJob, method: str, is_goal: bool = 
         ),
         beside("the same with the start", RATE),
         beside("the size of local stores vs RocksDB", STORES),
+        beside("the bytes of the changelog vs Kafka Streams", CHANGELOG),
+        Quantity("the same vs the keys and values of the input", (OURS, CHANGELOG), (OURS, INPUT)),
     )
     return Benchmark(
         name, title, method, (on_node(job), kafka_streams(job)), quantities, "goals" if is_goal else "more"
@@ -170,7 +175,9 @@ JOINS = benchmark(
     f"""
 `builtin:join` joins {ORDERS:,} orders with as many payments, of 100 bytes each, by key and within 10 s. Each second has
 1,000 orders, and nine of ten get a payment {PAYMENT_DELAY_MS // 1000} s later. Kafka Streams uses the `join` of its
-DSL, with RocksDB. The rate counts the records of both topics. **Check:** each pair is written once, with both values.
+DSL, with RocksDB. The rate counts the records of both topics. The changelog is the record batches that were written to
+it, with tombstones; for Kafka Streams, also with the markers of transactions. **Check:** each pair is written once,
+with both values.
 """,
 )
 LOOKUPS = benchmark(

@@ -2,7 +2,6 @@
 
 import re
 import time
-import urllib.request
 from collections import Counter
 
 from frame.lab import Lab, require
@@ -26,9 +25,7 @@ BUCKET = re.compile(r'^millstream_stage_plugin_swap_seconds_bucket\{.*le="([^"]+
 
 def pauses(node: Node) -> Figures:
     """Returns the upper bounds of the histogram's buckets in which the median and the p99 lie."""
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with direct.open(f"http://{node.admin}/metrics") as response:
-        found = BUCKET.findall(response.read().decode())
+    found = BUCKET.findall(node.metrics())
     buckets: Counter[float] = Counter()
     for bound, count in found:
         buckets[float(bound)] += int(float(count))

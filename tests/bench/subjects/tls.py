@@ -80,7 +80,7 @@ BENCHMARK = Benchmark(
     "TLS",
     f"""
 Both brokers use SASL_SSL with SCRAM-SHA-512, an authorizer, and the same kind of certificate. After a run to warm up,
-the client [produces](#produce) {RECORDS:,} records, and measures the [latency](#latency) with a linger of 5 ms.
+`millstream bench` produces {RECORDS:,} records, and measures the [latency](#latency) with a linger of 5 ms.
 **Check:** all records are acknowledged, and the consumer gets as many as were sent to it.
 """,
     (Side(OURS, on_node), Side(KAFKA, on_kafka, needs_kafka=True)),

@@ -15,12 +15,25 @@ import org.apache.flink.connector.kafka.sink.KafkaRecordSerializationSchema;
 import org.apache.flink.connector.kafka.sink.KafkaSink;
 import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsInitializer;
+import org.apache.flink.streaming.api.datastream.DataStream;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.apache.kafka.clients.producer.ProducerRecord;
 
 /** The access log job in Flink, exactly once: `AccessLog BOOTSTRAP APPLICATION THREADS STATE_DIRECTORY`. */
 public class AccessLog {
     public static void main(String[] arguments) throws Exception {
+        var lines = parsedLines(arguments, WatermarkStrategy.noWatermarks());
+        lines.map(line -> Tuple2.of(line.f2, line.f3))
+            .returns(Types.TUPLE(Types.INT, Types.LONG))
+            .keyBy(line -> line.f0, Types.INT)
+            .map(new Adder())
+            .sinkTo(sink(arguments, "out", (totals, context, time) -> record("out", totals.f0, totals.f1)));
+        lines.getExecutionEnvironment().execute(arguments[1]);
+    }
+
+    /** Parses the lines of `raw` into `parsed` or `bad`, and returns the former. */
+    static DataStream<Tuple4<String, String, Integer, Long>> parsedLines(
+        String[] arguments, WatermarkStrategy<byte[]> watermarks) {
         var environment = StreamExecutionEnvironment.createLocalEnvironment(
             Integer.parseInt(arguments[2]), settings(Path.of(arguments[3])));
         var source = KafkaSource.<byte[]>builder()
@@ -31,18 +44,12 @@ public class AccessLog {
             .setProperty("isolation.level", "read_committed")
             .setValueOnlyDeserializer(new Bytes())
             .build();
-        var lines = environment.fromSource(source, WatermarkStrategy.noWatermarks(), "raw")
+        var lines = environment.fromSource(source, watermarks, "raw")
             .map(AccessLog::parse)
             .returns(Types.TUPLE(Types.STRING, Types.STRING, Types.INT, Types.LONG));
         lines.sinkTo(sink(arguments, "parsed",
             (line, context, time) -> record(line.f0.isEmpty() ? "bad" : "parsed", line.f0, line.f1)));
-        lines.filter(line -> !line.f0.isEmpty())
-            .map(line -> Tuple2.of(line.f2, line.f3))
-            .returns(Types.TUPLE(Types.INT, Types.LONG))
-            .keyBy(line -> line.f0, Types.INT)
-            .map(new Adder())
-            .sinkTo(sink(arguments, "out", (totals, context, time) -> record("out", totals.f0, totals.f1)));
-        environment.execute(arguments[1]);
+        return lines.filter(line -> !line.f0.isEmpty());
     }
 
     private static Configuration settings(Path state) {
@@ -66,11 +73,11 @@ public class AccessLog {
         return Tuple4.of(parsed.client(), parsed.json(), parsed.status(), parsed.bytes());
     }
 
-    private static ProducerRecord<byte[], byte[]> record(String topic, String key, String value) {
+    static ProducerRecord<byte[], byte[]> record(String topic, String key, String value) {
         return new ProducerRecord<>(topic, key.getBytes(StandardCharsets.UTF_8), value.getBytes(StandardCharsets.UTF_8));
     }
 
-    private static <T> KafkaSink<T> sink(String[] arguments, String name, KafkaRecordSerializationSchema<T> schema) {
+    static <T> KafkaSink<T> sink(String[] arguments, String name, KafkaRecordSerializationSchema<T> schema) {
         return KafkaSink.<T>builder()
             .setBootstrapServers(arguments[0])
             .setRecordSerializer(schema)
