@@ -190,6 +190,7 @@ pub use json::{
 };
 pub use millstream_description as description;
 pub use millstream_sdk_macros::{ConfigSchema, compare, describe, sink, source, transform};
+pub use millstream_value::scan::trimmed as json_trimmed;
 pub use millstream_value::search::find_byte;
 pub use millstream_value::{Decimal, FieldPath, Number, table_in_envelope};
 pub use output::{Output, RecordBuilder};

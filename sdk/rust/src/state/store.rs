@@ -115,6 +115,25 @@ impl<T: Value> State<T> {
         }
     }
 
+    /// Reads the values of these keys in one call to the host, so that [`get`](Self::get) needs none. Use it when one
+    /// record or timer needs many keys. Their values must fit the plugin's memory together.
+    pub fn prefetch_keys(&self, keys: impl IntoIterator<Item = impl Key>) -> Result<()> {
+        self.store.call.record()?;
+        // The iterator may read this store, so the cache is not borrowed meanwhile.
+        let keys: Vec<_> = keys.into_iter().collect();
+        let mut cache = self.store.cache.borrow_mut();
+        let first = cache.keys().len();
+        for key in keys.iter().filter_map(Key::key_bytes) {
+            cache.reserve(key);
+        }
+        let slots = first..cache.keys().len();
+        match self.store.load(&mut cache, slots) {
+            // Each value is read alone then.
+            Err(Error::Reject(_)) => Ok(()),
+            loaded => loaded,
+        }
+    }
+
     /// Sets the value of a key.
     pub fn put(&mut self, key: impl Key, value: T) -> Result<()> {
         self.store.change(&key, Some(value), Lifetime { ms: None })

@@ -356,3 +356,20 @@ fn misuse_is_an_error_that_says_what_to_do() {
     let error = Harness::<Misuse>::new("\"\"").unwrap().run(["a"]).unwrap_err();
     assert!(error.reason().contains("only in a transform's `new`"), "{error:?}");
 }
+
+#[transform]
+fn count_each_word(record: Record, _out: &mut Output, counts: &mut State<u64>) -> Result<()> {
+    let mut words = record.text()?.split(' ');
+    counts.prefetch_keys(words.clone())?;
+    words.try_for_each(|word| counts.update(word, |count| count.unwrap_or(0) + 1).map(drop))
+}
+
+#[test]
+fn prefetched_keys_are_read_together_and_keep_their_changes() {
+    let mut harness = Harness::<count_each_word>::new("null").unwrap();
+    harness.run(["a b c a"]).unwrap();
+    assert_eq!(harness.state_calls(), (1, 1));
+    harness.run(["a b", "b c d", "d a"]).unwrap();
+    assert_eq!(harness.state_calls(), (2, 1));
+    assert_eq!(Vec::from_iter(harness.state("counts").into_values()), ["4", "3", "2", "2"]);
+}
