@@ -10,7 +10,7 @@ use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, pr
 
 use crate::IGNORED_RECORDS;
 use crate::config::Plan;
-use crate::waiting::Json;
+use crate::json::Json;
 
 /// The key of the timers that end a wait.
 pub(crate) const WAKE: &[u8] = b"\0as-of";

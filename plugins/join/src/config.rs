@@ -11,7 +11,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::LATE_RECORDS;
-use crate::waiting::Json;
+use crate::json::Json;
+
+/// The slices of time in a record's wait. With fewer of them, expired records stay on disk longer.
+const SLICES: i64 = 8;
 
 #[derive(Debug, Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
@@ -158,6 +161,15 @@ impl Plan {
         self.sides.iter().position(|side| side.topic == topic)
     }
 
+    pub(crate) fn writes_unmatched(&self, topic: &str) -> bool {
+        self.sides.iter().any(|side| side.writes_unmatched && side.topic == topic)
+    }
+
+    /// Returns the length of a slice of time, whose records are deleted together.
+    pub(crate) fn slice_ms(&self) -> i64 {
+        (self.wait_ms / SLICES).max(1)
+    }
+
     pub(crate) fn side_of_record(&self, record: &Record<'_>) -> Result<usize> {
         let topic = record.topic();
         self.side_of(topic)
@@ -196,11 +208,15 @@ impl Plan {
     }
 
     /// Returns the value of an output. `side` is the topic of `value`, and `partner` is from the other one.
-    pub(crate) fn output(&self, side: usize, value: &Json, partner: Option<&Json>) -> String {
-        let (value, partner) = (value.text(), partner.map_or("null", Json::text));
+    pub(crate) fn output(&self, side: usize, value: &Json, partner: Option<&Json>) -> Vec<u8> {
+        self.pair(side, value.text().as_bytes(), partner.map_or("null", Json::text).as_bytes())
+    }
+
+    /// The same as [`Self::output`], for the bytes of JSON.
+    pub(crate) fn pair(&self, side: usize, value: &[u8], partner: &[u8]) -> Vec<u8> {
         let [first, second] = if side == 0 { [value, partner] } else { [partner, value] };
-        let [first_name, second_name] = self.sides.each_ref().map(|side| side.name.as_str());
-        ["{", first_name, ":", first, ",", second_name, ":", second, "}"].concat()
+        let [first_name, second_name] = self.sides.each_ref().map(|side| side.name.as_bytes());
+        [b"{", first_name, b":", first, b",", second_name, b":", second, b"}"].concat()
     }
 }
 

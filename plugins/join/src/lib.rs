@@ -11,8 +11,12 @@
 mod as_of;
 mod config;
 mod deleted;
+mod json;
+mod pages;
+mod queue;
 mod room;
 mod tables;
+mod text;
 mod waiting;
 mod window;
 
@@ -22,7 +26,7 @@ use millstream_sdk::description::{Description, Groups, Growth, Kind, Reads, Take
 use millstream_sdk::prelude::*;
 use table_rows::changed;
 use tables::Tables;
-use window::Window;
+use window::{Sweep, Window};
 
 /// The counter of records that can't have a partner, because their key or value is null.
 const IGNORED_RECORDS: &str = "ignored_records";
@@ -81,8 +85,10 @@ impl Transform for Join {
 
     fn new(config: Config) -> Result<Self> {
         let plan = config.check().map_err(Error::stop)?;
+        // The other modes state its format too, so that they can follow a join with `within` that was flushed.
+        let sweep = Sweep::open()?;
         Ok(match plan.mode.clone() {
-            Mode::Window => Self::Window(Window::open(plan)?.into()),
+            Mode::Window => Self::Window(Window::open(plan, sweep)?.into()),
             Mode::AsOf => Self::AsOf(AsOf::open(plan)?.into()),
             Mode::Tables { by } => Self::Tables(Tables::open(plan, &by)?.into()),
         })

@@ -13,7 +13,7 @@ use table_rows::{
 };
 
 use crate::config::Plan;
-use crate::waiting::Json;
+use crate::json::Json;
 
 /// The indexes of the tables, and the names of their stores.
 const MAIN: usize = 0;

@@ -2,6 +2,7 @@
 
 mod changes;
 mod keys;
+mod model;
 mod nested_loop;
 
 use std::time::Duration;
@@ -44,7 +45,7 @@ impl Test {
     }
 
     fn is_empty(&self) -> bool {
-        ["waiting", "waiting-parts", "unfinished"].iter().all(|store| self.0.state(store).is_empty())
+        ["pages", "waiting", "waiting-parts", "unfinished"].iter().all(|store| self.0.state(store).is_empty())
     }
 
     fn wait(&mut self, seconds: u64) -> Vec<String> {
@@ -198,6 +199,23 @@ fn a_key_can_have_any_number_of_waiting_records() {
     assert_eq!(unmatched.len(), 1900);
     assert_eq!(unmatched[1899], r#"1899 {"orders":1899,"payments":null}"#);
     assert!(test.advance(22_000).is_empty());
+    assert!(test.is_empty());
+}
+
+#[test]
+fn each_value_is_stored_once_and_records_share_pages_and_timers() {
+    let mut test = Test::new(&LEFT.replace("10ms", "10s"));
+    let record = |at: i64| Input::value("\"text\"").key(at.to_string()).timestamp(at);
+    test.0.topic("orders").run((0..6400).map(record)).unwrap();
+    let pages = test.0.state("pages");
+    assert_eq!(pages.len(), 100);
+    assert_eq!(test.0.topic("payments").run((0..6399).map(record)).unwrap().outputs.len(), 6399);
+    let later = test.0.state("pages");
+    assert!(pages.iter().all(|(id, page)| later[id] == *page));
+    assert_eq!(test.0.state("waiting")["0"], "orders: 0@0.0.13+;payments: 0@0.100.15+;");
+    let unmatched = test.0.advance_event_time(20_000).unwrap().outputs;
+    assert_eq!(unmatched.len(), 1);
+    assert!(unmatched[0].input < 20, "{} timers came before it", unmatched[0].input);
     assert!(test.is_empty());
 }
 

@@ -1,19 +1,22 @@
-//! The records that wait for a partner, by key.
+//! The records that wait for a partner, by key. Their values are in [pages](crate::pages).
 //!
 //! Most keys have few, which are one value of the store `waiting`. A key with many has further ones in `waiting-parts`, so
 //! that a new record costs the same as the first. Records whose pairs are not all written yet are in `unfinished`.
 
-use std::collections::BTreeMap;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use millstream_sdk::prelude::*;
 use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
+
+use crate::config::Plan;
+use crate::json::Json;
+use crate::queue::{ByTopic, Held, Part, Queue, Records, Stored, Whole};
 
 /// The size of a part.
 const PART_RECORDS: usize = 250;
-const PART_BYTES: usize = 64 * 1024;
+/// Most expired records that a key keeps while others wait, to save a write. Their pages may be deleted.
+const EXPIRED_MAX: usize = 3;
 /// Most parts of a key and a topic. They are listed in one value.
 const PARTS_MAX: usize = 5000;
 /// Most parts that one timer reads to delete records. The next timer goes on.
@@ -21,26 +24,13 @@ const PARTS_DELETED_MAX: usize = 8;
 /// Most bytes of a record that waits. A value in a store has up to 1 MB, with its key.
 const RECORD_BYTES_MAX: usize = 900_000;
 
-/// A record's value as it stands in the output.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Json(Rc<RawValue>);
-
-/// A record that waits.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Held {
-    /// Its timestamp.
-    pub(crate) at: i64,
-    pub(crate) value: Json,
-    /// True if it has had a partner, or may have missed one.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) matched: bool,
-}
-
 /// A record whose pairs are not all written yet.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Unfinished {
-    pub(crate) held: Held,
+pub(crate) struct Unfinished<V = Json> {
+    pub(crate) held: Whole<V>,
+    /// The records of the other topic from before this time had expired when it came.
+    #[serde(default)]
+    pub(crate) partners_from: i64,
     /// The next record of the other topic to compare with.
     pub(crate) next: Place,
     /// The headers of the record, for the pairs that timers write.
@@ -57,36 +47,14 @@ pub(crate) struct Place {
 
 /// The waiting records of a key, by topic.
 pub(crate) struct Queues<'k> {
-    key: &'k [u8],
-    by_topic: BTreeMap<String, Queue>,
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Queue {
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    parts: Vec<Part>,
-    newest: Vec<Held>,
-    /// The numbers of the unfinished records.
-    #[serde(default, skip_serializing_if = "Range::is_empty")]
-    unfinished: Range<u64>,
-    /// True if `matched` is set in all records that have had a partner.
-    #[serde(default)]
-    notes_partners: bool,
-}
-
-/// Records that are a value of their own.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-struct Part {
-    number: u64,
-    /// The earliest and the latest timestamp.
-    from: i64,
-    to: i64,
+    pub(crate) key: &'k [u8],
+    by_topic: Vec<(Rc<str>, Queue)>,
 }
 
 /// The stores.
 pub(crate) struct Waiting {
-    queues: State<BTreeMap<String, Queue>>,
-    parts: State<Vec<Held>>,
+    queues: State<ByTopic>,
+    parts: State<Records>,
     unfinished: State<Unfinished>,
 }
 
@@ -99,12 +67,16 @@ impl Waiting {
         })
     }
 
+    pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result {
+        self.queues.prefetch_keys(keys)
+    }
+
     pub(crate) fn queues<'k>(&self, key: &'k [u8]) -> Result<Queues<'k>> {
-        Ok(Queues { key, by_topic: self.queues.get(key)?.unwrap_or_default() })
+        Ok(Queues { key, by_topic: self.queues.get(key)?.unwrap_or_default().0 })
     }
 
     pub(crate) fn put(&mut self, Queues { key, by_topic }: Queues) -> Result {
-        if by_topic.is_empty() { self.queues.delete(key) } else { self.queues.put(key, by_topic) }
+        if by_topic.is_empty() { self.queues.delete(key) } else { self.queues.put(key, ByTopic(by_topic)) }
     }
 
     /// Calls `each` with the records from `next` on whose time is in a range, and keeps its changes of `matched`. If
@@ -117,7 +89,8 @@ impl Waiting {
         next: &mut Place,
         mut each: impl FnMut(&mut Held) -> Result<bool>,
     ) -> Result<bool> {
-        let Some(queue) = queues.by_topic.get_mut(topic) else { return Ok(true) };
+        let Some(at) = queues.position(topic) else { return Ok(true) };
+        let queue = &mut queues.by_topic[at].1;
         let first = *next;
         let mut visit = |part: u64, records: &mut [Held]| -> Result<bool> {
             let skipped = if part == first.part { first.index } else { 0 };
@@ -135,11 +108,11 @@ impl Waiting {
                 continue;
             }
             let part_key = numbered(queues.key, topic, part.number);
-            let mut records = self.parts.get(&part_key)?.unwrap_or_default();
+            let mut records = self.parts.get(&part_key)?.unwrap_or_default().0;
             let matched_before = matched(&records);
             let is_complete = visit(part.number, &mut records)?;
             if matched(&records) != matched_before {
-                self.parts.put(&part_key, records)?;
+                self.parts.put(&part_key, Records(records))?;
             }
             if !is_complete {
                 return Ok(false);
@@ -164,26 +137,14 @@ impl Waiting {
 
     /// Adds a record to the end of a queue.
     pub(crate) fn add(&mut self, topic: &str, queues: &mut Queues, held: Held) -> Result {
-        let bytes = held.value.text().len();
         let key = queues.key;
         let queue = queues.of(topic);
-        let newest_bytes: usize = queue.newest.iter().map(|held| held.value.text().len()).sum();
-        if queue.newest.len() >= PART_RECORDS || newest_bytes + bytes > PART_BYTES {
-            self.close_part(key, topic, queue)?;
+        if queue.newest.len() >= PART_RECORDS {
+            let number = queue.next_part();
+            queue.parts.extend(Part::of(number, &queue.newest));
+            self.parts.put(numbered(key, topic, number), Records(std::mem::take(&mut queue.newest)))?;
         }
         queue.newest.push(held);
-        if bytes > PART_BYTES {
-            self.close_part(key, topic, queue)?;
-        }
-        Ok(())
-    }
-
-    /// Moves the newest records to a part of their own.
-    fn close_part(&mut self, key: &[u8], topic: &str, queue: &mut Queue) -> Result {
-        let Some((from, to)) = span(&queue.newest) else { return Ok(()) };
-        let number = queue.next_part();
-        self.parts.put(numbered(key, topic, number), std::mem::take(&mut queue.newest))?;
-        queue.parts.push(Part { number, from, to });
         Ok(())
     }
 
@@ -207,12 +168,9 @@ impl Waiting {
         self.unfinished.put(numbered(queues.key, topic, queues.of(topic).unfinished.start), record)
     }
 
-    /// Lets the first unfinished record wait.
-    pub(crate) fn finish_first(&mut self, topic: &str, queues: &mut Queues, held: Held) -> Result {
-        if let Some(number) = queues.of(topic).unfinished.next() {
-            self.unfinished.delete(numbered(queues.key, topic, number))?;
-        }
-        self.add(topic, queues, held)
+    pub(crate) fn delete_first_unfinished(&mut self, topic: &str, queues: &mut Queues) -> Result {
+        let first = queues.of(topic).unfinished.next();
+        first.map_or(Ok(()), |number| self.unfinished.delete(numbered(queues.key, topic, number)))
     }
 
     /// Deletes the records of a queue from before `time`, until `each` returns false for one. No record of the key may
@@ -224,7 +182,8 @@ impl Waiting {
         time: i64,
         mut each: impl FnMut(&Held) -> Result<bool>,
     ) -> Result {
-        let Some(mut queue) = queues.by_topic.remove(topic) else { return Ok(()) };
+        let Some(at) = queues.position(topic) else { return Ok(()) };
+        let queue = &mut queues.by_topic[at].1;
         let mut goes_on = true;
         let mut parts_left = PARTS_DELETED_MAX;
         for part in std::mem::take(&mut queue.parts) {
@@ -233,14 +192,14 @@ impl Waiting {
                 continue;
             }
             let part_key = numbered(queues.key, topic, part.number);
-            let mut records = self.parts.get(&part_key)?.unwrap_or_default();
+            let mut records = self.parts.get(&part_key)?.unwrap_or_default().0;
             goes_on = delete_from(&mut records, time, &mut each)?;
             parts_left -= 1;
             goes_on &= parts_left > 0;
-            match span(&records) {
-                Some((from, to)) => {
-                    self.parts.put(&part_key, records)?;
-                    queue.parts.push(Part { from, to, ..part });
+            match Part::of(part.number, &records) {
+                Some(rest) => {
+                    self.parts.put(&part_key, Records(records))?;
+                    queue.parts.push(rest);
                 }
                 None => self.parts.delete(&part_key)?,
             }
@@ -248,32 +207,68 @@ impl Waiting {
         if goes_on {
             delete_from(&mut queue.newest, time, &mut each)?;
         }
-        if queue.earliest().is_some() {
-            queues.by_topic.insert(topic.to_owned(), queue);
+        if queue.earliest().is_none() {
+            queues.by_topic.remove(at);
         }
         Ok(())
     }
 }
 
 impl Queues<'_> {
-    pub(crate) fn topics(&self) -> Vec<String> {
-        self.by_topic.keys().cloned().collect()
+    pub(crate) fn topics(&self) -> Vec<Rc<str>> {
+        self.by_topic.iter().map(|(topic, _)| Rc::clone(topic)).collect()
     }
 
     /// Returns the earliest timestamp of a record that waits.
     pub(crate) fn earliest(&self) -> Option<i64> {
-        self.by_topic.values().filter_map(Queue::earliest).min()
+        self.all().filter_map(Queue::earliest).min()
+    }
+
+    /// Returns the earliest timestamp of a record that needs a timer of its key: it may be written as unmatched, or is in
+    /// no page.
+    pub(crate) fn earliest_with_timer(&self, plan: &Plan) -> Option<i64> {
+        let earliest = |(topic, queue): &(Rc<str>, Queue)| {
+            let is_written = plan.writes_unmatched(topic);
+            let parts = queue.parts.iter().filter(|part| is_written || !part.is_paged);
+            let newest = queue.newest.iter().filter(|held| (is_written && !held.matched) || !held.is_paged());
+            parts.map(|part| part.from).chain(newest.map(|held| held.at)).min()
+        };
+        self.by_topic.iter().filter_map(earliest).min()
+    }
+
+    pub(crate) fn has_unfinished(&self) -> bool {
+        self.all().any(|queue| !queue.unfinished.is_empty())
+    }
+
+    /// False if the records from before `time` are so few that they can be deleted with the later ones.
+    pub(crate) fn is_worth_trimming(&self, time: i64) -> bool {
+        let newest = || self.all().flat_map(|queue| &queue.newest);
+        let expired = newest().filter(|held| held.at < time).count();
+        expired > EXPIRED_MAX
+            || (expired > 0 && expired == newest().count())
+            || self.all().flat_map(|queue| &queue.parts).any(|part| part.from < time)
+    }
+
+    /// Returns about the memory of the records, with the parts that one timer reads to delete those before `time`.
+    pub(crate) fn bytes(&self, time: i64) -> usize {
+        let of_value = |held: &Held| if let Stored::Inline(value) = &held.value { value.len() } else { 0 };
+        let of_queue = |queue: &Queue| {
+            let read = queue.parts.iter().filter(|part| part.from < time).take(PARTS_DELETED_MAX).count();
+            let records = queue.newest.len() + queue.parts.len() + read * PART_RECORDS;
+            records * size_of::<Held>() + queue.newest.iter().map(of_value).sum::<usize>()
+        };
+        self.all().map(of_queue).sum()
     }
 
     /// Rejects a value that can't wait.
-    pub(crate) fn check_room(&self, topic: &str, value: &Json) -> Result {
-        let bytes = value.text().len();
+    pub(crate) fn check_room(&self, topic: &str, value: &str) -> Result {
+        let bytes = value.len();
         if bytes + self.key.len() > RECORD_BYTES_MAX {
             return Err(Error::reject(format!(
                 "it has {bytes} bytes; {RECORD_BYTES_MAX} can wait for a partner"
             )));
         }
-        if self.by_topic.get(topic).is_some_and(|queue| queue.parts.len() >= PARTS_MAX) {
+        if self.position(topic).is_some_and(|at| self.by_topic[at].1.parts.len() >= PARTS_MAX) {
             return Err(Error::reject("too many records with its key wait for a partner"));
         }
         Ok(())
@@ -281,24 +276,23 @@ impl Queues<'_> {
 
     /// Returns true if the records of a topic have all their notes of partners. If not, the caller must add them.
     pub(crate) fn begin_notes(&mut self, topic: &str) -> bool {
-        self.by_topic.get_mut(topic).is_none_or(|queue| std::mem::replace(&mut queue.notes_partners, true))
+        self.position(topic).is_none_or(|at| std::mem::replace(&mut self.by_topic[at].1.notes_partners, true))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Queue> {
+        self.by_topic.iter().map(|(_, queue)| queue)
+    }
+
+    fn position(&self, topic: &str) -> Option<usize> {
+        self.by_topic.iter().position(|(name, _)| **name == *topic)
     }
 
     fn of(&mut self, topic: &str) -> &mut Queue {
-        self.by_topic
-            .entry(topic.to_owned())
-            .or_insert_with(|| Queue { notes_partners: true, ..Queue::default() })
-    }
-}
-
-impl Queue {
-    fn earliest(&self) -> Option<i64> {
-        let newest = self.newest.iter().map(|held| held.at);
-        self.parts.iter().map(|part| part.from).chain(newest).min()
-    }
-
-    fn next_part(&self) -> u64 {
-        self.parts.last().map_or(0, |last| last.number + 1)
+        let at = self.by_topic.binary_search_by(|(name, _)| (**name).cmp(topic)).unwrap_or_else(|at| {
+            self.by_topic.insert(at, (topic.into(), Queue { notes_partners: true, ..Queue::default() }));
+            at
+        });
+        &mut self.by_topic[at].1
     }
 }
 
@@ -324,25 +318,4 @@ fn delete_from(
         records.push(held);
     }
     Ok(goes_on)
-}
-
-fn span(records: &[Held]) -> Option<(i64, i64)> {
-    let times = || records.iter().map(|held| held.at);
-    times().min().zip(times().max())
-}
-
-impl Json {
-    /// Returns JSON unchanged, and other text as a string.
-    pub(crate) fn new(value: &[u8]) -> Result<Self> {
-        let text = std::str::from_utf8(value)
-            .map_err(|_| Error::reject("the value is not text, so it can't be a part of JSON"))?;
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        millstream_sdk::check_json_nesting(text.as_bytes())?;
-        let json = serde_json::from_str::<Box<RawValue>>(text).or_else(|_| to_raw_value(text))?;
-        Ok(Self(json.into()))
-    }
-
-    pub(crate) fn text(&self) -> &str {
-        self.0.get()
-    }
 }

@@ -4,6 +4,11 @@
 //! passed its timestamp, `within` and `grace`. So each pair is written by the record that begins to wait later. If the
 //! pairs of a record are more than a call has room for, the record is *unfinished*: timers write the rest, and
 //! no record of its key is deleted until then.
+//!
+//! A record's value is written once, to a [page](crate::pages), and [its key](crate::waiting) gets the address. A
+//! [`sweep`] deletes both some time after the wait has ended. Until then, the record is *expired*: it is no partner.
+
+mod sweep;
 
 use millstream_sdk::prelude::*;
 use table_rows::continue_at_once;
@@ -11,8 +16,13 @@ use table_rows::continue_at_once;
 use crate::IGNORED_RECORDS;
 use crate::config::Plan;
 use crate::deleted::Deleted;
+use crate::json::{Json, json_of};
+use crate::pages::{PageId, Pages};
+use crate::queue::{Held, Stored, Whole};
 use crate::room::Room;
-use crate::waiting::{Held, Json, Place, Queues, Unfinished, Waiting};
+use crate::waiting::{Place, Queues, Unfinished, Waiting};
+
+pub(crate) use sweep::Sweep;
 
 /// The counter of records that waited when their topic was removed from `topics`.
 const ABANDONED_RECORDS: &str = "abandoned_records";
@@ -22,28 +32,51 @@ pub(crate) struct Window {
     waiting: Waiting,
     deleted: Deleted,
     timers: Timers,
+    pages: Pages,
+    sweep: State<Sweep>,
     room: Room,
+    call: Call,
+}
+
+/// The notes of the present call. Its records are of one topic.
+#[derive(Default)]
+struct Call {
+    /// The result of [`Window::expired_before`] for the other topic, once a record has needed it.
+    expired_before: Option<i64>,
+    /// The first page that a sweep will check, once a page was added.
+    unchecked: PageId,
+    /// Set by a sweep, which may have set timers behind this time. Later timers of this call must not overtake those.
+    checked_until: Option<i64>,
 }
 
 impl Window {
-    pub(crate) fn open(plan: Plan) -> Result<Self> {
+    pub(crate) fn open(plan: Plan, sweep: State<Sweep>) -> Result<Self> {
         Ok(Self {
+            pages: Pages::open(plan.slice_ms())?,
             plan,
+            sweep,
             waiting: Waiting::open()?,
             deleted: Deleted::open()?,
             timers: Timers::open()?,
             room: Room::default(),
+            call: Call::default(),
         })
     }
 
     pub(crate) fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         self.room.begin_record(out);
-        if record.timer().is_some() {
-            return self.on_timer(&record, out);
+        if self.pages.begin_record() {
+            self.call = Call::default();
+        }
+        if let Some(timer) = record.timer() {
+            let Some(key) = record.key() else { return Ok(()) };
+            let event_time = (timer.clock == Clock::Event).then_some(timer.at);
+            self.on_timer(&record, key, event_time, out)?;
+            return event_time.map_or(Ok(()), |time| self.sweep_if_due(key, time));
         }
         let side = self.plan.side_of_timed(&record)?;
         match (record.key(), record.value()) {
-            (Some(key), Some(value)) => self.on_record(&record, side, (key, Json::new(value)?), out),
+            (Some(key), Some(value)) => self.on_record(&record, side, (key, &json_of(value)?), out),
             (None, Some(value)) if self.plan.sides[side].writes_unmatched => {
                 let value = self.plan.output(side, &Json::new(value)?, None);
                 out.record(&record).value(value).emit()
@@ -57,45 +90,65 @@ impl Window {
         &mut self,
         record: &Record<'_>,
         side: usize,
-        (key, value): (&[u8], Json),
+        (key, value): (&[u8], &str),
         out: &mut Output<'_>,
     ) -> Result<()> {
         let at = record.timestamp();
-        let is_late = self.is_late(side, at)?;
+        let partners_from = self.partners_from(side, at)?;
+        let is_late = self.is_late(side, at, partners_from)?;
         if is_late && !self.plan.takes_late(at)? {
             return Ok(());
         }
         let mut queues = self.queues(key)?;
-        queues.check_room(&self.plan.sides[side].topic, &value)?;
-        if queues.earliest().is_none_or(|earliest| at < earliest) {
-            self.timers.set(Clock::Event, key, self.plan.end_of_wait(at))?;
-        }
+        let topic = record.topic();
+        queues.check_room(topic, value)?;
         let mut new = Unfinished {
-            held: Held { at, value, matched: is_late },
+            held: Whole { at, value, matched: is_late },
+            partners_from,
             next: Place::default(),
             headers: Vec::new(),
         };
-        let is_finished = self.write_pairs(record, side, &mut queues, &mut new, out)?;
-        let topic = &self.plan.sides[side].topic;
-        if is_finished {
-            self.waiting.add(topic, &mut queues, new.held)?;
+        if self.write_pairs(record, side, &mut queues, &mut new, out)? {
+            self.begin_wait(topic, &mut queues, &new.held)?;
         } else {
-            let headers = record.headers();
-            new.headers
-                .extend(headers.map(|of| (String::from_utf8_lossy(of.key).into(), of.value.map(Vec::from))));
-            self.waiting.add_unfinished(topic, &mut queues, new)?;
+            let held = Whole { at, value: Json::new(value.as_bytes())?, matched: new.held.matched };
+            let headers =
+                record.headers().map(|of| (String::from_utf8_lossy(of.key).into(), of.value.map(Vec::from)));
+            let rest = Unfinished { held, partners_from, next: new.next, headers: headers.collect() };
+            self.waiting.add_unfinished(topic, &mut queues, rest)?;
             continue_at_once(&mut self.timers, key)?;
         }
         self.waiting.put(queues)
     }
 
-    /// True if a record's own wait is over, or if a partner may have been deleted. Neither holds within `grace`.
-    fn is_late(&mut self, side: usize, at: i64) -> Result<bool> {
+    /// Stores a record. It must not be rejected afterwards: that would not take it out of its page.
+    fn begin_wait(&mut self, topic: &str, queues: &mut Queues, record: &Whole<impl AsRef<str>>) -> Result {
+        let Whole { at, ref value, matched } = *record;
+        let address = match self.pages.append(at, queues.key, value.as_ref())? {
+            Some(address) => address,
+            None => self.add_page(topic, at, queues.key, value.as_ref())?,
+        };
+        self.waiting.add(topic, queues, Held { at, value: Stored::Paged(address), matched })?;
+        if address.page < self.call.unchecked { self.set_timer(queues) } else { Ok(()) }
+    }
+
+    /// Returns a time that separates a record's expired partners from the others. Within `grace`, none has expired.
+    fn partners_from(&mut self, side: usize, at: i64) -> Result<i64> {
+        let waits_from = self.waits_from()?;
+        if self.call.expired_before.is_none() && at.saturating_sub(self.plan.within_ms).max(0) < waits_from {
+            self.call.expired_before =
+                Some(self.expired_before(&self.plan.sides[1 - side].topic, waits_from)?);
+        }
+        Ok(self.call.expired_before.unwrap_or(0))
+    }
+
+    /// True if a record's own wait is over, or if a partner may have expired. Neither holds within `grace`.
+    fn is_late(&mut self, side: usize, at: i64, partners_from: i64) -> Result<bool> {
         let waits_from = self.waits_from()?;
         let kept_from = self.deleted.before(&self.plan.sides[1 - side].topic, waits_from)?;
         // The other topic's first record may come long after this one.
         self.deleted.before(&self.plan.sides[side].topic, waits_from)?;
-        Ok(at < waits_from || at.saturating_sub(self.plan.within_ms).max(0) < kept_from)
+        Ok(at < waits_from || at.saturating_sub(self.plan.within_ms).max(0) < kept_from.max(partners_from))
     }
 
     /// Writes the next pairs of a record. Returns false if there was no room for all of them.
@@ -104,18 +157,21 @@ impl Window {
         cause: &Record<'_>,
         side: usize,
         queues: &mut Queues,
-        Unfinished { held, next, headers }: &mut Unfinished,
+        Unfinished { held, partners_from, next, headers }: &mut Unfinished<impl AsRef<str>>,
         out: &mut Output<'_>,
     ) -> Result<bool> {
-        let Self { plan, waiting, room, .. } = self;
+        let Self { plan, waiting, pages, room, .. } = self;
         let partners = &plan.sides[1 - side].topic;
-        waiting.visit(partners, queues, &plan.partner_times(held.at), next, |partner| {
+        let (from, to) = plan.partner_times(held.at).into_inner();
+        waiting.visit(partners, queues, &(from.max(*partners_from)..=to), next, |partner| {
+            let pair =
+                with_value(pages, partner, |other| plan.pair(side, held.value.as_ref().as_bytes(), other))?;
+            let Some(pair) = pair else { return Ok(true) };
             if !room.take(out) {
                 return Ok(false);
             }
             held.matched = true;
             partner.matched = true;
-            let pair = plan.output(side, &held.value, Some(&partner.value));
             let output = headers.iter().fold(out.record(cause), |output, (name, value)| match value {
                 Some(value) => output.header(name.as_str(), &value[..]),
                 None => output.null_header(name.as_str()),
@@ -125,19 +181,38 @@ impl Window {
         })
     }
 
-    /// Does the work that is due for a key, and sets its next timer. The clock of the timer does not matter.
-    fn on_timer(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let Some(key) = timer.key() else { return Ok(()) };
+    /// Does the work that is due for a key, and sets its next timer. `time` is that of a timer of event time.
+    fn on_timer(
+        &mut self,
+        timer: &Record<'_>,
+        key: &[u8],
+        time: Option<i64>,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
         let mut queues = self.queues(key)?;
-        if self.finish_records(timer, &mut queues, out)? {
-            self.end_waits(timer, &mut queues, out)?;
-            if let Some(earliest) = queues.earliest() {
-                self.timers.set(Clock::Event, key, self.plan.end_of_wait(earliest))?;
+        let time = time.filter(|time| self.call.checked_until.is_none_or(|until| *time <= until));
+        if queues.has_unfinished() {
+            if !self.finish_records(timer, &mut queues, out)? {
+                continue_at_once(&mut self.timers, key)?;
+                return self.waiting.put(queues);
             }
+        } else if time.is_some() && time == self.timer_of(&queues) {
+            // Only the exact timer writes: later stages wait as long as an output has ever been behind its timer.
+            self.end_waits(&mut queues, Some((timer, out)))?;
         } else {
-            continue_at_once(&mut self.timers, key)?;
+            return self.set_timer(&queues);
         }
+        self.set_timer(&queues)?;
         self.waiting.put(queues)
+    }
+
+    /// Returns the time of a key's own timer, if it needs one.
+    fn timer_of(&self, queues: &Queues) -> Option<i64> {
+        queues.earliest_with_timer(&self.plan).map(|at| self.plan.end_of_wait(at))
+    }
+
+    fn set_timer(&mut self, queues: &Queues) -> Result {
+        self.timer_of(queues).map_or(Ok(()), |at| self.timers.set(Clock::Event, queues.key, at))
     }
 
     /// Writes further pairs of the unfinished records of a key. Returns true if none is left.
@@ -148,6 +223,7 @@ impl Window {
         out: &mut Output<'_>,
     ) -> Result<bool> {
         for topic in queues.topics() {
+            self.pages.close();
             while let Some(mut first) = self.waiting.first_unfinished(&topic, queues)? {
                 if let Some(side) = self.plan.side_of(&topic)
                     && !self.write_pairs(timer, side, queues, &mut first, out)?
@@ -155,29 +231,36 @@ impl Window {
                     self.waiting.put_first_unfinished(&topic, queues, first)?;
                     return Ok(false);
                 }
-                self.waiting.finish_first(&topic, queues, first.held)?;
+                self.waiting.delete_first_unfinished(&topic, queues)?;
+                self.begin_wait(&topic, queues, &first.held)?;
             }
         }
         Ok(true)
     }
 
     /// Deletes the records of a key whose time is over, and writes the unmatched ones, as far as there is room.
-    fn end_waits(&mut self, timer: &Record<'_>, queues: &mut Queues, out: &mut Output<'_>) -> Result<()> {
+    /// Without the key's timer, there is none.
+    fn end_waits(
+        &mut self,
+        queues: &mut Queues,
+        mut timer: Option<(&Record<'_>, &mut Output<'_>)>,
+    ) -> Result<()> {
         let waits_from = self.waits_from()?;
-        let Self { plan, waiting, deleted, room, .. } = self;
+        let Self { plan, waiting, pages, deleted, room, .. } = self;
         for topic in queues.topics() {
             let side = plan.side_of(&topic);
             let written_side = side.filter(|side| plan.sides[*side].writes_unmatched);
-            let (mut count, mut latest) = (0, None);
+            let mut count = 0;
+            let mut latest = None;
             waiting.delete_before(&topic, queues, waits_from, |held| {
-                if let Some(side) = written_side.filter(|_| !held.matched) {
+                if let Some(side) = written_side.filter(|_| !held.matched)
+                    && let Some(alone) = with_value(pages, held, |value| plan.pair(side, value, b"null"))?
+                {
+                    let Some((timer, out)) = &mut timer else { return Ok(false) };
                     if !room.take(out) {
                         return Ok(false);
                     }
-                    out.record(timer)
-                        .value(plan.output(side, &held.value, None))
-                        .timestamp(held.at)
-                        .emit()?;
+                    out.record(timer).value(alone).timestamp(held.at).emit()?;
                 }
                 count += 1;
                 latest = latest.max(Some(held.at));
@@ -220,5 +303,17 @@ impl Window {
     /// Returns the earliest timestamp whose wait is not over.
     fn waits_from(&self) -> Result<i64> {
         Ok(self.timers.event_time()?.map_or(0, |now| now.saturating_sub(self.plan.wait_ms).max(0)))
+    }
+}
+
+/// Returns the output that `make` makes of a record's value, or `None` if a sweep has deleted the value.
+fn with_value(
+    pages: &mut Pages,
+    held: &Held,
+    make: impl FnOnce(&[u8]) -> Vec<u8>,
+) -> Result<Option<Vec<u8>>> {
+    match &held.value {
+        Stored::Paged(address) => Ok(pages.value(*address)?.map(|value| make(&value))),
+        Stored::Inline(value) => Ok(Some(make(value))),
     }
 }

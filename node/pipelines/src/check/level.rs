@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use millstream_builtin as builtin;
-use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3, OF_LEVEL_4};
+use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3, OF_LEVEL_4, STATE_OF_LEVEL_4};
 use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, Place, Problem, needs_of_level_2, parse_level_1};
 
 use crate::backend::{ClusterLevel, Peers};
@@ -48,7 +48,8 @@ pub(crate) fn keep_builtins(
 ) -> Vec<Problem> {
     let ClusterLevel { current, remedy } = peers.cluster_level();
     let warnings = spec.plugins.iter().filter_map(|plugin| {
-        let needed = if OF_LEVEL_4.contains(&plugin.file.strip_prefix(BUILTIN)?) { 4 } else { 2 };
+        let name = plugin.file.strip_prefix(BUILTIN)?;
+        let needed = if OF_LEVEL_4.contains(&name) || STATE_OF_LEVEL_4.contains(&name) { 4 } else { 2 };
         let stored = before?.plugins.get(&plugin.file).filter(|_| current < needed)?;
         (plugins.insert(plugin.file.clone(), stored.clone())? != *stored).then(|| {
             let message =

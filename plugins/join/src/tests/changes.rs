@@ -38,6 +38,47 @@ fn the_records_and_timers_of_an_earlier_release_go_on() {
     assert!(test.is_empty());
 }
 
+/// Stores a record's value in the store that its topic names, with a timer at its time for the key `k`.
+struct Release03([State<Bytes>; 3], Timers);
+
+const STORES: [&str; 3] = ["waiting", "waiting-parts", "unfinished"];
+
+impl Transform for Release03 {
+    type Config = ();
+
+    fn new((): ()) -> Result<Self> {
+        Ok(Self(STORES.map(|name| State::open(name).unwrap()), Timers::open()?))
+    }
+
+    fn record(&mut self, record: Record<'_>, _: &mut Output<'_>) -> Result<()> {
+        let store = STORES.iter().position(|name| *name == record.topic()).unwrap();
+        self.0[store].put(record.key(), Bytes::from(record.text()?))?;
+        self.1.set(Clock::Event, "k", record.timestamp())
+    }
+}
+
+#[test]
+fn the_parts_and_unfinished_records_of_release_0_3_are_joined_and_expire() {
+    let queues = r#"{"orders":{"parts":[{"number":0,"from":1,"to":30}],"newest":[{"at":50,"value":null}],
+        "notes_partners":true},"payments":{"newest":[],"unfinished":{"start":0,"end":1},"notes_partners":true}}"#;
+    let part = r#"[{"at":1,"value":1,"matched":true},{"at":2,"value":2},{"at":30,"value":3}]"#;
+    let unfinished = r#"{"held":{"at":3,"value":4,"matched":true},"next":{"part":0,"index":1}}"#;
+    let entries = [("k", queues, 12), ("k/orders/0", part, 12), ("k/payments/0", unfinished, 0)];
+    for (config, unmatched) in [(INNER, &[][..]), (LEFT, &[r#"30 {"orders":3,"payments":null}"#])] {
+        let mut harness = Harness::<Release03>::new("null").unwrap();
+        for (store, (key, value, at)) in STORES.into_iter().zip(entries) {
+            harness.hold_event_time().topic(store).run([Input::value(value).key(key).timestamp(at)]).unwrap();
+        }
+        let mut test = Test(harness.upgrade(config).unwrap());
+        assert!(test.orders([(45, "5")]).is_empty());
+        assert_eq!(test.advance(40), [r#"3 {"orders":2,"payments":4}"#]);
+        assert_eq!(test.advance(41), unmatched);
+        let pairs = [r#"50 {"orders":null,"payments":6}"#, r#"46 {"orders":5,"payments":6}"#];
+        assert_eq!(test.payments([(46, "6")]), pairs);
+        assert!(test.advance(61).is_empty() && test.is_empty());
+    }
+}
+
 #[test]
 fn a_new_name_in_unmatched_writes_only_records_without_a_partner() {
     let mut test = Test::new(INNER);

@@ -4,17 +4,17 @@ use millstream_sdk::testing::Input;
 
 use super::{Test, outputs};
 
-const TOPICS: [&str; 2] = ["orders", "payments"];
+pub(super) const TOPICS: [&str; 2] = ["orders", "payments"];
 
-struct Dice(u64);
+pub(super) struct Dice(pub(super) u64);
 
 impl Dice {
-    fn below(&mut self, end: usize) -> usize {
+    pub(super) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % end
     }
 
-    fn time(&mut self, max: usize) -> i64 {
+    pub(super) fn time(&mut self, max: usize) -> i64 {
         self.below(max + 1) as i64
     }
 }

@@ -26,6 +26,8 @@ pub const NEW_STATE: [&str; 2] = ["aggregate", "join"];
 pub const OF_LEVEL_3: [&str; 5] = ["dedupe", "jq", "parse", "s3", "throttle"];
 /// Those whose components of this release need the shuffle of a plan.
 pub const OF_LEVEL_4: [&str; 1] = ["access-log-errors"];
+/// Those whose components of this release write state that those of 0.3 can't read.
+pub const STATE_OF_LEVEL_4: [&str; 1] = ["join"];
 const DAY_MS: u64 = 86_400_000;
 const KEEPING_TIME: &str = "access-log-errors aggregate csv-lines decode dedupe encode enrich filter join mask parse \
     pseudonymize rekey sample throttle validate";
