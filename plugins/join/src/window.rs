@@ -67,6 +67,9 @@ impl Window {
         self.room.begin_record(out);
         if self.pages.begin_record() {
             self.call = Call::default();
+            if let Some(key) = record.key() {
+                self.read_sweep(key)?;
+            }
         }
         if let Some(timer) = record.timer() {
             let Some(key) = record.key() else { return Ok(()) };

@@ -69,11 +69,14 @@ impl Sweep {
 }
 
 impl Window {
-    /// Lets a sweep check all pages again if `unmatched` has changed.
-    fn read_sweep(&mut self, key: &[u8]) -> Result<Sweep> {
-        let mut sweep = self.sweep.get(SWEEP)?.unwrap_or_default();
+    /// Lets a sweep check all pages again if `unmatched` has changed. Always leaves a value in the store, so that the
+    /// host knows its format.
+    pub(super) fn read_sweep(&mut self, key: &[u8]) -> Result<Sweep> {
+        let stored = self.sweep.get(SWEEP)?;
+        let is_new = stored.is_none();
+        let mut sweep = stored.unwrap_or_default();
         let unmatched = self.plan.sides.iter().filter(|side| side.writes_unmatched).map(|side| &side.topic);
-        if !unmatched.clone().eq(&sweep.unmatched) {
+        if is_new || !unmatched.clone().eq(&sweep.unmatched) {
             sweep.unmatched = unmatched.cloned().collect();
             sweep.unchecked = PageId::default();
             if sweep.due.is_some() {
