@@ -14,7 +14,7 @@ use crate::offsets::group_client;
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
 use crate::reset::Locks;
-use crate::stage_topics::processed::TRIMMED_SHUFFLE;
+use crate::stage_topics::repartition::TRIMMED_SHUFFLE;
 use crate::stored::pauses_of;
 
 /// The way in which a reset deals with deleted records.
@@ -83,6 +83,17 @@ impl Pipelines {
                     Err(error)
                 }
             };
+            // The writer may have gone back while the old records are still there, so it must stay paused.
+            if matches!(
+                &reset,
+                Err(PipelineError::Reset(
+                    ResetError::OffsetsRemain { .. }
+                        | ResetError::RecordsRemain { .. }
+                        | ResetError::InPart { .. }
+                ))
+            ) {
+                return reset;
+            }
             let resumed = self.pause(&pipeline, stage, was_paused).await;
             let mut outcome = reset?;
             if let Err(error) = resumed {

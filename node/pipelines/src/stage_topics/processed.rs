@@ -24,13 +24,9 @@ use crate::dead_letters::replay_group;
 use crate::dependencies::Dependencies;
 use crate::offsets::{group_client, partitions_of};
 use crate::run_state::RunState;
-use crate::stage_topics::repartition::CLIENT_ID;
+use crate::stage_topics::repartition::{CLIENT_ID, TRIMMED_SHUFFLE};
 use crate::stored::document::{PAUSES, PIPELINE};
 use crate::stored::{applied_specs, pauses_of};
-
-/// The kind of the document that is written before the first deletion. It has the topic's name, and holds the id that
-/// the topic had then.
-pub(crate) const TRIMMED_SHUFFLE: &str = "pipeline-trimmed-shuffle";
 
 const INTERVAL: Duration = Duration::from_secs(20);
 /// The wait after the cluster has forbidden a deletion.

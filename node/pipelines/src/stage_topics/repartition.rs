@@ -21,6 +21,10 @@ use crate::stored::renames::name_before;
 use crate::stored::{find_spec, has_changelog, pauses_of};
 
 pub(crate) const CLIENT_ID: &str = "millstream-repartition";
+/// The kind of the document that is written before the first deletion. It has the topic's name, and holds the id that
+/// the topic had then.
+pub(crate) const TRIMMED_SHUFFLE: &str = "pipeline-trimmed-shuffle";
+
 const TIMESTAMP_AFTER_MAX: &str = "message.timestamp.after.max.ms";
 /// The retention that keeps everything.
 const UNLIMITED: i64 = -1;
@@ -146,7 +150,10 @@ async fn keep_state(node: &Dependencies, writer: &StageSpec, reader: &StageSpec)
     let partitions = partitions_of(&snapshot, &reader.from);
     let readers = group_client(&cluster, &reader.group);
     let has_read = !retry(RETRY_TIME_MAX, || readers.committed(&partitions)).await?.is_empty();
-    if !has_written || has_read {
+    // The state has the records that are left in a trimmed topic. Without offsets, its reader stops.
+    let trimmed = snapshot.document(TRIMMED_SHUFFLE, &reader.from[0]).zip(snapshot.topic(&reader.from[0]));
+    let is_trimmed = trimmed.is_some_and(|(trimmed, topic)| topic.id.to_string().as_bytes() == trimmed.bytes);
+    if !has_written || has_read || is_trimmed {
         return Ok(());
     }
     begin_with_state(node, &reader.group, &reader.from[0]).await

@@ -16,8 +16,7 @@ use crate::backend::TopicError;
 use crate::client_ids::client_id_of;
 use crate::dependencies::Dependencies;
 use crate::offsets::group_client;
-use crate::stage_topics::processed::TRIMMED_SHUFFLE;
-use crate::stage_topics::repartition::{CLIENT_ID, unprocessed};
+use crate::stage_topics::repartition::{CLIENT_ID, TRIMMED_SHUFFLE, unprocessed};
 use crate::stored::applied_specs;
 use crate::stored::document::PIPELINE;
 
