@@ -6,6 +6,7 @@
 //!                              the check includes the other applied pipelines
 //! ```
 
+mod chains;
 mod config_place;
 mod diagnostics;
 mod fields;
@@ -49,9 +50,9 @@ pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
 pub use schema_files::{SchemaFile, schema_files};
 pub use spec::{
-    BUILTIN, InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, ReferenceSpec, Repartition,
-    SchemaSpec, StageDefinition, StdioConfig, StdioPart, TopicSpec, builtin_of, parse, parse_level_1,
-    parse_planned, parse_yaml_1_1, unknown_builtin,
+    BUILTIN, InlineOptions, OnErrorSpec, Optimize, PipelineSpec, PluginSpec, PluginUse, ReferenceSpec,
+    Repartition, SchemaSpec, StageDefinition, StdioConfig, StdioPart, TopicSpec, builtin_of, parse,
+    parse_level_1, parse_planned, parse_yaml_1_1, unknown_builtin,
 };
 pub use topics::TopicCatalogue;
 pub use validate::{Validated, World, validate};

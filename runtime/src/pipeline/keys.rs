@@ -19,6 +19,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     let mut keys = KeyUse { is_always_hashed: stage.reading.is_regrouped, is_compacted, ..KeyUse::default() };
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
     keys.is_planned = spec.plan.is_some();
+    keys.fuses = keys.is_planned && spec.optimize.fuse;
     keys.numbering = numbering_of(spec, stage);
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {
         let plugin = &used.step.description;

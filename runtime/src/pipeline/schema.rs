@@ -32,6 +32,7 @@ pub fn json_schema() -> Value {
                 "type": ["object", "null"],
                 "additionalProperties": { "type": ["string", "number", "boolean", "null"] },
             },
+            "optimize": optimize(),
             "topics": section("#/$defs/topic", "Topics to create, by name"),
             "plugins": section("#/$defs/plugin", "WebAssembly components, by name"),
             "stages": section("#/$defs/stage", "Stages, by name: each reads topics, transforms the records, and writes them to topics"),
@@ -69,6 +70,21 @@ fn section(items: &str, description: &str) -> Value {
         "type": ["object", "null"],
         "propertyNames": { "pattern": "^[a-zA-Z0-9._-]+$" },
         "additionalProperties": { "$ref": items },
+    })
+}
+
+fn optimize() -> Value {
+    let switch =
+        |description: &str| json!({ "type": "boolean", "default": true, "description": description });
+    json!({
+        "description": "Rewrites that save work and change no result; false turns all off",
+        "type": ["object", "boolean", "null"],
+        "additionalProperties": false,
+        "properties": {
+            "narrow": switch("A shuffle carries only the fields that are read"),
+            "combine": switch("Records are added up before a shuffle"),
+            "fuse": switch("A stage without state commits with the stage before it"),
+        },
     })
 }
 

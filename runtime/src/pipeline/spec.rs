@@ -6,6 +6,7 @@ mod calls;
 mod chain;
 mod inlines;
 mod names;
+mod optimize;
 mod planning;
 mod renames;
 mod repartition;
@@ -28,6 +29,7 @@ use self::chain::plugin_uses;
 pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 use self::names::{check_group, check_name, check_topic_name};
+pub use self::optimize::Optimize;
 use self::planning::Planning;
 pub use self::planning::parse_planned;
 pub use self::repartition::Repartition;
@@ -68,6 +70,7 @@ pub struct PipelineSpec {
     pub level: u8,
     /// `None` if its stages are split as release 0.3 does it.
     pub plan: Option<Arc<Plan>>,
+    pub optimize: Optimize,
     pub topics: Vec<TopicSpec>,
     /// The kinds that the file declares, by topic.
     pub kinds: BTreeMap<String, Kind>,
@@ -273,6 +276,7 @@ fn pipeline(
     runners::commit_dead_letters_once(&mut stages);
     check_unique(&stages, problems);
     let stdio = stdio::take(&mut plugins, &mut stages, problems);
+    let optimize = Optimize::read(fields.take("optimize"), problems);
     fields.finish(problems);
     Some(PipelineSpec {
         file: file.to_owned(),
@@ -280,6 +284,7 @@ fn pipeline(
         name: pipeline,
         level,
         plan: None,
+        optimize,
         topics,
         kinds,
         schemas,

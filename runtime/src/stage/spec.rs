@@ -13,7 +13,7 @@ use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
-use crate::partitioner::Partitioner;
+use crate::partitioner::{Partitioner, fnv1a};
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
 use crate::state::{CopiedRows, KeyCheck, KeysFrom, StageTable, StateBackend};
 use crate::time::StageTime;
@@ -161,8 +161,12 @@ pub struct KeyUse {
     pub is_compacted: bool,
     /// True for the shuffle of a table: an output without a key goes to all partitions.
     pub broadcasts: bool,
+    /// Set if it may commit in the transactions of the stage before it: the id of the chain's first stage.
+    pub follows: Option<u32>,
     /// False for a stage that release 0.3 has applied.
     pub is_planned: bool,
+    /// True if its pipeline lets a stage without state commit in the transaction of the stage before it.
+    pub fuses: bool,
     /// A row that one of so many first plugins rejects is deleted.
     pub deleting_plugins: usize,
     /// True if a sink would delete such a row, too, although the file does not ask for that.
@@ -262,6 +266,11 @@ pub fn plugin_principal(pipeline: &str, plugin: &str) -> String {
 impl StageSpec {
     pub fn stored_name(&self) -> StoredName {
         self.stored_as.clone().unwrap_or_else(|| StoredName::new(&self.pipeline, &self.name))
+    }
+
+    /// Returns the id of a chain that begins with this stage.
+    pub(crate) fn chain_id(&self) -> u32 {
+        fnv1a(self.group.as_bytes())
     }
 
     /// Returns the principal that reads: the first plugin, or the stage itself if it has none.

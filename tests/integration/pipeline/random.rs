@@ -1,6 +1,7 @@
 //! Random pipelines give the results of a plain computation, whatever their partitions, producers, pauses and restarts.
 //!
-//! `MILLSTREAM_PIPELINE_SEED=N` builds other pipelines.
+//! `MILLSTREAM_PIPELINE_SEED=N` builds other pipelines. The seed also chooses their switches of `optimize`, unless
+//! `MILLSTREAM_PIPELINE_OPTIMIZE` is `true` or `false`.
 
 use std::fmt::Write as _;
 
@@ -8,6 +9,7 @@ use super::*;
 use crate::dice::Dice;
 
 const SEED: &str = "MILLSTREAM_PIPELINE_SEED";
+const OPTIMIZE: &str = "MILLSTREAM_PIPELINE_OPTIMIZE";
 /// They run on one node, at the same time. Each kind of last stage is among them.
 const PIPELINES: usize = 7;
 const ORDERS: i64 = 300;
@@ -128,8 +130,16 @@ impl Case {
             (case.expected, case.is_total) = (expected, kind == 3);
         }
         case.expected.sort();
-        case.text = format!("pipeline: {}\ntopics:\n{}stages:\n{}", case.name, case.topics, case.text);
+        case.text = case.file(dice);
         case
+    }
+
+    fn file(&self, dice: &mut Dice) -> String {
+        // They are drawn in any case, so that a seed always gives the same stages and records.
+        let drawn = ["narrow", "combine", "fuse"].map(|name| format!("{name}: {}", dice.below(3) > 0));
+        let optimize = std::env::var(OPTIMIZE).unwrap_or_else(|_| format!("{{{}}}", drawn.join(", ")));
+        let Self { name, topics, text: stages, .. } = self;
+        format!("pipeline: {name}\noptimize: {optimize}\ntopics:\n{topics}stages:\n{stages}")
     }
 
     /// Returns the name of the topic, and its number of partitions.
@@ -268,8 +278,10 @@ type Producers = BTreeMap<&'static str, ThreadedProducer<DefaultProducerContext>
 impl Feed {
     fn send(&mut self, producers: &Producers, count: usize) {
         for Event { id, shop, amount, at } in self.events.drain(..count.min(self.events.len())) {
-            let (key, value) =
-                (id.to_string(), json!({"id": id, "shop": shop, "amount": amount, "at": at}).to_string());
+            let key = id.to_string();
+            // A shuffle narrows only records that get much shorter.
+            let note = if id % 5 == 0 { "" } else { "a text that no stage reads" };
+            let value = json!({"id": id, "shop": shop, "amount": amount, "at": at, "note": note}).to_string();
             let mut record = BaseRecord::to(&self.topic).key(&key).payload(&value);
             (record.partition, record.timestamp) = (self.partition, self.has_timestamps.then_some(at));
             producers[self.partitioner].send(record).map_err(|(error, _)| error).expect("the queue has room");

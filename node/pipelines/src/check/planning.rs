@@ -68,6 +68,8 @@ impl Checker {
         let (severity, what) =
             if !spec.kinds.is_empty() || spec.stages.iter().any(|of| of.reading.stated.is_some()) {
                 (Severity::Error, "\"read\" and \"kind\"")
+            } else if spec.optimize.is_stated {
+                (Severity::Error, "the switches of \"optimize\"")
             } else if spec.level > 1 && split.is_ok_and(|split| needs_new_shuffle(spec, &split)) {
                 (Severity::Error, "the groups of a plugin that release 0.3 does not know")
             } else if planned.plan.has_tables() {
