@@ -79,6 +79,7 @@ async fn records_with_many_headers_take_a_bounded_amount_of_memory() {
             from: vec!["in".into()],
             plugins: vec![plugin],
             keys: KeyUse::default(),
+            shuffle: Default::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

@@ -19,6 +19,7 @@ mod keys;
 mod level;
 mod load;
 mod look_ups;
+mod narrowing;
 mod node;
 mod order;
 mod passwords;

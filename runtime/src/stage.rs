@@ -19,10 +19,12 @@
 //! output       gathers outputs into batches      rejection   rejected records and dead letters
 //! ports        opens ports; a cluster in memory  observe     metrics, lag, warnings and taps
 //! shadow       compares two versions, and commits nothing
+//! narrowing    shuffles only the fields that are read
 //! ```
 
 mod chain;
 mod deployment;
+mod narrowing;
 mod observe;
 mod output;
 mod ports;
@@ -44,6 +46,7 @@ pub use millstream_port::{
     PortFactory, PortRequest, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,
     TopicRules, on_beat,
 };
+pub use narrowing::{MARK_HEADER, ShuffleSpec};
 pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
@@ -60,6 +63,7 @@ pub(crate) use chain::Chain;
 pub(crate) use chain::crash_lines::CrashLines;
 pub(crate) use deployment::instances::{DeployedChains, start_chains};
 pub(crate) use deployment::{AfterCrash, Crash, Deployment};
+pub(crate) use narrowing::{Forms, Narrowing};
 pub(crate) use observe::tap::TappedBatch;
 pub(crate) use output::assemble::Assembler;
 pub(crate) use output::repartition::with_source;

@@ -82,6 +82,7 @@ impl Fixture {
             from: vec!["in".into()],
             plugins: plugins.iter().map(plugin).collect(),
             keys: KeyUse::default(),
+            shuffle: Default::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

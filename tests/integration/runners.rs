@@ -78,6 +78,7 @@ impl Fixture {
             from: vec!["in".into(), "other".into()],
             plugins: vec![plugin],
             keys: KeyUse::default(),
+            shuffle: Default::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

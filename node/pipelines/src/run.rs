@@ -427,6 +427,7 @@ mod tests {
             tables: Vec::new(),
             standby: 0,
             keys: millstream_runtime::stage::KeyUse::default(),
+            shuffle: Default::default(),
             time: millstream_runtime::time::StageTime::default(),
             to: vec!["t".into()],
             group: String::new(),

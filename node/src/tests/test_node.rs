@@ -174,6 +174,7 @@ pub(super) fn stage_with_state(pipeline: &str, name: &str, from: &[&str]) -> Sta
         from: from.iter().map(|&topic| topic.into()).collect(),
         plugins: Vec::new(),
         keys: KeyUse::default(),
+        shuffle: Default::default(),
         canary: None,
         tables: Vec::new(),
         standby: 0,

@@ -30,8 +30,8 @@ use table_rows::shuffle::{self, Change, Envelopes, KEY_HEADER};
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
-/// In a repartition topic, these headers give a record's key and source, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 3] = [KEY_HEADER, "__by.source", ROW_HEADER];
+/// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
+const HOST_HEADERS: [&str; 4] = [KEY_HEADER, "__by.source", "__by", ROW_HEADER];
 
 /// The host sets `groups`, `everywhere`, `key_header` and `source_header` in the stages that write its repartition topics.
 #[derive(Deserialize, ConfigSchema)]

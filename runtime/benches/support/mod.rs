@@ -92,6 +92,7 @@ pub(crate) fn stage(position: Position, job: &Job) -> StageSpec {
         from: vec!["in".into()],
         plugins: job.plugin.iter().map(plugin).collect(),
         keys: KeyUse::default(),
+        shuffle: Default::default(),
         canary: None,
         tables: Vec::new(),
         standby: 0,

@@ -64,6 +64,7 @@ impl Fixture {
             tables: Vec::new(),
             standby: 0,
             keys: crate::stage::KeyUse::default(),
+            shuffle: Default::default(),
             time: crate::time::StageTime::default(),
             to: vec!["orders".into()],
             group: String::new(),

@@ -47,6 +47,9 @@ pub struct Plan {
     /// The descriptions since a deploy has changed one. They decide what the parts write, but not how they are split.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deployed: Option<Descriptions>,
+    /// False in earlier plans, whose shuffles carry whole records.
+    #[serde(default)]
+    may_narrow: bool,
 }
 
 /// Those of each part's plugins.
@@ -182,6 +185,11 @@ impl Plan {
             deletes: *self.parts.get(part)?.deletes.get(index)?,
             index: Some(index),
         })
+    }
+
+    /// Returns the running description of a part's first plugin, if a shuffle may be narrowed for it.
+    pub(super) fn narrowed_for(&self, part: &str) -> Option<&Description> {
+        self.running().get(part)?.first().filter(|_| self.may_narrow)
     }
 
     pub(super) fn is_regrouped(&self, part: &str) -> bool {

@@ -13,6 +13,7 @@ use super::idle_grants::check_effects;
 use super::keys::{SLOW_RECORDS_MAX, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::look_ups::check_look_up;
+use super::narrowing::plan_shuffles;
 use super::plan::{Plan, check_description};
 use super::problem::{Place, Problem, Problems, did_you_mean};
 use super::relations::{
@@ -108,6 +109,11 @@ pub fn validate(
     if problems.error_count() == 0 {
         plan = check_configs(spec, &mut resolved, clock, environment, formats, stop, &mut problems);
     }
+    plan_shuffles(spec, plan.as_deref().or(spec.plan.as_deref()), &mut resolved, &|topic| {
+        let is_own_view =
+            spec.stages.iter().any(|part| part.position == Position::View && part.name == topic);
+        !(is_own_view || topics.is_view(topic) || is_compacted(spec, topics, topic))
+    });
     for (definition, stage) in resolved {
         match &definition.inline {
             None => stages.push(stage),
@@ -119,6 +125,7 @@ pub fn validate(
             }),
         }
     }
+    super::chains::find_chains(&mut stages);
     let pipeline = Pipeline { name: spec.name.clone(), topics: spec.topics.clone(), stages, inlines };
     let errors = problems.error_count();
     let pipeline = if errors == 0 { Some(pipeline) } else { None };
@@ -215,6 +222,7 @@ pub(super) fn resolve(
         runner,
         from: names(&stage.from),
         keys: key_use(spec, stage),
+        shuffle: Default::default(),
         plugins,
         canary,
         tables: stage.tables.iter().map(table).collect(),

@@ -127,6 +127,7 @@ mod tests {
             standby: 0,
             time: crate::time::StageTime::default(),
             keys: crate::stage::KeyUse::default(),
+            shuffle: Default::default(),
             to: vec!["orders".into()],
             group: String::new(),
             parallelism: 1,

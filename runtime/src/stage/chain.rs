@@ -2,6 +2,7 @@
 
 pub(super) mod crash_lines;
 mod deletes;
+mod narrow;
 mod numbers;
 mod promises;
 mod sizes;
@@ -15,6 +16,7 @@ use millstream_description::{CHANGE_HEADER, Description};
 
 use self::crash_lines::CrashLines;
 use self::deletes::{Deleter, with_tombstones};
+use self::narrow::Narrow;
 use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
 use super::rejection::Rejection;
@@ -55,6 +57,7 @@ pub(crate) struct Chain {
     /// The stage's `time:`.
     field: Option<TimeField>,
     pub(super) stamps: Stamps,
+    pub(super) narrow: Narrow,
     /// The present time, if the last batch consists of timers.
     timers_ms: Option<i64>,
     /// The index of the plugin that keeps state, and the state of the stage's partitions.
@@ -167,6 +170,7 @@ impl Chain {
         let with_state = plugins.iter().position(|link| link.plugin.has_state());
         let spec = &shared.spec;
         Ok(Self {
+            narrow: Narrow::new(spec, links.first()),
             links,
             records_for_calls: plugins.iter().filter_map(StagePlugin::records_for_calls).min(),
             versions: plugins.iter().map(StagePlugin::label).collect::<Vec<_>>().join(",").into(),
@@ -339,6 +343,7 @@ impl Chain {
         self.timers_ms = timers_of(input).map(|_| self.clock.wall_ms());
         self.derived =
             self.stamps.begin(input, self.field.as_ref().filter(|_| self.timers_ms.is_none())).or(replaced);
+        self.begin_narrow(input)?;
         // Timers go to the plugin that has set them.
         let (count, with_state) = (self.links.len(), self.states.as_ref().map(|(index, _)| *index));
         let first = with_state.filter(|_| self.timers_ms.is_some()).unwrap_or(0);
@@ -360,7 +365,7 @@ impl Chain {
         if !has_timers {
             self.note_passed(input);
         }
-        Ok(())
+        self.end_narrow()
     }
 
     /// Notes the timestamps of the records that the plugins have returned so far.

@@ -7,6 +7,7 @@ use millstream_port::{Changelog, Delivery, StoredName};
 use millstream_record::Compression;
 
 use super::deployment::Canary;
+use super::narrowing::ShuffleSpec;
 use super::observe::tap::TapFate;
 use super::output::repartition::REPARTITION_PREFIX;
 use crate::batch::Position;
@@ -239,6 +240,7 @@ pub struct StageSpec {
     pub runner: Option<RunnerSpec>,
     pub from: Vec<Arc<str>>,
     pub keys: KeyUse,
+    pub shuffle: ShuffleSpec,
     /// The chain of plugins. Without plugins the stage copies records.
     pub plugins: Vec<StagePlugin>,
     pub canary: Option<Canary>,
@@ -339,6 +341,7 @@ impl StageSpec {
             && self.runner == other.runner
             && self.from == other.from
             && self.keys == other.keys
+            && self.shuffle == other.shuffle
             && self.to == other.to
             && self.tables == other.tables
             && self.standby == other.standby

@@ -162,6 +162,8 @@ pub(crate) struct StageShared {
     /// Set together with `states`.
     pub(crate) key_check: Option<Arc<KeyCheck>>,
     pub(crate) row_order: Option<Arc<RowOrder>>,
+    /// Reads the originals of a narrow shuffle.
+    pub(super) backend: Option<StateBackend>,
     status: Mutex<MutableStatus>,
     pub(super) warnings: Warnings,
 }
@@ -218,6 +220,7 @@ impl StageShared {
             event_time: None,
             key_check: None,
             row_order: None,
+            backend: None,
             status: Mutex::new(status),
             warnings: Warnings::default(),
         }
@@ -234,6 +237,7 @@ impl StageShared {
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
         let order = |rows| Arc::new(RowOrder::new(backend.clone(), self.spec.changelog(), rows));
         self.row_order = self.spec.keys.copied_rows.map(order);
+        self.backend = Some(backend.clone());
         if self.spec.has_state() {
             let mut check = self.spec.key_check(backend, &self.clock);
             check.offsets =

@@ -79,6 +79,7 @@ impl Fixture {
             from: vec!["in".into()],
             plugins: guests.iter().enumerate().map(plugin).collect(),
             keys: KeyUse::default(),
+            shuffle: Default::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

@@ -167,6 +167,7 @@ impl RunTrial {
             },
             plugins: vec![plugin],
             keys: KeyUse::default(),
+            shuffle: Default::default(),
             canary: None,
             tables: Vec::new(),
             standby: 0,

@@ -130,7 +130,8 @@ pub struct Description {
     /// The field of its outputs that it can't compute without its optional state. Plugins that read it are then refused.
     #[serde(skip_serializing_if = "is_default")]
     pub state_sets: Option<String>,
-    /// The paths of all fields that it reads, if no other part of a value reaches its outputs.
+    /// The paths of all fields that it reads, if no other part of a value reaches its outputs. Its shuffle may leave out
+    /// the others.
     #[serde(skip_serializing_if = "is_default")]
     pub fields: Option<Vec<String>>,
     /// True if it imports stores or timers. The host sets this itself.

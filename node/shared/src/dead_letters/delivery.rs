@@ -9,7 +9,7 @@ use millstream_api::records::{Direction, SentState};
 use millstream_base::clock::SystemClock;
 use millstream_pipelines::dead_letters::{Deadlines, Error, Lateness, Letter};
 use millstream_record::Compression;
-use millstream_runtime::stage::{KEY_HEADER, SOURCE_HEADER};
+use millstream_runtime::stage::{KEY_HEADER, MARK_HEADER, SOURCE_HEADER};
 
 use super::access::Access;
 use super::inputs::{Origin, Trust, Withheld, Writer, check_team, origin_of};
@@ -309,7 +309,7 @@ impl Delivery {
 fn restored(letter: &Letter, error: &Error, origin: Option<&Origin<'_>>) -> RecordBytes {
     let mut headers = letter.headers.clone();
     if let Some(Origin { input, .. }) = origin.filter(|origin| !origin.input.sources.is_empty()) {
-        headers.retain(|(name, _)| name != SOURCE_HEADER && name != KEY_HEADER);
+        headers.retain(|(name, _)| name != SOURCE_HEADER && name != KEY_HEADER && name != MARK_HEADER);
         if input.topic != error.topic {
             let source = format!("{} {} {}", error.topic, error.partition, error.offset);
             headers.push((SOURCE_HEADER.to_owned(), Some(source.into_bytes())));

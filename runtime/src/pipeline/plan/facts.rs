@@ -85,7 +85,14 @@ pub fn make_plan(
         problems.warning(part.place, message, Some(remedy));
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
-    let plan = Plan { version: VERSION, kinds: kinds(spec, &facts, &parts), facts, parts, deployed: None };
+    let plan = Plan {
+        version: VERSION,
+        kinds: kinds(spec, &facts, &parts),
+        facts,
+        parts,
+        deployed: None,
+        may_narrow: true,
+    };
     check_moved_inputs(spec, &plan, world, &mut problems);
     check_earlier_drops(spec, &plan, world, &mut problems);
     check_other_readers(spec, &plan, world, &mut problems);

@@ -90,6 +90,7 @@ async fn start(run: &str, ports: impl PortFactory) -> Runtime {
         tables: Vec::new(),
         standby: 0,
         keys: crate::stage::KeyUse::default(),
+        shuffle: Default::default(),
         time: crate::time::StageTime::default(),
         to: vec!["out".into()],
         group: String::new(),

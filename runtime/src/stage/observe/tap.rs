@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use crate::batch::{InputBatch, InputRecord};
 use crate::stage::chain::{ChainOutput, ChainRecord};
+use crate::stage::narrowing::MARK_HEADER;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::undecoded::{KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER, may_name_schema};
 
@@ -292,7 +293,7 @@ impl Queue {
         let mut record = record();
         (record.key, record.value) = (key.map(&mut copy), value.map(&mut copy));
         let mut bytes = record.key.as_ref().map_or(0, Vec::len) + record.value.as_ref().map_or(0, Vec::len);
-        for (at, header) in headers.enumerate() {
+        for (at, header) in headers.filter(|header| header.key != MARK_HEADER.as_bytes()).enumerate() {
             if at == HEADERS_MAX || bytes > 3 * FIELD_BYTES_MAX {
                 cut = true;
                 break;

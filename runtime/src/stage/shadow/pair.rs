@@ -14,6 +14,8 @@ use super::{Gap, Shadow};
 use crate::batch::InputBatch;
 use crate::clock::{Clock, SharedClock};
 use crate::environment::Replay;
+use crate::stage::narrowing::originals::Originals;
+use crate::stage::narrowing::reader::has_marks;
 use crate::stage::spec::StageSpec;
 use crate::state::TimerClock;
 
@@ -23,6 +25,7 @@ const FLUSH_ROUNDS: usize = 4;
 pub(super) struct Pair {
     running: Twin,
     new: Twin,
+    originals: Originals,
     clock: Arc<StepClock>,
     replay: Arc<Replay>,
     /// The last step of each partition, without its records.
@@ -59,10 +62,17 @@ impl Pair {
         let clock = Arc::new(StepClock { wall_ms: node.wall_ms().into(), node });
         let running = Twin::start(shadow, running, Arc::clone(&clock) as _, replay).await?;
         let new = Twin::start(shadow, shadow.new.clone(), Arc::clone(&clock) as _, replay).await?;
-        Ok(Self { running, new, clock, replay: Arc::clone(replay), last_steps: BTreeMap::new() })
+        let originals = Originals::of(&shadow.stage.spec, Some(shadow.backend.clone()));
+        Ok(Self { running, new, originals, clock, replay: Arc::clone(replay), last_steps: BTreeMap::new() })
     }
 
-    pub(super) async fn step(&mut self, step: Step, diff: &mut StageDiff) -> Result<(), Gap> {
+    pub(super) async fn step(&mut self, mut step: Step, diff: &mut StageDiff) -> Result<(), Gap> {
+        // The new version may read other fields.
+        if let Work::Batch(input) = &mut step.work
+            && has_marks(input)
+        {
+            *input = self.originals.restore(input).await?;
+        }
         self.run(&step, diff).await?;
         let input = match &step.work {
             Work::Batch(input) => Some(input),

@@ -96,6 +96,9 @@ impl BatchProcessor {
         &mut self,
         input: &InputBatch,
     ) -> Result<Option<Result<(), (usize, PluginError)>>, Halt> {
+        // A tap shows the whole output of each record.
+        let output = self.topology.outputs.first().filter(|_| !self.shared.taps.is_open());
+        self.chains.of_mut(input.partition).narrow.prepare(output.map(|topic| topic.rules.clone()));
         if self.chains.of(input.partition).records_for_calls.is_none() {
             return Ok(Some(self.chains.of_mut(input.partition).transform(input).await));
         }

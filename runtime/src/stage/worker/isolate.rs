@@ -41,6 +41,9 @@ impl BatchProcessor {
                 self.end_part(input, &range, &part, rejected).await;
                 continue;
             };
+            if self.chains.of(input.partition).narrow.needs_originals {
+                return Err(Halt::NoRoom("a new version of the plugin needs whole records".to_owned()));
+            }
             self.shared.metrics.count_error(error.kind());
             if let PluginError::State { reason } = error {
                 return Err(Halt::NoRoom(reason));

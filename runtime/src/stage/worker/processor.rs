@@ -1,12 +1,13 @@
 //! Processes batches on the worker thread: opens a batch, maps it through the plugins, and handles their failures.
 
+use std::borrow::Cow;
 use std::iter::Peekable;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use millstream_port::{FetchedPartition, TopicPartition};
+use millstream_port::{FetchedPartition, StateError, TopicPartition};
 use millstream_record::{BatchError, RecordBatch};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +20,7 @@ use crate::batch::{InputBatch, Position};
 use crate::plugin::PluginError;
 use crate::stage::deployment::instances::{DeployedChains, not_started, start_chains};
 use crate::stage::deployment::{AfterCrash, Crash};
+use crate::stage::narrowing::originals::Originals;
 use crate::stage::observe::consumer_lag::consumer_lag;
 use crate::stage::spec::OnError;
 use crate::stage::status::{StageFailure, StageShared, StageState};
@@ -51,6 +53,7 @@ pub(in crate::stage) struct BatchProcessor {
     pub(super) has_all_clocks: bool,
     /// The last wait for a service, until a batch succeeds.
     pub(super) outage_wait: Duration,
+    originals: Originals,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,
 }
@@ -69,7 +72,7 @@ pub(crate) enum Halt {
 /// The result of mapping the records of one call.
 enum Mapping {
     Done,
-    /// The records are too many for one call, or their HTTP calls were given up.
+    /// The records are too many for one call, their originals are needed, or their HTTP calls were given up.
     Again,
     /// The plugin at this index fails, and no other version may be tried.
     Failed(usize, PluginError),
@@ -89,6 +92,7 @@ impl BatchProcessor {
         let (clocks, checked) = Default::default();
         let reading = TopicPartition { topic: Arc::default(), partition: 0 };
         Ok(Self {
+            originals: Originals::of(&shared.spec, shared.backend.clone()),
             shared,
             task,
             chains,
@@ -233,6 +237,7 @@ impl BatchProcessor {
                 }
             }
         }
+        self.originals.clear_cache();
         self.unit.jobs += 1;
         self.fire_due_timers().await
     }
@@ -284,25 +289,38 @@ impl BatchProcessor {
         &mut self,
         fetched: &FetchedPartition,
         input: &InputBatch,
-        bytes: usize,
+        mut bytes: usize,
         mut position: i64,
     ) -> Result<bool, Halt> {
         let described_max = self.shared.spec.keys.call_records_max.unwrap_or(usize::MAX);
+        let mut input = Cow::Borrowed(input);
         let mut start = 0;
         loop {
             let part = input.part(start, self.chains.of(input.partition).records_max().min(described_max));
-            let counts = BatchCounts::of(&part, if start == 0 { bytes } else { 0 });
+            let counts = BatchCounts::of(&part, bytes);
             if self
                 .work_part(&part, counts, false)
                 .await
                 .map_err(|halt| with_place(halt, fetched, position))?
             {
                 start += part.len();
+                bytes = 0;
                 let Some(next) = input.records.get(start) else { return Ok(true) };
                 position = input.offset(next);
                 // The unit has the results of this part, also if the next one fails.
                 self.advance_to(&self.reading.clone(), position)?;
                 self.report_lag(fetched, position);
+            } else if self.chains.of(input.partition).narrow.needs_originals {
+                drop(part);
+                let rest = input.slice(start..input.len());
+                input = match self.originals.restore(&rest).await {
+                    Ok(whole) => Cow::Owned(whole),
+                    Err(StateError::Fatal(reason)) => {
+                        return Err(self.input_failure(&reason, position).into());
+                    }
+                    Err(error) => return Err(Halt::NoRoom(error.to_string())),
+                };
+                start = 0;
             }
             if self.unit.is_full(self.shared.clock.monotonic()) {
                 self.send_unit(None).await;
@@ -362,6 +380,10 @@ impl BatchProcessor {
             self.shared.feeds.begin(input.partition);
             let Some(mapped) = self.map(input).await? else { return Ok(Mapping::Again) };
             let Err((plugin, error)) = mapped else { break };
+            if self.chains.of(input.partition).narrow.needs_originals {
+                self.shared.set_state(StageState::Running);
+                return Ok(Mapping::Again);
+            }
             if self.chains.of_mut(input.partition).shrink(input, plugin, &error) {
                 self.restart_crashed(input.partition, plugin, &error).await?;
                 self.shared.set_state(StageState::Running);

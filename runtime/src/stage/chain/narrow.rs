@@ -1,0 +1,85 @@
+//! The steps of a chain before and behind a narrow shuffle.
+
+use millstream_port::TopicRules;
+
+use super::{Chain, Link};
+use crate::batch::InputBatch;
+use crate::plugin::PluginError;
+use crate::stage::narrowing::reader::{has_marks, unmarked};
+use crate::stage::narrowing::writer::Marks;
+use crate::stage::narrowing::{Forms, Narrowing};
+use crate::stage::spec::StageSpec;
+
+/// The settings of a chain, and the facts about its last batch.
+#[derive(Default)]
+pub(in crate::stage) struct Narrow {
+    narrowing: Option<Narrowing>,
+    /// The forms that the first plugin may get.
+    forms: Forms,
+    /// False in a trial or a shadow, which has only whole records.
+    is_live: bool,
+    output: Option<TopicRules>,
+    written: Option<Marks>,
+    has_read_marks: bool,
+    /// True if the batch must be mapped again, with whole records.
+    pub(in crate::stage) needs_originals: bool,
+}
+
+impl Narrow {
+    pub(super) fn new(spec: &StageSpec, first: Option<&Link>) -> Self {
+        // A dead letter has the whole record.
+        let first = first.filter(|_| spec.on_error.dead_letter().is_none());
+        let forms = first.map(|link| Forms::of(&link.description)).unwrap_or_default();
+        Self { narrowing: spec.shuffle.narrowing.clone(), forms, ..Self::default() }
+    }
+
+    /// Prepares for a batch of a running stage. Without the rules of its output, a writer leaves all records whole.
+    pub(in crate::stage) fn prepare(&mut self, output: Option<TopicRules>) {
+        self.is_live = true;
+        self.output = output;
+        self.needs_originals = false;
+    }
+}
+
+impl Chain {
+    /// Narrows the input of a writer, or removes the marks from that of a reader.
+    pub(super) fn begin_narrow(&mut self, input: &InputBatch) -> Result<(), (usize, PluginError)> {
+        let current = self.derived.as_ref().unwrap_or(input);
+        self.narrow.written = None;
+        self.narrow.has_read_marks = self.narrow.is_live && has_marks(current);
+        if self.narrow.has_read_marks {
+            let Some(opened) = unmarked(current, self.narrow.forms) else {
+                return Err(self.ask_for_originals());
+            };
+            self.derived = Some(opened.batch);
+        } else if let Some(narrowing) = &self.narrow.narrowing
+            && self.narrow.output.is_some()
+            && self.stamps.are_complete()
+            && let Some((batch, marks)) = narrowing.apply(current)
+        {
+            self.derived = Some(batch);
+            self.narrow.written = Some(marks);
+        }
+        Ok(())
+    }
+
+    /// Marks the outputs of a writer, or checks those of a reader.
+    pub(super) fn end_narrow(&mut self) -> Result<(), (usize, PluginError)> {
+        if let (Some(marks), Some(narrow), Some(last)) = (&self.narrow.written, &self.derived, self.last) {
+            marks.attach(narrow, &mut self.links[last].out);
+        }
+        let Some(first) = self.links.first().filter(|_| self.narrow.has_read_marks) else { return Ok(()) };
+        if first.out.outputs.iter().any(|output| output.body.is_none()) {
+            self.changes = None;
+            let why = "its description has `fields`, but it has passed a record on as it is: correct its `describe`";
+            return Err((0, PluginError::Stop(why.to_owned())));
+        }
+        Ok(())
+    }
+
+    fn ask_for_originals(&mut self) -> (usize, PluginError) {
+        self.narrow.needs_originals = true;
+        self.changes = None;
+        (0, PluginError::Stop("it needs whole records".to_owned()))
+    }
+}
