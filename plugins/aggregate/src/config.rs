@@ -32,8 +32,8 @@ pub(crate) struct Config {
     zone: Option<Value>,
     /// The time for which a window stays open for late records. Default: `0s`.
     grace: Option<Value>,
-    /// `close` writes one result when the window closes, and `change` writes a result for each record. Default: `close`
-    /// with a window, otherwise `change`.
+    /// `close` writes one result when the window closes, and `change` writes a result for each record. Without a
+    /// window, `batch` writes one for each group in a batch of events. Default: `close` with a window, otherwise `change`.
     emit: Option<Emit>,
     /// The handling of a record whose windows are all closed. It is counted as late. So is one that misses only some
     /// hopping windows, but it stays in the others. Default: `drop`.
@@ -54,6 +54,7 @@ pub(crate) struct Config {
 pub(crate) enum Emit {
     Close,
     Change,
+    Batch,
 }
 
 /// Decides what happens to records whose windows are closed.
@@ -197,6 +198,11 @@ impl Config {
         let emit = match (self.emit, &window) {
             (Some(Emit::Close), None) => {
                 return Err("`emit` is close, but there is no `window` that closes: use change".to_owned());
+            }
+            (Some(Emit::Batch), Some(_)) => {
+                return Err(
+                    "`emit` is batch, which is for totals without a `window`: use close or change".to_owned()
+                );
             }
             (emit, window) => emit.unwrap_or(if window.is_some() { Emit::Close } else { Emit::Change }),
         };

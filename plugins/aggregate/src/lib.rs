@@ -6,7 +6,7 @@
 //!   window: 1m              # or 1d, 1w, 1mo, {hopping: 5m, every: 1m}, {session: 30s}; without it, since the beginning
 //!   zone: Asia/Tokyo        # where days and hours begin; without it, UTC
 //!   grace: 10s              # how long a window waits for late records
-//!   emit: close             # once when the window closes (the default), or at each `change`
+//!   emit: close             # once when the window closes (the default), or at each `change`; for totals, also each `batch`
 //!   late: drop              # records whose window is closed: `drop` and count them (the default), or `reject`
 //!   values:
 //!     requests: count
@@ -43,7 +43,7 @@ use config::{Changes, Config, Emit, Function, Late, Plan, Span, WindowPlan};
 use groups::Groups;
 use made_with::MadeWith;
 use members::Sets;
-use millstream_sdk::description::{CHANGE_HEADER, KEY_FIELDS_HEADER, ROW_HEADER};
+use millstream_sdk::description::{CHANGE_HEADER, KEY_FIELDS_HEADER, PARTIAL_HEADER, Partial, ROW_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
@@ -85,6 +85,12 @@ struct Aggregate {
     expects_envelopes: bool,
     made_with: MadeWith,
     emit: Emit,
+    /// True if its description asks for partials. Otherwise their header may be a producer's.
+    takes_partials: bool,
+    /// The number of the batch's records so far.
+    records: usize,
+    /// With `emit: batch`: the groups that the batch has changed, each with the index of its last record.
+    unwritten: BTreeMap<Vec<u8>, usize>,
     changes: Changes,
     bounds: Bounds,
     /// Memory that each output uses again.
@@ -120,7 +126,9 @@ impl Transform for Aggregate {
     type Config = Config;
 
     fn new(config: Config) -> Result<Self> {
-        let Plan { by, window, emit, changes, values } = config.check().map_err(Error::stop)?;
+        let plan = config.check().map_err(Error::stop)?;
+        let takes_partials = description::combines(&plan).is_some();
+        let Plan { by, window, emit, changes, values } = plan;
         let mut fields = JsonFields::default();
         let groups = Groups::new(by.clone(), &mut fields).map_err(Error::stop)?;
         let mut summary = Summary::new(&values, &mut fields).map_err(|error| Error::stop(error.reason()))?;
@@ -163,6 +171,9 @@ impl Transform for Aggregate {
             expects_envelopes,
             made_with,
             emit,
+            takes_partials,
+            records: 0,
+            unwritten: BTreeMap::new(),
             changes,
             bounds: Bounds::default(),
             json: String::new(),
@@ -170,7 +181,13 @@ impl Transform for Aggregate {
         })
     }
 
+    fn begin_batch<'a>(&mut self, _: impl Iterator<Item = Record<'a>>) {
+        self.records = 0;
+        self.unwritten.clear();
+    }
+
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.records += 1;
         let at = Moment::of(&record);
         let is_running = matches!(self.memory, Memory::Always(_));
         let has_other_headers = record.headers().len() > usize::from(at.numbers.is_some());
@@ -194,19 +211,61 @@ impl Transform for Aggregate {
                  `changes: count` to count each change as a record",
             ));
         }
+        self.add_event(&record, at, has_held_back, out)
+    }
+
+    fn end_batch<'a>(
+        &mut self,
+        records: impl Iterator<Item = Record<'a>>,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        if self.unwritten.is_empty() {
+            return Ok(());
+        }
+        let groups: BTreeMap<usize, Vec<u8>> =
+            std::mem::take(&mut self.unwritten).into_iter().map(|(group, index)| (index, group)).collect();
+        for (index, record) in records.enumerate() {
+            if let Some(group) = groups.get(&index)
+                && let Memory::Always(all) = &mut self.memory
+                && let Some(totals) = all.get(group.as_slice())?
+            {
+                self.put_totals(&record, group, totals, out)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Aggregate {
+    /// Adds a record, or the partial that it carries.
+    fn add_event(
+        &mut self,
+        record: &Record<'_>,
+        at: Moment,
+        has_held_back: bool,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
         let (few, mut many) = (&mut [None; FEW_FIELDS], Vec::new());
         let found = few.get_mut(..self.expected.len()).unwrap_or_else(|| {
             many.resize(self.expected.len(), None);
             &mut many
         });
-        self.find(&record, found)?;
+        self.find(record, found)?;
         let mut buffer = std::mem::take(&mut self.key);
-        let key = self.groups.key_of(&record, found, &mut buffer)?;
+        let key = self.groups.key_of(record, found, &mut buffer)?;
         let reading = self.summary.read(at, found)?;
+        let header =
+            record.header(PARTIAL_HEADER).filter(|_| self.takes_partials).and_then(|header| header.value);
+        let partial = header.map(serde_json::from_slice::<Partial>).transpose().map_err(Error::reject)?;
+        let added =
+            partial.as_ref().map(|of| self.summary.totals_of_partial(of, &self.expected)).transpose()?;
         let is_written = has_held_back && self.emit == Emit::Change;
         let mut failure = None;
         let add = |totals| {
             let mut totals = Totals { is_written, ..self.summary.open(totals) };
+            if let Some(added) = &added {
+                return self.summary.merge(totals, added.clone());
+            }
             if let Err(error) = self.summary.add(&mut totals, &reading, &mut self.sets) {
                 failure.get_or_insert(error);
             }
@@ -214,36 +273,51 @@ impl Transform for Aggregate {
         };
         match &mut self.memory {
             Memory::Windows(windows) => {
-                let updated = windows.update(key, record.timestamp(), add)?;
+                let updated = windows.update_partial(key, record.timestamp(), partial.as_ref(), add)?;
                 if self.emit == Emit::Change {
                     for window in updated {
-                        self.put_window(&record, key, window, out)?;
+                        self.put_window(record, key, window, out)?;
                     }
                 }
             }
             Memory::Always(all) => {
                 let totals = all.update(key, add)?;
-                let twin = match self.groups.ambiguous(key) {
-                    Some(group) if self.made_with.may_have_twin(&group, all)? => all.get(group.twin())?,
-                    _ => None,
-                };
-                match twin {
-                    Some(_) => {
-                        self.put_twins((&record, record.timestamp()), key, [Some(totals), twin], out)?
-                    }
-                    None => self.put_row((&record, record.timestamp()), key, None, Some(totals), out)?,
+                if self.emit == Emit::Change {
+                    self.put_totals(record, key, totals, out)?;
                 }
             }
         }
-        self.key = buffer;
         self.summary.reuse(reading);
         // An error discards the record's outputs and changes.
         failure.map_or(Ok(()), Err)?;
-        self.summary.take_unused().into_iter().try_for_each(|set| self.sets.discard(set))
+        self.summary.take_unused().into_iter().try_for_each(|set| self.sets.discard(set))?;
+        if self.emit == Emit::Batch {
+            self.unwritten.insert(key.to_vec(), self.records - 1);
+        }
+        self.key = buffer;
+        Ok(())
     }
-}
 
-impl Aggregate {
+    /// Writes the running totals of a group of events.
+    #[inline]
+    fn put_totals(
+        &mut self,
+        record: &Record<'_>,
+        key: &[u8],
+        totals: Totals,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        let Memory::Always(all) = &mut self.memory else { return Ok(()) };
+        let twin = match self.groups.ambiguous(key) {
+            Some(group) if self.made_with.may_have_twin(&group, all)? => all.get(group.twin())?,
+            _ => None,
+        };
+        match twin {
+            Some(_) => self.put_twins((record, record.timestamp()), key, [Some(totals), twin], out),
+            None => self.put_row((record, record.timestamp()), key, None, Some(totals), out),
+        }
+    }
+
     #[inline]
     fn find<'r>(&self, record: &Record<'r>, found: &mut [Option<&'r str>]) -> Result<()> {
         self.fields.find_into(record.value(), found)?;

@@ -1,5 +1,6 @@
 //! The values of an output, and what is kept to know them.
 
+mod partial;
 pub(crate) mod ranks;
 
 use std::cell::RefCell;

@@ -2,6 +2,7 @@
 
 mod changes;
 mod members;
+mod partials;
 mod table;
 
 use millstream_sdk::testing::{Harness, Input, Outcome};
@@ -365,7 +366,7 @@ fn an_invalid_configuration_is_refused() {
     window(r#""grace":"1s""#, "`grace` needs a `window`");
     window(r#""late":"drop""#, "`late` needs a `window`");
     window(r#""emit":"close""#, "there is no `window` that closes");
-    window(r#""emit":"never""#, "unknown variant `never`, expected `close` or `change`");
+    window(r#""emit":"never""#, "unknown variant `never`, expected one of `close`, `change`, `batch`");
 }
 
 /// Symptom: the median of 1, 1e400 and 1e500 was 1.79e308. Cause: histograms count floating point numbers.

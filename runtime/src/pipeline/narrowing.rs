@@ -51,6 +51,8 @@ fn narrowing(
     }
     let mut found = Narrowing::new(plugin, &keys)?;
     found.forms.narrow = found.forms.narrow.filter(|_| spec.optimize.narrow);
+    let may_combine = spec.optimize.combine && !super::order::numbering_of(spec, writer).adds();
+    found.forms.partial = found.forms.partial.filter(|_| may_combine);
     (found.forms != Forms::default()).then_some(found)
 }
 

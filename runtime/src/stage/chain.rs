@@ -390,6 +390,7 @@ impl Chain {
             if self.derived.as_ref().is_some_and(InputBatch::is_empty) {
                 break;
             }
+            self.remove_false_partials(input, index);
             let link = &mut self.links[index];
             // Memory never shrinks, so only a new instance can keep to a limit that was lowered.
             let memory = link.config.capabilities.prefixes.check_memory();

@@ -3,11 +3,13 @@
 
 mod comparison;
 mod origin;
+mod partial;
 
 use serde::{Deserialize, Serialize};
 
 pub use comparison::{Earlier, Effect};
 pub use origin::Origin;
+pub use partial::{Combines, PARTIAL_HEADER, Partial, PartialNumbers};
 
 /// The header of a captured record: `c` for a new row, `u`, `d`, `r` for a row that is read again, or `t` for a TRUNCATE.
 pub const CHANGE_HEADER: &str = "cdc.op";
@@ -134,6 +136,9 @@ pub struct Description {
     /// the others.
     #[serde(skip_serializing_if = "is_default")]
     pub fields: Option<Vec<String>>,
+    /// Set if it takes records that were added up before its shuffle. That needs `fields` and `keeps_time`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub combines: Option<Combines>,
     /// True if it imports stores or timers. The host sets this itself.
     #[serde(skip_serializing_if = "is_default")]
     pub has_state: bool,

@@ -68,6 +68,14 @@ type Description struct {
 	StateIsOptional bool     `json:"state_is_optional,omitzero"`
 	StateSets       string   `json:"state_sets,omitzero"`
 	Fields          []string `json:"fields,omitzero"`
+
+	Combines *Combines `json:"combines,omitzero"`
+}
+
+// Combines lets the host add up records before the shuffle. Their totals are in the header "millstream.partial".
+type Combines struct {
+	Numbers []string `json:"numbers,omitzero"`
+	SliceMs uint64   `json:"slice_ms,omitzero"`
 }
 
 // Groups names the records that must meet in one partition.

@@ -38,6 +38,7 @@ export interface Description extends Partial<Record<Flag, boolean>> {
   wait_ms?: number;
   window_ms?: number;
   fields?: string[];
+  combines?: { numbers?: string[]; slice_ms?: number };
   looks_up?: string;
   state?: string;
   state_sets?: string;

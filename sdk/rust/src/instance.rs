@@ -87,6 +87,9 @@ impl<T: Transform> Held<T> {
             self.step(position, Record::from_packed(batch, index, record), &mut out, &mut rejected)?;
             position += length;
         }
+        let all = (0..).zip(RecordIter::new(records).map_while(Result::ok));
+        self.transform
+            .end_batch(all.map(|(index, record)| Record::from_packed(batch, index, record)), &mut out)?;
         let Sink::Packed(packed) = out.into_sink() else { unreachable!("the sink stays what it was made") };
         let outputs = packed.finish();
         self.output_bytes = outputs.len();
@@ -102,6 +105,8 @@ impl<T: Transform> Held<T> {
         for ((position, index), message) in (0..).zip(0..).zip(messages) {
             self.step(position, Record::from_typed(batch, index, message), &mut out, &mut rejected)?;
         }
+        let all = (0..).zip(messages).map(|(index, message)| Record::from_typed(batch, index, message));
+        self.transform.end_batch(all, &mut out)?;
         let Sink::Typed(outputs) = out.into_sink() else { unreachable!("the sink stays what it was made") };
         Ok((outputs, rejected))
     }

@@ -55,6 +55,16 @@ pub trait Transform: Sized + 'static {
 
     /// Decides what happens to one record. A record without an output is dropped.
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()>;
+
+    /// Sees all records of a batch again after the last one, to write outputs that stand for several. No output may be made
+    /// from a rejected record. An error discards the whole call, and a rejection stops the stage.
+    fn end_batch<'a>(
+        &mut self,
+        _records: impl Iterator<Item = Record<'a>>,
+        _out: &mut Output<'_>,
+    ) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// The configuration of a transform that has none: any key is an error.

@@ -73,6 +73,7 @@ use self::sessions::Pages;
 use self::settings::Settings;
 use self::span::Span;
 use self::stored::{EntryKeys, Stored};
+use crate::description::Partial;
 use crate::state::{Key, required};
 use crate::{Clock, Error, Record, Result, State, Timers, metrics};
 
@@ -124,6 +125,18 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         &mut self,
         key: impl Key,
         timestamp: i64,
+        change: impl FnMut(Option<T>) -> T,
+    ) -> Result<Vec<Window<T>>> {
+        self.update_partial(key, timestamp, None, change)
+    }
+
+    /// Does the same as [`update`](Self::update) for a record that may carry a partial. All records of a late one are
+    /// counted. It is rejected if they belong to sessions or to different windows, so that the host passes them one by one.
+    pub fn update_partial(
+        &mut self,
+        key: impl Key,
+        timestamp: i64,
+        partial: Option<&Partial>,
         mut change: impl FnMut(Option<T>) -> T,
     ) -> Result<Vec<Window<T>>> {
         if timestamp < 0 {
@@ -131,6 +144,11 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
         }
         let key = required(&key)?;
         let settings = self.settings_for(key)?;
+        if let Some(partial) = partial
+            && !settings.have_same_windows(partial.earliest, timestamp)?
+        {
+            return Err(Error::reject("the records of the partial belong to different windows"));
+        }
         let now = self.timers.event_time()?.unwrap_or(i64::MIN);
         if settings.has_fixed_windows() {
             self.entries.read_ahead(key, timestamp, |key, time, wanted| {
@@ -162,7 +180,7 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Windows<T> {
             self.note_end(end, &settings)?;
         }
         if is_late {
-            metrics::counter(LATE_RECORDS, 1)?;
+            metrics::counter(LATE_RECORDS, partial.map_or(1, |partial| partial.count))?;
         }
         if changed.is_empty() && !self.drops_late {
             let behind = now.saturating_sub(timestamp);

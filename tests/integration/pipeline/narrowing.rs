@@ -94,3 +94,24 @@ fn a_changed_stage_gets_whole_records_and_writes_whole_dead_letters() {
     expected.sort();
     assert_eq!(letters, expected);
 }
+
+#[test]
+fn partials_count_as_their_records_also_if_these_are_late() {
+    let node = with_waiting_sales("window: 1m, values: {v: {sum: a}}", false);
+    assert!(stored(&node, "__by.p.sum") < 120);
+    check_windows(&node, 60, 1, false);
+    sell(&node, false);
+    wait_for(&node, "sum", "records_late", SALES);
+}
+
+#[test]
+fn the_records_of_a_rejected_partial_are_judged_one_by_one() {
+    check_windows(&with_waiting_sales("window: 1m, values: {v: {sum: a}}", true), 60, 1, true);
+}
+
+#[test]
+fn partials_are_replaced_by_their_records_for_other_windows_and_fields() {
+    let node = with_waiting_sales("window: 1m, values: {v: {sum: a}}", false);
+    change(&node, "skip", "window: 10s, values: {v: {sum: b}}");
+    check_windows(&node, 10, 2, false);
+}

@@ -67,7 +67,8 @@ impl Case {
         let mut case = Self { name, ..Self::default() };
         let order = |id| {
             let at = BEGIN_MS + id * 2000 - pick(dice, GRACE_MS);
-            Event { id, shop: dice.below(SHOPS), amount: pick(dice, 100), at }
+            // Shop 0 is a hot key, whose records are added up before a shuffle.
+            Event { id, shop: dice.below(2 * SHOPS).saturating_sub(SHOPS), amount: pick(dice, 100), at }
         };
         let mut orders: Vec<Event> = (0..ORDERS).map(order).collect();
         let (has_timestamps, (mut from, partitions)) = (dice.below(2) == 0, case.add_topic("orders", dice));
@@ -110,6 +111,7 @@ impl Case {
             case.expected = pairs(&orders, &paid);
         } else {
             let (window, expected) = windows(kind, &orders, group.1);
+            let window = if kind == 3 && dice.below(2) == 0 { "emit: batch, " } else { window };
             let values = "values: {n: count, sum: {sum: amount}}";
             let count = format!(
                 "from: {from}, {time}plugin: builtin:aggregate, config: {{by: [{}], {window}{values}}}",

@@ -1,5 +1,6 @@
 //! The steps of a chain before and behind a narrow shuffle.
 
+use millstream_description::PARTIAL_HEADER;
 use millstream_port::TopicRules;
 
 use super::{Chain, Link};
@@ -8,7 +9,11 @@ use crate::plugin::PluginError;
 use crate::stage::narrowing::reader::{has_marks, unmarked};
 use crate::stage::narrowing::writer::Marks;
 use crate::stage::narrowing::{Forms, Narrowing};
+use crate::stage::output::repartition::without_header;
 use crate::stage::spec::StageSpec;
+
+/// A topic that takes less might refuse a partial, although it takes its records.
+const BATCH_BYTES_MIN: usize = 128 * 1024;
 
 /// The settings of a chain, and the facts about its last batch.
 #[derive(Default)]
@@ -21,6 +26,8 @@ pub(in crate::stage) struct Narrow {
     output: Option<TopicRules>,
     written: Option<Marks>,
     has_read_marks: bool,
+    /// The index of each partial in the input, and the number of its further records.
+    read: Vec<(u32, usize)>,
     /// True if the batch must be mapped again, with whole records.
     pub(in crate::stage) needs_originals: bool,
 }
@@ -39,6 +46,17 @@ impl Narrow {
         self.output = output;
         self.needs_originals = false;
     }
+
+    /// Returns the number of input records that partials stand for, beyond one each.
+    pub(in crate::stage) fn further_inputs(&self) -> usize {
+        self.read.iter().map(|(_, further)| *further).sum()
+    }
+
+    /// Returns the same for the outputs with certain origins.
+    pub(in crate::stage) fn further_outputs(&self, is_counted: impl Fn(u32) -> bool) -> usize {
+        let partials = self.written.iter().flat_map(|marks| &marks.partials);
+        partials.filter(|(origin, _)| is_counted(*origin)).map(|(_, further)| *further).sum()
+    }
 }
 
 impl Chain {
@@ -46,17 +64,22 @@ impl Chain {
     pub(super) fn begin_narrow(&mut self, input: &InputBatch) -> Result<(), (usize, PluginError)> {
         let current = self.derived.as_ref().unwrap_or(input);
         self.narrow.written = None;
+        self.narrow.read.clear();
         self.narrow.has_read_marks = self.narrow.is_live && has_marks(current);
         if self.narrow.has_read_marks {
             let Some(opened) = unmarked(current, self.narrow.forms) else {
                 return Err(self.ask_for_originals());
             };
             self.derived = Some(opened.batch);
+            self.narrow.read = opened.partials;
         } else if let Some(narrowing) = &self.narrow.narrowing
-            && self.narrow.output.is_some()
+            && let Some(rules) = &self.narrow.output
             && self.stamps.are_complete()
-            && let Some((batch, marks)) = narrowing.apply(current)
         {
+            let now_ms = self.clock.wall_ms();
+            let takes =
+                |time: i64| rules.batch_bytes_max >= BATCH_BYTES_MIN && rules.takes_timestamp(time, now_ms);
+            let Some((batch, marks)) = narrowing.apply(current, &takes) else { return Ok(()) };
             self.derived = Some(batch);
             self.narrow.written = Some(marks);
         }
@@ -74,7 +97,21 @@ impl Chain {
             let why = "its description has `fields`, but it has passed a record on as it is: correct its `describe`";
             return Err((0, PluginError::Stop(why.to_owned())));
         }
+        let is_partial = |index: u32| self.narrow.read.binary_search_by_key(&index, |(at, _)| *at).is_ok();
+        if first.out.rejected.iter().any(|rejected| is_partial(rejected.index)) {
+            return Err(self.ask_for_originals());
+        }
         Ok(())
+    }
+
+    /// Removes the header with which a producer or an earlier plugin could pass one record off as many.
+    pub(super) fn remove_false_partials(&mut self, input: &InputBatch, plugin: usize) {
+        if self.links[plugin].description.combines.is_some()
+            && (plugin > 0 || !self.narrow.has_read_marks)
+            && let Some(plain) = without_header(self.derived.as_ref().unwrap_or(input), PARTIAL_HEADER)
+        {
+            self.derived = Some(plain);
+        }
     }
 
     fn ask_for_originals(&mut self) -> (usize, PluginError) {

@@ -10,6 +10,7 @@ use crate::batch::{InputBatch, Position};
 use crate::call_size::{CallSize, PARTS, is_exhausted};
 use crate::outputs::{OutputError, Transformed};
 use crate::plugin::{LogLevel, PluginError};
+use crate::stage::narrowing::reader::call_size;
 
 impl Chain {
     /// Returns the most records that `transform` should get.
@@ -25,7 +26,8 @@ impl Chain {
     pub(crate) fn shrink(&mut self, input: &InputBatch, index: usize, error: &PluginError) -> bool {
         // An ingest or a view holds the outputs of all parts at once.
         let may_divide = input.position == Position::Stream || is_exhausted(error);
-        let is_shrunk = may_divide && self.size().shrink(input.len(), error);
+        let records = if call_size(input, 0, 1) == input.len() { 1 } else { input.len() };
+        let is_shrunk = may_divide && self.size().shrink(records, error);
         if is_shrunk {
             let line = format!(
                 "a call with {} records exceeded a limit ({}): retrying with fewer",

@@ -1,5 +1,8 @@
 //! Checks and removes the marks of a batch from a repartition topic.
 
+use millstream_description::PARTIAL_HEADER;
+use millstream_record::Header;
+
 use super::Forms;
 use super::mark::{MARK_HEADER, Mark};
 use crate::batch::{InputBatch, put_body};
@@ -10,6 +13,8 @@ use crate::stage::output::repartition::REPARTITION_PREFIX;
 /// The records that a plugin gets.
 pub(in crate::stage) struct Unmarked {
     pub(in crate::stage) batch: InputBatch,
+    /// The index of each partial, and the number of its further records.
+    pub(in crate::stage) partials: Vec<(u32, usize)>,
 }
 
 pub(in crate::stage) fn has_marks(input: &InputBatch) -> bool {
@@ -23,16 +28,38 @@ pub(in crate::stage) fn unmarked(input: &InputBatch, forms: Forms) -> Option<Unm
     let mut out = Transformed::default();
     out.payload.reserve(input.section.len());
     out.outputs.reserve(input.len());
+    let mut partials = Vec::new();
     for (index, record) in (0_u32..).zip(&input.records) {
         let (key, value, headers) = input.fields(record).fields();
         let mark = Mark::of(&headers);
         let kept = headers.len() - usize::from(mark.is_some());
-        if mark.is_some_and(|mark| Some(mark.form) != forms.narrow) {
-            return None;
-        }
-        let headers = headers.take(kept);
+        let partial = match mark {
+            None => None,
+            Some(mark) if mark.partial.is_empty() && Some(mark.form) == forms.narrow => None,
+            Some(mark) if Some(mark.form) == forms.partial => {
+                partials.push((index, mark.originals().skip(1).count()));
+                Some(Header { key: PARTIAL_HEADER.as_bytes(), value: Some(mark.partial) })
+            }
+            Some(_) => return None,
+        };
+        let headers =
+            headers.take(kept).filter(|header| header.key != PARTIAL_HEADER.as_bytes()).chain(partial);
         let body = Some(put_body(&mut out.payload, key, value, headers));
         out.outputs.push(OutputRecord { index, body, ..OutputRecord::default() });
     }
-    Some(Unmarked { batch: next_input(input, &out) })
+    Some(Unmarked { batch: next_input(input, &out), partials })
+}
+
+/// True if a batch may be cut before this index. The originals of a partial share its offset, so no commit can part them.
+pub(in crate::stage) fn may_cut(input: &InputBatch, index: usize) -> bool {
+    !(1..input.len()).contains(&index)
+        || input.records[index - 1].offset_delta != input.records[index].offset_delta
+        || !input.topic.starts_with(REPARTITION_PREFIX)
+}
+
+/// Returns the number of records for a call that begins at `start`. Only the originals of one partial exceed the limit.
+pub(in crate::stage) fn call_size(input: &InputBatch, start: usize, records_max: usize) -> usize {
+    let left = input.len() - start;
+    let most = records_max.min(left);
+    (1..=most).rev().chain(most + 1..left).find(|size| may_cut(input, start + size)).unwrap_or(left)
 }

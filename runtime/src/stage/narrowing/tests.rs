@@ -36,7 +36,7 @@ fn described(json: Value) -> Description {
 
 fn shuffled(plugin: &Description, values: &[&str]) -> InputBatch {
     let narrowing = Narrowing::new(plugin, &["k"]).unwrap();
-    let (narrow, marks) = narrowing.apply(&whole(values)).unwrap();
+    let (narrow, marks) = narrowing.apply(&whole(values), &|_| true).unwrap();
     let outputs =
         (0..narrow.count()).map(|index| OutputRecord { index, ..OutputRecord::default() }).collect();
     let mut out = Transformed { outputs, ..Transformed::default() };
@@ -114,5 +114,46 @@ async fn a_plugin_with_other_fields_gets_the_originals_or_an_error() {
     assert_eq!(records(&restored(&marked, &values).await.unwrap()), records(&whole(&values)));
     for stored in [&values[..2], &[values[0]; 3][..]] {
         assert!(matches!(restored(&marked, stored).await, Err(StateError::Fatal(_))));
+    }
+}
+
+fn summing(slice_ms: u64) -> Description {
+    described(
+        json!({ "fields": ["k", "a"], "keeps_time": true, "combines": { "numbers": ["a"], "slice_ms": slice_ms } }),
+    )
+}
+
+/// Returns the partial of each record that the plugin gets; null for a single record.
+fn partials(plugin: &Description, values: &[&str]) -> Vec<Value> {
+    let batch = unmarked(&shuffled(plugin, values), Forms::of(plugin)).unwrap().batch;
+    let last = batch.records.iter().map(|record| batch.fields(record).fields().2.last().unwrap().value);
+    last.map(|json| json.map_or(Value::Null, |json| serde_json::from_slice(json).unwrap())).collect()
+}
+
+#[test]
+fn sums_are_exact_and_leave_out_unusual_numbers() {
+    let usual = [r#"{"a":0.1}"#, r#"{"a":9,"a":-0.35}"#, r#"{"a":null}"#, "{}", r#"{"a":0.20}"#];
+    let numbers = json!({ "a": { "count": 3, "sum": "-0.05", "min": "-0.35", "max": "0.2" } });
+    for unusual in [r#"{"a":1e2}"#, r#"{"a":"1"}"#, r#"{"a":123456789012345}"#, r#"{"a":[1.5]}"#, "x"] {
+        let values = [&usual[..], &[unusual, "{}"][..]].concat();
+        let expected = [json!({ "count": 5, "earliest": 0, "numbers": numbers }), Value::Null, Value::Null];
+        assert_eq!(partials(&summing(1000), &values), expected, "{unusual}");
+    }
+}
+
+#[tokio::test]
+async fn partials_have_each_record_once() {
+    let texts: Vec<String> = (0..900).map(|at| format!(r#"{{"k":{},"a":{at},@}}"#, at * at % 3)).collect();
+    let values: Vec<&str> = texts.iter().map(String::as_str).collect();
+    for (slice_ms, count) in [(30, 60), (1000, 5)] {
+        let plugin = summing(slice_ms);
+        let all = partials(&plugin, &values);
+        let sums = all.iter().map(|of| of["numbers"]["a"]["sum"].as_str().unwrap().parse::<u64>().unwrap());
+        assert_eq!((all.len(), sums.sum::<u64>()), (count, 899 * 450));
+        let marked = shuffled(&plugin, &values);
+        assert!(unmarked(&marked, Forms::of(&summing(7))).is_none());
+        let originals = restored(&marked, &values).await.unwrap();
+        assert_eq!((originals.len(), records(&originals)), (900, records(&whole(&values))));
+        assert_eq!((0..900).filter(|at| reader::may_cut(&originals, *at)).count(), count);
     }
 }

@@ -8,6 +8,7 @@ use millstream_value::search::is_equal;
 
 use super::Narrowing;
 use super::mark::{MARK_HEADER, Mark};
+use super::partials::Runs;
 use crate::batch::{InputBatch, Span, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::chain::{lineage, next_input};
@@ -20,6 +21,9 @@ const SAVED_BYTES_MIN: usize = 32;
 pub(super) struct Member<'a> {
     /// Its name and its value.
     pub(super) text: &'a [u8],
+    pub(super) value: &'a [u8],
+    /// The index among the names that are kept.
+    pub(super) name: usize,
 }
 
 /// A record after the scan of its value.
@@ -37,11 +41,17 @@ pub(in crate::stage) struct Marks {
     bytes: Vec<u8>,
     /// For each record of the input.
     places: Vec<Option<Span>>,
+    /// The index of each partial, and the number of its further records.
+    pub(in crate::stage) partials: Vec<(u32, usize)>,
 }
 
 impl Narrowing {
     /// Returns the records for the shuffle, or `None` if all stay whole.
-    pub(in crate::stage) fn apply(&self, input: &InputBatch) -> Option<(InputBatch, Marks)> {
+    pub(in crate::stage) fn apply(
+        &self,
+        input: &InputBatch,
+        takes_timestamp: &dyn Fn(i64) -> bool,
+    ) -> Option<(InputBatch, Marks)> {
         let mut members = Vec::with_capacity(input.len());
         let mut records = Vec::with_capacity(input.len());
         for record in &input.records {
@@ -49,15 +59,23 @@ impl Narrowing {
             let value = value.unwrap_or_default();
             records.push(Scanned { key, value, headers, members: self.scan(value, &mut members) });
         }
+        let runs = Runs::find(self, input, &records, &members, takes_timestamp);
         let mut marks = Marks { places: vec![None; input.len()], ..Marks::default() };
         let mut out = Transformed::default();
         let mut value = Vec::new();
         for (index, record) in (0_u32..).zip(&records) {
             let at = index as usize;
+            let run = runs.of(at);
+            if run.is_some_and(|run| run.latest != at) {
+                continue;
+            }
             let start = marks.bytes.len();
             if let Some(kept) = record.members.clone() {
                 put_object(&members[kept], &mut value);
-                if let Some(form) = self.forms.narrow
+                if let Some(run) = run {
+                    run.put_mark(self, input, &records, &mut marks.bytes);
+                    marks.partials.push((index, run.records.len() - 1));
+                } else if let Some(form) = self.forms.narrow
                     && value.len() + SAVED_BYTES_MIN <= record.value.len()
                 {
                     let mark = Mark {
@@ -65,6 +83,8 @@ impl Narrowing {
                         checksum: crc32c(record.value),
                         partition: input.partition,
                         offset: input.offset(&input.records[at]),
+                        partial: &[],
+                        distances: &[],
                     };
                     mark.put(&mut marks.bytes);
                 }
@@ -104,8 +124,8 @@ impl Narrowing {
             if matches!(name, b"op" | b"schema") {
                 return None;
             }
-            if self.names.iter().any(|kept| is_equal(kept.as_bytes(), name)) {
-                members.push(Member { text: &json[start..end] });
+            if let Some(name) = self.names.iter().position(|kept| is_equal(kept.as_bytes(), name)) {
+                members.push(Member { text: &json[start..end], value: &json[at..end], name });
             }
             Some(end)
         })?;

@@ -71,11 +71,16 @@ fn source_in(headers: Headers<'_>) -> Option<(&str, i32, i64)> {
 
 /// Removes the header with which a producer could pass its record off as one from the shuffle of a table.
 pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
-    let is_mark = |header: &Header<'_>| header.key == ROW_HEADER.as_bytes();
-    if !input.may_have_header(ROW_HEADER)
+    without_header(&input, ROW_HEADER).map_or(input, |plain| InputBatch { lineage: Vec::new(), ..plain })
+}
+
+/// Returns `None` if no record has the header.
+pub(in crate::stage) fn without_header(input: &InputBatch, name: &str) -> Option<InputBatch> {
+    let is_mark = |header: &Header<'_>| header.key == name.as_bytes();
+    if !input.may_have_header(name)
         || !input.records.iter().any(|record| input.fields(record).fields().2.any(|header| is_mark(&header)))
     {
-        return input;
+        return None;
     }
     let mut out = Transformed::default();
     for (index, record) in (0..).zip(&input.records) {
@@ -83,5 +88,5 @@ pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
         let body = Some(put_body(&mut out.payload, key, value, headers.filter(|header| !is_mark(header))));
         out.outputs.push(OutputRecord { index, topic: None, partition: None, timestamp: None, body });
     }
-    InputBatch { lineage: Vec::new(), ..next_input(&input, &out) }
+    Some(next_input(input, &out))
 }

@@ -68,6 +68,10 @@ impl BatchProcessor {
                 moves |= assembler.push(input, placing, &record) != input.partition;
             }
         }
+        // A partial counts as its records.
+        let narrow = &self.chains.of(input.partition).narrow;
+        assembler.records += narrow.further_outputs(|origin| !is_rejected(origin)) as u64;
+        let rejected = rejections.len() + narrow.further_outputs(is_rejected);
         self.put_letters(letters);
         if moves && self.shared.spec.keys.is_planned {
             self.clocks.notes(input.partition).for_each(|note| note.moves = true);
@@ -77,7 +81,7 @@ impl BatchProcessor {
         if let Some(last) = rejections.last() {
             self.shared.set_last_rejection(&last.reason);
         }
-        Ok(rejections.len())
+        Ok(rejected)
     }
 
     /// Rejects a batch that can't be opened, as if a plugin had rejected its records. Otherwise it would block its

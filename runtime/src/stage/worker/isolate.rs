@@ -11,6 +11,7 @@ use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
 use crate::batch::InputBatch;
 use crate::plugin::PluginError;
+use crate::stage::narrowing::reader::may_cut;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::halving::Halving;
 use crate::stage::status::StageState;
@@ -20,12 +21,15 @@ impl BatchProcessor {
     /// Maps the parts of a batch that failed as a whole, and rejects those that fail again. After each part the unit
     /// contains its results and its offset.
     pub(super) async fn isolate(&mut self, input: &InputBatch) -> Result<(), Halt> {
-        let (mut halving, mut memory_waits) = (Halving::new(iter::once(0..input.len())), 0);
+        let cuts: Vec<usize> = (0..=input.len()).filter(|index| may_cut(input, *index)).collect();
+        let mut halving = Halving::new(iter::once(0..cuts.len() - 1));
+        let mut memory_waits = 0;
         // Set while a tombstone is mapped in the place of a row.
         let mut failed_row: Option<Vec<Rejection>> = None;
         while let Some(range) = halving.next_part() {
             self.check_finish().await?;
-            let part = input.slice(range.clone());
+            let records = cuts[range.start]..cuts[range.end];
+            let part = input.slice(records.clone());
             self.pay(input.partition).await?;
             let mapped = match &failed_row {
                 Some(rejections) => {
@@ -38,7 +42,7 @@ impl BatchProcessor {
                 self.check_late(&part).await.map_err(|halt| at(halt, &part))?;
                 self.wait_for_state_room(input.partition).await?;
                 let rejected = self.append(&part).map_err(|failure| at(failure.into(), &part))?;
-                self.end_part(input, &range, &part, rejected).await;
+                self.end_part(input, &records, &part, rejected).await;
                 continue;
             };
             if self.chains.of(input.partition).narrow.needs_originals {
@@ -64,7 +68,7 @@ impl BatchProcessor {
             if halving.halve(&range) {
                 continue;
             }
-            if self.chains.of(input.partition).replaces_row(&part, 0) {
+            if part.len() == 1 && self.chains.of(input.partition).replaces_row(&part, 0) {
                 let (key, value, _) = part.fields(&part.records[0]).fields();
                 if key.and(value).is_none() || failed_row.is_some() {
                     let why = format!(
@@ -79,13 +83,21 @@ impl BatchProcessor {
             }
             let rejected = self.reject(&part, plugin, &error).map_err(|halt| at(halt, &part))?;
             self.forget_timers(&part);
-            self.end_part(input, &range, &part, rejected).await;
+            self.end_part(input, &records, &part, rejected).await;
         }
         Ok(())
     }
 
-    /// Rejects all records of a part.
+    /// Rejects a part that can't be halved.
     fn reject(&mut self, part: &InputBatch, plugin: usize, error: &PluginError) -> Result<usize, Halt> {
+        if part.len() > 1 {
+            let why = format!(
+                "it fails at one of {} records that were added up before the shuffle, which can't be skipped alone: \
+                 correct the plugin, or raise its limits: {error}",
+                part.len()
+            );
+            return Err(self.stopped(part.partition, plugin, PluginError::Stop(why)));
+        }
         self.shared.feed_batch(part);
         self.chains.of_mut(part.partition).forget_answers(part);
         let reason: Arc<str> = error.to_string().into();

@@ -21,6 +21,7 @@ use crate::plugin::PluginError;
 use crate::stage::deployment::instances::{DeployedChains, not_started, start_chains};
 use crate::stage::deployment::{AfterCrash, Crash};
 use crate::stage::narrowing::originals::Originals;
+use crate::stage::narrowing::reader::call_size;
 use crate::stage::observe::consumer_lag::consumer_lag;
 use crate::stage::spec::OnError;
 use crate::stage::status::{StageFailure, StageShared, StageState};
@@ -296,7 +297,8 @@ impl BatchProcessor {
         let mut input = Cow::Borrowed(input);
         let mut start = 0;
         loop {
-            let part = input.part(start, self.chains.of(input.partition).records_max().min(described_max));
+            let records_max = self.chains.of(input.partition).records_max().min(described_max);
+            let part = input.part(start, call_size(&input, start, records_max));
             let counts = BatchCounts::of(&part, bytes);
             if self
                 .work_part(&part, counts, false)
@@ -358,7 +360,8 @@ impl BatchProcessor {
         let (plugin, error) = match self.transform(input).await? {
             Mapping::Done => {
                 let rejected = self.append(input)?;
-                self.unit.end_batch(BatchCounts { rejected, ..counts });
+                let records = counts.records + self.chains.of(input.partition).narrow.further_inputs();
+                self.unit.end_batch(BatchCounts { records, rejected, ..counts });
                 return Ok(true);
             }
             Mapping::Again => return Ok(false),
@@ -369,6 +372,11 @@ impl BatchProcessor {
         }
         self.restart_crashed(input.partition, plugin, &error).await?;
         self.shared.set_state(StageState::Running);
+        let narrow = &mut self.chains.of_mut(input.partition).narrow;
+        if narrow.further_inputs() > 0 {
+            narrow.needs_originals = true;
+            return Ok(false);
+        }
         self.isolate(input).await.map(|()| true)
     }
 

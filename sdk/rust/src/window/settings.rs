@@ -116,6 +116,18 @@ impl Settings {
         Ok(())
     }
 
+    /// True if two times belong to the same windows, and to no session.
+    pub(super) fn have_same_windows(&self, one: i64, other: i64) -> Result<bool> {
+        let mut bounds = [Vec::new(), Vec::new()];
+        for (time, bounds) in [one, other].into_iter().zip(&mut bounds) {
+            if time < 0 || self.session_reach(time).is_some() {
+                return Ok(false);
+            }
+            self.fixed_windows(time, bounds)?;
+        }
+        Ok(bounds[0] == bounds[1])
+    }
+
     /// Returns the session of a single record with this time, if the time belongs to sessions. It ends with its era.
     pub(super) fn session_reach(&self, time: i64) -> Option<Range<i64>> {
         match self.eras_at(time).next()? {
