@@ -12,8 +12,8 @@ use millstream_api::plugins::plugin_hash;
 use millstream_broker::ids::{BrokerId, Principal};
 use millstream_broker::run::{HttpCaller, LocalConnection, RunningBroker};
 use millstream_client::{
-    ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target, Transport,
-    TransportError,
+    Chains, ClientPort, ClusterChangelogs, Connector, NODE_MARK, PortConfig, StreamTransport, Target,
+    Transport, TransportError,
 };
 use millstream_pipelines::{TRANSACTIONAL_ID_PREFIX, check_shuffle_offsets, client_id_of};
 use millstream_runtime::stage::{AnyPort, Delivery, PortError, PortFactory, PortRequest};
@@ -40,7 +40,12 @@ impl PortFactory for LocalPorts {
             let config = PortConfig {
                 reads_as: request.reads_as.clone(),
                 writes_as: request.writes_as.clone(),
-                group_instance_id: Some(instance_id(&client_id, request.task, self.0.node_id)),
+                group_instance_id: Some(instance_id(
+                    &client_id,
+                    request.chain.map(|chain| chain.id),
+                    request.task,
+                    self.0.node_id,
+                )),
                 changelog: request.changelog.clone(),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
@@ -50,9 +55,12 @@ impl PortFactory for LocalPorts {
             match request.delivery {
                 Delivery::ExactlyOnce => {
                     let transactional_id = transactional_id(&request, self.0.node_id);
-                    let port =
+                    let mut port =
                         ClientPort::open_transactional(connector.clone(), config, &transactional_id, tasks)
                             .await?;
+                    if let Some(chain) = request.chain {
+                        port = port.in_chains(&connector.chains, &request.pipeline, chain.follows);
+                    }
                     port.spawn_evictions(connector.clone(), tasks, |eviction| {
                         evict_fenced(Arc::clone(connector), request, eviction)
                     });
@@ -71,9 +79,10 @@ impl PortFactory for LocalPorts {
 ///
 /// The group's leader assigns partitions in the order of these ids. They begin with the task, so that the nodes take
 /// turns. Then comes a hash that orders the nodes differently for each stage, so that a single partition is not
-/// always assigned to the same node.
-pub(crate) fn instance_id(client_id: &str, task: u32, node_id: BrokerId) -> String {
-    let order = plugin_hash(format!("{client_id} {node_id}").as_bytes());
+/// always assigned to the same node. The stages of a `chain` have one order, because they share commits only within a node.
+pub(crate) fn instance_id(client_id: &str, chain: Option<u32>, task: u32, node_id: BrokerId) -> String {
+    let seed = chain.map_or_else(|| client_id.to_owned(), |id| id.to_string());
+    let order = plugin_hash(format!("{seed} {node_id}").as_bytes());
     format!("{client_id}-task-{task}-{}{NODE_MARK}{node_id}", &order[..4])
 }
 
@@ -104,11 +113,12 @@ pub(crate) struct NodeConnector {
     broker: Arc<RunningBroker>,
     node_id: BrokerId,
     tasks: TaskTracker,
+    chains: Arc<Chains>,
 }
 
 impl NodeConnector {
     pub(crate) fn new(broker: Arc<RunningBroker>, node_id: BrokerId, tasks: TaskTracker) -> Self {
-        Self { broker, node_id, tasks }
+        Self { broker, node_id, tasks, chains: Arc::default() }
     }
 }
 

@@ -249,9 +249,11 @@ impl Reader {
             return Err(StateError::Unavailable(format!("topic {topic} was deleted")));
         }
         let admin = TopicAdmin(Arc::clone(&self.cluster));
-        admin.delete_records(&self.partition, offset).await.map_err(|error| match error {
-            TopicAdminError::Forbidden(reason) => StateError::Fatal(reason),
-            other => StateError::Unavailable(other.to_string()),
+        admin.delete_records(&Offsets::from([(self.partition.clone(), offset)])).await.map_err(|error| {
+            match error {
+                TopicAdminError::Forbidden(reason) => StateError::Fatal(reason),
+                other => StateError::Unavailable(other.to_string()),
+            }
         })
     }
 

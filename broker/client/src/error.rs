@@ -52,6 +52,9 @@ pub enum ClientError {
     /// The coordinator had already ended the transaction at this error, or when the producer wanted to abort it.
     #[error("commit: the transaction has timed out, or another producer has taken over")]
     TransactionLost(#[source] Box<ClientError>),
+    /// A transaction of several stages has failed. Its first stage repeats it alone, and the others read their input again.
+    #[error("commit in one transaction with the neighbouring stages")]
+    SharedTransaction,
     /// The task of the port has failed before.
     #[error("continue as a member of the group")]
     MemberFailed(#[source] Arc<ClientError>),
@@ -80,6 +83,7 @@ impl ClientError {
             | Self::NotMember
             | Self::Undecided(_)
             | Self::TransactionLost(_)
+            | Self::SharedTransaction
             | Self::Closed => false,
         }
     }
@@ -96,14 +100,15 @@ impl ClientError {
 
     /// True if the transaction must be aborted, and the same records may then be committed in another one.
     pub(crate) fn is_abortable(&self) -> bool {
-        matches!(
-            self.code(),
-            Some(
-                ErrorCode::TRANSACTION_ABORTABLE
-                    | ErrorCode::INVALID_TXN_STATE
-                    | ErrorCode::INVALID_PRODUCER_ID_MAPPING
+        matches!(self, Self::SharedTransaction)
+            || matches!(
+                self.code(),
+                Some(
+                    ErrorCode::TRANSACTION_ABORTABLE
+                        | ErrorCode::INVALID_TXN_STATE
+                        | ErrorCode::INVALID_PRODUCER_ID_MAPPING
+                )
             )
-        )
     }
 
     /// Returns the broker's error code, if it refused a request about a group, a transaction or a partition.

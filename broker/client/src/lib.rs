@@ -8,6 +8,7 @@
 //!       range_assignor, replica_assignor, consumer_protocol   the assignment of partitions and its encoding; pure
 //!     seeks          the positions to which the port seeks
 //!     fetcher        positions, requests to the partitions' leaders, and their answers
+//!   chains         lets the stages behind it commit in its transactions
 //!   eviction       removes the member of a dead broker from the group, and aborts its transaction
 //!   producer       idempotent Produce: sequence numbers and retries; transactions
 //!   offsets, transaction_offsets   a group's offsets, committed at once or in a transaction
@@ -32,13 +33,14 @@
 //! a bounded channel. The port reports released partitions through another `watch`.
 //!
 //! **Invariants**: the outputs of a commit are written before its offsets, or together with them in a transaction. Only
-//! records of committed transactions are read. Records that were fetched under one membership are never returned under
+//! records of committed transactions are fetched. Records that were fetched under one membership are never returned under
 //! another. A member joins again only when the stage has committed its batches in
 //! flight, or when the group's rebalance timeout is about to end. Offsets belong to a topic's id: a topic that is
 //! deleted and created again is another topic, for which the member joins again.
 
 mod backoff;
 mod by_topic;
+mod chains;
 mod changelog;
 mod cluster;
 mod config;
@@ -74,6 +76,7 @@ mod turn;
 mod versions;
 
 pub use self::backoff::retry;
+pub use self::chains::Chains;
 pub use self::changelog::ClusterChangelogs;
 pub use self::cluster::{Cluster, ContactError, Coordinated};
 pub use self::config::{PortConfig, TRANSACTION_TIMEOUT};

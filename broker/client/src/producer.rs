@@ -16,7 +16,7 @@ use millstream_record::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
 use millstream_wire::ApiKey;
 use millstream_wire::init_producer_id_request::InitProducerIdRequest;
 
-pub(crate) use self::pending_batch::PendingBatch;
+pub(crate) use self::pending_batch::{PendingBatch, StoredBatch};
 pub(crate) use self::transactional::{Transaction, TransactionalProducer};
 use self::writer::{Identity, Writer};
 use super::backoff::Backoff;
@@ -50,7 +50,7 @@ impl Producer {
             None => self.init_producer_id(&mut backoff).await?,
         };
         loop {
-            pending = self.writer.write(&mut identity, pending, &mut backoff).await?;
+            pending = self.writer.write(&mut identity, pending, &mut backoff).await?.refused;
             if pending.is_empty() {
                 self.identity = Some(identity);
                 return Ok(());

@@ -1,5 +1,6 @@
 //! The port that a stage calls. One poll and one commit may run concurrently.
 
+mod chained;
 mod exactly_once;
 mod port_producer;
 
@@ -14,11 +15,14 @@ use millstream_port::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
+use self::chained::{Following, Offers};
 use self::port_producer::PortProducer;
 use super::backoff::{Backoff, retry};
+use super::chains::Chains;
 use super::cluster::Cluster;
 use super::config::{PortConfig, RETRY_TIMEOUT};
 use super::error::ClientError;
@@ -54,6 +58,9 @@ pub struct ClientPort {
     /// None if there are no topics to read, and so no group.
     member: Option<JoinHandle<()>>,
     stop: DropGuard,
+    /// The followers on this node, and the name of the port's pipeline.
+    chains: Option<(Arc<Chains>, String)>,
+    following: Option<Following>,
 }
 
 /// The channels that the current poll reads.
@@ -62,6 +69,7 @@ struct Inbox {
     fetched: mpsc::Receiver<Fetched>,
     /// The membership that was reported as revoked. The stage releases it with its next poll.
     revoked_serial: Option<u64>,
+    offers: Option<Offers>,
 }
 
 impl ClientPort {
@@ -94,8 +102,9 @@ impl ClientPort {
 
     /// Leaves the group.
     pub fn close(self) -> BoxFuture<'static, ()> {
-        let Self { member, stop, producer, .. } = self;
         Box::pin(async move {
+            self.commit_markers().await;
+            let Self { member, stop, producer, .. } = self;
             drop(stop);
             if let PortProducer::Transactional(mut producer) = producer.into_inner()
                 // The member leaves its group in the meantime.
@@ -128,8 +137,12 @@ impl ClientPort {
         let (member, channels) = Member::new(Arc::clone(&group));
         let stop = CancellationToken::new();
         let member = reads.then(|| tasks.spawn(member.run(stop.clone())));
-        let inbox =
-            Inbox { ownership: channels.ownership.clone(), fetched: channels.fetched, revoked_serial: None };
+        let inbox = Inbox {
+            ownership: channels.ownership.clone(),
+            fetched: channels.fetched,
+            revoked_serial: None,
+            offers: None,
+        };
         Self {
             group,
             is_transactional: watch::Sender::new(matches!(producer, PortProducer::Transactional(_))),
@@ -143,6 +156,8 @@ impl ClientPort {
             seeks: channels.seeks,
             member,
             stop: stop.drop_guard(),
+            chains: None,
+            following: None,
         }
     }
 
@@ -231,6 +246,11 @@ impl ClientPort {
                     partitions.retain(|found| {
                         self.seeks.number_of(serial, &of(&found.topic, found.partition)) <= seek
                     });
+                    if let Some(following) = &self.following {
+                        let mut reader = following.reader.lock();
+                        partitions.into_iter().for_each(|found| reader.add_fetched(found, Instant::now()));
+                        return None;
+                    }
                     // All records may have been fetched before a seek.
                     let polled = Polled { fetched: partitions, ..Polled::default() };
                     (!polled.fetched.is_empty()).then_some(Ok(polled))
@@ -239,6 +259,7 @@ impl ClientPort {
                 Some(_) => None,
                 None => Some(Err(ClientError::Closed)),
             },
+            () = self.until_offered(inbox.offers.as_mut()) => None,
         }
     }
 
@@ -247,10 +268,18 @@ impl ClientPort {
         if let Some(serial) = inbox.revoked_serial.take() {
             *self.reported.lock() = None;
             self.release(serial);
+            if let Some(following) = &self.following {
+                following.reader.lock().reset();
+            }
         }
         loop {
             if let Some(polled) = self.assignment_change(&mut inbox) {
                 return polled;
+            }
+            if let Some(fetched) =
+                self.following.as_ref().and_then(|of| of.reader.lock().take(Instant::now()))
+            {
+                return Ok(Polled { fetched, ..Polled::default() });
             }
             if let Some(polled) = self.wait(&mut inbox).await {
                 return polled;

@@ -44,6 +44,10 @@ pub use writer::{FrameWriter, SPLICE_BYTES_MIN, TaggedMark};
 /// As the `log_start_offset` of a Fetch, it asks a view to fail at a rejected record. Kafka reads that field only for followers.
 pub const STRICT_LOG_START: i64 = -27;
 
+/// As the `error_message` of a successful Produce, it says that consumers will get the same records. Only the transactions of a
+/// cluster's own pipelines get it.
+pub const STORED_AS_SENT: &str = "stored as sent";
+
 #[allow(
     unused_variables,
     clippy::all,

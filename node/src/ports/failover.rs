@@ -54,7 +54,8 @@ async fn evict(
     eviction: &Eviction,
 ) {
     let (PortRequest { pipeline, stage, .. }, (id, _)) = (task, broker);
-    let instance_id = instance_id(&client_id_of(pipeline, stage), task.task, id);
+    let instance_id =
+        instance_id(&client_id_of(pipeline, stage), task.chain.map(|chain| chain.id), task.task, id);
     let transactional_id = transactional_id(task, id);
     let is_back = async {
         let mut watch = metadata.watch();

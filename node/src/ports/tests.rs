@@ -1,5 +1,7 @@
 //! Tests of ports with real brokers: that of the same node, and that of another node.
 
+mod chains;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -79,7 +81,8 @@ fn partitions_are_spread_over_nodes() {
     let mut first = BTreeSet::new();
     for stage in 0..20 {
         let client_id = format!("millstream-p-s{stage}");
-        let members = (0..12).flat_map(|task| nodes.map(|node| (instance_id(&client_id, task, node), node)));
+        let members =
+            (0..12).flat_map(|task| nodes.map(|node| (instance_id(&client_id, None, task, node), node)));
         let in_order: Vec<BrokerId> = members.collect::<BTreeMap<_, _>>().into_values().collect();
         for turn in in_order.chunks(nodes.len()) {
             assert_eq!(BTreeSet::from_iter(turn), BTreeSet::from_iter(&nodes), "{in_order:?}");
@@ -110,6 +113,7 @@ fn each_task_has_a_transactional_id_of_its_own() {
                 writes_as: String::new(),
                 skips: millstream_runtime::stage::SkipReporter::default(),
                 is_strict: false,
+                chain: None,
             };
             let id = transactional_id(&request, BrokerId(node_id));
             assert!(ids.insert(id.clone()), "{id} is there twice");
@@ -144,13 +148,16 @@ async fn write(port: &impl StagePort, records: u32) {
 }
 
 async fn write_to(topic: &str, port: &impl StagePort, records: u32) {
+    port.commit(Commit { outputs: vec![output(topic, records)], ..Commit::default() }).await.unwrap();
+}
+
+fn output(topic: &str, records: u32) -> OutputBatch {
     let mut batch = BatchBuilder::new(1024);
     for _ in 0..records {
         batch.append(1, None, Some(b"value"), []).unwrap();
     }
     let bytes = batch.finish().unwrap().into();
-    let output = OutputBatch { topic: topic.into(), partition: 0, records, bytes };
-    port.commit(Commit { outputs: vec![output], ..Commit::default() }).await.unwrap();
+    OutputBatch { topic: topic.into(), partition: 0, records, bytes }
 }
 
 async fn fetched(port: &impl StagePort) -> FetchedPartition {
@@ -247,6 +254,17 @@ async fn a_changelog_is_read_to_its_end_and_not_beyond() {
     }
     let beyond = backend.changelogs.read(&changelog, 6).await.unwrap_err();
     assert!(matches!(beyond, StateError::Damaged(_)), "{beyond}");
+
+    backend.changelogs.delete_before(&changelog, "another id", 5).await.unwrap_err();
+    backend.changelogs.delete_before(&changelog, &bounds.topic_id, 3).await.unwrap();
+    let missed = loop {
+        match backend.changelogs.read(&changelog, 2).await {
+            Ok(part) => assert!(part.batches.is_empty()),
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(missed, StateError::Damaged(_)), "{missed}");
+    assert_eq!(backend.changelogs.read(&changelog, 3).await.unwrap().next_offset, 5);
 
     // An empty changelog of the same name has another id, and its offsets are others.
     broker.delete_own_topic(&name).await.unwrap();

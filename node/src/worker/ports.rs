@@ -33,7 +33,7 @@ impl PortFactory for KafkaPorts {
             let client_id = client_id_of(&request.pipeline, &request.stage);
             // Without `changelog`, the group assigns ranges. The replicas of a changelog say nothing about workers.
             let config = PortConfig {
-                group_instance_id: Some(instance_id(&client_id, request.task, backend.own_id())),
+                group_instance_id: Some(instance_id(&client_id, None, request.task, backend.own_id())),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
                 ..PortConfig::new(&client_id, &request.group, request.from.clone())
@@ -65,7 +65,7 @@ async fn evict_dead(backend: Arc<KafkaBackend>, task: PortRequest, eviction: Evi
     loop {
         let dead = backend.dead_workers();
         for &(worker, _) in dead.difference(&handled).filter(|(worker, _)| *worker != backend.own_id()) {
-            let instance_id = instance_id(&client_id_of(pipeline, stage), task.task, worker);
+            let instance_id = instance_id(&client_id_of(pipeline, stage), None, task.task, worker);
             if let Err(error) = eviction.evict(&instance_id, &transactional_id(&task, worker)).await {
                 tracing::warn!(
                     pipeline, stage, %worker, %error,

@@ -25,7 +25,7 @@ pub use changelog::{
     CHANGELOG_PREFIX, Changelog, ChangelogBounds, ChangelogPart, Changelogs, Placement, StateError,
     TABLE_SEPARATOR, TopicEnds, changelog_topic,
 };
-pub use request::{AnyFactory, Delivery, PortFactory, PortRequest, SkipReporter};
+pub use request::{AnyFactory, ChainRole, Delivery, PortFactory, PortRequest, SkipReporter};
 pub use stage_port::{
     AnyPort, Commit, CommittedOffset, FetchedPartition, OutputBatch, Polled, PortError, SeekTo, StagePort,
     TopicPartition,

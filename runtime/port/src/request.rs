@@ -38,6 +38,17 @@ pub struct PortRequest {
     pub skips: SkipReporter,
     /// True if a view without `on_error` must fail at a rejected record, and not leave it out.
     pub is_strict: bool,
+    /// None if the pipeline shares no commits.
+    pub chain: Option<ChainRole>,
+}
+
+/// The place of a stage among those that may commit in one transaction.
+#[derive(Debug, Clone, Copy)]
+pub struct ChainRole {
+    /// Stages with the same id should get the same partitions on each node.
+    pub id: u32,
+    /// True if the stage may process records before the stage that writes them has committed.
+    pub follows: bool,
 }
 
 /// The delivery guarantee for the outputs of a stage or source.

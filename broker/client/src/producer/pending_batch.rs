@@ -1,8 +1,10 @@
-//! A batch that a stage has produced and that is not written yet.
+//! A batch that a stage has produced, before and after it is written.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use millstream_port::{OutputBatch, TopicPartition};
-use millstream_record::{HEADER_BYTES, RecordBatch};
+use millstream_record::{HEADER_BYTES, RecordBatch, RecordBatchMut};
 use millstream_wire::Records;
 
 use super::writer::Identity;
@@ -45,6 +47,40 @@ impl PendingBatch {
         let (id, epoch) = (producer.producer_id, producer.producer_epoch);
         let header = batch.producer_header(id, epoch, base_sequence, is_transactional);
         Records::from_chunks(vec![Bytes::copy_from_slice(&header), self.bytes.slice(HEADER_BYTES..)])
+    }
+}
+
+/// A batch of a transaction that its leader has stored as it was sent.
+pub(crate) struct StoredBatch {
+    batch: PendingBatch,
+    producer: Identity,
+    base_offset: i64,
+}
+
+impl StoredBatch {
+    pub(super) fn new(batch: PendingBatch, producer: &Identity, base_offset: i64) -> Self {
+        Self { batch, producer: Identity::new(producer.producer_id, producer.producer_epoch), base_offset }
+    }
+
+    pub(crate) fn partition(&self) -> &TopicPartition {
+        &self.batch.partition
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.batch.len()
+    }
+
+    pub(crate) fn offsets(&self) -> Range<i64> {
+        self.base_offset..self.base_offset + i64::from(self.batch.records)
+    }
+
+    /// Appends the batch as a fetch returns it, except for the leader's epoch.
+    pub(crate) fn append_to(&self, bytes: &mut Vec<u8>) {
+        let start = bytes.len();
+        bytes.extend_from_slice(&self.batch.records_from(&self.producer, true).contiguous());
+        RecordBatchMut::new(&mut bytes[start..])
+            .expect("the batch was checked when it came")
+            .set_base_offset(self.base_offset);
     }
 }
 

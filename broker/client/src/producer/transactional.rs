@@ -19,8 +19,8 @@ use millstream_wire::end_txn_request::EndTxnRequest;
 use millstream_wire::init_producer_id_request::InitProducerIdRequest;
 use millstream_wire::{ApiKey, ErrorCode};
 
-use super::pending_batch::PendingBatch;
-use super::writer::{Identity, Writer};
+use super::pending_batch::{PendingBatch, StoredBatch};
+use super::writer::{Identity, Writer, Written};
 use crate::LOG_TARGET;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Coordinated};
@@ -173,15 +173,18 @@ impl TransactionalProducer {
         Ok(transaction)
     }
 
-    /// Writes batches in the transaction.
+    /// Writes batches in the transaction, as the principal of `cluster`. Returns those that are known to be stored as they
+    /// were sent.
     pub(crate) async fn write(
         &mut self,
+        cluster: &Arc<Cluster>,
         batches: Vec<PendingBatch>,
         backoff: &mut Backoff,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Vec<StoredBatch>, ClientError> {
         let identity = self.identity.as_mut().expect("a transaction has begun");
-        let refused = self.writer.write(identity, batches, backoff).await?;
-        let Some(PendingBatch { partition, .. }) = refused.into_iter().next() else { return Ok(()) };
+        let Written { stored, refused } =
+            self.writer.through(cluster).write(identity, batches, backoff).await?;
+        let Some(PendingBatch { partition, .. }) = refused.into_iter().next() else { return Ok(stored) };
         // A new producer would not help, because it would not be in this transaction.
         let (key, code) = (ApiKey::Produce, ErrorCode::TRANSACTION_ABORTABLE);
         let detail = ": the leader does not accept the producer's sequence".to_owned();
@@ -243,7 +246,7 @@ impl TransactionalProducer {
         }
     }
 
-    fn transaction(&self) -> Transaction {
+    pub(crate) fn transaction(&self) -> Transaction {
         let Identity { producer_id, producer_epoch, .. } =
             *self.identity.as_ref().expect("a transaction has begun");
         Transaction {

@@ -15,11 +15,11 @@ use futures_util::future::join_all;
 use millstream_port::TopicPartition;
 use millstream_wire::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use millstream_wire::produce_response::ProduceResponse;
-use millstream_wire::{ApiKey, ErrorCode};
+use millstream_wire::{ApiKey, ErrorCode, STORED_AS_SENT};
 use tokio::time::Instant;
 
 use super::outcome::{Evaluation, Outcome, evaluate};
-use super::pending_batch::PendingBatch;
+use super::pending_batch::{PendingBatch, StoredBatch};
 use super::plan::{PlannedRequest, plan};
 use super::sequence::assign_sequences;
 use crate::LOG_TARGET;
@@ -65,13 +65,20 @@ impl Identity {
     }
 }
 
-/// The error code and message for the batch of each partition.
-type Answers = HashMap<TopicPartition, (ErrorCode, Option<String>)>;
+/// The error code, the message and the base offset for the batch of each partition.
+type Answers = HashMap<TopicPartition, (ErrorCode, Option<String>, i64)>;
 
 /// The outcome of each pending batch, in the same order, and an error that a retry may fix.
 struct Round {
     outcomes: Vec<Outcome>,
     error: Option<ClientError>,
+}
+
+pub(super) struct Written {
+    /// Empty after a retry: the answer to a repeated batch does not tell how the first attempt was stored.
+    pub(super) stored: Vec<StoredBatch>,
+    /// The batches that need a new producer id.
+    pub(super) refused: Vec<PendingBatch>,
 }
 
 pub(super) struct Writer {
@@ -86,6 +93,15 @@ impl Writer {
         Self { cluster, transactional_id, protocol: TransactionProtocol::Implicit }
     }
 
+    /// Returns the same writer for another principal.
+    pub(super) fn through(&self, cluster: &Arc<Cluster>) -> Self {
+        Self {
+            cluster: Arc::clone(cluster),
+            transactional_id: self.transactional_id.clone(),
+            protocol: self.protocol,
+        }
+    }
+
     /// Writes batches. Returns the batches that need a new producer id, but only after all other batches are written: a
     /// leader detects the duplicate of a retried batch only if the same producer sends it.
     ///
@@ -95,18 +111,21 @@ impl Writer {
         identity: &mut Identity,
         mut pending: Vec<PendingBatch>,
         backoff: &mut Backoff,
-    ) -> Result<Vec<PendingBatch>, ClientError> {
+    ) -> Result<Written, ClientError> {
+        let mut stored = Vec::new();
+        let mut has_retried = false;
         let mut waiting = Vec::new();
         let mut unknown_since: Option<Instant> = None;
         while !pending.is_empty() {
             assign_sequences(&mut pending, &mut identity.next_sequences);
-            let Round { outcomes, error } = self.send(identity, &pending).await?;
+            let Round { outcomes, error } = self.send(identity, &pending, &mut stored).await?;
             let Evaluation { written, broken } = evaluate(&pending, &outcomes);
             let appended = pending.iter().zip(&written).filter(|(_, written)| **written);
             identity.written.extend(appended.map(|(batch, _)| batch.partition.clone()));
             let mut written = written.into_iter();
             pending.retain(|_| !written.next().unwrap_or(false));
             let Some(error) = error else { continue };
+            has_retried = true;
             tracing::debug!(target: LOG_TARGET, error = &error as &dyn std::error::Error, "batches are sent again");
             if !error.is_unknown_partition() {
                 unknown_since = None;
@@ -121,11 +140,16 @@ impl Writer {
                 waiting.extend(pending.extract_if(.., |batch| broken.contains(&batch.partition)));
             }
         }
-        Ok(waiting)
+        Ok(Written { stored: if has_retried { Vec::new() } else { stored }, refused: waiting })
     }
 
     /// Sends as many batches as may be in flight. Fails if a retry would not help.
-    async fn send(&self, identity: &Identity, pending: &[PendingBatch]) -> Result<Round, ClientError> {
+    async fn send(
+        &self,
+        identity: &Identity,
+        pending: &[PendingBatch],
+        stored: &mut Vec<StoredBatch>,
+    ) -> Result<Round, ClientError> {
         let mut outcomes = vec![Outcome::Unsent; pending.len()];
         let partitions: Vec<TopicPartition> = pending.iter().map(|batch| batch.partition.clone()).collect();
         let leaders = match self.cluster.leaders(&partitions).await {
@@ -148,17 +172,23 @@ impl Writer {
                 Ok(mut answers) => {
                     for &at in places {
                         let partition = &pending[at].partition;
-                        outcomes[at] = match partition_outcome(&mut answers, partition) {
-                            Ok(()) => Outcome::Written,
-                            Err(refused) => {
-                                if refused.is_misdirected() {
-                                    self.cluster.forget_leaders([partition]);
+                        outcomes[at] =
+                            match partition_outcome(&mut answers, partition) {
+                                Ok(offset) => {
+                                    stored.extend(offset.map(|offset| {
+                                        StoredBatch::new(pending[at].clone(), identity, offset)
+                                    }));
+                                    Outcome::Written
                                 }
-                                let outcome = Outcome::of(&refused);
-                                error = first_retriable(error, refused)?;
-                                outcome
-                            }
-                        };
+                                Err(refused) => {
+                                    if refused.is_misdirected() {
+                                        self.cluster.forget_leaders([partition]);
+                                    }
+                                    let outcome = Outcome::of(&refused);
+                                    error = first_retriable(error, refused)?;
+                                    outcome
+                                }
+                            };
                     }
                 }
                 Err(lost) => {
@@ -206,18 +236,23 @@ fn read_answers(response: ProduceResponse<'_>) -> Answers {
         let name: Arc<str> = topic.name.as_ref().into();
         for found in topic.partition_responses {
             let partition = TopicPartition { topic: Arc::clone(&name), partition: found.index };
-            answers.insert(partition, (found.error_code, found.error_message.map(Cow::into_owned)));
+            answers.insert(
+                partition,
+                (found.error_code, found.error_message.map(Cow::into_owned), found.base_offset),
+            );
         }
     }
     answers
 }
 
-fn partition_outcome(answers: &mut Answers, partition: &TopicPartition) -> Result<(), ClientError> {
+/// Returns the base offset of a batch that is stored as it was sent.
+fn partition_outcome(answers: &mut Answers, partition: &TopicPartition) -> Result<Option<i64>, ClientError> {
     let key = ApiKey::Produce;
     match answers.remove(partition) {
+        Some((ErrorCode::NONE, Some(message), offset)) if message == STORED_AS_SENT => Ok(Some(offset)),
         // The batch was already written by an earlier attempt, whose answer was lost.
-        Some((ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER, _)) => Ok(()),
-        Some((code, message)) => {
+        Some((ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER, ..)) => Ok(None),
+        Some((code, message, _)) => {
             let detail = message.map_or_else(String::new, |message| format!(": {message}"));
             Err(ClientError::PartitionRefused { key, partition: partition.clone(), code, detail })
         }

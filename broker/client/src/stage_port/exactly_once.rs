@@ -3,6 +3,7 @@
 //! transaction is aborted.
 
 use millstream_port::{Commit, CommittedOffset, PortError};
+use tokio::sync::watch;
 
 use super::ClientPort;
 use crate::LOG_TARGET;
@@ -20,10 +21,21 @@ impl ClientPort {
     ) -> Result<(), ClientError> {
         let Commit { outputs, position, offsets } = commit;
         let batches = PendingBatch::all(outputs.into_iter().chain(position))?;
+        if self.commit_upstream(&batches, &offsets).await? {
+            return Ok(());
+        }
         let mut backoff = Backoff::new(RETRY_TIMEOUT);
+        // A source waits for each of its commits, so followers would slow it down.
+        let mut is_shared = !offsets.is_empty();
         loop {
-            let tried = self.try_transaction(producer, &batches, &offsets, &mut backoff).await;
-            let Err(error) = tried else { return Ok(()) };
+            let tried = self.try_transaction(producer, &batches, &offsets, is_shared, &mut backoff).await;
+            let Err(error) = tried else {
+                if let Some(following) = &self.following {
+                    following.reader.lock().note_commit(&offsets);
+                }
+                return Ok(());
+            };
+            is_shared = false;
             tracing::debug!(target: LOG_TARGET, error = &error as &dyn std::error::Error, "the transaction was not committed");
             // At once, because the open transaction holds up the consumers of its partitions.
             let is_fenced = producer.abort().await.is_err();
@@ -45,6 +57,7 @@ impl ClientPort {
         producer: &mut TransactionalProducer,
         batches: &[PendingBatch],
         offsets: &[CommittedOffset],
+        is_shared: bool,
         backoff: &mut Backoff,
     ) -> Result<(), ClientError> {
         let owned = self.owner_of(offsets)?;
@@ -56,12 +69,18 @@ impl ClientPort {
                 None => Ok(false),
             }
         };
-        let write = producer.write(batches.to_vec(), backoff);
-        let ((), has_offsets) = tokio::try_join!(write, store_offsets)?;
+        let write = producer.write(&self.cluster, batches.to_vec(), backoff);
+        let (stored, has_offsets) = tokio::try_join!(write, store_offsets)?;
         // An empty transaction never began: skip EndTxn.
         if batches.is_empty() && !has_offsets {
             return Ok(());
         }
-        producer.commit(backoff).await
+        let is_committed = watch::Sender::new(false);
+        if is_shared {
+            self.add_followers(producer, &stored, &is_committed).await?;
+        }
+        producer.commit(backoff).await?;
+        is_committed.send_replace(true);
+        Ok(())
     }
 }

@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millstream_record::{Compression, RecordBatch};
-use millstream_wire::ErrorCode;
 use millstream_wire::produce_request::{ProduceRequest, TopicProduceData};
 use millstream_wire::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
     TopicProduceResponse,
 };
+use millstream_wire::{ErrorCode, STORED_AS_SENT};
 use tokio::sync::oneshot::error::RecvError;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -30,7 +30,7 @@ use crate::admin::TopicError;
 use crate::api::{Needs, Outcome, RequestContext, RequestError};
 use crate::broker::Broker;
 use crate::config::HostPort;
-use crate::hooks::{Appending, IngestError, Sender};
+use crate::hooks::{Appending, IngestBinding, IngestError, Sender};
 use crate::ids::{Offset, TopicId};
 use crate::log::batch::ProducerBatch;
 use crate::metadata::BrokerImage;
@@ -86,6 +86,8 @@ struct PendingTopic {
     name: String,
     topic_id: Uuid,
     partitions: Vec<(i32, Result<Appending, Refusal>)>,
+    /// True if a pipeline writes in a transaction, and no ingest can change its records.
+    reports_unchanged: bool,
 }
 
 /// The error of a partition.
@@ -193,7 +195,15 @@ pub(in crate::api) fn start(
                 (data.index, begun)
             })
             .collect();
-        topics.push(PendingTopic { name: topic.name.into_owned(), topic_id: topic.topic_id, partitions });
+        let reports_unchanged = names_transaction
+            && context.peer.listener.is_none()
+            && matches!(bound, Ok((IngestBinding::None, _)));
+        topics.push(PendingTopic {
+            name: topic.name.into_owned(),
+            topic_id: topic.topic_id,
+            partitions,
+            reports_unchanged,
+        });
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let confirm = if names_transaction { context.peer.in_transactions } else { Confirm::Committed };
@@ -275,10 +285,17 @@ pub(in crate::api) async fn finish(context: &RequestContext, pending: Pending) -
     let deadlines = Deadlines::new(pending.timeout);
     let is_confirmed = || broker.write_order.confirms(pending.confirm);
     let mut decided = Vec::with_capacity(pending.topics.len());
-    for PendingTopic { name, topic_id, partitions } in pending.topics {
+    for PendingTopic { name, topic_id, partitions, reports_unchanged } in pending.topics {
         let mut acknowledged = Vec::with_capacity(partitions.len());
         for (index, begun) in partitions {
-            acknowledged.push((index, acknowledge(context, index, begun, deadlines, is_confirmed).await));
+            let mut answer = acknowledge(context, index, begun, deadlines, is_confirmed).await;
+            if reports_unchanged
+                && let Ok(answer) = &mut answer
+                && answer.log_append_time_ms < 0
+            {
+                answer.error_message = Some(STORED_AS_SENT.into());
+            }
+            acknowledged.push((index, answer));
         }
         decided.push((name, topic_id, acknowledged));
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use millstream_port::{PortRequest, SkipReporter, TopicPartition};
+use millstream_port::{ChainRole, PortRequest, SkipReporter, TopicPartition};
 
 use crate::stage::spec::StageSpec;
 use crate::stage::status::StageShared;
@@ -23,6 +23,10 @@ impl StageSpec {
             writes_as: self.writes_as(),
             skips: SkipReporter::default(),
             is_strict: self.is_strict(),
+            chain: self.keys.fuses.then(|| ChainRole {
+                id: self.keys.follows.unwrap_or_else(|| self.chain_id()),
+                follows: self.keys.follows.is_some(),
+            }),
         }
     }
 }

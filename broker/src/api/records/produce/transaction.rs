@@ -17,7 +17,7 @@ use crate::api::error_code::of_join;
 use crate::api::{RequestContext, RequestError};
 use crate::ids::TransactionalId;
 use crate::log::batch::ProducerBatch;
-use crate::partition::{Partition, Verification};
+use crate::partition::{Acks, Inadmissible, Partition, Verification};
 use crate::security::acl::Operation;
 use crate::transaction::AddPartitions;
 
@@ -55,6 +55,17 @@ pub(in crate::api) async fn join_transaction(
     }
     let request = context.decode::<ProduceRequest<'_>>(body)?;
     let mut joining = beginnings(context, &request, body);
+    // A transaction can't end while one of its partitions lacks replicas, and it may belong to the stage before this one.
+    let lacks_replicas = |batch: &mut Beginning| {
+        context.peer.listener.is_none()
+            && matches!(
+                batch.partition.admit(&batch.records, Acks::All),
+                Err(Inadmissible::NotEnoughReplicas)
+            )
+    };
+    for batch in joining.extract_if(.., lacks_replicas) {
+        refusals.insert(batch.position, ErrorCode::NOT_ENOUGH_REPLICAS.into());
+    }
     let Some(producer) = joining.first().map(|first| first.verification.producer) else {
         return Ok(refusals);
     };

@@ -1,0 +1,28 @@
+//! Finds the stages that may commit in the transactions of the stage before them.
+
+use crate::stage::{Delivery, StageSpec};
+
+/// Sets [`KeyUse::follows`](crate::stage::KeyUse::follows) in the stages of a pipeline.
+pub(super) fn find_chains(stages: &mut [StageSpec]) {
+    for at in 0..stages.len() {
+        let chain = std::iter::successors(Some(&stages[at]), |stage| stage_before(stage, stages));
+        stages[at].keys.follows = chain.skip(1).take(stages.len()).last().map(StageSpec::chain_id);
+    }
+}
+
+fn stage_before<'a>(stage: &StageSpec, stages: &'a [StageSpec]) -> Option<&'a StageSpec> {
+    let [input] = stage.from.as_slice() else { return None };
+    let mut plugins = stage.plugins.iter().chain(stage.canary.as_ref().map(|canary| &canary.plugin));
+    // A service must not get records that may be aborted. The check of copied rows reads the topic itself.
+    let needs_committed_input = stage.has_state()
+        || stage.keys.copied_rows.is_some()
+        || plugins.any(|plugin| !plugin.grants.http.is_empty());
+    if needs_committed_input || !shares_commits(stage) {
+        return None;
+    }
+    stages.iter().find(|writer| shares_commits(writer) && writer.to.contains(input))
+}
+
+fn shares_commits(stage: &StageSpec) -> bool {
+    stage.keys.fuses && stage.runner.is_none() && stage.delivery == Delivery::ExactlyOnce
+}
