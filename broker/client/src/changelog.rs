@@ -249,11 +249,10 @@ impl Reader {
             return Err(StateError::Unavailable(format!("topic {topic} was deleted")));
         }
         let admin = TopicAdmin(Arc::clone(&self.cluster));
-        admin.delete_records(&Offsets::from([(self.partition.clone(), offset)])).await.map_err(|error| {
-            match error {
-                TopicAdminError::Forbidden(reason) => StateError::Fatal(reason),
-                other => StateError::Unavailable(other.to_string()),
-            }
+        let starts = Offsets::from([(self.partition.clone(), offset)]);
+        admin.delete_records(&starts).await.map_err(|error| match error {
+            TopicAdminError::Forbidden(reason) => StateError::Fatal(reason),
+            other => StateError::Unavailable(other.to_string()),
         })
     }
 

@@ -13,7 +13,7 @@ use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
 /// The largest key and value together. A batch with one such record fits the default of `max.message.bytes`.
 pub(super) const ENTRY_BYTES_MAX: usize = 1_000_000;
-const BATCH_BYTES_MAX: usize = 1024 * 1024;
+pub(super) const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Headers of a record, in decimal text. A record without them has format 0, and lives forever.
 const FORMAT: &[u8] = b"format";

@@ -9,6 +9,8 @@ const AFTER_SEPARATOR: u8 = SEPARATOR + 1;
 
 /// The event time that the partition has reached, as decimal text.
 pub(super) const EVENT_TIME: &[u8] = b"@meta/event-time";
+/// The offset from which the changelog has all keys, as decimal text. Without this key, it is 0.
+pub(super) const COMPLETE_FROM: &[u8] = b"@meta/complete-from";
 /// The formats of the values that a store has had. Keys are `STORE/FORMAT`.
 pub(super) const FORMATS: &str = "@format";
 

@@ -24,7 +24,7 @@ use super::changelog;
 use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
-use super::key::{EVENT_TIME, FORMATS, begins_store, behind_all, is_of_host, range_of};
+use super::key::{COMPLETE_FROM, EVENT_TIME, FORMATS, begins_store, behind_all, is_of_host, range_of};
 use super::local_store::StoreSize;
 use super::lookup::Lookup;
 use super::prefix_limit::{growth, lack_of_room};
@@ -142,7 +142,9 @@ impl PartitionState {
         let mut forgotten = Changes::default();
         let every = Vec::new()..behind_all();
         self.copy.scan(&[], every, &mut |key, _| {
-            forgotten.delete(key);
+            if key != COMPLETE_FROM {
+                forgotten.delete(key);
+            }
             ControlFlow::Continue(())
         })?;
         memory.gathered.extend(forgotten);

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
-use super::changelog::Form;
+use super::changelog::{BATCH_BYTES_MAX, Form};
 use super::copies::{Copies, log_unsaved, until_released};
 use super::copy::Progress;
 use super::entry::Entry;
@@ -32,7 +32,7 @@ use super::lookup::Lookup;
 use super::partition::PartitionState;
 use super::standby::{Standby, StateStandby};
 use super::table::{StageTable, TableCopy, Tables};
-use super::trim::Trim;
+use super::trim::{COMPACTION_LAG, Trim, incomplete};
 use crate::clock::SharedClock;
 
 /// The interval at which the local stores of partitions that have moved away are deleted.
@@ -50,6 +50,8 @@ const UNCHANGED_TICKS: u64 = 30;
 /// The time between two rounds of [trimming](super::trim), and the partitions that are rewritten at the same time.
 const TRIM_INTERVAL: Duration = Duration::from_secs(20);
 const REWRITES_MAX: usize = 8;
+/// While the cluster forbids deletions, the time between rounds doubles up to this.
+const FORBIDDEN_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// An entry of a store, as it is committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,11 +141,16 @@ impl StageStates {
         let mut slot = TakenSlot { states: self, partition, is_open: false };
         let changelog = self.changelog(partition);
         let tables = self.tables.open(&changelog).await?;
-        let copy = self.copies.open(&changelog, Form::Changelog, &progress).await?;
+        let (copy, bounds) = self.copies.open_as_it_is(&changelog, Form::Changelog).await?;
+        copy.read_until(&**self.copies.changelogs(), bounds.end_offset, &progress).await?;
+        let is_checked = !self.keeps_history();
         let state = blocking(move || {
             // The group is new, or its offsets have expired.
             let begins_anew = positions.is_empty();
             let state = PartitionState::new(copy, positions, tables)?;
+            if !state.adopt_changelog(&bounds)? && is_checked {
+                return Err(incomplete(&changelog, bounds.start_offset));
+            }
             if begins_anew {
                 state.forget()?;
             }
@@ -308,33 +315,52 @@ impl StageStates {
         }
     }
 
+    fn keeps_history(&self) -> bool {
+        self.placement.config(self.topic(), COMPACTION_LAG).is_some_and(|lag| lag != "0")
+    }
+
+    /// True if the changelog may refuse a slice, although it accepts the small batches of a slow stage.
+    fn has_low_batch_limit(&self) -> bool {
+        let limit = self.placement.config(self.topic(), "max.message.bytes");
+        limit.and_then(|limit| limit.parse::<usize>().ok()).is_some_and(|limit| limit < BATCH_BYTES_MAX)
+    }
+
     async fn trim_all(&self) {
-        let mut has_warned = false;
+        let mut interval = TRIM_INTERVAL;
         loop {
-            tokio::time::sleep(on_beat(TRIM_INTERVAL)).await;
-            // With this setting, an administrator asks for the history of the state.
-            if self.placement.config(self.topic(), "min.compaction.lag.ms").is_some_and(|lag| lag != "0") {
+            tokio::time::sleep(on_beat(interval)).await;
+            if self.keeps_history() || self.has_low_batch_limit() {
                 continue;
             }
-            for partitions in self.numbers().chunks(REWRITES_MAX) {
-                let rounds: Vec<_> = partitions.iter().map(|partition| self.trim(*partition)).collect();
-                for outcome in join_all(rounds).await {
-                    match outcome {
-                        Ok(()) => {}
-                        Err(StateError::Fatal(reason)) if !has_warned => {
-                            has_warned = true;
-                            tracing::warn!(
-                                topic = %self.topic(), reason,
-                                "can't delete old records of a changelog: that needs cluster level 4, and permission to delete"
-                            );
-                        }
-                        Err(error) => {
-                            tracing::debug!(topic = %self.topic(), %error, "can't trim a changelog now")
-                        }
+            let Some(reason) = self.trim_each().await else {
+                interval = TRIM_INTERVAL;
+                continue;
+            };
+            if interval == TRIM_INTERVAL {
+                tracing::warn!(
+                    topic = %self.topic(), reason,
+                    "can't delete old records of a changelog: that needs cluster level 4, and permission to delete"
+                );
+            }
+            interval = FORBIDDEN_INTERVAL_MAX.min(interval * 2);
+        }
+    }
+
+    /// Runs a round for each partition. Ends early with the reason if the cluster forbids deletions.
+    async fn trim_each(&self) -> Option<String> {
+        for partitions in self.numbers().chunks(REWRITES_MAX) {
+            let rounds: Vec<_> = partitions.iter().map(|partition| self.trim(*partition)).collect();
+            for outcome in join_all(rounds).await {
+                match outcome {
+                    Ok(()) => {}
+                    Err(StateError::Fatal(reason)) => return Some(reason),
+                    Err(error) => {
+                        tracing::debug!(topic = %self.topic(), %error, "can't trim a changelog now")
                     }
                 }
             }
         }
+        None
     }
 
     /// Runs a round of [trimming](super::trim), if the partition is open.

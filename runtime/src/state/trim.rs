@@ -16,6 +16,19 @@ use super::partition::PartitionState;
 /// The wait before it is checked again whether a rewrite has more slices.
 const SLICES_INTERVAL: Duration = Duration::from_millis(100);
 
+/// With a value above 0 on a changelog, an administrator turns trimming off, and the check of the log start offset.
+pub(super) const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+
+/// Returns the error for a changelog that has lost records which no rewrite has replaced.
+pub(super) fn incomplete(of: &Changelog, start_offset: i64) -> StateError {
+    let Changelog { topic, partition, .. } = of;
+    StateError::Fatal(format!(
+        "state may be missing, because partition {partition} of topic {topic} has lost its records before offset \
+         {start_offset}: to compute the state again, pause the stage and reset it to the beginning; to continue with the \
+         remaining state, give the topic {COMPACTION_LAG}=1"
+    ))
+}
+
 /// One round for one partition.
 pub(super) struct Trim<'a> {
     pub(super) changelogs: &'a dyn Changelogs,
@@ -31,16 +44,12 @@ impl Trim<'_> {
         if let Some(bounds) = self.with_state(|state| Ok(state.rewritten_since())).await? {
             return self.delete_before(bounds).await;
         }
-        if !self.with_state(|state| state.may_need_rewrite()).await? {
+        if !self.with_state(|state| state.needs_rewrite()).await? {
             return Ok(());
         }
         let bounds = self.changelogs.bounds(&self.of).await?;
-        let measured = bounds.clone();
-        if !self.with_state(move |state| state.needs_rewrite(&measured)).await? {
-            return Ok(());
-        }
         // This deletes nothing. If the cluster refuses it, a rewrite would only enlarge the changelog.
-        self.changelogs.delete_before(&self.of, &bounds.topic_id, bounds.start_offset).await?;
+        self.changelogs.delete_before(&self.of, &bounds.topic_id, 0).await?;
         self.with_state(move |state| {
             state.begin_rewrite(bounds);
             Ok(())

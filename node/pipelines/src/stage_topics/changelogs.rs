@@ -81,6 +81,10 @@ fn missing_settings(node: &Dependencies) -> Vec<(String, BTreeMap<String, String
     }
     for spec in applied_specs(&node.snapshot()) {
         for topic in spec.stages.iter().map(|stage| stage.stored_name(&spec.name).changelog()) {
+            // This setting turns trimming off.
+            if node.topics.config(&topic, "min.compaction.lag.ms").is_some_and(|lag| lag != "0") {
+                continue;
+            }
             if has_setting(node, &topic, CLEANUP_POLICY, COMPACT) {
                 let settings = TRIMMABLE.map(|(key, value)| (key.to_owned(), value.to_owned()));
                 missing.push((topic.clone(), BTreeMap::from(settings)));

@@ -46,14 +46,18 @@ impl Trimmed {
     }
 }
 
-/// Kills the owner, and opens the partition on the node with these stores.
-async fn move_to(fixture: &mut Fixture, log: &Arc<Trimmed>, stores: &MemoryStores) {
+fn replace_node(fixture: &mut Fixture, log: &Arc<Trimmed>, stores: &MemoryStores) {
     let backend = StateBackend {
         changelogs: log.clone(),
         stores: Arc::new(stores.clone()),
         placement: Arc::new(fixture.cluster.clone()),
     };
     fixture.states = StageStates::new(backend, fixture.clock.clone(), stage_changelog(), Vec::new());
+}
+
+/// Kills the owner, and opens the partition on the node with these stores.
+async fn move_to(fixture: &mut Fixture, log: &Arc<Trimmed>, stores: &MemoryStores) {
+    replace_node(fixture, log, stores);
     fixture.states.open(0, positions()).await.unwrap();
 }
 
@@ -64,9 +68,6 @@ fn add_tombstones(fixture: &Fixture) {
         fixture.put("gone", &keys.iter().map(|key| (key.as_str(), value)).collect::<Vec<_>>());
         fixture.commit();
     }
-    // After a small unit, the slices are small.
-    StateChanges::of_event_time(fixture.state()).apply(None);
-    fixture.commit();
     fixture.state().committed().save().unwrap();
 }
 
@@ -119,13 +120,16 @@ async fn every_copy_of_a_trimmed_changelog_has_what_a_map_has() {
         if round % 4 == 2 {
             continue;
         }
-        StateChanges::of_event_time(fixture.state()).apply(None);
         fixture.commit();
+        if round % 4 == 1 {
+            // The next owner deletes the records without another rewrite.
+            move_to(&mut fixture, &log, stores).await;
+        }
         fixture.states.trim(0).await.unwrap();
         assert_eq!(log.start(), before.end_offset);
         let saved = stores.open(&stage_changelog(), "__state.p.s").unwrap().saved().unwrap().unwrap();
         assert!(saved.next_offset >= log.start(), "the owner's store can be continued");
-        assert!(!fixture.state().may_need_rewrite().unwrap());
+        assert!(!fixture.state().needs_rewrite().unwrap());
     }
 }
 
@@ -139,4 +143,35 @@ async fn the_records_of_earlier_owners_cause_a_rewrite_if_they_can_be_deleted() 
     move_to(&mut fixture, &log, &MemoryStores::default()).await;
     fixture.state().committed().save().unwrap();
     begin_rewrite(&fixture).await;
+}
+
+#[tokio::test]
+async fn a_state_does_not_open_if_more_was_deleted_than_a_rewrite_has_replaced() {
+    for is_rewritten in [false, true] {
+        let mut fixture = Fixture::new().await;
+        let log = Trimmed::of(&fixture);
+        let stores = MemoryStores::default();
+        move_to(&mut fixture, &log, &stores).await;
+        fixture.put("s", &[("a", Some("1"))]);
+        add_tombstones(&fixture);
+        if is_rewritten {
+            begin_rewrite(&fixture).await;
+            while fixture.state().gather_slice().unwrap() {
+                fixture.commit();
+            }
+            fixture.states.trim(0).await.unwrap();
+            assert!(log.start() > 0);
+            // A new group deletes the state, but the changelog is still complete.
+            fixture.state().forget().unwrap();
+            fixture.commit();
+            move_to(&mut fixture, &log, &MemoryStores::default()).await;
+            assert_eq!(fixture.seen(), "");
+        }
+        log.start.fetch_add(1, Ordering::Relaxed);
+        for stores in [stores, MemoryStores::default()] {
+            replace_node(&mut fixture, &log, &stores);
+            let opened = fixture.states.open(0, positions()).await;
+            assert!(matches!(opened, Err(StateError::Fatal(_))), "{opened:?}");
+        }
+    }
 }
