@@ -219,7 +219,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let last = self.meta.last_log_id.unwrap_or_default();
         let mark = move |db: &Database| write(db, Durability::None, |txn| put(txn, SNAPSHOT, &last));
         self.store.run(mark).await.map_err(fatal(ErrorSubject::Snapshot(None), ErrorVerb::Write))?;
-        *self.current.lock() = Some((self.meta.clone(), self.image.clone()));
+        let mut current = self.current.lock();
+        // A later snapshot may have been installed meanwhile, and the log before it purged.
+        if current.as_ref().is_none_or(|(meta, _)| meta.last_log_id <= self.meta.last_log_id) {
+            *current = Some((self.meta.clone(), self.image.clone()));
+        }
         let snapshot = Box::new(SnapshotData::of(self.image.clone()));
         Ok(Snapshot { meta: self.meta.clone(), snapshot })
     }
