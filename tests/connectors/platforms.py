@@ -33,7 +33,7 @@ class Cluster(Node):
 
 
 class Workers(Node):
-    """Two workers run the pipeline that was applied last. Commands go to the first, and `kill` kills both."""
+    """Two workers run the pipeline that was applied last. Commands and `flags` go to the first; `kill` kills both."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -61,6 +61,8 @@ class Workers(Node):
 
     def start_worker(self, admin: str) -> None:
         command = [self.program, "run", self.file, "--bootstrap", self.bootstrap, "--admin", admin, "--replace"]
+        if not self.workers:
+            command += self.flags
         log = self.directory / f"log-{len(self.workers)}"
         log.unlink(missing_ok=True)
         # A killed worker leaves its temporary files.

@@ -48,10 +48,11 @@ fi
 
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
-# Runs the scripts that no other lane has taken.
+# lane [NAME]: runs the scripts that no other lane has taken, or only this one.
 lane() {
   local at name started suite version words
   for at in "${!names[@]}"; do
+    [ $# -eq 0 ] || [ "$1" = "${names[$at]}" ] || continue
     mkdir "$logs/$at" 2> /dev/null || continue
     name=${names[$at]} started=$SECONDS
     IFS=@ read -r suite version <<< "$name"
@@ -62,12 +63,15 @@ lane() {
     echo "-- $name: $((SECONDS - started)) s"
   done
 }
-# The scripts of the gate mostly wait for their servers, so two run at a time.
-touch "$logs/second"
-if [ ${#part[@]} -gt 0 ]; then lane > "$logs/second" 2>&1 & fi
+# The scripts of the gate mostly wait for their servers, so two run at a time. `trimming` waits for periodic work.
+touch "$logs/second" "$logs/third"
+if [ ${#part[@]} -gt 0 ]; then
+  lane > "$logs/second" 2>&1 &
+  lane trimming > "$logs/third" 2>&1 &
+fi
 lane
 wait
-cat "$logs/second"
+cat "$logs/second" "$logs/third"
 failed=()
 for at in "${!names[@]}"; do [ -e "$logs/$at/passed" ] || failed+=("${names[$at]}"); done
 [ ${#failed[@]} -eq 0 ] || { echo "failed: ${failed[*]}"; exit 1; }
