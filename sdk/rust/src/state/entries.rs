@@ -32,6 +32,13 @@ impl<'a, T: Value> Entries<'a, T> {
         Self { store, changes, page, page_entries: PAGE_ENTRIES_FIRST, next_start: Some(start.to_vec()), end }
     }
 
+    /// Reads only `count` entries from the host at first, and more when they are needed. Use it if values are large and the
+    /// loop mostly ends early.
+    #[must_use]
+    pub fn expecting(self, count: u32) -> Self {
+        Self { page_entries: count.clamp(1, PAGE_ENTRIES_MAX), ..self }
+    }
+
     fn read_page(&mut self) -> Result<()> {
         let Some(start) = self.next_start.take() else { return Ok(()) };
         self.page = self.store.scan(&start, self.end.as_deref(), self.page_entries)?.into();
