@@ -165,7 +165,7 @@ impl Plan {
         self.sides.iter().any(|side| side.writes_unmatched && side.topic == topic)
     }
 
-    /// Returns the length of a slice of time, whose records are deleted together.
+    /// Returns the length of a slice of time, whose records can share a page.
     pub(crate) fn slice_ms(&self) -> i64 {
         (self.wait_ms / SLICES).max(1)
     }

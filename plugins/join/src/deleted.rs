@@ -1,4 +1,4 @@
-//! How far the records of each topic have been deleted in a partition.
+//! How far the records of each topic have expired in a partition. They count as deleted, even if a page has them.
 //!
 //! A record whose partners may lie before that time is late. Event time alone would not tell this after `within` or
 //! `grace` has grown.
@@ -13,10 +13,14 @@ impl Deleted {
         State::open("deleted-before").map(Self)
     }
 
+    pub(crate) fn noted(&self, topic: &str) -> Result<Option<i64>> {
+        self.0.get(topic)
+    }
+
     /// Returns the time from which no record of a topic has been deleted. Without a note, this is `waits_from`, the
     /// earliest time that still waits: older releases deleted records without a note.
     pub(crate) fn before(&mut self, topic: &str, waits_from: i64) -> Result<i64> {
-        match self.0.get(topic)? {
+        match self.noted(topic)? {
             Some(time) => Ok(time),
             None => self.0.put(topic, waits_from).map(|()| waits_from),
         }

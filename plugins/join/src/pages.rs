@@ -22,6 +22,8 @@ const PAGE_RECORDS: usize = 64;
 /// rare records also fills its pages.
 const NARROW_PAGES: usize = 4;
 const WIDE_PAGE_MS: i64 = 60_000;
+/// Most sweeps need a page of each topic, and the page behind them.
+const SCANNED_PAGES: u32 = 3;
 
 /// Identifies a page. No id is used twice in a partition.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -149,7 +151,7 @@ impl Pages {
         let start = if start == PageId::default() { Vec::new() } else { start.key() };
         let mut pages = Vec::new();
         let mut bytes = 0;
-        for entry in self.store.range(start, "~")? {
+        for entry in self.store.range(start, "~")?.expecting(SCANNED_PAGES) {
             let (key, text) = entry?;
             let text = text.0.borrow();
             let page = Page::read(&key, &text).ok_or_else(malformed)?;

@@ -144,6 +144,20 @@ fn a_record_behind_event_time_is_not_late_if_it_cannot_have_missed_a_partner() {
     assert_eq!(test.0.counter("late_records"), 0);
 }
 
+#[test]
+fn an_expired_record_behind_many_pages_is_not_a_partner() {
+    let mut test = Test::new(&INNER.replace("10ms", "800ms"));
+    for _ in 0..250 {
+        test.0.topic("payments").run([0, 99].map(|at| Input::value("1").key("l").timestamp(at))).unwrap();
+    }
+    test.orders([(10, "2")]);
+    test.advance(801);
+    test.advance(811);
+    assert!(test.payments([(500, "3")]).is_empty());
+    assert_eq!(test.0.counter("late_records"), 1);
+    assert!(test.advance(1301).is_empty() && test.is_empty());
+}
+
 /// A new pipeline reads old topics, one after the other.
 #[test]
 fn records_wait_for_event_time_however_long_that_takes() {

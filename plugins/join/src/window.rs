@@ -6,7 +6,7 @@
 //! no record of its key is deleted until then.
 //!
 //! A record's value is written once, to a [page](crate::pages), and [its key](crate::waiting) gets the address. A
-//! [`sweep`] deletes both some time after the wait has ended. Until then, the record is *expired*: it is no partner.
+//! [`sweep`] ends its wait. From then on, the record is *expired*: it is not a partner, even while its page is stored.
 
 mod sweep;
 
@@ -34,6 +34,8 @@ pub(crate) struct Window {
     timers: Timers,
     pages: Pages,
     sweep: State<Sweep>,
+    /// The latest timestamp of a record that has begun to wait.
+    latest: State<i64>,
     room: Room,
     call: Call,
 }
@@ -41,8 +43,10 @@ pub(crate) struct Window {
 /// The notes of the present call. Its records are of one topic.
 #[derive(Default)]
 struct Call {
-    /// The result of [`Window::expired_before`] for the other topic, once a record has needed it.
-    expired_before: Option<i64>,
+    /// True once [`Window::begin_call`] has run for a record that was not rejected.
+    has_begun: bool,
+    /// For each side in `unmatched`, the earliest timestamp of a record that is written without a partner.
+    unmatched_from: [Option<i64>; 2],
     /// The first page that a sweep will check, once a page was added.
     unchecked: PageId,
     /// Set by a sweep, which may have set timers behind this time. Later timers of this call must not overtake those.
@@ -55,6 +59,7 @@ impl Window {
             pages: Pages::open(plan.slice_ms())?,
             plan,
             sweep,
+            latest: State::open("latest")?,
             waiting: Waiting::open()?,
             deleted: Deleted::open()?,
             timers: Timers::open()?,
@@ -67,22 +72,28 @@ impl Window {
         self.room.begin_record(out);
         if self.pages.begin_record() {
             self.call = Call::default();
-            if let Some(key) = record.key() {
-                self.read_sweep(key)?;
-            }
         }
+        if let Some(key) = record.key().filter(|_| !self.call.has_begun) {
+            self.begin_call(key, record.timer().is_some())?;
+        }
+        self.handle(&record, out)?;
+        self.call.has_begun |= record.key().is_some();
+        Ok(())
+    }
+
+    fn handle(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         if let Some(timer) = record.timer() {
             let Some(key) = record.key() else { return Ok(()) };
             let event_time = (timer.clock == Clock::Event).then_some(timer.at);
-            self.on_timer(&record, key, event_time, out)?;
+            self.on_timer(record, key, event_time, out)?;
             return event_time.map_or(Ok(()), |time| self.sweep_if_due(key, time));
         }
-        let side = self.plan.side_of_timed(&record)?;
+        let side = self.plan.side_of_timed(record)?;
         match (record.key(), record.value()) {
-            (Some(key), Some(value)) => self.on_record(&record, side, (key, &json_of(value)?), out),
+            (Some(key), Some(value)) => self.on_record(record, side, (key, &json_of(value)?), out),
             (None, Some(value)) if self.plan.sides[side].writes_unmatched => {
                 let value = self.plan.output(side, &Json::new(value)?, None);
-                out.record(&record).value(value).emit()
+                out.record(record).value(value).emit()
             }
             _ => metrics::counter(IGNORED_RECORDS, 1),
         }
@@ -97,8 +108,11 @@ impl Window {
         out: &mut Output<'_>,
     ) -> Result<()> {
         let at = record.timestamp();
-        let partners_from = self.partners_from(side, at)?;
-        let is_late = self.is_late(side, at, partners_from)?;
+        let waits_from = self.waits_from()?;
+        let partners_from = self.deleted.before(&self.plan.sides[1 - side].topic, waits_from)?;
+        let own_from = self.deleted.before(&self.plan.sides[side].topic, waits_from)?.max(waits_from);
+        // Its own wait is over, or a partner may have expired. Neither holds within `grace`.
+        let is_late = at < own_from || at.saturating_sub(self.plan.within_ms).max(0) < partners_from;
         if is_late && !self.plan.takes_late(at)? {
             return Ok(());
         }
@@ -132,26 +146,8 @@ impl Window {
             None => self.add_page(topic, at, queues.key, value.as_ref())?,
         };
         self.waiting.add(topic, queues, Held { at, value: Stored::Paged(address), matched })?;
+        self.note_latest(at)?;
         if address.page < self.call.unchecked { self.set_timer(queues) } else { Ok(()) }
-    }
-
-    /// Returns a time that separates a record's expired partners from the others. Within `grace`, none has expired.
-    fn partners_from(&mut self, side: usize, at: i64) -> Result<i64> {
-        let waits_from = self.waits_from()?;
-        if self.call.expired_before.is_none() && at.saturating_sub(self.plan.within_ms).max(0) < waits_from {
-            self.call.expired_before =
-                Some(self.expired_before(&self.plan.sides[1 - side].topic, waits_from)?);
-        }
-        Ok(self.call.expired_before.unwrap_or(0))
-    }
-
-    /// True if a record's own wait is over, or if a partner may have expired. Neither holds within `grace`.
-    fn is_late(&mut self, side: usize, at: i64, partners_from: i64) -> Result<bool> {
-        let waits_from = self.waits_from()?;
-        let kept_from = self.deleted.before(&self.plan.sides[1 - side].topic, waits_from)?;
-        // The other topic's first record may come long after this one.
-        self.deleted.before(&self.plan.sides[side].topic, waits_from)?;
-        Ok(at < waits_from || at.saturating_sub(self.plan.within_ms).max(0) < kept_from.max(partners_from))
     }
 
     /// Writes the next pairs of a record. Returns false if there was no room for all of them.
@@ -167,12 +163,12 @@ impl Window {
         let partners = &plan.sides[1 - side].topic;
         let (from, to) = plan.partner_times(held.at).into_inner();
         waiting.visit(partners, queues, &(from.max(*partners_from)..=to), next, |partner| {
-            let pair =
-                with_value(pages, partner, |other| plan.pair(side, held.value.as_ref().as_bytes(), other))?;
-            let Some(pair) = pair else { return Ok(true) };
             if !room.take(out) {
                 return Ok(false);
             }
+            let pair =
+                with_value(pages, partner, |other| plan.pair(side, held.value.as_ref().as_bytes(), other))?;
+            let Some(pair) = pair else { return Ok(true) };
             held.matched = true;
             partner.matched = true;
             let output = headers.iter().fold(out.record(cause), |output, (name, value)| match value {
@@ -249,14 +245,15 @@ impl Window {
         mut timer: Option<(&Record<'_>, &mut Output<'_>)>,
     ) -> Result<()> {
         let waits_from = self.waits_from()?;
-        let Self { plan, waiting, pages, deleted, room, .. } = self;
+        let Self { plan, waiting, pages, deleted, room, call, .. } = self;
         for topic in queues.topics() {
             let side = plan.side_of(&topic);
-            let written_side = side.filter(|side| plan.sides[*side].writes_unmatched);
+            let written_from = side.and_then(|side| call.unmatched_from[side]);
             let mut count = 0;
             let mut latest = None;
             waiting.delete_before(&topic, queues, waits_from, |held| {
-                if let Some(side) = written_side.filter(|_| !held.matched)
+                if let Some(side) = side.filter(|_| !held.matched)
+                    && written_from.is_some_and(|from| held.at >= from)
                     && let Some(alone) = with_value(pages, held, |value| plan.pair(side, value, b"null"))?
                 {
                     let Some((timer, out)) = &mut timer else { return Ok(false) };

@@ -110,6 +110,16 @@ fn after_a_shorter_wait_unmatched_records_are_still_written() {
 }
 
 #[test]
+fn after_a_shorter_wait_the_checked_keys_get_their_timers_together() {
+    let mut test = Test::new(&LEFT.replace("10ms", "100s"));
+    let order = |at: i64| Input::value("1").key(at.to_string()).timestamp(at);
+    test.0.topic("orders").run((0..3000).map(order)).unwrap();
+    assert!(test.advance(100_000).is_empty());
+    // The harness fails if each key needs a call.
+    assert_eq!(changed(test, LEFT).orders([(100_000, "2")]).len(), 3000);
+}
+
+#[test]
 fn the_records_of_a_removed_topic_are_counted_when_they_are_deleted() {
     let mut test = Test::new(LEFT);
     test.orders([(1, "1")]);

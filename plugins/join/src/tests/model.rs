@@ -46,7 +46,8 @@ impl Model {
     }
 
     fn record(&mut self, mut new: Sent) -> Vec<String> {
-        new.matched = new.at < self.waits_from() || new.at - self.within < self.deleted_before[1 - new.side];
+        new.matched = new.at < self.waits_from().max(self.deleted_before[new.side])
+            || new.at - self.within < self.deleted_before[1 - new.side];
         self.late += u64::from(new.matched);
         let mut pairs = Vec::new();
         for other in &mut self.waiting {
@@ -56,7 +57,8 @@ impl Model {
                 pairs.push(output(&new, Some(other)));
             }
         }
-        self.waiting.push(new);
+        // A longer wait does not move this time back.
+        self.waiting.extend((new.at >= self.deleted_before[new.side]).then_some(new));
         pairs
     }
 
@@ -141,4 +143,44 @@ fn a_backlog_of_many_pages_writes_its_unmatched_records_in_the_order_of_their_ti
         assert_eq!(test.advance(now), model.expire(), "at {now}");
     }
     assert!(test.is_empty());
+}
+
+/// Records share pages, of which only a part has expired when the settings change.
+#[test]
+fn changed_settings_apply_to_exactly_the_records_that_still_wait() {
+    for seed in 0..40 {
+        let mut dice = Dice(seed);
+        let mut model = Model { within: 100, ..Model::default() };
+        let mut test = Test::new(&model.config());
+        for step in 0..60 {
+            let side = dice.below(2);
+            let count = if step == 0 || dice.below(2) == 0 { 1 + dice.below(12) } else { 0 };
+            let from = model.now.max(10_000) - dice.time(300);
+            let sent = |index| {
+                let at = from + 4 * index as i64 + dice.time(3);
+                Sent { id: step * 100 + index, side, key: dice.below(20), at, matched: false }
+            };
+            let batch: Vec<Sent> = (0..count).map(sent).collect();
+            let input =
+                |sent: &Sent| Input::value(sent.id.to_string()).key(sent.key.to_string()).timestamp(sent.at);
+            let mut written = outputs(&test.0.topic(TOPICS[side]).run(batch.iter().map(input)).unwrap());
+            let mut expected: Vec<String> = batch.into_iter().flat_map(|sent| model.record(sent)).collect();
+            model.now = model.now.max(10_000) + dice.time(30);
+            written.extend(test.advance(model.now));
+            expected.extend(model.expire());
+            written.sort_unstable();
+            expected.sort_unstable();
+            let late = test.0.counter("late_records");
+            assert_eq!((written, late), (expected, model.late), "seed {seed}, step {step}");
+            if dice.below(5) == 0 {
+                model.within += dice.time(1) * 20;
+                model.grace += dice.time(1) * 20;
+                model.unmatched = dice.below(3);
+                test = Test(test.0.upgrade(&model.config()).unwrap());
+            }
+        }
+        model.now += 10_000;
+        assert_eq!(test.advance(model.now).len(), model.expire().len(), "seed {seed}");
+        assert!(test.is_empty(), "seed {seed}");
+    }
 }
