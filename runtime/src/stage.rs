@@ -46,7 +46,7 @@ pub use millstream_port::{
     PortFactory, PortRequest, SeekTo, SkipReporter, StagePort, StoredName, TopicInfo, TopicPartition,
     TopicRules, on_beat,
 };
-pub use narrowing::{MARK_HEADER, ShuffleSpec};
+pub use narrowing::{MARK_HEADER, Mark, ShuffleSpec};
 pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};

@@ -191,6 +191,36 @@ fn a_team_replays_its_letters_of_a_stage_with_by() {
 }
 
 #[test]
+fn letters_behind_a_narrow_shuffle_are_compared_with_their_originals() {
+    let (node, operator) = teams();
+    let admin = Http { node: &node, user: "admin" };
+    let file = "pipeline: shop.p
+topics: {shop.in: {partitions: 1}, shop.out: {partitions: 1}, dead: {partitions: 1}}
+stages: {s: {from: shop.in, to: shop.out, plugin: builtin:aggregate, on_error: {dead_letter: dead},
+    config: {by: k, emit: batch, values: {v: {sum: a}}}}}";
+    operator.write("p.yaml", file);
+    operator.succeeds("apply p.yaml");
+    // A bad number, and a partial whose group is rejected.
+    let sale =
+        |a: Value| json!({"k": [0], "a": a, "note": "a long text that no stage ever reads"}).to_string();
+    let sales = [json!("x"), json!(1), json!(1), json!(2), json!(3)].map(sale);
+    produce(&node, "shop.in", sales.clone().map(|sale| (sale, Vec::new())));
+    await_waiting(&admin, 5);
+    operator.succeeds("pipeline pause shop.p");
+    let shuffled = values(&admin, "__by.shop.p.s");
+    assert_eq!(shuffled.len(), 2);
+    let forged = [(0, &sales[0]), (0, &shuffled[0]), (1, &shuffled[1])];
+    produce(
+        &node,
+        "dead",
+        forged.map(|(offset, value)| letter("shop.p.s", "__by.shop.p.s", offset, now_ms(), value)),
+    );
+    let outcome = replay(&admin);
+    assert_eq!(outcome["unreplayable"], 3, "{outcome}");
+    assert_eq!(values(&admin, "__by.shop.p.s")[2..], sales);
+}
+
+#[test]
 fn teams_that_share_a_topic_replay_and_dismiss_only_their_own_letters() {
     let (node, operator) = teams();
     let [admin, bank] = ["admin", "alice"].map(|user| Http { node: &node, user });

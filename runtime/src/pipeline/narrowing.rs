@@ -4,7 +4,7 @@ use millstream_description::{GroupField, Groups};
 use serde_json::Value as Json;
 
 use super::plan::Plan;
-use super::spec::{OnErrorSpec, PipelineSpec, StageDefinition};
+use super::spec::{PipelineSpec, StageDefinition};
 use crate::stage::{Forms, Narrowing, StageSpec};
 
 /// `keeps_originals` is true for a topic whose records can be read again until they expire.
@@ -16,11 +16,13 @@ pub(super) fn plan_shuffles(
 ) {
     for at in 0..stages.len() {
         let writer = stages[at].0;
+        let reads_as = stages[at].1.reads_as();
         let Some((reader, stage)) = stages.iter_mut().find(|(reader, _)| writer.repartitions_for(reader))
         else {
             continue;
         };
         stage.shuffle.sources = writer.from.iter().map(|(topic, _)| topic.as_str().into()).collect();
+        stage.shuffle.sources_read_as = reads_as;
         let is_described = stage.plugins.first().is_some_and(|first| first.plugin.has_description())
             && stage.canary.as_ref().is_none_or(|canary| canary.index > 0);
         let is_possible = is_described && matches!(&writer.from[..], [(only, _)] if keeps_originals(only));
@@ -35,9 +37,9 @@ fn narrowing(
     writer: &StageDefinition,
     reader: &StageDefinition,
 ) -> Option<Narrowing> {
-    // The outputs of other plugins are in no topic, and a dead letter must not depend on the input's retention.
+    // The outputs of other plugins are in no topic.
     let [rekey] = &writer.plugins[..] else { return None };
-    if reader.reading.is_regrouped || matches!(reader.on_error, OnErrorSpec::DeadLetter { .. }) {
+    if reader.reading.is_regrouped {
         return None;
     }
     let plugin = plan.narrowed_for(&reader.name)?;

@@ -442,18 +442,24 @@ impl Chain {
             link.record.add(link.out.outputs.len() as u64);
             link.deleter.complete(current, &mut link.out).map_err(stop)?;
             numbers::keep(self.numbering, index, current, &mut link.out);
-            for rejected in &link.out.rejected {
-                let origin = lineage(current, rejected.index).origin;
-                let record = current.fields(&current.records[rejected.index as usize]);
-                let reason = with_remedy(&rejected.reason, record, &link.plugin).into();
-                let at = current.records[rejected.index as usize].timestamp;
-                let output =
-                    (self.timers_ms.is_some() && states.is_none()).then(|| (at, record.as_bytes().into()));
-                self.rejected.push(Rejection { output, ..Rejection::new(origin, Some(index), reason) });
-            }
+            self.note_rejected(input, index, self.timers_ms.is_some() && states.is_none());
             self.last = Some(index);
         }
         Ok(())
+    }
+
+    /// Notes the rejections of a plugin. `is_of_timers` is true if it has got the outputs of timers.
+    fn note_rejected(&mut self, input: &InputBatch, index: usize, is_of_timers: bool) {
+        let current = self.derived.as_ref().unwrap_or(input);
+        let link = &self.links[index];
+        for rejected in &link.out.rejected {
+            let origin = lineage(current, rejected.index).origin;
+            let record = current.fields(&current.records[rejected.index as usize]);
+            let reason = with_remedy(&rejected.reason, record, &link.plugin).into();
+            let at = current.records[rejected.index as usize].timestamp;
+            let output = is_of_timers.then(|| (at, record.as_bytes().into()));
+            self.rejected.push(Rejection { output, ..Rejection::new(origin, Some(index), reason) });
+        }
     }
 
     pub(super) fn has_timers(&self) -> bool {

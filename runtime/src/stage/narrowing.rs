@@ -7,7 +7,7 @@
 //! ```
 //!
 //! **Invariant**: a plugin gets a marked record only if that was made for its description. Otherwise it gets the originals,
-//! or the stage stops. So writer and reader need not change at the same time.
+//! or the stage stops. So writer and reader need not change at the same time. A dead letter always has the original.
 
 mod mark;
 pub(super) mod originals;
@@ -22,7 +22,7 @@ use millstream_description::{Combines, Description};
 use millstream_record::crc32c;
 use millstream_value::{FieldPath, Ways};
 
-pub use self::mark::MARK_HEADER;
+pub use self::mark::{MARK_HEADER, Mark};
 
 /// With more fields of numbers, a partial could be too large for its topic.
 const NUMBERS_MAX: usize = 32;
@@ -34,6 +34,8 @@ pub struct ShuffleSpec {
     pub(crate) narrowing: Option<Narrowing>,
     /// For a reader: the inputs of its writer. No mark makes it read another topic.
     pub(crate) sources: Vec<Arc<str>>,
+    /// The principal of the writer. An ACL may deny these inputs to that of the reader.
+    pub(crate) sources_read_as: String,
 }
 
 /// The work of a writer.

@@ -11,6 +11,7 @@ mod rest;
 mod state_limit;
 mod timers;
 pub(super) mod unit;
+mod whole_records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

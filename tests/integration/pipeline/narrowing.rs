@@ -1,18 +1,32 @@
 //! Narrow shuffles give the results of whole records, also if their stage changes while records wait.
 
+use millstream_wire::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+
 use super::*;
+use crate::admin_topics::cli;
+use crate::wire_client::WireClient;
 
 const SALES: i64 = 240;
 /// 2026-03-01T00:00:00Z
 const BEGIN_MS: i64 = 1_772_323_200_000;
 const NOTE: &str = "a text that no stage reads";
+const DEAD: &str = "{dead_letter: dead}";
+const SUM: &str = "window: 1m, values: {v: {sum: a}}";
+/// Its records are not combined.
+const STRICT_SUM: &str = "window: 1m, late: reject, values: {v: {sum: a}}";
 
 fn change(node: &Node, on_error: &str, config: &str) {
+    change_all(node, "retention.ms: -1", &format!("on_error: {on_error}"), &format!("by: shop, {config}"));
+}
+
+fn change_all(node: &Node, input: &str, stage: &str, config: &str) {
     let file = format!(
         "pipeline: p
-topics: {{in: {{partitions: 2, config: {{retention.ms: -1}}}}, out: {{partitions: 1}}, dead: {{partitions: 1}}}}
-stages:
-  sum: {{from: in, plugin: builtin:aggregate, config: {{by: shop, {config}}}, idle: never, on_error: {on_error}, to: out}}
+topics: {{in: {{partitions: 2, config: {{{input}}}}}, out: {{partitions: 1}}, dead: {{partitions: 1}}}}
+plugins: {{sum: {{file: builtin:aggregate, config: {{{config}}}}}}}
+stages: {{sum: {{from: in, plugin: sum, idle: never, {stage}, to: out}}}}
 "
     );
     succeed(&apply(node, &pipeline_file(&file).1));
@@ -53,9 +67,9 @@ fn wait_for(node: &Node, stage: &str, counter: &str, count: i64) {
 }
 
 /// Returns a node whose paused stage has all sales in its repartition topic.
-fn with_waiting_sales(config: &str, has_bad: bool) -> Node {
+fn with_waiting_sales(on_error: &str, config: &str, has_bad: bool) -> Node {
     let node = Node::start();
-    change(&node, "skip", config);
+    change(&node, on_error, config);
     pipeline(&node, "pause", "p/sum");
     sell(&node, has_bad);
     wait_for(&node, "sum.by", "records_out", SALES);
@@ -83,21 +97,27 @@ fn check_windows(node: &Node, seconds: i64, factor: i64, has_bad: bool) {
     wait_for(node, "sum", "records_rejected", if has_bad { SALES / 3 } else { 0 });
 }
 
-#[test]
-fn a_changed_stage_gets_whole_records_and_writes_whole_dead_letters() {
-    let node = with_waiting_sales("window: 1m, late: reject, values: {v: {sum: a}}", true);
-    change(&node, "{dead_letter: dead}", "window: 1m, values: {v: {sum: b}}");
-    check_windows(&node, 60, 2, true);
-    let mut letters = read(&node, "dead");
-    let mut expected: Vec<String> = (0..SALES).step_by(3).map(|id| sale(id, true)).collect();
+/// Checks that one in so many sales has a letter, with the whole sale.
+fn check_letters(node: &Node, step: usize, has_bad: bool) {
+    let mut expected: Vec<String> = (0..SALES).step_by(step).map(|id| sale(id, has_bad)).collect();
+    until(|| stored(node, "dead") >= expected.len());
+    let mut letters = read(node, "dead");
     letters.sort();
     expected.sort();
     assert_eq!(letters, expected);
 }
 
 #[test]
+fn a_changed_stage_gets_whole_records_and_writes_whole_dead_letters() {
+    let node = with_waiting_sales("skip", STRICT_SUM, true);
+    change(&node, DEAD, "window: 1m, values: {v: {sum: b}}");
+    check_windows(&node, 60, 2, true);
+    check_letters(&node, 3, true);
+}
+
+#[test]
 fn partials_count_as_their_records_also_if_these_are_late() {
-    let node = with_waiting_sales("window: 1m, values: {v: {sum: a}}", false);
+    let node = with_waiting_sales("skip", SUM, false);
     assert!(stored(&node, "__by.p.sum") < 120);
     check_windows(&node, 60, 1, false);
     sell(&node, false);
@@ -106,12 +126,119 @@ fn partials_count_as_their_records_also_if_these_are_late() {
 
 #[test]
 fn the_records_of_a_rejected_partial_are_judged_one_by_one() {
-    check_windows(&with_waiting_sales("window: 1m, values: {v: {sum: a}}", true), 60, 1, true);
+    check_windows(&with_waiting_sales("skip", SUM, true), 60, 1, true);
 }
 
 #[test]
 fn partials_are_replaced_by_their_records_for_other_windows_and_fields() {
-    let node = with_waiting_sales("window: 1m, values: {v: {sum: a}}", false);
+    let node = with_waiting_sales("skip", SUM, false);
     change(&node, "skip", "window: 10s, values: {v: {sum: b}}");
     check_windows(&node, 10, 2, false);
+}
+
+#[test]
+fn a_deployed_version_and_a_shadow_get_the_records_of_partials() {
+    let node = with_waiting_sales(DEAD, SUM, false);
+    let config =
+        |field: &str| json!({"by": "shop", "window": "1m", "values": {"v": {"sum": field}}}).to_string();
+    succeed(&admin(&node, &["plugin", "deploy", "p/sum", "--config", &config("b"), "--json"]));
+    check_windows(&node, 60, 2, false);
+    let other = config("a");
+    let diff = ["plugin", "diff", "p/sum", "--recent", "-n", "1000", "--config", &other, "--json"];
+    assert_eq!(succeed(&admin(&node, &diff))["stages"][0]["records"], SALES);
+}
+
+#[test]
+fn each_record_of_a_rejected_partial_gets_a_whole_letter() {
+    let node = with_waiting_sales(DEAD, SUM, true);
+    assert!(stored(&node, "__by.p.sum") < 120);
+    check_windows(&node, 60, 1, true);
+    check_letters(&node, 3, true);
+}
+
+#[test]
+fn each_record_of_a_partial_without_a_key_gets_a_letter() {
+    let node = Node::start();
+    change_all(&node, "retention.ms: -1", &format!("by: missing, on_error: {DEAD}"), SUM);
+    sell(&node, false);
+    wait_for(&node, "sum.by", "records_rejected", SALES);
+    check_letters(&node, 1, false);
+}
+
+#[test]
+fn late_records_get_whole_letters() {
+    let node = with_waiting_sales(DEAD, STRICT_SUM, false);
+    check_windows(&node, 60, 1, false);
+    sell(&node, false);
+    wait_for(&node, "sum", "records_late", SALES);
+    check_letters(&node, 1, false);
+}
+
+#[test]
+fn the_letter_of_a_bad_number_is_replayed_with_all_fields() {
+    let node = Node::start();
+    change(&node, DEAD, "emit: batch, values: {v: {sum: a}}");
+    let bad = json!({"shop": 1, "a": "many", "b": 7, "note": NOTE}).to_string();
+    let producer = producer(&node.bootstrap());
+    produce(&producer, "in", &bad);
+    assert!(until(|| stored(&node, "dead") == 1));
+    assert_eq!(read(&node, "dead"), [bad]);
+    assert!(!read(&node, "__by.p.sum")[0].contains(NOTE));
+    change(&node, DEAD, "emit: batch, values: {v: {sum: b}}");
+    assert_eq!(cli(&node, &["dlq", "replay", "dead"])["to"], json!({"__by.p.sum": 1}));
+    assert!(until(|| stored(&node, "out") == 1));
+    assert_eq!(read(&node, "out"), [r#"{"shop":1,"v":7}"#]);
+}
+
+#[test]
+fn records_stay_whole_if_their_input_may_delete_them_before_they_become_letters() {
+    for (input, is_whole) in
+        [("retention.ms: 1d", false), ("retention.ms: 23h", true), ("retention.bytes: 1000000000", true)]
+    {
+        let node = Node::start();
+        change_all(&node, input, &format!("on_error: {DEAD}"), &format!("by: shop, {SUM}"));
+        let producer = producer(&node.bootstrap());
+        produce(&producer, "in", &sale(1, false));
+        wait_for(&node, "sum", "records_in", 1);
+        assert_eq!(read(&node, "__by.p.sum")[0].contains(NOTE), is_whole, "{input}");
+    }
+}
+
+/// Deletes the input while bad sales wait. Returns the status of the stage that has stopped.
+fn without_originals(config: &str) -> (Node, String) {
+    let node = with_waiting_sales(DEAD, config, true);
+    let partitions =
+        [0, 1].map(|partition_index| DeleteRecordsPartition { partition_index, offset: SALES / 2 });
+    let topics = vec![DeleteRecordsTopic { name: "in".into(), partitions: partitions.into() }];
+    WireClient::new(node.connect()).call(&DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2);
+    admin(&node, &["pipeline", "resume", "p/sum"]);
+    assert!(until(|| stage_of(&status(&node), "sum")["state"] == "failed"), "{:#}", status(&node));
+    assert_eq!(stored(&node, "dead"), 0);
+    let stage = stage_of(&status(&node), "sum").to_string();
+    (node, stage)
+}
+
+#[test]
+fn a_stage_that_lacks_the_originals_of_letters_continues_with_skip() {
+    let (node, stage) = without_originals(STRICT_SUM);
+    assert!(stage.contains("no longer has their originals") && stage.contains("on_error: skip"), "{stage}");
+    change(&node, "skip", STRICT_SUM);
+    wait_for(&node, "sum", "records_rejected", SALES / 3);
+}
+
+#[test]
+fn a_stage_that_lacks_the_originals_of_partials_names_a_reset_that_skips_them() {
+    let (node, stage) = without_originals(SUM);
+    let rest = stage.split_once("`millstream pipeline reset ").expect(&stage).1;
+    let command = format!("pipeline reset {}", rest.split_once('`').expect(&stage).0);
+    pipeline(&node, "pause", "p/sum");
+    let ended = admin(&node, &command.split(' ').collect::<Vec<_>>());
+    assert!(ended.status.success(), "{}", ended.stderr);
+    admin(&node, &["pipeline", "resume", "p/sum"]);
+    // It may stop again, at a later batch.
+    assert!(until(|| {
+        let stage = stage_of(&status(&node), "sum").clone();
+        stage["lag"] == 0
+            || (stage["state"] == "failed" && !stage.to_string().contains(&format!("{command}`")))
+    }));
 }

@@ -8,8 +8,8 @@ use millstream_api::dead_letters::{LetterPlace, LetterRemark, ReplayOutcome, Rep
 use millstream_api::records::{Direction, SentState};
 use millstream_base::clock::SystemClock;
 use millstream_pipelines::dead_letters::{Deadlines, Error, Lateness, Letter};
-use millstream_record::Compression;
-use millstream_runtime::stage::{KEY_HEADER, MARK_HEADER, SOURCE_HEADER};
+use millstream_record::{Compression, crc32c_append};
+use millstream_runtime::stage::{KEY_HEADER, MARK_HEADER, Mark, SOURCE_HEADER};
 
 use super::access::Access;
 use super::inputs::{Origin, Trust, Withheld, Writer, check_team, origin_of};
@@ -19,6 +19,7 @@ use crate::records::send::{RecordBytes, send};
 use crate::refusal::{Refused, refused};
 
 pub(super) const ONE: Room = Room { records: 1, bytes: usize::MAX };
+const STORED_PAGE: Room = Room { records: 4096, bytes: 4 << 20 };
 
 const UNVERIFIED: &str = "users who may not write to its topic can write letters, and that topic does not have its \
     record: if you trust the letter, use `millstream dlq replay` with --partition, --offset and --to";
@@ -37,6 +38,9 @@ pub(super) enum Fate {
     Withheld,
     Done,
 }
+
+/// A topic, a partition and an offset.
+type Place = (String, i32, i64);
 
 /// A topic that records are written to.
 struct Target {
@@ -66,9 +70,11 @@ pub(super) struct Delivery {
     request: Arc<ReplayRequest>,
     correction: Option<RecordBytes>,
     targets: BTreeMap<(String, Writer), Arc<Target>>,
-    /// The topic, partition and offset of each record that was taken from an input. A team that shares the dead letter
-    /// topic can copy a letter any number of times.
-    taken: BTreeSet<(String, i32, i64)>,
+    /// The place of each record that was taken from an input, and its index among the originals there. A team that shares
+    /// the dead letter topic can copy a letter any number of times.
+    taken: BTreeSet<(Place, usize)>,
+    /// The place that was read last. The letters of a partial follow each other.
+    last_read: Option<(Place, Stored)>,
     pub(super) outcome: ReplayOutcome,
 }
 
@@ -81,6 +87,7 @@ impl Delivery {
             correction,
             targets: BTreeMap::new(),
             taken: BTreeSet::new(),
+            last_read: None,
             outcome: ReplayOutcome::default(),
         }
     }
@@ -178,18 +185,9 @@ impl Delivery {
         let mut record = match &origin {
             // Nothing of such a letter is written: it only points to a record that the topic has taken before.
             Some(origin) if origin.input.trust != Trust::Full => {
-                match stored(&target.reader, origin).await? {
-                    Stored::Record(record) if record.value == letter.value => {
-                        if !self.taken.insert((origin.input.topic.clone(), origin.partition, origin.offset)) {
-                            return Ok(Step::PassOver(REPEATED));
-                        }
-                        record
-                    }
-                    // The letter may be the last copy, so it must not count as done. A filtered replay marks none.
-                    Stored::Deleted if self.request.filter.is_none() => {
-                        return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, DELETED));
-                    }
-                    _ => return Ok(Step::PassOver(UNVERIFIED)),
+                match self.verify(letter, &target, origin).await? {
+                    Step::Send(_, record) => *record,
+                    other => return Ok(other),
                 }
             }
             _ => restored(letter, error, origin.as_ref()),
@@ -210,6 +208,72 @@ impl Delivery {
             record.partition.get_or_insert(error.partition.rem_euclid(topic.partitions()));
         }
         Ok(Step::Send(target, Box::new(record)))
+    }
+
+    /// Finds the stored record that equals a letter.
+    async fn verify(
+        &mut self,
+        letter: &Letter,
+        target: &Arc<Target>,
+        origin: &Origin<'_>,
+    ) -> Result<Step, Refused> {
+        let place = (origin.input.topic.clone(), origin.partition, origin.offset);
+        let found = match self.last_read.take() {
+            Some((last, found)) if last == place => found,
+            _ => self.originals(target, origin).await?,
+        };
+        let records = match &self.last_read.insert((place.clone(), found)).1 {
+            Stored::Records(records) => records,
+            // The letter may be the last copy, so it must not count as done. A filtered replay marks none.
+            Stored::Deleted if self.request.filter.is_none() => {
+                return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, DELETED));
+            }
+            _ => return Ok(Step::PassOver(UNVERIFIED)),
+        };
+        let mut why = UNVERIFIED;
+        for (index, record) in records.iter().enumerate() {
+            if record.value == letter.value
+                && (records.len() == 1 || record.timestamp == letter.original_timestamp())
+            {
+                if self.taken.insert((place.clone(), index)) {
+                    return Ok(Step::Send(Arc::clone(target), Box::new(record.clone())));
+                }
+                why = REPEATED;
+            }
+        }
+        Ok(Step::PassOver(why))
+    }
+
+    /// Returns the record at a letter's place, or the whole records that it stands for in a narrow shuffle. These are read from
+    /// the stage's input, because a forged letter can match a checksum.
+    async fn originals(&mut self, target: &Target, origin: &Origin<'_>) -> Result<Stored, Refused> {
+        let mut record = match stored(&target.reader, origin.partition, &[origin.offset]).await? {
+            Stored::Records(mut records) => records.remove(0),
+            other => return Ok(other),
+        };
+        let sources = &origin.input.sources;
+        let header =
+            record.headers.pop_if(|header| !sources.is_empty() && header.0 == MARK_HEADER.as_bytes());
+        let Some((_, bytes)) = header else { return Ok(Stored::Records(vec![record])) };
+        let Some(mark) = bytes.as_deref().and_then(Mark::parse) else { return Ok(Stored::Never) };
+        let (offsets, ages): (Vec<i64>, Vec<i64>) = mark.originals().unzip();
+        for source in sources {
+            let source = self.target(source.clone(), origin.input.writer.unwrap_or(Writer::Caller)).await?;
+            let Stored::Records(found) = stored(&source.reader, mark.partition, &offsets).await? else {
+                continue;
+            };
+            let mut checksum = 0;
+            let mut whole = Vec::with_capacity(found.len());
+            for (RecordBytes { value, .. }, age) in found.into_iter().zip(&ages) {
+                checksum = crc32c_append(checksum, value.as_deref().unwrap_or_default());
+                let timestamp = record.timestamp.map(|latest| latest.saturating_sub(*age));
+                whole.push(RecordBytes { timestamp, value, ..record.clone() });
+            }
+            if checksum == mark.checksum {
+                return Ok(Stored::Records(whole));
+            }
+        }
+        Ok(Stored::Deleted)
     }
 
     async fn target(&mut self, topic: String, writer: Writer) -> Result<Arc<Target>, Refused> {
@@ -326,27 +390,37 @@ fn restored(letter: &Letter, error: &Error, origin: Option<&Origin<'_>>) -> Reco
 
 /// The contents of a topic at the place that a letter names.
 enum Stored {
-    Record(RecordBytes),
+    Records(Vec<RecordBytes>),
     /// Retention or compaction may have removed a record there.
     Deleted,
     Never,
 }
 
-async fn stored(reader: &Reader, origin: &Origin<'_>) -> Result<Stored, Refused> {
-    if !(0..reader.topic.partitions()).contains(&origin.partition) {
+/// Returns the record at each of these ascending offsets, unless one is missing.
+async fn stored(reader: &Reader, partition: i32, offsets: &[i64]) -> Result<Stored, Refused> {
+    let Some((&first, &last)) = offsets.first().zip(offsets.last()) else { return Ok(Stored::Never) };
+    if !(0..reader.topic.partitions()).contains(&partition) {
         return Ok(Stored::Never);
     }
-    let mut lane = whole_lanes(&reader.topic, Some(origin.partition)).await?.remove(0);
-    if !lane.held.contains(&origin.offset) {
-        return Ok(if (0..lane.held.start).contains(&origin.offset) {
-            Stored::Deleted
-        } else {
-            Stored::Never
-        });
+    let mut lane = whole_lanes(&reader.topic, Some(partition)).await?.remove(0);
+    if !lane.held.contains(&first) || !lane.held.contains(&last) {
+        return Ok(if (0..lane.held.start).contains(&first) { Stored::Deleted } else { Stored::Never });
     }
-    lane.unread = origin.offset..origin.offset + 1;
-    let mut selection = reader.step(&mut lane, Direction::Newer, &Arc::new(Unchanged), ONE).await?;
-    Ok(selection.items.pop_front().map_or(Stored::Deleted, |selected| Stored::Record(selected.item)))
+    let mut records = Vec::with_capacity(offsets.len());
+    while let Some(&next) = offsets.get(records.len()) {
+        lane.unread = next..last + 1;
+        let selection = reader.step(&mut lane, Direction::Newer, &Arc::new(Unchanged), STORED_PAGE).await?;
+        let before = records.len();
+        for selected in selection.items {
+            if offsets.get(records.len()) == Some(&selected.offset) {
+                records.push(selected.item);
+            }
+        }
+        if records.len() == before {
+            return Ok(Stored::Deleted);
+        }
+    }
+    Ok(Stored::Records(records))
 }
 
 /// Selects records as they are stored.

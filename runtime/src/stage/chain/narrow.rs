@@ -10,6 +10,7 @@ use crate::stage::narrowing::reader::{has_marks, unmarked};
 use crate::stage::narrowing::writer::Marks;
 use crate::stage::narrowing::{Forms, Narrowing};
 use crate::stage::output::repartition::without_header;
+use crate::stage::rejection::Rejection;
 use crate::stage::spec::StageSpec;
 
 /// A topic that takes less might refuse a partial, although it takes its records.
@@ -26,6 +27,7 @@ pub(in crate::stage) struct Narrow {
     output: Option<TopicRules>,
     written: Option<Marks>,
     has_read_marks: bool,
+    writes_letters: bool,
     /// The index of each partial in the input, and the number of its further records.
     read: Vec<(u32, usize)>,
     /// True if the batch must be mapped again, with whole records.
@@ -34,10 +36,9 @@ pub(in crate::stage) struct Narrow {
 
 impl Narrow {
     pub(super) fn new(spec: &StageSpec, first: Option<&Link>) -> Self {
-        // A dead letter has the whole record.
-        let first = first.filter(|_| spec.on_error.dead_letter().is_none());
         let forms = first.map(|link| Forms::of(&link.description)).unwrap_or_default();
-        Self { narrowing: spec.shuffle.narrowing.clone(), forms, ..Self::default() }
+        let writes_letters = spec.on_error.dead_letter().is_some();
+        Self { narrowing: spec.shuffle.narrowing.clone(), forms, writes_letters, ..Self::default() }
     }
 
     /// Prepares for a batch of a running stage. Without the rules of its output, a writer leaves all records whole.
@@ -47,15 +48,35 @@ impl Narrow {
         self.needs_originals = false;
     }
 
-    /// Returns the number of input records that partials stand for, beyond one each.
-    pub(in crate::stage) fn further_inputs(&self) -> usize {
-        self.read.iter().map(|(_, further)| *further).sum()
+    /// True if the last batch has records that are not whole, and a rejected one gets a dead letter.
+    pub(in crate::stage) fn letters_need_originals(&self) -> bool {
+        self.has_read_marks && self.writes_letters
+    }
+
+    /// Returns the number of input records that the partials with certain indexes stand for, beyond one each.
+    pub(in crate::stage) fn further_inputs(&self, is_counted: impl Fn(u32) -> bool) -> usize {
+        self.read.iter().filter(|(index, _)| is_counted(*index)).map(|(_, further)| *further).sum()
     }
 
     /// Returns the same for the outputs with certain origins.
     pub(in crate::stage) fn further_outputs(&self, is_counted: impl Fn(u32) -> bool) -> usize {
         let partials = self.written.iter().flat_map(|marks| &marks.partials);
-        partials.filter(|(origin, _)| is_counted(*origin)).map(|(_, further)| *further).sum()
+        partials.filter(|(origin, _)| is_counted(*origin)).map(|(_, records)| records.len() - 1).sum()
+    }
+
+    /// Replaces a writer's rejection of a partial by one for each of its records.
+    pub(in crate::stage) fn for_each_record(&self, rejections: Vec<Rejection>) -> Vec<Rejection> {
+        let Some(Marks { partials, .. }) = &self.written else { return rejections };
+        let mut all = Vec::new();
+        for rejection in rejections {
+            match partials.binary_search_by_key(&rejection.origin, |(origin, _)| *origin) {
+                Ok(at) => {
+                    all.extend(partials[at].1.iter().map(|&origin| Rejection { origin, ..rejection.clone() }))
+                }
+                Err(_) => all.push(rejection),
+            }
+        }
+        all
     }
 }
 
@@ -98,7 +119,7 @@ impl Chain {
             return Err((0, PluginError::Stop(why.to_owned())));
         }
         let is_partial = |index: u32| self.narrow.read.binary_search_by_key(&index, |(at, _)| *at).is_ok();
-        if first.out.rejected.iter().any(|rejected| is_partial(rejected.index)) {
+        if self.rejected.iter().any(|rejection| is_partial(rejection.origin)) {
             return Err(self.ask_for_originals());
         }
         Ok(())

@@ -1,9 +1,4 @@
-//! The last header of a record that is not whole. Its numbers are little-endian, or Kafka's varints.
-//!
-//! ```text
-//! form: u32, checksum: u32, partition: varint, offset: varlong
-//! and for a partial: length: varint, its JSON, and for each original: offset delta: varlong, age: varlong
-//! ```
+//! The last header of a record that is not whole. docs/internals/format.md has its bytes.
 
 use millstream_record::Headers;
 use millstream_record::varint::{put_varint, put_varlong, take_varint, take_varlong};
@@ -11,11 +6,12 @@ use millstream_record::varint::{put_varint, put_varlong, take_varint, take_varlo
 /// The header that names the originals of a record in a repartition topic. Only the host may set it.
 pub const MARK_HEADER: &str = "__by";
 
-pub(super) struct Mark<'a> {
+/// The value of [`MARK_HEADER`].
+pub struct Mark<'a> {
     pub(super) form: u32,
     /// The CRC-32C of the original values. Their topic may have been deleted and created again.
-    pub(super) checksum: u32,
-    pub(super) partition: i32,
+    pub checksum: u32,
+    pub partition: i32,
     pub(super) offset: i64,
     /// The JSON of a partial. Empty for a single record.
     pub(super) partial: &'a [u8],
@@ -26,7 +22,12 @@ pub(super) struct Mark<'a> {
 impl<'a> Mark<'a> {
     pub(super) fn of(headers: &Headers<'a>) -> Option<Self> {
         let header = headers.clone().last().filter(|header| header.key == MARK_HEADER.as_bytes())?;
-        let (form, rest) = header.value?.split_first_chunk::<4>()?;
+        Self::parse(header.value?)
+    }
+
+    /// Returns `None` if the bytes are malformed.
+    pub fn parse(bytes: &'a [u8]) -> Option<Self> {
+        let (form, rest) = bytes.split_first_chunk::<4>()?;
         let (checksum, mut rest) = rest.split_first_chunk::<4>()?;
         let partition = take_varint(&mut rest).ok()?;
         let offset = take_varlong(&mut rest).ok()?;
@@ -55,7 +56,7 @@ impl<'a> Mark<'a> {
     }
 
     /// Returns the offset of each original, and the milliseconds by which it is older than the marked record.
-    pub(super) fn originals(&self) -> impl Iterator<Item = (i64, i64)> {
+    pub fn originals(&self) -> impl Iterator<Item = (i64, i64)> {
         let mut rest = self.distances;
         let mut offset = self.offset;
         let single = rest.is_empty().then_some((offset, 0));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use millstream_port::{Changelog, ChangelogPart, StateError};
 use millstream_record::{RecordBatch, crc32c_append};
@@ -18,6 +19,9 @@ const RESTORED_BYTES_MAX: usize = 4 * UNCOMPRESSED_BYTES_MAX;
 const CACHED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A read returns nothing while an open transaction precedes its records.
 const READS_MAX: usize = 10;
+/// The least retention of an input from which dead letters get their records.
+const RETENTION_MS_MIN: i64 = 86_400_000;
+const RETENTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// By partition and offset.
 type Values = BTreeMap<(i32, i64), Vec<u8>>;
@@ -28,16 +32,42 @@ pub(in crate::stage) struct Originals {
     sources: Vec<Changelog>,
     /// The last read of each partition, with its first offset. It has the originals of the next batches, too.
     cached: BTreeMap<(Arc<str>, i32), (i64, ChangelogPart)>,
+    /// For a writer: the time of the last check of its input's retention, and the result.
+    retention: Option<(Duration, bool)>,
 }
 
 impl Originals {
     pub(super) fn new(backend: Option<StateBackend>, sources: Vec<Changelog>) -> Self {
-        Self { backend, sources, cached: BTreeMap::new() }
+        Self { backend, sources, cached: BTreeMap::new(), retention: None }
     }
 
     pub(in crate::stage) fn of(reader: &StageSpec, backend: Option<StateBackend>) -> Self {
-        let source = |topic: &Arc<str>| Changelog { topic: Arc::clone(topic), ..reader.changelog() };
+        let source = |topic: &Arc<str>| Changelog {
+            topic: Arc::clone(topic),
+            reads_as: reader.shuffle.sources_read_as.clone(),
+            ..reader.changelog()
+        };
         Self::new(backend, reader.shuffle.sources.iter().map(source).collect())
+    }
+
+    /// True if a writer must leave records whole, because its input may delete them before they become dead letters. The plan
+    /// can't decide that: the input may not exist yet, and its settings can change.
+    pub(in crate::stage) fn may_expire(&mut self, writer: &StageSpec, now: Duration) -> bool {
+        if writer.shuffle.narrowing.is_none() || writer.on_error.dead_letter().is_none() {
+            return false;
+        }
+        if let Some((at, may_expire)) = self.retention
+            && now.saturating_sub(at) < RETENTION_CHECK_INTERVAL
+        {
+            return may_expire;
+        }
+        let limit = |key: &str| -> Option<i64> {
+            self.backend.as_ref()?.placement.config(writer.from.first()?, key)?.parse().ok()
+        };
+        let may_expire = limit("retention.ms").is_none_or(|ms| (0..RETENTION_MS_MIN).contains(&ms))
+            || limit("retention.bytes").is_none_or(|bytes| bytes >= 0);
+        self.retention = Some((now, may_expire));
+        may_expire
     }
 
     pub(in crate::stage) fn clear_cache(&mut self) {
@@ -55,9 +85,7 @@ impl Originals {
             }
         }
         Err(StateError::Fatal(format!(
-            "it needs whole records, but those at {} have only some fields, and the stage's input no longer has their \
-             originals: undo the last change of the stage, apply the file with \"optimize: false\", and repeat the change \
-             when the stage has caught up; or reset the pipeline",
+            "the records at {} have only some fields, and the stage's input no longer has their originals",
             input.place()
         )))
     }

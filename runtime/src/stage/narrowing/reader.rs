@@ -63,3 +63,12 @@ pub(in crate::stage) fn call_size(input: &InputBatch, start: usize, records_max:
     let most = records_max.min(left);
     (1..=most).rev().chain(most + 1..left).find(|size| may_cut(input, start + size)).unwrap_or(left)
 }
+
+/// Returns the records with these indexes as a batch of their own.
+pub(in crate::stage) fn picked(input: &InputBatch, indexes: &[u32]) -> InputBatch {
+    let outputs = indexes.iter().map(|&index| OutputRecord { index, ..OutputRecord::default() }).collect();
+    InputBatch {
+        lineage: Vec::new(),
+        ..next_input(input, &Transformed { outputs, ..Transformed::default() })
+    }
+}

@@ -41,8 +41,8 @@ pub(in crate::stage) struct Marks {
     bytes: Vec<u8>,
     /// For each record of the input.
     places: Vec<Option<Span>>,
-    /// The index of each partial, and the number of its further records.
-    pub(in crate::stage) partials: Vec<(u32, usize)>,
+    /// The index of each partial, and those of all its records.
+    pub(in crate::stage) partials: Vec<(u32, Vec<u32>)>,
 }
 
 impl Narrowing {
@@ -74,7 +74,7 @@ impl Narrowing {
                 put_object(&members[kept], &mut value);
                 if let Some(run) = run {
                     run.put_mark(self, input, &records, &mut marks.bytes);
-                    marks.partials.push((index, run.records.len() - 1));
+                    marks.partials.push((index, run.records.iter().map(|at| *at as u32).collect()));
                 } else if let Some(form) = self.forms.narrow
                     && value.len() + SAVED_BYTES_MIN <= record.value.len()
                 {

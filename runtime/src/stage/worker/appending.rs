@@ -7,7 +7,7 @@ use std::time::Duration;
 use millstream_port::FetchedPartition;
 use millstream_record::RecordBatch;
 
-use super::processor::BatchProcessor;
+use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
 use crate::batch::{InputBatch, InputError};
 use crate::stage::observe::tap::{TapFate, TappedBatch};
@@ -20,7 +20,7 @@ use crate::stage::status::StageFailure;
 impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
     /// records.
-    pub(super) fn append(&mut self, input: &InputBatch) -> Result<usize, Box<StageFailure>> {
+    pub(super) async fn append(&mut self, input: &InputBatch) -> Result<usize, Halt> {
         self.shared.feed_batch(input);
         self.chains.of_mut(input.partition).forget_answers(input);
         self.outage_wait = Duration::ZERO;
@@ -35,10 +35,16 @@ impl BatchProcessor {
             self.unit.assembler.spreads(placing.stays_with.filter(|_| !may_move))
         });
         let now_ms = self.shared.clock.wall_ms();
+        let chain = self.chains.of(input.partition);
+        let refused = self.unit.assembler.check(&chain.output(input), now_ms);
+        let rejections = chain.narrow.for_each_record([chain.output(input).rejected, &refused].concat());
+        let rejections = Rejection::first_of_each(rejections);
+        let letters = if !rejections.is_empty() && chain.narrow.letters_need_originals() {
+            self.whole_letters(input, &rejections, now_ms).await?
+        } else {
+            self.apply_on_error(input, &rejections, now_ms)?
+        };
         let output = self.chains.of(input.partition).output(input);
-        let refused = self.unit.assembler.check(&output, now_ms);
-        let rejections = Rejection::first_of_each([output.rejected, &refused].concat());
-        let letters = self.apply_on_error(input, &rejections, now_ms)?;
         if self.shared.taps.is_open() {
             let batch = TappedBatch {
                 input,
@@ -71,7 +77,7 @@ impl BatchProcessor {
         // A partial counts as its records.
         let narrow = &self.chains.of(input.partition).narrow;
         assembler.records += narrow.further_outputs(|origin| !is_rejected(origin)) as u64;
-        let rejected = rejections.len() + narrow.further_outputs(is_rejected);
+        let rejected = rejections.len() + narrow.further_inputs(is_rejected);
         self.put_letters(letters);
         if moves && self.shared.spec.keys.is_planned {
             self.clocks.notes(input.partition).for_each(|note| note.moves = true);

@@ -97,7 +97,9 @@ impl BatchProcessor {
         input: &InputBatch,
     ) -> Result<Option<Result<(), (usize, PluginError)>>, Halt> {
         // A tap shows the whole output of each record.
-        let output = self.topology.outputs.first().filter(|_| !self.shared.taps.is_open());
+        let stays_whole = self.shared.taps.is_open()
+            || self.originals.may_expire(&self.shared.spec, self.shared.clock.monotonic());
+        let output = self.topology.outputs.first().filter(|_| !stays_whole);
         self.chains.of_mut(input.partition).narrow.prepare(output.map(|topic| topic.rules.clone()));
         if self.chains.of(input.partition).records_for_calls.is_none() {
             return Ok(Some(self.chains.of_mut(input.partition).transform(input).await));

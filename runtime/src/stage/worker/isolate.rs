@@ -10,10 +10,12 @@ use super::calling::calls_given_up;
 use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
 use crate::batch::InputBatch;
+use crate::call_size::is_exhausted;
 use crate::plugin::PluginError;
-use crate::stage::narrowing::reader::may_cut;
+use crate::stage::narrowing::reader::{may_cut, picked};
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::halving::Halving;
+use crate::stage::rejection::letter::Letter;
 use crate::stage::status::StageState;
 use crate::state::timers_of;
 
@@ -41,7 +43,7 @@ impl BatchProcessor {
                 failed_row = None;
                 self.check_late(&part).await.map_err(|halt| at(halt, &part))?;
                 self.wait_for_state_room(input.partition).await?;
-                let rejected = self.append(&part).map_err(|failure| at(failure.into(), &part))?;
+                let rejected = self.append(&part).await.map_err(|halt| at(halt, &part))?;
                 self.end_part(input, &records, &part, rejected).await;
                 continue;
             };
@@ -81,7 +83,7 @@ impl BatchProcessor {
                 halving.again(range);
                 continue;
             }
-            let rejected = self.reject(&part, plugin, &error).map_err(|halt| at(halt, &part))?;
+            let rejected = self.reject(&part, plugin, &error).await.map_err(|halt| at(halt, &part))?;
             self.forget_timers(&part);
             self.end_part(input, &records, &part, rejected).await;
         }
@@ -89,29 +91,67 @@ impl BatchProcessor {
     }
 
     /// Rejects a part that can't be halved.
-    fn reject(&mut self, part: &InputBatch, plugin: usize, error: &PluginError) -> Result<usize, Halt> {
+    async fn reject(&mut self, part: &InputBatch, plugin: usize, error: &PluginError) -> Result<usize, Halt> {
         if part.len() > 1 {
-            let why = format!(
-                "it fails at one of {} records that were added up before the shuffle, which can't be skipped alone: \
-                 correct the plugin, or raise its limits: {error}",
-                part.len()
-            );
-            return Err(self.stopped(part.partition, plugin, PluginError::Stop(why)));
+            return Box::pin(self.isolate_originals(part)).await;
         }
         self.shared.feed_batch(part);
+        let rejections = Rejection::of_all(part, Some(plugin), &error.to_string().into());
+        let letters = self.apply_on_error(part, &rejections, self.shared.clock.wall_ms())?;
+        self.put_rejected(part, &rejections, letters);
+        Ok(rejections.len())
+    }
+
+    /// The originals of a partial share an offset, so their results enter the unit together. Each is tried behind the good
+    /// ones before it, in a call that is discarded. Returns the number of rejected records.
+    async fn isolate_originals(&mut self, part: &InputBatch) -> Result<usize, Halt> {
+        let partition = part.partition;
+        let mut good = Vec::new();
+        let mut rejections = Vec::new();
+        for index in 0..part.count() {
+            self.check_finish().await?;
+            self.pay(partition).await?;
+            good.push(index);
+            let mapped = self.map(&picked(part, &good)).await?.ok_or_else(calls_given_up)?;
+            self.chains.of_mut(partition).changes = None;
+            let Err((plugin, error)) = mapped else { continue };
+            good.pop();
+            self.shared.metrics.count_error(error.kind());
+            // The records before this one may have used up a limit.
+            if matches!(error, PluginError::Stop(_)) || (is_exhausted(&error) && !good.is_empty()) {
+                return Err(self.stopped(partition, plugin, error));
+            }
+            if !error.is_plugin_crash() && !matches!(error, PluginError::Retry(_)) {
+                return Err(Halt::NoRoom(error.to_string()));
+            }
+            self.restart_crashed(partition, plugin, &error).await?;
+            rejections.push(Rejection::new(index, Some(plugin), error.to_string().into()));
+        }
+        let letters = self.apply_on_error(part, &rejections, self.shared.clock.wall_ms())?;
+        let mut rejected = rejections.len();
+        if !good.is_empty() {
+            let good = picked(part, &good);
+            let mapped = self.map(&good).await?.ok_or_else(calls_given_up)?;
+            mapped.map_err(|(_, error)| Halt::NoRoom(error.to_string()))?;
+            self.check_late(&good).await?;
+            self.wait_for_state_room(partition).await?;
+            rejected += self.append(&good).await?;
+        }
+        self.put_rejected(part, &rejections, letters);
+        Ok(rejected)
+    }
+
+    fn put_rejected(&mut self, part: &InputBatch, rejections: &[Rejection], letters: Vec<Letter>) {
         self.chains.of_mut(part.partition).forget_answers(part);
-        let reason: Arc<str> = error.to_string().into();
-        let rejections = Rejection::of_all(part, Some(plugin), &reason);
-        let now_ms = self.shared.clock.wall_ms();
-        let letters = self.apply_on_error(part, &rejections, now_ms)?;
         self.put_letters(letters);
         if self.shared.taps.is_open() {
-            let (fate, chain) = (self.shared.spec.on_error.fate(), self.chains.of(part.partition));
+            let chain = self.chains.of(part.partition);
             let name = |index: usize| chain.plugin_name(index).to_owned();
-            self.shared.taps.show_rejected(part, &rejections, fate, name);
+            self.shared.taps.show_rejected(part, rejections, self.shared.spec.on_error.fate(), name);
         }
-        self.shared.set_last_rejection(&reason);
-        Ok(rejections.len())
+        if let Some(last) = rejections.last() {
+            self.shared.set_last_rejection(&last.reason);
+        }
     }
 
     async fn end_part(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use millstream_port::{FetchedPartition, StateError, TopicPartition};
+use millstream_port::{FetchedPartition, TopicPartition};
 use millstream_record::{BatchError, RecordBatch};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -54,7 +54,7 @@ pub(in crate::stage) struct BatchProcessor {
     pub(super) has_all_clocks: bool,
     /// The last wait for a service, until a batch succeeds.
     pub(super) outage_wait: Duration,
-    originals: Originals,
+    pub(super) originals: Originals,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,
 }
@@ -315,13 +315,7 @@ impl BatchProcessor {
             } else if self.chains.of(input.partition).narrow.needs_originals {
                 drop(part);
                 let rest = input.slice(start..input.len());
-                input = match self.originals.restore(&rest).await {
-                    Ok(whole) => Cow::Owned(whole),
-                    Err(StateError::Fatal(reason)) => {
-                        return Err(self.input_failure(&reason, position).into());
-                    }
-                    Err(error) => return Err(Halt::NoRoom(error.to_string())),
-                };
+                input = Cow::Owned(self.whole_input(&rest).await?);
                 start = 0;
             }
             if self.unit.is_full(self.shared.clock.monotonic()) {
@@ -359,8 +353,9 @@ impl BatchProcessor {
     ) -> Result<bool, Halt> {
         let (plugin, error) = match self.transform(input).await? {
             Mapping::Done => {
-                let rejected = self.append(input)?;
-                let records = counts.records + self.chains.of(input.partition).narrow.further_inputs();
+                let rejected = self.append(input).await?;
+                let records =
+                    counts.records + self.chains.of(input.partition).narrow.further_inputs(|_| true);
                 self.unit.end_batch(BatchCounts { records, rejected, ..counts });
                 return Ok(true);
             }
@@ -373,7 +368,7 @@ impl BatchProcessor {
         self.restart_crashed(input.partition, plugin, &error).await?;
         self.shared.set_state(StageState::Running);
         let narrow = &mut self.chains.of_mut(input.partition).narrow;
-        if narrow.further_inputs() > 0 {
+        if narrow.further_inputs(|_| true) > 0 || narrow.letters_need_originals() {
             narrow.needs_originals = true;
             return Ok(false);
         }
