@@ -9,8 +9,7 @@ pub const PARTIAL_HEADER: &str = "millstream.partial";
 
 /// Lets the host replace records that have equal keys, headers and other `fields` by the latest one, with a [`Partial`].
 ///
-/// The plugin gets single records, too. If it rejects a partial, the call is repeated with single records. If it crashes at
-/// one of these, its stage stops.
+/// The plugin gets single records, too. If it rejects a partial, the call is repeated with single records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Combines {
