@@ -147,6 +147,10 @@ impl LogDir {
         self.shared.logs().values().cloned().collect()
     }
 
+    pub fn segment_count(&self) -> usize {
+        self.shared.segments().len()
+    }
+
     pub fn log_count(&self) -> usize {
         self.shared.logs().len()
     }

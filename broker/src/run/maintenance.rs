@@ -34,6 +34,8 @@ const SEAL_CHECKS_MAX: u32 = 300;
 /// this interval, the newest segment is sealed for compaction if it has this many bytes of one of their partitions.
 const EARLY_SEAL_INTERVAL: Duration = Duration::from_secs(300);
 const EARLY_SEAL_BYTES: u64 = 1 << 20;
+/// Small segments are never merged, so none is sealed early in a log dir that has this many.
+const EARLY_SEAL_SEGMENTS_MAX: usize = 1000;
 
 const CUT_OFF_INTERVAL: Duration = Duration::from_millis(500);
 /// Shortest time between two disconnections. Clients come back if the other brokers knew no other leader either.
@@ -229,7 +231,8 @@ pub(super) async fn compact(broker: Arc<Broker>) {
     let keys_bytes_max = usize::try_from(broker.config.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX);
     let mut early_seal_at = Instant::now() + EARLY_SEAL_INTERVAL;
     while broker.sleep(interval).await {
-        let seals_early = Instant::now() >= early_seal_at;
+        let seals_early = Instant::now() >= early_seal_at
+            && broker.topics.log_dirs.iter().all(|dir| dir.segment_count() < EARLY_SEAL_SEGMENTS_MAX);
         if seals_early {
             early_seal_at = Instant::now() + EARLY_SEAL_INTERVAL;
         }
