@@ -39,6 +39,13 @@ impl Fixture {
         (fixture, ports)
     }
 
+    async fn stop<const N: usize>(self, ports: [ClientPort; N]) {
+        drop(ports);
+        self.connector.tasks.close();
+        self.connector.tasks.wait().await;
+        self.broker.stop().await;
+    }
+
     async fn open(&self, number: u8) -> ClientPort {
         let name = format!("t{number}");
         let config = PortConfig::new("test", &name, vec![name.as_str().into()]);
@@ -114,7 +121,7 @@ async fn a_chain_commits_once_and_keeps_the_records_of_other_producers() {
     write_to("t2", &fixture.producer, 7).await;
     copy(&fixture.open(2).await).await.unwrap();
     assert_eq!(fixture.batches("t3").await.0, [1, 2, 3, 4, 5, 6, 7]);
-    fixture.broker.stop().await;
+    fixture.stop([first, second]).await;
 }
 
 #[tokio::test]
@@ -126,7 +133,7 @@ async fn a_slow_follower_commits_by_itself() {
     write_to("t1", &fixture.producer, 3).await;
     copy(&second).await.unwrap();
     assert_eq!(fixture.batches("t2").await.0, [1, 2, 3]);
-    fixture.broker.stop().await;
+    fixture.stop([first, second]).await;
 }
 
 #[tokio::test]
@@ -144,7 +151,7 @@ async fn results_of_aborted_records_are_never_committed() {
         copy(&fixture.open(number).await).await.unwrap();
     }
     assert_eq!(fixture.batches("t2").await.0, [1, 2]);
-    fixture.broker.stop().await;
+    fixture.stop([]).await;
 }
 
 #[tokio::test]
@@ -160,5 +167,5 @@ async fn a_refused_follower_does_not_stop_the_stage_before_it() {
     assert!(matches!(outcomes, (Ok(()), Err(PortError::Unavailable(_)))), "{outcomes:?}");
     assert_eq!(fixture.batches("t1").await.0, [1, 2]);
     assert_eq!(fixture.batches("t2").await.0, [1]);
-    fixture.broker.stop().await;
+    fixture.stop([first, second]).await;
 }
