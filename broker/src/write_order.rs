@@ -55,6 +55,21 @@ impl WriteOrder {
         confirm == Confirm::Queued && self.is_total()
     }
 
+    /// Called before a step of a transaction. If its client needs no sync before the end, the log waits a moment for the
+    /// other steps: a commit writes several pages, however little it contains.
+    pub(crate) fn expect_steps(&self, confirm: Confirm) {
+        if self.confirms(confirm) {
+            self.topics.log_dirs[0].linger();
+        }
+    }
+
+    /// Ends that wait, because a client waits for the queued writes.
+    pub(crate) fn hurry(&self) {
+        if let [only] = self.topics.log_dirs.as_slice() {
+            only.hurry();
+        }
+    }
+
     /// Ends the total order, and waits until the writes that relied on it are on disk. A follower must not copy records
     /// before that: it could become the leader of a partition with a write, but without one that the write depends on.
     /// Returns false if the log dir has failed.

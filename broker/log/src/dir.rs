@@ -151,6 +151,16 @@ impl LogDir {
         self.shared.segments().len()
     }
 
+    /// Announces more commands. The next commit waits a moment for them, or until [`hurry`](Self::hurry) is called.
+    pub fn linger(&self) {
+        self.shared.queue.linger();
+    }
+
+    /// Commits the queued commands without waiting for announced ones.
+    pub fn hurry(&self) {
+        self.shared.queue.hurry();
+    }
+
     pub fn log_count(&self) -> usize {
         self.shared.logs().len()
     }

@@ -1,6 +1,7 @@
 //! The writer thread of a log dir. Only this thread appends, and it determines the order of everything on disk.
 //!
-//! Commands that are queued while one commit is synced form the next commit. There is no linger time.
+//! Commands that are queued while one commit is synced form the next commit. It waits only for commands
+//! that are announced.
 //!
 //! Under load, the sync thread syncs and publishes a commit while the writer prepares the next one: it copies the
 //! batches, fills redb's pages and computes their checksums. Its first write waits for that sync (`file_sync.rs`).

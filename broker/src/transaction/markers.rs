@@ -23,6 +23,9 @@ pub trait MarkerWriter: Send + Sync + 'static {
     /// partitions are deleted. Retries until then. No marker may arrive after that: without transactions v2, it would end
     /// the next transaction. Dropping the future ends it.
     fn write(&self, decided: DecidedTransaction) -> BoxFuture<'static, ()>;
+
+    /// Called when the last write of a transaction is queued.
+    fn completed(&self) {}
 }
 
 /// A transaction whose outcome is on disk, or gets there before any later write. It may not be in its partitions.
@@ -54,8 +57,7 @@ pub(super) async fn write_markers(
             answer = &mut next => match answer {
                 Some(Ok(Answer::Decided(decided))) => {
                     for decided in decided {
-                        let id = decided.transactional_id.clone();
-                        writes.push(complete(inbox.clone(), id, markers.write(decided)));
+                        writes.push(complete(inbox.clone(), &*markers, decided));
                     }
                     next = next_decided();
                 }
@@ -68,8 +70,10 @@ pub(super) async fn write_markers(
 }
 
 /// Completes a transaction when its markers are written.
-async fn complete(inbox: Inbox<Shard>, id: TransactionalId, markers: BoxFuture<'static, ()>) {
-    markers.await;
+async fn complete(inbox: Inbox<Shard>, markers: &dyn MarkerWriter, decided: DecidedTransaction) {
+    let id = decided.transactional_id.clone();
+    markers.write(decided).await;
     // If the partition is unloaded first, its next coordinator completes the transaction.
     let _unloaded = inbox.ask_until(Confirm::Queued, Request::MarkersWritten(id)).await;
+    markers.completed();
 }

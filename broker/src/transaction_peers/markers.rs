@@ -73,6 +73,10 @@ impl MarkerWriter for Markers {
         let markers = self.clone();
         Box::pin(async move { markers.write_all(decided).await })
     }
+
+    fn completed(&self) {
+        self.order.hurry();
+    }
 }
 
 impl Markers {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -13,6 +14,10 @@ use crate::error::{AppendError, StorageError};
 use crate::segment::Segment;
 use crate::span::Span;
 use crate::state::Change;
+
+/// The longest time for which a commit waits for announced commands, and the bytes from which it does not wait.
+const LINGER_TIME_MAX: Duration = Duration::from_millis(2);
+const LINGER_BYTES_MAX: usize = 256 << 10;
 
 /// A command for the writer.
 #[derive(Debug)]
@@ -99,6 +104,25 @@ struct State {
     bytes: usize,
     is_closed: bool,
     fenced: Option<Arc<StorageError>>,
+    next_commit: NextCommit,
+    /// True while the writer waits for announced commands.
+    is_lingering: bool,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum NextCommit {
+    #[default]
+    Prompt,
+    /// More commands are announced.
+    Lingers,
+    /// A client waits for a queued command, so announcements have no effect.
+    Urgent,
+}
+
+impl State {
+    fn should_linger(&self) -> bool {
+        self.next_commit == NextCommit::Lingers && self.bytes < LINGER_BYTES_MAX && !self.is_closed
+    }
 }
 
 impl Queue {
@@ -117,9 +141,28 @@ impl Queue {
         }
         state.bytes += bytes;
         state.commands.push_back(command);
+        let wakes = !(state.is_lingering && state.should_linger());
         drop(state);
-        self.changed.notify_one();
+        if wakes {
+            self.changed.notify_one();
+        }
         Ok(())
+    }
+
+    pub(crate) fn linger(&self) {
+        let mut state = self.state.lock();
+        if state.next_commit == NextCommit::Prompt {
+            state.next_commit = NextCommit::Lingers;
+        }
+    }
+
+    pub(crate) fn hurry(&self) {
+        let mut state = self.state.lock();
+        state.next_commit = if state.commands.is_empty() { NextCommit::Prompt } else { NextCommit::Urgent };
+        if state.is_lingering {
+            drop(state);
+            self.changed.notify_one();
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -141,6 +184,14 @@ impl Queue {
             }
             self.changed.wait(&mut state);
         }
+        if state.should_linger() {
+            state.is_lingering = true;
+            self.changed.wait_while_for(&mut state, |state| state.should_linger(), LINGER_TIME_MAX);
+            state.is_lingering = false;
+            // Only a fence takes commands away.
+            state.commands.front()?;
+        }
+        state.next_commit = NextCommit::Prompt;
         let (mut bytes, mut entries, mut count) = (0, 0, 0);
         for command in &state.commands {
             let fits = bytes + command.bytes() <= commit_bytes_max

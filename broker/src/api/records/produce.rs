@@ -355,6 +355,7 @@ async fn acknowledge(
     let late = |_| Refusal::from(ErrorCode::REQUEST_TIMED_OUT);
     let appended = timeout_at(deadlines.stored, appended(begun)).await.map_err(late)??;
     if !is_confirmed() {
+        context.broker.write_order.hurry();
         decided(timeout_at(deadlines.stored, appended.stored).await.map_err(late)?)?;
         decided(timeout_at(deadlines.acknowledged, appended.done).await.map_err(late)?)?;
     }

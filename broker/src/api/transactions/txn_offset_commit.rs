@@ -77,6 +77,8 @@ async fn commit(
         partitions: vec![partition],
         version: context.transaction_version(),
     };
+    let confirm = context.peer.in_transactions;
+    broker.write_order.expect_steps(confirm);
     let joined = broker.transaction_peers.join(join).await;
     joined.into_iter().collect::<Result<(), _>>().map_err(|error| of_join(error, context))?;
     let commit = CommitOffsets {
@@ -88,7 +90,6 @@ async fn commit(
         knows_group_id_not_found: context.version >= NOT_FOUND_VERSION,
         offsets,
     };
-    let confirm = context.peer.in_transactions;
     codes(broker.groups.commit_transaction_offsets(begun, commit, producer, confirm).await)
 }
 

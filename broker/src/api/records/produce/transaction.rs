@@ -79,6 +79,7 @@ pub(in crate::api) async fn join_transaction(
         partitions: joining.iter().map(|batch| batch.partition.id.clone()).collect(),
         version: context.transaction_version(),
     };
+    context.broker.write_order.expect_steps(context.peer.in_transactions);
     let joined = context.broker.transaction_peers.join(add).await;
     for (batch, joined) in joining.into_iter().zip(joined) {
         let Err(error) = joined else {
