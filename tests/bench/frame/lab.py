@@ -1,6 +1,7 @@
 """The options and the scratch directory of a benchmark, and the error that ends it."""
 
 import contextlib
+import mmap
 import os
 import tempfile
 import time
@@ -14,6 +15,7 @@ ROOT = BENCH.parent.parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "millstream-bench"
 PATIENCE_SECONDS = 180
 PAUSE_SECONDS = 3
+WARM_BYTES = 2 << 30
 
 T = TypeVar("T")
 
@@ -73,10 +75,11 @@ class Lab:
         """Keeps the last run from affecting the next one.
 
         The disk writes what that run has left unsynced. And a virtual machine may return freed memory to its host after
-        2 s: until then, new pages of a file cost less CPU time.
+        2 s, and such pages cost several times the CPU time. So each run begins with memory that was just used.
         """
         os.sync()
         time.sleep(self.size(PAUSE_SECONDS, 0))
+        mmap.mmap(-1, self.size(WARM_BYTES, 1), flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
 
     @contextlib.contextmanager
     def directory(self) -> Iterator[Path]:

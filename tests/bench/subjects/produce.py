@@ -86,7 +86,8 @@ PRODUCE = Benchmark(
     f"""
 A client sends {PREPARED_RECORDS:,} records of 1 KB to 6 partitions, with `acks=all` and batches of 256 KiB. Like
 librdkafka, it has one connection to a broker, and one batch in a request. It encodes the requests beforehand, so it
-leaves the cores to the broker. Each run follows a pause of {PAUSE_SECONDS} s. MB/s are of values.
+leaves the cores to the broker. Each run follows a pause of {PAUSE_SECONDS} s, and begins with free memory that
+was just used, because a virtual machine is slow to provide other pages. MB/s are of values.
 
 *{AGAIN}* is the same binary, so its ratio shows the noise. *{DISK.capitalize()}* is a program that appends 1 MiB to a
 file and syncs it, again and again. *{SYNCED_KAFKA}* has `flush.messages=1`. Otherwise Kafka writes to the page cache,
