@@ -98,7 +98,7 @@ def test_results_are_exact_after_trims_with_current_old_and_lost_stores(node: No
     stream = Stream(node)
     stream.feed_rare_shops()
     # These stores have waiting records and timers, whose tombstones are deleted later.
-    stores = node.directory / "data/state"
+    stores = node.directory / ("data/worker/state" if isinstance(node, Workers) else "data/state")
     node.stop()
     old_stores = shutil.copytree(stores, node.directory / "old-state")
     assert any(old_stores.iterdir())
