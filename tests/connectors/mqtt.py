@@ -100,10 +100,16 @@ def records_are_published_and_refused_ones_are_dead_letters(node: Node, broker: 
     plugins = {"mqtt": broker.plugin({"publish": "{key}"})}
     node.apply({"pipeline": "out", "topics": topics, "plugins": plugins, "sinks": sinks})
     good = [f"open/out/{number % 7} {number}" for number in range(300)]
-    lines = "".join(f"{line}\n" for line in ["open/# 1", *good, "closed 2"])
-    subprocess.run(["kcat", "-P", "-b", node.bootstrap, "-t", "outgoing", "-K", " "], input=lines.encode(), check=True)
-    equal(sorted(good), sorted(broker.client("mosquitto_sub", *session, "-v", "-C", "300")))
+
+    def produce(lines: list[str], *flags: str) -> None:
+        command = ["kcat", "-P", "-b", node.bootstrap, "-t", "outgoing", "-K", " ", *flags]
+        subprocess.run(command, input="".join(f"{line}\n" for line in lines).encode(), check=True)
+
+    # Mosquitto may disconnect when it refuses a message. The sink must not repeat the poll, and be refused again.
+    produce([good[0], "closed 2", "open/# 1", good[1]], "-p", "0")
     eventually(lambda: sorted(node.records("refused")) == [("closed", "2"), ("open/#", "1")], "two dead letters")
+    produce(good[2:])
+    equal(sorted(good), sorted(broker.client("mosquitto_sub", *session, "-v", "-C", "300")))
 
 
 def properties_become_headers_and_properties_again(node: Node, broker: Mosquitto) -> None:

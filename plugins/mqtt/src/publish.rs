@@ -16,6 +16,9 @@ const POLLED_MAX: u32 = 1_000;
 /// The limit of unacknowledged messages if the broker states none.
 const IN_FLIGHT: u16 = 20;
 
+/// The messages of a poll that are neither acknowledged nor rejected, by id.
+type Unsettled<'m> = BTreeMap<u16, &'m Message>;
+
 pub(crate) fn run(sink: &mut Sink, config: &Config) -> Result<()> {
     let mut session = Session::open(config, Lifetime::Connection)?;
     let in_flight_max = usize::from(session.limits.in_flight.unwrap_or(IN_FLIGHT).max(1));
@@ -23,25 +26,43 @@ pub(crate) fn run(sink: &mut Sink, config: &Config) -> Result<()> {
     let mut has_warned = false;
     loop {
         let messages = sink.poll(POLLED_MAX, Duration::from_secs(1))?;
-        let mut in_flight = BTreeMap::new();
-        for (id, message) in (1_u16..).zip(&messages) {
-            match write(&mut session, config, id, message) {
-                Ok(skipped) => {
-                    in_flight.insert(id, message);
-                    report_skipped(&skipped, &mut has_warned)?;
-                }
-                Err(reason) => {
-                    // With `on_error: stop`, a rejection commits the records before it.
-                    settle(sink, &mut session, &mut in_flight, 0)?;
-                    sink.reject(message, reason)?;
-                }
-            }
-            settle(sink, &mut session, &mut in_flight, in_flight_max - 1)?;
+        let mut unsettled: Unsettled<'_> = (1_u16..).zip(&messages).collect();
+        let mut outcome = publish(sink, &mut session, config, &mut unsettled, in_flight_max, &mut has_warned);
+        // A broker may disconnect when it refuses a message, so a repeated poll would never get past that one. The rest is
+        // sent one by one, because a disconnect can lose the answers to earlier messages.
+        let mut left = usize::MAX;
+        while matches!(outcome, Err(Error::Retry(_))) && unsettled.len() < left {
+            left = unsettled.len();
+            session = Session::open(config, Lifetime::Connection)?;
+            outcome = publish(sink, &mut session, config, &mut unsettled, 1, &mut has_warned);
         }
-        settle(sink, &mut session, &mut in_flight, 0)?;
+        outcome?;
         sink.commit()?;
         session.exchange(Duration::ZERO)?;
     }
+}
+
+fn publish(
+    sink: &mut Sink,
+    session: &mut Session<'_>,
+    config: &Config,
+    unsettled: &mut Unsettled<'_>,
+    in_flight_max: usize,
+    has_warned: &mut bool,
+) -> Result<()> {
+    for (id, message) in unsettled.clone() {
+        match write(session, config, id, message) {
+            Ok(skipped) => report_skipped(&skipped, has_warned)?,
+            Err(reason) => {
+                // With `on_error: stop`, a rejection commits the records before it.
+                settle(sink, session, unsettled, id - 1, 0)?;
+                sink.reject(message, reason)?;
+                unsettled.remove(&id);
+            }
+        }
+        settle(sink, session, unsettled, id, in_flight_max - 1)?;
+    }
+    settle(sink, session, unsettled, u16::MAX, 0)
 }
 
 fn report_skipped(headers: &[&str], has_warned: &mut bool) -> Result<()> {
@@ -78,25 +99,28 @@ fn write<'m>(
     Ok(properties.skipped)
 }
 
-/// Waits until at most `left` messages are unacknowledged.
+/// Waits until at most `left` of the messages up to `last_sent` are unacknowledged.
 fn settle(
     sink: &mut Sink,
     session: &mut Session<'_>,
-    in_flight: &mut BTreeMap<u16, &Message>,
+    unsettled: &mut Unsettled<'_>,
+    last_sent: u16,
     left: usize,
 ) -> Result<()> {
-    while in_flight.len() > left {
+    while unsettled.range(..=last_sent).count() > left {
         for packet in session.await_packets()? {
             let Packet::PubAck { id, code } = packet else { continue };
-            let Some(message) = in_flight.remove(&id).filter(|_| code >= FAILURE) else { continue };
-            let reason = packet::reason(code);
+            let Some(&message) = unsettled.get(&id).filter(|_| id <= last_sent) else { continue };
+            let reason = || packet::reason(code);
             match code {
+                ..FAILURE => {}
                 // The topic, the size or the payload of this message.
                 0x87 | 0x90 | 0x95 | 0x99 => {
-                    sink.reject(message, format!("the MQTT broker refuses the message: {reason}"))?;
+                    sink.reject(message, format!("the MQTT broker refuses the message: {}", reason()))?;
                 }
-                _ => return Err(session.retry(format_args!("refuses a message: {reason}"))),
+                _ => return Err(session.retry(format_args!("refuses a message: {}", reason()))),
             }
+            unsettled.remove(&id);
         }
     }
     Ok(())
