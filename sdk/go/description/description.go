@@ -72,7 +72,8 @@ type Description struct {
 	Combines *Combines `json:"combines,omitzero"`
 }
 
-// Combines lets the host add up records before the shuffle. Their totals are in the header "millstream.partial".
+// Combines lets the host add up records before the shuffle. It needs Fields and KeepsTime. Record.Partial returns
+// their totals.
 type Combines struct {
 	Numbers []string `json:"numbers,omitzero"`
 	SliceMs uint64   `json:"slice_ms,omitzero"`

@@ -63,6 +63,16 @@ func (s *settings) fixedWindows(at int64) (found []bounds) {
 	return found
 }
 
+// haveSameWindows is true if two times belong to the same windows, and to no session.
+func (s *settings) haveSameWindows(one, other int64) bool {
+	for _, at := range []int64{one, other} {
+		if _, isSession := s.sessionReach(at); isSession || at < 0 || at > timeMax {
+			return false
+		}
+	}
+	return slices.Equal(s.fixedWindows(one), s.fixedWindows(other))
+}
+
 // sessionReach returns the session of a single record with this time, if the time belongs to sessions.
 func (s *settings) sessionReach(at int64) (reach bounds, isSession bool) {
 	until := int64(math.MaxInt64)

@@ -102,6 +102,12 @@ func Open[T any](name string, options Options[T], closed func(r *millstream.Reco
 //
 // If one of them is closed, the record is counted in the metric late_records. If all are, that is also an error.
 func (w *Windows[T]) Update(r *millstream.Record, key []byte, change func(T) T) (changed []Window[T], err error) {
+	return w.UpdatePartial(r, key, nil, change)
+}
+
+// UpdatePartial is [Windows.Update] with the result of [millstream.Record.Partial]. All records of a late partial are
+// counted. It is rejected if they belong to sessions or to different windows, so that the host passes them one by one.
+func (w *Windows[T]) UpdatePartial(r *millstream.Record, key []byte, partial *millstream.Partial, change func(T) T) (changed []Window[T], err error) {
 	at := r.Time.UnixMilli()
 	if at < 0 || at > timeMax {
 		return nil, guest.Errorf("it has no timestamp, so it belongs to no window")
@@ -112,6 +118,13 @@ func (w *Windows[T]) Update(r *millstream.Record, key []byte, change func(T) T) 
 	v, err := w.begin(r, key)
 	if err != nil {
 		return nil, err
+	}
+	records := 1
+	if partial != nil {
+		if !v.haveSameWindows(partial.Earliest, at) {
+			return nil, millstream.Reject("the records of the partial belong to different windows")
+		}
+		records = partial.Count
 	}
 	wanted := v.fixedWindows(at)
 	for _, window := range wanted {
@@ -132,7 +145,7 @@ func (w *Windows[T]) Update(r *millstream.Record, key []byte, change func(T) T) 
 		changed = append(changed, updated...)
 	}
 	if len(changed) < len(wanted) {
-		millstream.Count("late_records", 1)
+		millstream.Count("late_records", records)
 	}
 	if len(changed) == 0 && !w.options.DropLate {
 		return nil, millstream.Reject("late: its windows are closed, because other records are %d ms ahead", v.now-at)

@@ -8,6 +8,7 @@ export { Reject, Retry, Stop } from "./errors.ts";
 export { counter, gauge, histogram, secret, secretBytes, secretReference } from "./host.ts";
 export { parseJson, stringifyJson } from "./json.ts";
 export type { Output } from "./output.ts";
+export type { PartialNumbers, PartialTotals } from "./partial.ts";
 export type { Plugin } from "./platform.ts";
 export { flush, send } from "./producer.ts";
 export type { Header, InputRecord } from "./record.ts";

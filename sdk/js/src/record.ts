@@ -5,6 +5,7 @@ import type { Batch } from "./contract.ts";
 import { type Copy, watch, watching } from "./copies.ts";
 import { parseJson } from "./json.ts";
 import type { Reader } from "./packed.ts";
+import type { PartialTotals } from "./partial.ts";
 import { platform } from "./platform.ts";
 
 export type Header = readonly [name: string, value: Uint8Array | null];
@@ -111,6 +112,15 @@ export class InputRecord {
   header(name: string): string | null | undefined {
     const value = readHeaders(this.#batch.readerAt(this.#row + HEADERS)).findLast((header) => header[0] === name)?.[1];
     return value && decodeText(`the header "${name}"`, value);
+  }
+
+  /**
+   * Returns the totals of the records that this one stands for, or undefined for a single record.
+   * Call it only if the description has `combines`. Otherwise a producer may have set the header.
+   */
+  partial(): PartialTotals | undefined {
+    const header = this.header("millstream.partial");
+    return header ? JSON.parse(header) : undefined;
   }
 
   /** Returns the key as text. Throws if it is null or not UTF-8. */

@@ -46,6 +46,10 @@ export function isOpen(settings: Settings, end: number, now: number | null): boo
   return end + settings.graces[0] > (now ?? 0) && end > settings.closedUntil;
 }
 
+export function haveSameWindows(settings: Settings, one: number, other: number): boolean {
+  return JSON.stringify(boundsAt(settings, one)) === JSON.stringify(boundsAt(settings, other));
+}
+
 /** Returns the bounds of the windows that have this time, in their order. */
 export function boundsAt({ eras }: Settings, time: number): Bounds[] {
   const bounds = [];

@@ -4,12 +4,13 @@ import { declarePart } from "./changes.ts";
 import { type Duration, milliseconds } from "./duration.ts";
 import { checkFields, natural } from "./errors.ts";
 import { counter } from "./host.ts";
+import type { PartialTotals } from "./partial.ts";
 import { platform } from "./platform.ts";
 import type { InputRecord } from "./record.ts";
 import { type Period, type Span, spanOf } from "./spans.ts";
 import { type Key, keyBytes, state } from "./state.ts";
 import { timers } from "./timers.ts";
-import { boundsAt, changeSettings, isOpen, newSettings, type Settings } from "./window-settings.ts";
+import { boundsAt, changeSettings, haveSameWindows, isOpen, newSettings, type Settings } from "./window-settings.ts";
 import type { TimeZone } from "./zones.ts";
 
 export interface Window<T> {
@@ -20,8 +21,13 @@ export interface Window<T> {
 }
 
 export interface Windows<T> {
-  /** Changes the windows of a key that a time belongs to, and returns them. `change` gets undefined for a new window. */
-  update(key: Key, timestamp: number, change: (value: T | undefined) => T): Window<T>[];
+  /**
+   * Changes the windows of a key that a time belongs to, and returns them. `change` gets undefined for a new window.
+   *
+   * With `combines`, pass `record.partial()`. All records of a late partial are counted. It is rejected if they belong
+   * to sessions or to different windows, so that the host passes them one by one.
+   */
+  update(key: Key, timestamp: number, change: (value: T | undefined) => T, partial?: PartialTotals): Window<T>[];
   /** Deletes and returns the windows that a timer closes. Call it in `onTimer`. */
   closed(timer: InputRecord): Window<T>[];
 }
@@ -37,6 +43,8 @@ interface WindowOptions {
 const FIXED_FORMAT = 101;
 const SESSIONS_FORMAT = 102;
 
+const SPLIT_PARTIAL = "the records of the partial belong to different windows";
+
 /** Declares tumbling windows, or hopping ones, of which one begins `every` so often. They follow the clocks of the `zone`. */
 export function windows<T>(
   name: string,
@@ -48,9 +56,10 @@ export function windows<T>(
   const { grace, clock, readSettings, saveSettings, noteLate } = common(name, FIXED_FORMAT, options, span);
 
   return {
-    update(key, timestamp, change) {
+    update(key, timestamp, change, partial) {
       const settings = readSettings();
       const bounds = boundsAt(settings, natural("the timestamp", timestamp));
+      if (partial && !haveSameWindows(settings, partial.earliest, timestamp)) throw new Error(SPLIT_PARTIAL);
       const changed = [];
       for (const { start, end } of bounds) {
         if (!isOpen(settings, end, clock.eventTime())) continue;
@@ -67,7 +76,7 @@ export function windows<T>(
         settings.latestEnd = end;
         saveSettings(settings);
       }
-      if (changed.length < bounds.length) noteLate(timestamp, changed.length === 0);
+      if (changed.length < bounds.length) noteLate(timestamp, changed.length === 0, partial?.count);
       return changed;
     },
     closed(timer) {
@@ -101,7 +110,8 @@ export function sessions<T>(
   const { grace, clock, readSettings, noteLate } = common(name, SESSIONS_FORMAT, options);
 
   return {
-    update(key, timestamp, change) {
+    update(key, timestamp, change, partial) {
+      if (partial) throw new Error(SPLIT_PARTIAL);
       const settings = readSettings();
       const reach = natural("the timestamp", timestamp) + gap;
       const { open, closedUntil } = entries.get(key) ?? { open: [], closedUntil: 0 };
@@ -165,8 +175,8 @@ function common(name: string, format: number, options: WindowOptions, span?: Spa
     return cached;
   }
 
-  function noteLate(timestamp: number, isLost: boolean): void {
-    counter("late_records");
+  function noteLate(timestamp: number, isLost: boolean, records = 1): void {
+    counter("late_records", records);
     if (!isLost || late === "count") return;
     const behind = (clock.eventTime() ?? 0) - timestamp;
     throw new Error(`late: its windows are closed, because other records are ${behind} ms ahead`);

@@ -240,6 +240,46 @@ test("hopping windows close after their grace", async () => {
   assert.equal(harness.metrics.late_records, 2);
 });
 
+function combining(open: () => sdk.Windows<number>) {
+  const plugin = sdk.transform(
+    {
+      setup: open,
+      onTimer: (timer, counts) => counts.closed(timer).map(({ end, value }) => ({ value: `${end}:${value}` })),
+    },
+    (record, counts) => {
+      const totals = record.partial();
+      counts.update(record.key, record.timestamp, (count = 0) => count + (totals?.count ?? 1), totals);
+      return null;
+    },
+  );
+  return new Harness(sdk.describe(plugin, () => ({ fields: [], keeps_time: true, combines: { slice_ms: 10 } })));
+}
+
+function partial(earliest: number, timestamp: number) {
+  const totals: sdk.PartialTotals = { count: 5, earliest, numbers: {} };
+  return { key: "k", timestamp, headers: { "millstream.partial": JSON.stringify(totals) } };
+}
+
+test("a partial counts as its records, also if it is late", async () => {
+  const harness = combining(() => sdk.windows("combined", { size: 20, every: 10, late: "count" }));
+  await harness.run(at(25));
+  assert.deepEqual((await harness.run([partial(1, 2), partial(11, 12), partial(21, 22)])).rejected, []);
+  assert.equal(harness.metrics.late_records, 10);
+  assert.deepEqual((await harness.run(at(100))).values, ["30:11", "40:6"]);
+});
+
+test("a partial of two windows or of sessions is rejected", async () => {
+  for (const open of [
+    () => sdk.windows<number>("split", { size: 10 }),
+    () => sdk.sessions<number>("split-sessions", { gap: 10, join: (a, b) => a + b }),
+  ]) {
+    const harness = combining(open);
+    await harness.run(at(10));
+    assert.match((await harness.run([partial(9, 10)])).rejected[0].reason, /different windows/);
+    assert.deepEqual((await harness.run(at(100))).values, ["20:1"]);
+  }
+});
+
 test("after a change of size and grace, each record counts once", async () => {
   const harness = new Harness(counting(() => sdk.windows("changed", { size: 10 })));
   await harness.run(at(1, 12));

@@ -5,6 +5,7 @@ The build derives what a plugin may use from the names that it imports from this
 
 from . import consumer, http, metrics, positions, producer, secrets, timers
 from ._errors import HostError, Invalid, NotGranted, NotOwned, Reject, Retry, Stop, Stopping, Unavailable
+from ._partial import Partial, PartialNumbers
 from ._plugin import captured, check, compare, describe, refusal, sink, sink_loop, source, stop_warning, transform
 from ._record import DROP, Outputs, Record
 from ._scope import in_order
@@ -18,6 +19,8 @@ __all__ = [
     "NotGranted",
     "NotOwned",
     "Outputs",
+    "Partial",
+    "PartialNumbers",
     "Record",
     "Reject",
     "Retry",

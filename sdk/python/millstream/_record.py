@@ -8,6 +8,7 @@ from ._errors import Reject
 from ._host import natural
 from ._json import dumps, loads
 from ._native import with_fast_path
+from ._partial import Partial, read_partial
 from ._scope import current
 from ._types import convert
 
@@ -104,6 +105,14 @@ class Record(_Fields):
     def header(self, name: str) -> bytes | None:
         """Returns the value of the last header with this name."""
         return dict(self.headers).get(name)
+
+    def partial(self) -> Partial | None:
+        """Returns the totals of the records that this one stands for, or None for a single record.
+
+        Call it only if the description has `combines`. Otherwise a producer may have set the header.
+        """
+        header = self.header("millstream.partial")
+        return None if header is None else read_partial(header)
 
     def with_header(self, name: str, value: Data) -> "Record":
         """Returns a copy in which this header replaces all others of its name."""

@@ -69,6 +69,11 @@ class Settings:
                     bounds.append((start, end))
         return bounds[::-1]
 
+    def have_same_windows(self, one: int, other: int) -> bool:
+        """Returns true if two times belong to the same windows, and to no session."""
+        are_fixed = all(time >= 0 and self.session_end(time) is None for time in (one, other))
+        return are_fixed and self.fixed_windows(one) == self.fixed_windows(other)
+
     def session_end(self, time: int) -> int | None:
         """Returns the end of the session of a single record, if its time belongs to sessions."""
         if len(self.eras) == 1 and self.eras[0].span.unit != "session":

@@ -16,6 +16,7 @@ from ._changes import changes, require_turn
 from ._codec import Codec, dumps
 from ._errors import Reject, Stop
 from ._json import loads
+from ._partial import Partial
 from ._record import Data, Record
 from ._spans import Span
 from ._state import State, key_bytes
@@ -92,14 +93,22 @@ class Windows(Generic[T]):
         """Windows that end after a gap without records. A record between two of them joins their values."""
         return Windows(name, kind, Span("session", milliseconds(gap), milliseconds(gap)), grace, drop_late, join)
 
-    def update(self, key: Data, timestamp: int, change: Callable[[T | None], T]) -> list[Window[T]]:
-        """Changes and returns the windows that a time belongs to. `change` gets None for a new window."""
+    def update(
+        self, key: Data, timestamp: int, change: Callable[[T | None], T], *, partial: Partial | None = None
+    ) -> list[Window[T]]:
+        """Changes and returns the windows that a time belongs to. `change` gets None for a new window.
+
+        With `combines`, pass `record.partial()`. All records of a late partial are counted. It is rejected if they
+        belong to sessions or to different windows, so that the host passes them one by one.
+        """
         if not isinstance(timestamp, int):
             raise TypeError(f"timestamp must be an int of milliseconds, not {type(timestamp).__name__}")
         if timestamp < 0:
             raise Reject("it has no timestamp, so it belongs to no window")
         key = key_bytes(key)
         settings, now = self._settings(key)
+        if partial and not settings.have_same_windows(partial.earliest, timestamp):
+            raise Reject("the records of the partial belong to different windows")
         if size := settings.only_size:
             # Most records belong to one window, which is open and not the first of its end.
             end = timestamp - timestamp % size + size
@@ -122,7 +131,7 @@ class Windows(Generic[T]):
                 settings.latest_end = window.end
                 self._stored_settings.put("settings", settings)
         if is_late:
-            metrics.counter("late_records")
+            metrics.counter("late_records", partial.count if partial else 1)
         if not changed and not self._drop_late:
             raise Reject(f"late: its windows are closed, because other records are {now - timestamp} ms ahead")
         return changed

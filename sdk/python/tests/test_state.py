@@ -4,10 +4,23 @@ import operator
 import random
 from dataclasses import dataclass, field
 from datetime import datetime
+from decimal import Decimal
 from unittest import mock
 
 import pytest
-from millstream import DROP, Invalid, Record, State, Windows, _changes, _windows, timers, transform
+from millstream import (
+    DROP,
+    Invalid,
+    Partial,
+    PartialNumbers,
+    Record,
+    State,
+    Windows,
+    _changes,
+    _windows,
+    timers,
+    transform,
+)
 from millstream.testing import Harness
 
 
@@ -158,6 +171,46 @@ def test_windows_close_after_their_grace():
     feed(harness, 3, 8)
     assert (list(harness.outcome.rejected), harness.metrics) == ([0], {"late_records": 2})
     assert flush(harness) == [[5, 15, 4], [10, 20, 2]]
+
+
+def partial(earliest, latest, numbers=""):
+    header = f'{{"count":5,"earliest":{earliest},"numbers":{{{numbers}}}}}'
+    return Record(key="k", timestamp=latest).with_header("millstream.partial", header)
+
+
+def combining(windows):
+    @transform
+    def count(record):
+        if not record.timer:
+            totals = record.partial()
+            added = totals.count if totals else 1
+            windows.update(record.key, record.timestamp, lambda count: (count or 0) + added, partial=totals)
+        return [Record(json=[window.start, window.end, window.value]) for window in windows.closed(record)]
+
+    return Harness(count)
+
+
+def test_a_partial_has_exact_numbers():
+    a = '"a":{"count":2,"sum":"9.000000000000000001","min":"-1","max":"10.000000000000000001"}'
+    b = '"b":{"count":0,"sum":"0","min":null,"max":null}'
+    exact = PartialNumbers(2, Decimal("9.000000000000000001"), -1, Decimal("10.000000000000000001"))
+    assert partial(1, 2, f"{a},{b}").partial() == Partial(5, 1, {"a": exact, "b": PartialNumbers(0, 0, None, None)})
+
+
+def test_a_partial_counts_as_its_records_also_if_it_is_late():
+    harness = combining(Windows.hopping("w", int, "20ms", "10ms", drop_late=True))
+    feed(harness, 25)
+    assert not harness.run(partial(1, 2), partial(11, 12), partial(21, 22)).rejected
+    assert harness.metrics == {"late_records": 10}
+    assert flush(harness) == [[10, 30, 11], [20, 40, 6]]
+
+
+def test_a_partial_of_two_windows_or_of_sessions_is_rejected():
+    for windows in (Windows.tumbling("w", int, "10ms"), Windows.sessions("w", int, "10ms", operator.add)):
+        harness = combining(windows)
+        feed(harness, 10)
+        assert "different windows" in harness.run(partial(9, 10)).rejected[0]
+        assert flush(harness) == [[10, 20, 1]]
 
 
 def test_a_record_joins_two_sessions():
