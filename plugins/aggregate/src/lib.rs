@@ -263,7 +263,10 @@ impl Aggregate {
         let mut failure = None;
         let add = |totals| {
             let mut totals = Totals { is_written, ..self.summary.open(totals) };
-            if let Some(added) = &added {
+            if let (Some(partial), Some(added)) = (&partial, &added) {
+                if self.summary.may_round(&totals, partial) {
+                    failure = Some(Error::reject("a sum may be rounded, so it needs single records"));
+                }
                 return self.summary.merge(totals, added.clone());
             }
             if let Err(error) = self.summary.add(&mut totals, &reading, &mut self.sets) {

@@ -107,6 +107,16 @@ impl Number {
         (sum.plus(other.negated()) == self && sum.plus(self.negated()) == other).then_some(sum)
     }
 
+    /// True if no sum is rounded while `count` numbers are added, in any order. They are no further from 0 than `limit`,
+    /// and have at most so many decimal `places`.
+    pub(crate) fn has_room_for(self, count: u64, limit: Self, places: u32) -> bool {
+        let sum = if self.is_zero() { Self::default() } else { self };
+        let magnitude = |number: Self| i64::from(number.exponent) + i64::from(number.length());
+        let added = magnitude(limit) + i64::from(count.max(1).ilog10() + 1);
+        let whole_digits = magnitude(sum).max(added) + 1;
+        whole_digits + i64::from(places).max(-i64::from(sum.exponent)) <= i64::from(DIGITS_MAX)
+    }
+
     /// Returns bytes that sort as the numbers do. The first is 1.
     pub(crate) fn order(self) -> Vec<u8> {
         [1].into_iter().chain(self.decimal().iter().flat_map(Decimal::order)).collect()

@@ -7,7 +7,21 @@ use super::Summary;
 use crate::number::Number;
 use crate::totals::{Amount, Kind, Sum, Totals};
 
+/// The host combines no number with more decimal places.
+const PLACES_MAX: u32 = 18;
+
 impl Summary {
+    /// True if a sum of open totals might be rounded at a record of the partial. Their total could then give another result.
+    pub(crate) fn may_round(&self, totals: &Totals, partial: &Partial) -> bool {
+        totals.all.iter().zip(&self.measures).any(|(total, measure)| {
+            let Amount::Sum(Some(Sum { sum, .. })) = &total.amount else { return false };
+            let path = measure.field.and_then(|field| self.numeric.get(&field));
+            let Some(of) = path.and_then(|path| partial.numbers.get(path)) else { return false };
+            let mut limits = of.min.iter().chain(&of.max).filter_map(|text| Number::parse(text));
+            limits.any(|limit| !sum.has_room_for(of.count, limit, PLACES_MAX))
+        })
+    }
+
     /// `expected` has all fields, by their numbers.
     pub(crate) fn totals_of_partial(&self, partial: &Partial, expected: &[Expected]) -> Result<Totals> {
         const UNFIT: &str = "the partial does not fit `values`";

@@ -38,6 +38,30 @@ fn a_partial_of_two_windows_is_rejected_and_a_late_one_counts_its_records() {
 }
 
 #[test]
+fn a_partial_is_rejected_if_its_records_could_be_rounded() {
+    // Their total hides their decimal places.
+    let records = ["0.499999999999999994", "0.000000000000000003", "0.500000000000000003", "9", "-9"];
+    let json = r#"{"count":5,"earliest":1,"numbers":{"a":{"count":5,"sum":"1","min":"-9","max":"9"}}}"#;
+    let single = |number: &str| record(1, "k", &format!(r#"{{"a":{number}}}"#));
+    for setting in [r#""emit":"batch""#, r#""window":"1s""#] {
+        for exponent in -40..40 {
+            let results = |mut inputs: Vec<Input>| {
+                inputs.insert(0, single(&format!("7e{exponent}")));
+                inputs.push(record(9000, "other", "{}"));
+                lines(&harness(&format!("{{{setting},{VALUES}}}")).run(inputs).unwrap())
+            };
+            let mut expected = results(records.map(single).into());
+            if !(-33..17).contains(&exponent) {
+                expected = results(Vec::new());
+                expected.push("rejected: a sum may be rounded, so it needs single records".to_owned());
+            }
+            let combined = record(1, "k", "{}").header(PARTIAL_HEADER, json);
+            assert_eq!(results(vec![combined]), expected, "{setting} {exponent}");
+        }
+    }
+}
+
+#[test]
 fn a_batch_has_one_result_for_each_group() {
     let mut harness = harness(r#"{"emit":"batch","values":{"s":{"sum":"a"}}}"#);
     let records = ["x", "y", "x"].map(|key| record(0, key, r#"{"a":1}"#));

@@ -16,7 +16,7 @@ const RECORDS_MIN: usize = 4;
 /// The originals of a partial must fit one call, also of a slow plugin.
 const RECORDS_MAX: usize = 256;
 const RECORD_BYTES_MAX: u32 = 16 * 1024;
-/// The most digits of a number before its point, and behind it. A sum then has at most 35.
+/// The most digits of a number before its point, and behind it. A sum then has at most 35. Plugins rely on both limits.
 const WHOLE_DIGITS: usize = 14;
 const FRACTION_DIGITS: usize = 18;
 /// Numbers are multiplied by this.
