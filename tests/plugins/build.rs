@@ -19,6 +19,7 @@ const PLUGINS: [Plugins; 3] = [
             "identity-typed",
             "tally",
             "liar",
+            "fragile",
             "hostile",
             "counter",
             "runner",

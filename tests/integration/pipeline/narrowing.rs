@@ -157,6 +157,63 @@ fn each_record_of_a_rejected_partial_gets_a_whole_letter() {
 }
 
 #[test]
+fn after_a_crash_on_a_partial_only_the_guilty_records_get_letters() {
+    // These are sales of shop 0: the first of a partial, some in its middle, and the one that carries it.
+    const GUILTY_STEP: i64 = 39;
+    let node = Node::start();
+    let file = json!({
+        "pipeline": "p",
+        "topics": {
+            "in": {"partitions": 2, "config": {"retention.ms": -1}},
+            "out": {"partitions": 1},
+            "dead": {"partitions": 1},
+        },
+        "plugins": {"sum": test_plugins::FRAGILE},
+        "stages": {"sum": {"from": "in", "plugin": "sum", "on_error": {"dead_letter": "dead"}, "to": "out"}},
+    });
+    succeed(&apply(&node, &pipeline_file(&file.to_string()).1));
+    pipeline(&node, "pause", "p/sum");
+    sell(&node, false);
+    wait_for(&node, "sum.by", "records_out", SALES);
+    assert!(stored(&node, "__by.p.sum") < 120);
+    pipeline(&node, "resume", "p/sum");
+
+    let good: Vec<i64> = (0..SALES).filter(|id| id % GUILTY_STEP != 0).collect();
+    wait_for(&node, "sum", "records_in", SALES);
+    wait_for(&node, "sum", "records_rejected", SALES - good.len() as i64);
+    check_letters(&node, GUILTY_STEP as usize, false);
+    until(|| stored(&node, "out") >= good.len());
+    let mut sums: BTreeMap<i64, i64> = BTreeMap::new();
+    let mut found = Vec::new();
+    for result in read(&node, "out") {
+        let [shop, id, sum]: [i64; 3] = serde_json::from_str(&result).expect("three numbers");
+        *sums.entry(shop).or_default() += id;
+        assert_eq!(sum, sums[&shop], "a discarded call has changed the state before {result}");
+        found.push(id);
+    }
+    found.sort_unstable();
+    assert_eq!(found, good);
+}
+
+#[test]
+fn a_sum_of_over_36_digits_is_rounded_as_with_single_records() {
+    let node = Node::start();
+    change(&node, "skip", "emit: batch, values: {v: {sum: a}}");
+    let producer = producer(&node.bootstrap());
+    produce(&producer, "in", r#"{"shop":0,"a":1e38}"#);
+    wait_for(&node, "sum", "records_in", 1);
+    // The sum is rounded to thousands. No sale changes it, but the total of a partial would.
+    sell(&node, false);
+    wait_for(&node, "sum", "records_in", 1 + SALES);
+    wait_for(&node, "sum", "records_rejected", 0);
+    let of_shop = || Vec::from_iter(read(&node, "out").into_iter().filter(|of| of.contains(r#""shop":0"#)));
+    assert!(until(|| of_shop().len() > 1));
+    for result in of_shop() {
+        assert_eq!(result, format!(r#"{{"shop":0,"v":{}}}"#, 10_u128.pow(38)));
+    }
+}
+
+#[test]
 fn each_record_of_a_partial_without_a_key_gets_a_letter() {
     let node = Node::start();
     change_all(&node, "retention.ms: -1", &format!("by: missing, on_error: {DEAD}"), SUM);
