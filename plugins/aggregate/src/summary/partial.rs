@@ -7,9 +7,6 @@ use super::Summary;
 use crate::number::Number;
 use crate::totals::{Amount, Kind, Sum, Totals};
 
-/// The host combines no number with more decimal places.
-const PLACES_MAX: u32 = 18;
-
 impl Summary {
     /// True if a sum of open totals might be rounded at a record of the partial. Their total could then give another result.
     pub(crate) fn may_round(&self, totals: &Totals, partial: &Partial) -> bool {
@@ -18,7 +15,8 @@ impl Summary {
             let path = measure.field.and_then(|field| self.numeric.get(&field));
             let Some(of) = path.and_then(|path| partial.numbers.get(path)) else { return false };
             let mut limits = of.min.iter().chain(&of.max).filter_map(|text| Number::parse(text));
-            limits.any(|limit| !sum.has_room_for(of.count, limit, PLACES_MAX))
+            let places = of.sum.split_once('.').map_or(0, |(_, fraction)| fraction.len() as u32);
+            limits.any(|limit| !sum.has_room_for(of.count, limit, places))
         })
     }
 

@@ -39,9 +39,8 @@ fn a_partial_of_two_windows_is_rejected_and_a_late_one_counts_its_records() {
 
 #[test]
 fn a_partial_is_rejected_if_its_records_could_be_rounded() {
-    // Their total hides their decimal places.
     let records = ["0.499999999999999994", "0.000000000000000003", "0.500000000000000003", "9", "-9"];
-    let json = r#"{"count":5,"earliest":1,"numbers":{"a":{"count":5,"sum":"1","min":"-9","max":"9"}}}"#;
+    let json = r#"{"count":5,"earliest":1,"numbers":{"a":{"count":5,"sum":"1.000000000000000000","min":"-9","max":"9"}}}"#;
     let single = |number: &str| record(1, "k", &format!(r#"{{"a":{number}}}"#));
     for setting in [r#""emit":"batch""#, r#""window":"1s""#] {
         for exponent in -40..40 {
@@ -59,6 +58,14 @@ fn a_partial_is_rejected_if_its_records_could_be_rounded() {
             assert_eq!(results(vec![combined]), expected, "{setting} {exponent}");
         }
     }
+}
+
+#[test]
+fn a_large_sum_takes_a_partial_of_whole_numbers() {
+    let json = r#"{"count":2,"earliest":1,"numbers":{"a":{"count":2,"sum":"3","min":"1","max":"2"}}}"#;
+    let inputs = [record(1, "k", r#"{"a":1e30}"#), record(1, "k", "{}").header(PARTIAL_HEADER, json)];
+    let found = lines(&harness(r#"{"emit":"batch","values":{"s":{"sum":"a"}}}"#).run(inputs).unwrap());
+    assert!(found.concat().contains(&(10_u128.pow(30) + 3).to_string()), "{found:?}");
 }
 
 #[test]

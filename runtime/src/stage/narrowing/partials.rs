@@ -16,7 +16,7 @@ const RECORDS_MIN: usize = 4;
 /// The originals of a partial must fit one call, also of a slow plugin.
 const RECORDS_MAX: usize = 256;
 const RECORD_BYTES_MAX: u32 = 16 * 1024;
-/// The most digits of a number before its point, and behind it. A sum then has at most 35. Plugins rely on both limits.
+/// The most digits of a number before its point, and behind it. A sum then has at most 35.
 const WHOLE_DIGITS: usize = 14;
 const FRACTION_DIGITS: usize = 18;
 /// Numbers are multiplied by this.
@@ -44,6 +44,8 @@ pub(super) struct Runs {
 struct Sum {
     count: u64,
     total: i128,
+    /// The most decimal places of a number.
+    places: usize,
     min: i128,
     max: i128,
 }
@@ -124,6 +126,7 @@ impl Run {
             let sum = sum.get_or_insert(Sum::OF_NULL);
             sum.count += number.count;
             sum.total += number.total;
+            sum.places = sum.places.max(number.places);
             sum.min = sum.min.min(number.min);
             sum.max = sum.max.max(number.max);
         }
@@ -167,7 +170,7 @@ impl Run {
 }
 
 impl Sum {
-    const OF_NULL: Self = Self { count: 0, total: 0, min: i128::MAX, max: i128::MIN };
+    const OF_NULL: Self = Self { count: 0, total: 0, places: 0, min: i128::MAX, max: i128::MIN };
 
     /// Reads valid JSON. Returns `None` unless it is null, or a short number without an exponent.
     fn of(json: &[u8]) -> Option<Self> {
@@ -177,19 +180,21 @@ impl Sum {
         let unsigned = json.strip_prefix(b"-");
         let mut parts = unsigned.unwrap_or(json).splitn(2, |byte| *byte == b'.');
         let mut number = i128::from(digits(parts.next()?, WHOLE_DIGITS)?) * i128::from(SCALE);
+        let mut places = 0;
         if let Some(fraction) = parts.next() {
+            places = fraction.len();
             let value = digits(fraction, FRACTION_DIGITS)?;
-            number += i128::from(value * 10_u64.pow((FRACTION_DIGITS - fraction.len()) as u32));
+            number += i128::from(value * 10_u64.pow((FRACTION_DIGITS - places) as u32));
         }
         let number = if unsigned.is_some() { -number } else { number };
-        Some(Self { count: 1, total: number, min: number, max: number })
+        Some(Self { count: 1, total: number, places, min: number, max: number })
     }
 
     fn texts(&self) -> PartialNumbers {
-        let limit = |number| (self.count > 0).then(|| decimal(number));
+        let limit = |number| (self.count > 0).then(|| decimal(number, self.places));
         PartialNumbers {
             count: self.count,
-            sum: decimal(self.total),
+            sum: decimal(self.total, self.places),
             min: limit(self.min),
             max: limit(self.max),
         }
@@ -201,11 +206,9 @@ fn digits(text: &[u8], length_max: usize) -> Option<u64> {
         .then(|| text.iter().fold(0_u64, |sum, digit| sum * 10 + u64::from(digit - b'0')))
 }
 
-fn decimal(scaled: i128) -> String {
+fn decimal(scaled: i128, places: usize) -> String {
     let sign = if scaled < 0 { "-" } else { "" };
     let whole = scaled.unsigned_abs() / u128::from(SCALE);
-    match scaled.unsigned_abs() % u128::from(SCALE) {
-        0 => format!("{sign}{whole}"),
-        fraction => format!("{sign}{whole}.{fraction:0>FRACTION_DIGITS$}").trim_end_matches('0').to_owned(),
-    }
+    let fraction = scaled.unsigned_abs() % u128::from(SCALE) / 10_u128.pow((FRACTION_DIGITS - places) as u32);
+    if places == 0 { format!("{sign}{whole}") } else { format!("{sign}{whole}.{fraction:0>places$}") }
 }

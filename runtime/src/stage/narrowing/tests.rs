@@ -133,7 +133,7 @@ fn partials(plugin: &Description, values: &[&str]) -> Vec<Value> {
 #[test]
 fn sums_are_exact_and_leave_out_unusual_numbers() {
     let usual = [r#"{"a":0.1}"#, r#"{"a":9,"a":-0.35}"#, r#"{"a":null}"#, "{}", r#"{"a":0.20}"#];
-    let numbers = json!({ "a": { "count": 3, "sum": "-0.05", "min": "-0.35", "max": "0.2" } });
+    let numbers = json!({ "a": { "count": 3, "sum": "-0.05", "min": "-0.35", "max": "0.20" } });
     for unusual in [r#"{"a":1e2}"#, r#"{"a":"1"}"#, r#"{"a":123456789012345}"#, r#"{"a":[1.5]}"#, "x"] {
         let values = [&usual[..], &[unusual, "{}"][..]].concat();
         let expected = [json!({ "count": 5, "earliest": 0, "numbers": numbers }), Value::Null, Value::Null];
