@@ -3,6 +3,7 @@
 //! A stage looks each key of each batch up in several layers of changes, and finds most keys in none. So keys are found by
 //! their hash, and are sorted only when somebody needs their order. All bytes lie in one buffer.
 
+use std::collections::BTreeMap;
 use std::hash::BuildHasher as _;
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use hashbrown::HashTable;
 use parking_lot::Mutex;
 
 use super::entry::Entry;
-use super::key::{is_of_host, sorted};
+use super::key::sorted;
 use super::local_store::StoreChange;
 
 /// Memory of a change besides its key and its value.
@@ -32,9 +33,9 @@ pub(crate) struct Changes {
     by_key: HashTable<(u32, u32)>,
     /// Has a random seed, because users choose the keys.
     hasher: RandomState,
-    order: Mutex<Order>,
-    /// Has only the host's keys, so that the search for due timers does not sort those of the plugin.
-    host_order: Mutex<Order>,
+    /// The order of all keys, and that of the keys with one first byte: a scan of timers, or of one store, seldom has to
+    /// sort other keys.
+    orders: Mutex<BTreeMap<Option<u8>, Order>>,
 }
 
 /// Indexes of places in the order of their keys. New places are added when the order is needed.
@@ -88,6 +89,7 @@ impl Changes {
             *self = later;
             return;
         }
+        self.by_key.reserve(later.len(), |(hash, _)| widen(*hash));
         for (key, value) in later.iter() {
             self.set(key, |buffer| buffer.extend_from_slice(value.unwrap_or_default()));
         }
@@ -157,12 +159,12 @@ impl Changes {
 
     /// Returns all changes in the order of their keys.
     pub(super) fn sorted(&self) -> impl ExactSizeIterator<Item = StoreChange<'_>> {
-        self.in_order(self.order(false), 0..self.len())
+        self.in_order(self.order(None), 0..self.len())
     }
 
     /// Returns the changes of a range in the order of their keys.
     pub(super) fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = StoreChange<'_>> + use<'_> {
-        let order = self.order(is_of_host(range.start) && is_of_host(range.end));
+        let order = self.order(range.start.first().copied().filter(|byte| range.end.first() == Some(byte)));
         let positions = self.count_before(&order, range.start)..self.count_before(&order, range.end);
         self.in_order(order, positions)
     }
@@ -179,12 +181,12 @@ impl Changes {
         order.partition_point(|index| self.change(*index as usize).0 < key)
     }
 
-    /// Returns the indexes of all places, or of those with keys of the host, in the order of their keys.
-    fn order(&self, is_host_only: bool) -> Arc<Vec<u32>> {
-        let order = if is_host_only { &self.host_order } else { &self.order };
-        let mut order = order.lock();
-        let new =
-            (order.places..self.len()).filter(|index| !is_host_only || is_of_host(self.change(*index).0));
+    /// Returns the indexes of all places, or of those whose keys begin with this byte, in the order of their keys.
+    fn order(&self, first_byte: Option<u8>) -> Arc<Vec<u32>> {
+        let mut orders = self.orders.lock();
+        let order = orders.entry(first_byte).or_default();
+        let new = (order.places..self.len())
+            .filter(|index| first_byte.is_none() || self.change(*index).0.first().copied() == first_byte);
         let new = sorted(new, |index| self.change(index).0);
         if !new.is_empty() {
             let mut earlier = order.indexes.as_slice();
@@ -234,8 +236,6 @@ fn widen(hash: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use proptest::collection::vec;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
