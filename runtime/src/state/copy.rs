@@ -29,6 +29,10 @@ use crate::clock::SharedClock;
 
 /// The age of changes after which they are written to the local store.
 const UNSAVED_MS_MAX: i64 = 10_000;
+/// Few changes wait longer: a write costs many pages, and a restart reads them from the topic in a moment.
+const FEW_UNSAVED_MS_MAX: i64 = 60_000;
+const FEW_UNSAVED_BYTES_MAX: u64 = 512 * 1024;
+const FEW_UNSAVED_RECORDS_MAX: i64 = 20_000;
 /// A part of a topic with this many bytes is a sign of a backlog.
 const BACKLOG_BYTES: usize = 256 * 1024;
 /// A read that takes longer waits for new records, and lets another reader have its turn.
@@ -424,8 +428,9 @@ impl LocalCopy {
         let is_due = |memory: &Memory| {
             let age = |saved: Saved| self.clock.wall_ms().saturating_sub(saved.saved_ms);
             let age_ms = memory.saved.map_or(UNSAVED_MS_MAX, age);
+            let unsaved_ms_max = if memory.has_few_changes() { FEW_UNSAVED_MS_MAX } else { UNSAVED_MS_MAX };
             self.account.budget.is_worth_saving(memory.recent.held_bytes())
-                || (memory.has_news() && age_ms >= UNSAVED_MS_MAX)
+                || (memory.has_news() && age_ms >= unsaved_ms_max)
                 || age_ms >= IDLE_SAVE_MS
         };
         // Checked before the wait for another thread that writes.
@@ -514,6 +519,12 @@ impl Memory {
     /// Returns the layers above the local store, the latest first.
     fn layers(&self) -> [&Changes; 2] {
         [&self.recent, &self.saving]
+    }
+
+    fn has_few_changes(&self) -> bool {
+        self.recent.len() <= MEASURED_CHANGES_MAX
+            && self.recent.held_bytes() <= FEW_UNSAVED_BYTES_MAX
+            && self.saved.is_some_and(|saved| self.next_offset - saved.next_offset <= FEW_UNSAVED_RECORDS_MAX)
     }
 
     /// True if a write would change the local store.
