@@ -30,6 +30,10 @@ use crate::LOG_TARGET;
 /// The wait before a failed heartbeat is sent again. If the coordinator has died, the group waits for this member.
 const HEARTBEAT_RETRY: Duration = Duration::from_millis(100);
 
+/// The wait for the first heartbeat after a join. It doubles up to the usual interval. The tasks of a stage join one after
+/// the other, and each is idle until the earlier ones have learnt of the rebalance.
+const FIRST_HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
+
 /// The members of a stage that starts join within this time.
 const START_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -159,7 +163,7 @@ impl Member {
             self.ownership.send_replace(Ownership::Owned(Arc::clone(&owned)));
             let ended = tokio::select! {
                 biased;
-                ended = self.keep_alive(&owned.membership) => ended?,
+                ended = self.keep_alive(&owned.membership, FIRST_HEARTBEAT_WAIT) => ended?,
                 changed = self.watch_topics(&owned.membership) => changed?,
                 () = owned.membership.topics.until_replaced(&self.group.cluster) => Ended::Rebalance,
                 read = self.read(&owned) => match read? {},
@@ -207,10 +211,9 @@ impl Member {
     }
 
     /// Sends heartbeats until one of them ends the membership.
-    async fn keep_alive(&self, membership: &Membership) -> Result<Ended, ClientError> {
+    async fn keep_alive(&self, membership: &Membership, mut wait: Duration) -> Result<Ended, ClientError> {
         let began = Instant::now();
         let mut answered_at = began;
-        let mut wait = HEARTBEAT_INTERVAL;
         loop {
             tokio::select! {
                 () = tokio::time::sleep(on_beat(wait)) => {}
@@ -221,7 +224,8 @@ impl Member {
                     answered_at = Instant::now();
                     let is_lone = membership.is_alone && answered_at - began >= START_TIME_MAX;
                     let lone = LONE_HEARTBEAT_INTERVAL.min(self.group.config.session_timeout / 5);
-                    wait = if is_lone { lone.max(HEARTBEAT_INTERVAL) } else { HEARTBEAT_INTERVAL };
+                    wait =
+                        if is_lone { lone.max(HEARTBEAT_INTERVAL) } else { HEARTBEAT_INTERVAL.min(wait * 2) };
                     continue;
                 }
                 Err(error) => error,
@@ -329,7 +333,7 @@ impl Member {
     /// Keeps the session while the group waits for its members.
     async fn stay_while_rebalancing(&self, membership: &Membership) -> Result<Ended, ClientError> {
         loop {
-            match self.keep_alive(membership).await? {
+            match self.keep_alive(membership, HEARTBEAT_INTERVAL).await? {
                 Ended::Rebalance => {}
                 ended => return Ok(ended),
             }
