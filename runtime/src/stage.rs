@@ -52,6 +52,7 @@ pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
 pub use shadow::{Shadow, ShadowSample, add_diff};
+pub(crate) use spec::COMMIT_INTERVAL_MAX;
 pub use spec::{
     Deletes, KeyUse, Numbering, Numbers, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec,
     StagePlugin, StageSpec, TOPICS_MAX, plugin_principal,

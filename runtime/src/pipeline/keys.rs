@@ -20,6 +20,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
     keys.is_planned = spec.plan.is_some();
     keys.fuses = keys.is_planned && spec.optimize.fuse;
+    keys.commit_interval = spec.optimize.commit_interval;
     keys.numbering = numbering_of(spec, stage);
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {
         let plugin = &used.step.description;

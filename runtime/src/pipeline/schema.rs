@@ -84,6 +84,8 @@ fn optimize() -> Value {
             "narrow": switch("A shuffle carries only the fields that are read"),
             "combine": switch("Records are added up before a shuffle"),
             "fuse": switch("A stage without state commits with the stage before it"),
+            "commit_interval": { "type": "string", "default": "0ms",
+                "description": "The time between two commits of a stage, up to 1s. A longer one saves disk writes, and adds delay" },
         },
     })
 }

@@ -168,6 +168,8 @@ pub struct KeyUse {
     pub is_planned: bool,
     /// True if its pipeline lets a stage without state commit in the transaction of the stage before it.
     pub fuses: bool,
+    /// It commits at multiples of this time, unless that is zero or the stage follows another one.
+    pub commit_interval: Duration,
     /// A row that one of so many first plugins rejects is deleted.
     pub deleting_plugins: usize,
     /// True if a sink would delete such a row, too, although the file does not ask for that.
@@ -176,6 +178,9 @@ pub struct KeyUse {
     pub copied_rows: Option<CopiedRows>,
     pub numbering: Numbering,
 }
+
+/// The age after which results are committed. A crash repeats at most this much of a slow plugin's work.
+pub(crate) const COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The handling of [`ORDER_HEADER`](millstream_description::ORDER_HEADER) in a stage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

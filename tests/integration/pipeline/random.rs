@@ -139,7 +139,9 @@ impl Case {
     fn file(&self, dice: &mut Dice) -> String {
         // They are drawn in any case, so that a seed always gives the same stages and records.
         let drawn = ["narrow", "combine", "fuse"].map(|name| format!("{name}: {}", dice.below(3) > 0));
-        let optimize = std::env::var(OPTIMIZE).unwrap_or_else(|_| format!("{{{}}}", drawn.join(", ")));
+        let interval_ms = if self.text.len().is_multiple_of(3) { 100 } else { 0 };
+        let optimize = std::env::var(OPTIMIZE)
+            .unwrap_or_else(|_| format!("{{{}, commit_interval: {interval_ms}ms}}", drawn.join(", ")));
         let Self { name, topics, text: stages, .. } = self;
         format!("pipeline: {name}\noptimize: {optimize}\ntopics:\n{topics}stages:\n{stages}")
     }

@@ -95,3 +95,17 @@ async fn a_pipeline_that_was_removed_is_not_paused_when_it_comes_back() {
     assert_eq!(fixture.runtime.remove("test").await.removed, ["stage"]);
     assert_eq!(fixture.apply(vec![fixture.stage(&[])]).await.started, ["stage"]);
 }
+
+#[tokio::test]
+async fn results_wait_for_the_commit_interval_or_a_pause() {
+    let fixture = Fixture::new();
+    let mut stage = fixture.stage(&[guests::identity()]);
+    // This interval began in 1970, and ends in no test.
+    stage.keys.commit_interval = std::time::Duration::from_secs(1 << 33);
+    fixture.apply(vec![stage]).await;
+    fixture.append(0, &["a", "b"]);
+    fixture.until(|| fixture.runtime.status()[0].plugins[0].usage.calls > 0).await;
+    assert!(values(&fixture.cluster, "out", 0).is_empty());
+    fixture.pause(true).await;
+    assert_eq!(values(&fixture.cluster, "out", 0), ["a", "b"]);
+}

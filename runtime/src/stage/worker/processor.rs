@@ -144,10 +144,11 @@ impl BatchProcessor {
         let mut rest = pin!(tokio::time::sleep(REST_AFTER));
         loop {
             let shared = Arc::clone(&self.shared);
+            let due = self.unit.until_due(self.commit_interval(), shared.clock.wall_ms());
             tokio::select! {
                 biased;
                 () = finish.cancelled() => return Err(Halt::Asked),
-                room = self.unit.until_previous_committed().then(|()| units.reserve()), if !self.unit.is_empty() => match room {
+                room = due.then(|()| units.reserve()), if !self.unit.is_empty() => match room {
                     Ok(room) => room.send(self.unit.take(None, self.shared.clock.wall_ms())),
                     // No one would commit later units.
                     Err(_) => finish.cancel(),
@@ -158,6 +159,16 @@ impl BatchProcessor {
                 () = shared.deployments.replaced(self.chains.generation()) => self.switch_deployment().await?,
                 () = &mut rest, if self.unit.is_empty() => return Ok(None),
             }
+        }
+    }
+
+    /// Returns zero if a flush, or the transaction of the stage before, may wait for the commit.
+    fn commit_interval(&self) -> Duration {
+        let keys = &self.shared.spec.keys;
+        if keys.follows.is_some() || self.checked.flush.is_some() {
+            Duration::ZERO
+        } else {
+            keys.commit_interval
         }
     }
 

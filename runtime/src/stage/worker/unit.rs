@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use millstream_port::{Commit, CommittedOffset, OutputBatch, TopicPartition};
 use millstream_record::Compression;
+use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Topology;
 use super::processor::Halt;
 use crate::batch::InputBatch;
 use crate::stage::output::assemble::Assembler;
+use crate::stage::spec::COMMIT_INTERVAL_MAX;
 use crate::state::{PartitionState, SentChanges, StateChanges};
 
 /// Bytes, read or written, after which a unit is committed even if more jobs are queued. A single batch may exceed this
 /// by the limit on a call's outputs. So both limits together bound the memory of a stage.
 const UNIT_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The age after which a unit is committed. A crash repeats at most this much of a slow plugin's work.
-const UNIT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The content of one commit.
 #[derive(Default)]
@@ -69,6 +69,8 @@ pub(in crate::stage) struct UnitBuilder {
     bytes_read: usize,
     /// The time at which its first batch was started.
     begun: Option<Duration>,
+    /// The end of its commit interval.
+    due: Option<Instant>,
     /// The partitions whose state has changed.
     states: BTreeMap<i32, Arc<PartitionState>>,
     /// Memory of the changes.
@@ -133,17 +135,29 @@ impl UnitBuilder {
     pub(in crate::stage) fn is_full(&self, now: Duration) -> bool {
         let written = self.counts.bytes_out as usize + self.assembler.bytes;
         let age = self.begun.map_or(Duration::ZERO, |begun| now.saturating_sub(begun));
-        self.bytes_read.max(written).max(self.state_bytes) >= UNIT_BYTES_MAX || age >= UNIT_TIME_MAX
+        self.bytes_read.max(written).max(self.state_bytes) >= UNIT_BYTES_MAX || age >= COMMIT_INTERVAL_MAX
     }
 
     pub(in crate::stage) fn is_empty(&self) -> bool {
         self.jobs == 0 && self.next_offsets.is_empty()
     }
 
-    /// Resolves when the task is done with all earlier units.
-    pub(in crate::stage) fn until_previous_committed(&self) -> impl Future<Output = ()> + use<> {
+    /// Resolves when the task is done with all earlier units, and the commit interval has ended. Intervals end at multiples of
+    /// their length, so that the stages of a node share their syncs.
+    pub(in crate::stage) fn until_due(
+        &mut self,
+        interval: Duration,
+        now_ms: i64,
+    ) -> impl Future<Output = ()> + use<> {
+        let passed_ms = now_ms.unsigned_abs().checked_rem(interval.as_millis() as u64);
+        let due = passed_ms.filter(|_| !self.next_offsets.is_empty()).map(|passed_ms| {
+            *self.due.get_or_insert_with(|| Instant::now() + (interval - Duration::from_millis(passed_ms)))
+        });
         let previous = self.previous.clone();
         async move {
+            if let Some(due) = due {
+                tokio::time::sleep_until(due).await;
+            }
             if let Some(previous) = previous {
                 previous.cancelled().await;
             }
@@ -198,5 +212,25 @@ impl BatchCounts {
     /// Counts the records of a call, of which `bytes` count as read.
     pub(super) fn of(input: &InputBatch, bytes: usize) -> Self {
         Self { records: input.len(), rejected: 0, bytes, bytes_uncompressed: input.section.len() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn later_batches_do_not_move_the_end_of_the_commit_interval() {
+        let interval = Duration::from_millis(500);
+        let began = Instant::now();
+        let mut unit = UnitBuilder::default();
+        unit.until_due(interval, 7100).await;
+        unit.move_to(TopicPartition { topic: "in".into(), partition: 0 }, 1, "".into());
+        unit.until_due(Duration::ZERO, 7100).await;
+        assert_eq!(began.elapsed(), Duration::ZERO, "only offsets wait, and only with an interval");
+
+        drop(unit.until_due(interval, 7100));
+        unit.until_due(interval, 7501).await;
+        assert_eq!(began.elapsed(), Duration::from_millis(400));
     }
 }
