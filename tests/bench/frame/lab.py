@@ -71,15 +71,17 @@ class Lab:
     def size(self, full: int, smoke: int) -> int:
         return smoke if self.is_smoke else full
 
-    def pause(self) -> None:
+    def pause(self, *, warms_memory: bool = True) -> None:
         """Keeps the last run from affecting the next one.
 
         The disk writes what that run has left unsynced. And a virtual machine may return freed memory to its host after
         2 s, and such pages cost several times the CPU time. So each run begins with memory that was just used.
+        A run that measures latency must not: while the machine returns that memory, syncs stall for about 30 ms.
         """
         os.sync()
         time.sleep(self.size(PAUSE_SECONDS, 0))
-        mmap.mmap(-1, self.size(WARM_BYTES, 1), flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
+        if warms_memory:
+            mmap.mmap(-1, self.size(WARM_BYTES, 1), flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
 
     @contextlib.contextmanager
     def directory(self) -> Iterator[Path]:

@@ -30,7 +30,7 @@ LOADS = {
 def delays(broker: Broker) -> Figures:
     for name in LOADS:
         broker.create(name, partitions=delay.PARTITIONS)
-    broker.lab.pause()
+    broker.lab.pause(warms_memory=False)
     figures: Figures = {}
     for name, (rate, flags) in LOADS.items():
         # When these have arrived, the followers fetch, and the cluster gives out producer ids.

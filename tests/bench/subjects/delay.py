@@ -93,7 +93,7 @@ HOOKS = Benchmark(
 
 def loaded(linger_ms: int, broker: Broker) -> Figures:
     records = broker.lab.size(SECONDS * LOADED_RATE, 2000)
-    broker.lab.pause()
+    broker.lab.pause(warms_memory=False)
     report = broker.bench("latency", records, "--rate", LOADED_RATE, "--linger-ms", linger_ms)
     return percentiles(report) | {"the sender's longest delay, ms": report["sender_late_ms_max"]}
 
@@ -107,7 +107,7 @@ def disk(lab: Lab) -> Figures:
     delays: list[float] = []
     with lab.directory() as directory, (directory / "file").open("wb", buffering=0) as file:
         file.write(pages)
-        lab.pause()
+        lab.pause(warms_memory=False)
         started = time.monotonic()
         while (done := len(delays)) < records:
             time.sleep(max(0, started + (done + per_linger) / LOADED_RATE - time.monotonic()))
