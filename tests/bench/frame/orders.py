@@ -24,19 +24,17 @@ WINDOW_MS = 5000
 INPUTS = ("orders", "payments")
 OUTPUTS = ("unique", "paid", "totals")
 TOTALS = {"by": "shop", "window": f"{WINDOW_MS}ms", "values": {"n": "count", "amount": {"sum": "amount"}}}
+JOIN = {"topics": {"order": "unique", "payment": "payments"}, "within": f"{WITHIN_MS}ms"}
 PIPELINE = f"""
 pipeline: shop
 plugins:
   totals: {{file: builtin:aggregate, config: {json.dumps(TOTALS)}}}
 stages:
   unique: {{from: orders, plugin: builtin:dedupe, config: {{within: {WITHIN_MS}ms, grace: 1s}}, to: unique}}
-  paid:
-    from: [unique, payments]
-    plugin: builtin:join
-    config: {{topics: {{order: unique, payment: payments}}, within: {WITHIN_MS}ms}}
-    to: paid
+  paid: {{from: [unique, payments], plugin: builtin:join, config: {json.dumps(JOIN)}, to: paid}}
   totals: {{from: unique, plugin: totals, to: totals}}
 """
+FRUGAL_PIPELINE = PIPELINE.replace(" to:", " compression: zstd, to:") + "optimize: {commit_interval: 1s}\n"
 
 # Counts each topic, key and canonical value.
 Outputs = Counter[tuple[str, str, str]]
@@ -141,11 +139,11 @@ class Orders:
 
 
 @contextlib.contextmanager
-def running_orders(node: Node, burst: int, *topic_flags: object) -> Iterator[Orders]:
+def running_orders(node: Node, burst: int, *topic_flags: object, pipeline: str = PIPELINE) -> Iterator[Orders]:
     """At the end, compares all outputs with the plain computation."""
     for topic in (*INPUTS, *OUTPUTS):
         node.create(topic, *topic_flags)
-    node.apply(PIPELINE)
+    node.apply(pipeline)
     settings = {"group.id": "check", "enable.auto.commit": False, "auto.offset.reset": "error"}
     with contextlib.closing(Consumer(node.settings() | settings)) as consumer, ThreadPoolExecutor(1) as pool:
         consumer.assign([TopicPartition(topic, partition, 0) for topic in OUTPUTS for partition in range(PARTITIONS)])

@@ -7,12 +7,13 @@ from pathlib import Path
 from frame.lab import Lab, require
 from frame.model import Benchmark, Figures, Quantity, simple_side
 from frame.node import Node, new_node
-from frame.orders import RATE, WINDOW_MS, WITHIN_MS, Orders, running_orders
+from frame.orders import FRUGAL_PIPELINE, PIPELINE, RATE, WINDOW_MS, WITHIN_MS, Orders, running_orders
 
 # State expires from then on. The half second puts both ends of the measurement between two bursts.
 WARM_UP_SECONDS = 7.5
 SECONDS = 10
 BURSTS = "a burst each second"
+FRUGAL = "bursts, with `commit_interval: 1s` and zstd"
 SINGLE = "one record at a time"
 WRITTEN = "KB/s written"
 INPUT = "KB/s of input"
@@ -32,9 +33,9 @@ def counters(node: Node, orders: Orders) -> Figures:
     return found
 
 
-def measure(burst: int, lab: Lab) -> Figures:
+def measure(burst: int, lab: Lab, pipeline: str = PIPELINE) -> Figures:
     os.sync()
-    with new_node(lab) as node, running_orders(node, burst) as orders:
+    with new_node(lab) as node, running_orders(node, burst, pipeline=pipeline) as orders:
         orders.run_until(WARM_UP_SECONDS)
         outputs = orders.counts()
         before = counters(node, orders)
@@ -59,9 +60,13 @@ commit writes whole pages, so the write amplification depends on how many record
 
 *Input* is keys and values. *Written* is the node's `write_bytes` in `/proc/PID/io`. *The device* also counts the file
 system's journal and other processes. The figures cover {SECONDS} s after a warm-up, so they leave out retention and
-rare work on local stores; `tests/bench/soak.py` includes both. **Check:** the outputs of all stages are Python's.
+writes of local stores; `tests/bench/soak.py` includes both. **Check:** the outputs of all stages are Python's.
 """,
-    (simple_side(BURSTS, partial(measure, RATE)), simple_side(SINGLE, partial(measure, 1))),
-    (amplification(BURSTS, 20), amplification(SINGLE)),
+    (
+        simple_side(BURSTS, partial(measure, RATE)),
+        simple_side(FRUGAL, partial(measure, RATE, pipeline=FRUGAL_PIPELINE)),
+        simple_side(SINGLE, partial(measure, 1)),
+    ),
+    (amplification(BURSTS, 20), amplification(FRUGAL, 20), amplification(SINGLE)),
     "more",
 )
