@@ -161,7 +161,7 @@ async fn a_member_follows_its_coordinator() {
     let quiet = port.poll(10 * HEARTBEAT_INTERVAL).await.unwrap();
     assert_eq!(quiet.revoked, [], "it stays a member");
     assert_eq!(broker.requests(ApiKey::JoinGroup).len(), 2, "once for its id, once to join");
-    assert_eq!(broker.servers(ApiKey::Heartbeat), [0, 1]);
+    assert_eq!(broker.servers(ApiKey::Heartbeat), [0, 1, 2]);
     port.close().await;
     assert_eq!(broker.requests(ApiKey::LeaveGroup), ["member-1"]);
 }

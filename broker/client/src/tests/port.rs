@@ -211,7 +211,7 @@ async fn a_fenced_commit_fails_and_the_member_joins_again() {
     assert!(matches!(refused, Err(PortError::Fenced(_))), "{refused:?}");
     let at = tokio::time::Instant::now();
     assert_eq!(next_poll(&port).await.revoked.len(), 1);
-    assert!(at.elapsed() < HEARTBEAT_INTERVAL, "a heartbeat checks the membership at once");
+    assert!(at.elapsed().is_zero(), "a heartbeat checks the membership at once");
     assert_eq!(assigned(&port).await, [0]);
 }
 
@@ -487,4 +487,13 @@ async fn a_commit_is_retried_until_the_coordinator_knows_the_topic() {
     port.commit(Commit { offsets: vec![offset(0, 1)], ..Commit::default() }).await.unwrap();
     assert_eq!(broker.requests(ApiKey::OffsetCommit).len(), 3);
     assert_eq!(broker.committed("in", 0), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_member_learns_of_a_rebalance_before_the_usual_heartbeat() {
+    let broker = FakeBroker::with_topics(&[("in", 1)]);
+    let port = open(&broker);
+    assigned(&port).await;
+    broker.fail(ApiKey::Heartbeat, Fault::Code(ErrorCode::REBALANCE_IN_PROGRESS));
+    assert!(tokio::time::timeout(HEARTBEAT_INTERVAL / 10, port.poll_revoked()).await.is_ok());
 }
