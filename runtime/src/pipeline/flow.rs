@@ -49,6 +49,17 @@ pub fn table_writers<'a>(
     tables.flatten().filter(|(at, _)| is_independent(*at)).map(|(at, topic)| (parts[at], topic)).collect()
 }
 
+/// True if the outputs of a stage reach a table of its pipeline, directly or through other parts.
+pub(super) fn fills_table(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+    let parts: Vec<Part<'_>> = parts(std::iter::once(spec)).collect();
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    for table in spec.stages.iter().flat_map(|part| &part.tables) {
+        add_upstream(&parts, &table.topic, &mut seen, &mut found);
+    }
+    found.iter().any(|(at, _)| parts[*at].1.name == stage.name)
+}
+
 fn inputs(part: &StageDefinition) -> impl Iterator<Item = &String> {
     part.from.iter().map(|(topic, _)| topic).chain(part.tables.iter().map(|table| &table.topic))
 }

@@ -1,9 +1,11 @@
 //! Finds out what the plugins of a stage do with keys.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use millstream_description::{Groups, Keys, Kind, Takes};
 
+use super::flow::fills_table;
 use super::order::{numbering_of, readers};
 use super::spec::{PipelineSpec, Repartition, StageDefinition};
 use crate::stage::{Deletes, KeyUse};
@@ -20,7 +22,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
     keys.is_planned = spec.plan.is_some();
     keys.fuses = keys.is_planned && spec.optimize.fuse;
-    keys.commit_interval = spec.optimize.commit_interval;
+    keys.commit_interval = commit_interval(spec, stage);
     keys.numbering = numbering_of(spec, stage);
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {
         let plugin = &used.step.description;
@@ -42,6 +44,16 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
             .count(),
     };
     keys
+}
+
+/// A stage that fills a table has none, because lookups would miss the rows that wait for their commit.
+fn commit_interval(spec: &PipelineSpec, stage: &StageDefinition) -> Duration {
+    let interval = spec.optimize.commit_interval;
+    if interval.is_zero() || stage.runner.is_some() || fills_table(spec, stage) {
+        Duration::ZERO
+    } else {
+        interval
+    }
 }
 
 /// True if the rows that a part reads reach a sink that keeps them.
@@ -69,5 +81,23 @@ fn copied_rows<'a>(
         (Some(_), Some(_)) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
         (_, Some(Takes::MarkedRows)) => Some(CopiedRows::Captured),
         _ => readers(spec, part).filter_map(|reader| copied_rows(spec, reader, seen)).max(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::spec::parse;
+    use super::*;
+
+    #[test]
+    fn no_stage_before_a_table_has_a_commit_interval() {
+        let file = "pipeline: p\noptimize: {commit_interval: 1s}\nstages:
+  clean: {from: raw, to: cleaned}
+  fill: {from: cleaned, to: users}
+  archive: {from: cleaned, to: archived}
+  look: {from: orders, tables: {user: users}, plugin: builtin:enrich, config: {table: user}, to: out}";
+        let spec = parse("p.yaml", file).unwrap();
+        let waiting = spec.stages.iter().filter(|stage| !key_use(&spec, stage).commit_interval.is_zero());
+        assert_eq!(Vec::from_iter(waiting.map(|stage| stage.name.as_str())), ["archive", "look"]);
     }
 }

@@ -358,6 +358,10 @@ impl<'a> Session<'a> {
     async fn polled(&mut self, polled: Polled) -> Result<(), Ended> {
         let Polled { revoked, assigned, mut fetched } = polled;
         self.worker.owned.revoked.lock().extend_from_slice(&revoked);
+        if !revoked.is_empty() && !self.shared.spec.keys.commit_interval.is_zero() {
+            // This ends its commit interval.
+            self.wake_worker();
+        }
         self.revoked.extend(revoked);
         let mut notes = Vec::new();
         if !assigned.is_empty() {
@@ -406,6 +410,11 @@ impl<'a> Session<'a> {
         }
         self.worker.owned.set(partition_numbers(self.owned));
         // Timers may be due although there are no records. A busy worker checks its timers after its queued jobs.
+        self.wake_worker();
+    }
+
+    /// Sends an empty job, unless the worker's queue is full.
+    fn wake_worker(&mut self) {
         let job = Job { fetched: Vec::new(), topology: Arc::clone(&self.topology), notes: Vec::new() };
         if self.worker.jobs.try_send(job).is_ok() {
             self.jobs_in_flight += 1;

@@ -162,14 +162,18 @@ impl BatchProcessor {
         }
     }
 
-    /// Returns zero if a flush, or the transaction of the stage before, may wait for the commit.
+    /// Returns zero if others wait for the commit: the stage before, a flush that closes windows, a rebalance, or the
+    /// rewrite of a changelog.
     fn commit_interval(&self) -> Duration {
         let keys = &self.shared.spec.keys;
-        if keys.follows.is_some() || self.checked.flush.is_some() {
-            Duration::ZERO
-        } else {
-            keys.commit_interval
-        }
+        let is_rewritten = |partition| self.state_of(partition).is_some_and(|state| state.has_slices());
+        let is_revoked = || !self.owned.revoked.lock().is_empty();
+        let is_prompt = keys.commit_interval.is_zero()
+            || keys.follows.is_some()
+            || self.checked.flush.is_some()
+            || is_revoked()
+            || self.owned.partitions().into_iter().any(is_rewritten);
+        if is_prompt { Duration::ZERO } else { keys.commit_interval }
     }
 
     pub(in crate::stage) async fn send_unit(&mut self, ending: Option<Halt>) {
