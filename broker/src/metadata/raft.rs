@@ -14,11 +14,11 @@ use crate::codec::kinds;
 use crate::ids::{BrokerId, ClusterId};
 
 /// The number of log entries between snapshots. A snapshot costs nothing, and allows Raft to purge the log.
-const SNAPSHOT_ENTRIES: u64 = 16;
+const SNAPSHOT_ENTRIES: u64 = 8;
 /// The number of entries before a snapshot that stay in the log for followers that lag. They are few, because
 /// each deploy writes an entry with the whole document of its pipeline.
-const LOG_ENTRIES_KEPT: u64 = 32;
-const PURGE_ENTRIES: u64 = 16;
+const LOG_ENTRIES_KEPT: u64 = 16;
+const PURGE_ENTRIES: u64 = 8;
 /// The size of a snapshot chunk, and the time limit for sending one. After the last chunk the follower decodes and
 /// stores the snapshot within the same limit.
 const SNAPSHOT_CHUNK_BYTES: u64 = 256 * 1024;
