@@ -55,6 +55,8 @@ pub(in crate::stage) struct BatchProcessor {
     /// The last wait for a service, until a batch succeeds.
     pub(super) outage_wait: Duration,
     pub(super) originals: Originals,
+    /// The number of batches that were replaced by their originals.
+    pub(super) batches_reread: u64,
     units: mpsc::Sender<Unit>,
     finish: CancellationToken,
 }
@@ -94,6 +96,7 @@ impl BatchProcessor {
         let reading = TopicPartition { topic: Arc::default(), partition: 0 };
         Ok(Self {
             originals: Originals::of(&shared.spec, shared.backend.clone()),
+            batches_reread: 0,
             shared,
             task,
             chains,

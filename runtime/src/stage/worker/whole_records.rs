@@ -11,9 +11,22 @@ use crate::stage::rejection::letter::Letter;
 const LETTER_REMEDY: &str = "their dead letters need them, so apply the file with \"on_error: skip\" until the stage has \
     caught up; to prevent this, raise the input's retention, or set \"optimize: false\"";
 
+/// A task warns once, at this count. A few batches are usual after a change of the stage.
+const BATCHES_REREAD_WARNED: u64 = 100;
+
 impl BatchProcessor {
     /// Returns the originals of a batch that the plugins can't take as it is.
     pub(super) async fn whole_input(&mut self, input: &InputBatch) -> Result<InputBatch, Halt> {
+        self.batches_reread += 1;
+        if self.batches_reread == BATCHES_REREAD_WARNED {
+            tracing::warn!(
+                pipeline = self.shared.spec.pipeline,
+                stage = self.shared.spec.name,
+                batches = self.batches_reread,
+                "stage rereads its input, because its plugin needs single records or more fields than the shuffle has: \
+                 if the stage lags, set \"optimize: false\""
+            );
+        }
         let restored = self.originals.restore(input).await;
         restored.map_err(|error| {
             let spec = &self.shared.spec;
