@@ -18,8 +18,6 @@ from frame.tables import number, table
 
 RETENTION = ("--config", "retention.ms=120000")
 SETTINGS = {"MILLSTREAM_CONFIG_LOG_RETENTION_CHECK_INTERVAL_MS": "10000"}
-# Another configuration is another version. Both write the same totals.
-CONFIGS = (TOTALS | {"emit": "close"}, TOTALS)
 # Sizes rise and fall with retention and compaction, so one sample a minute would miss their peaks.
 SAMPLE_SECONDS = 3
 GROWTH_SHARE_MAX = 0.05
@@ -41,7 +39,9 @@ def peaks(samples: Sequence[Figures]) -> Figures:
 
 def run_minute(node: Node, orders: Orders, minute: int) -> Figures:
     outputs = orders.counts()
-    deployed = node.control("plugin", "deploy", "shop/totals", "--config", json.dumps(CONFIGS[minute % 2]))
+    # Each configuration is a new version. No record is late, so all write the same totals.
+    config = TOTALS | {"grace": f"{5000 + minute}ms"}
+    deployed = node.control("plugin", "deploy", "shop/totals", "--config", json.dumps(config))
     require("totals" in deployed["swapped"], f"the plugin was not swapped: {deployed}")
     samples = []
     for second in range(SAMPLE_SECONDS, 61, SAMPLE_SECONDS):
