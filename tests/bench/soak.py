@@ -5,9 +5,8 @@
     tests/bench/soak.py --minutes 3     # try it out; too short for sizes to level off
 
 Each minute it prints the highest size of the node's memory, meta.redb, each directory and each internal topic, such as
-the changelogs. It fails if an output differs from a plain computation, or if a size has not levelled off: its mean in
-the last third of the run is over 5 % and 50 KB above that in the middle third. It begins with 60 more deploys, which
-fill the history of versions.
+the changelogs. It fails if an output differs from a plain computation, or if a size has not levelled off: its peak in
+the last third of the run is over 5 % and 50 KB above its peak in the middle third.
 
 MILLSTREAM names the binary, if it is not the release build. All data lies in TMPDIR.
 """

@@ -20,8 +20,6 @@ RETENTION = ("--config", "retention.ms=120000")
 SETTINGS = {"MILLSTREAM_CONFIG_LOG_RETENTION_CHECK_INTERVAL_MS": "10000"}
 # Sizes rise and fall with retention and compaction, so one sample a minute would miss their peaks.
 SAMPLE_SECONDS = 3
-# meta.redb grows until a plugin has its 32 versions, and the Raft log has only documents of that size.
-FIRST_DEPLOYS = 60
 GROWTH_SHARE_MAX = 0.05
 GROWTH_MB_MAX = 0.05
 
@@ -39,50 +37,42 @@ def peaks(samples: Sequence[Figures]) -> Figures:
     return {name: max(sample.get(name, 0) for sample in samples) for name in names}
 
 
-def deploy(node: Node, version: int) -> None:
-    """Each configuration is a new version. No record is late, so all write the same totals."""
-    config = TOTALS | {"grace": f"{5000 + version}ms"}
+def run_minute(node: Node, orders: Orders, minute: int) -> Figures:
+    outputs = orders.counts()
+    # Each configuration is a new version. No record is late, so all write the same totals.
+    config = TOTALS | {"grace": f"{5000 + minute}ms"}
     deployed = node.control("plugin", "deploy", "shop/totals", "--config", json.dumps(config))
     require("totals" in deployed["swapped"], f"the plugin was not swapped: {deployed}")
-
-
-def run_minute(node: Node, orders: Orders, minute: int) -> list[Figures]:
-    outputs = orders.counts()
-    deploy(node, FIRST_DEPLOYS + minute)
     samples = []
     for second in range(SAMPLE_SECONDS, 61, SAMPLE_SECONDS):
         orders.run_until(60 * minute + second)
         samples.append(megabytes(node))
-    shown = "; ".join(f"{name} {number(size)}" for name, size in peaks(samples).items())
+    highest = peaks(samples)
+    shown = "; ".join(f"{name} {number(size)}" for name, size in highest.items())
     print(f"minute {minute + 1}, MB: {shown}", flush=True)
     orders.require_progress(outputs)
-    return samples
+    return highest
 
 
-def judge(samples: Sequence[Figures]) -> list[str]:
-    """Prints a verdict for each size, and returns the names of those that still grow.
-
-    It compares means, because a peak depends on whether one sample falls into a compaction.
-    """
-    third = len(samples) // 3
-    spans = (samples[-2 * third : -third], samples[-third:])
+def judge(minutes: Sequence[Figures]) -> list[str]:
+    """Prints a verdict for each size, and returns the names of those that still grow."""
+    third = len(minutes) // 3
+    middle = peaks(minutes[-2 * third : -third])
     rows = []
     growing = []
-    for name, peak in peaks(samples).items():
-        before, last = (sum(sample.get(name, 0) for sample in span) / third for span in spans)
+    for name, last in peaks(minutes[-third:]).items():
+        before = middle.get(name, 0)
         if last - before > max(GROWTH_SHARE_MAX * before, GROWTH_MB_MAX):
             growing.append(name)
-        rows.append([name, number(peak), number(before), number(last), "**no**" if name in growing else "yes"])
-    print(table(["MB", "peak", "mean of the middle third", "of the last third", "levelled off"], rows))
+        rows.append([name, number(before), number(last), "**no**" if name in growing else "yes"])
+    print(table(["peak MB", "middle third", "last third", "levelled off"], rows))
     return growing
 
 
 def soak(node: Node, minutes: int, burst: int) -> list[str]:
     with running_orders(node, burst, *RETENTION) as orders:
         written_before = node.process.written_bytes()
-        for version in range(FIRST_DEPLOYS):
-            deploy(node, version)
-        growing = judge([sample for minute in range(minutes) for sample in run_minute(node, orders, minute)])
+        growing = judge([run_minute(node, orders, minute) for minute in range(minutes)])
         written = node.process.written_bytes() - written_before
         print(f"bytes written for a byte of input: {number(written / orders.sent_bytes)}", flush=True)
     print(f"all {orders.found.total():,} outputs of {orders.sent:,} records are right")
