@@ -1,7 +1,7 @@
 //! Sizes and limits of a log dir.
 
 /// Default of [`LogDirConfig::commit_bytes_max`]. redb's cache has room for such a commit.
-pub(crate) const COMMIT_BYTES_MAX: usize = 6 << 20;
+pub(crate) const COMMIT_BYTES_MAX: usize = 16 << 20;
 
 /// Configuration of a log dir. Fields have Kafka's names if Kafka has the setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
