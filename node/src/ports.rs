@@ -32,6 +32,10 @@ const LENGTH_BYTES: usize = 4;
 pub(crate) struct LocalPorts(pub(crate) Arc<NodeConnector>);
 
 impl PortFactory for LocalPorts {
+    fn shares_commits(&self) -> bool {
+        true
+    }
+
     fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
         Box::pin(async move {
             let snapshot = snapshot_of(self.0.broker.metadata().image());

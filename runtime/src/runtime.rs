@@ -350,6 +350,7 @@ impl Runtime {
         let environment = self.environment.clone();
         let mut shared = StageShared::new(spec, &self.metrics, clock, events, logs, environment);
         shared.prefixes = self.prefixes.of(&shared.spec.pipeline);
+        shared.is_follower = shared.spec.keys.follows.is_some() && self.factory.shares_commits();
         shared.event_time = self.flows.clone().map(EventTime::new);
         Arc::new(match &self.state {
             Some(backend) => shared.with_state(backend),

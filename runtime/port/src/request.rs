@@ -12,6 +12,11 @@ use crate::stored_name::StoredName;
 /// Opens the ports of stages, sources and sinks.
 pub trait PortFactory: Send + Sync + 'static {
     fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>>;
+
+    /// True if ports commit together as [`PortRequest::chain`] asks.
+    fn shares_commits(&self) -> bool {
+        false
+    }
 }
 
 pub type AnyFactory = Arc<dyn PortFactory>;

@@ -155,6 +155,8 @@ pub(crate) struct StageShared {
     cpu_accounts: CpuAccounts,
     /// The limits that its plugins share with those of other pipelines.
     pub(crate) prefixes: PipelinePrefixes,
+    /// True if it may commit in the transactions of the stage before it.
+    pub(crate) is_follower: bool,
     /// The state of its partitions, if a plugin keeps any.
     pub(crate) states: Option<Arc<StageStates>>,
     /// None if the stage commits no notes about time.
@@ -216,6 +218,7 @@ impl StageShared {
             usages,
             cpu_accounts: CpuAccounts::default(),
             prefixes: PipelinePrefixes::default(),
+            is_follower: false,
             states: None,
             event_time: None,
             key_check: None,

@@ -98,14 +98,21 @@ async fn a_pipeline_that_was_removed_is_not_paused_when_it_comes_back() {
 
 #[tokio::test]
 async fn results_wait_for_the_commit_interval_or_a_pause() {
-    let fixture = Fixture::new();
-    let mut stage = fixture.stage(&[guests::identity()]);
-    // This interval began in 1970, and ends in no test.
-    stage.keys.commit_interval = std::time::Duration::from_secs(1 << 33);
-    fixture.apply(vec![stage]).await;
-    fixture.append(0, &["a", "b"]);
-    fixture.until(|| fixture.runtime.status()[0].plugins[0].usage.calls > 0).await;
-    assert!(values(&fixture.cluster, "out", 0).is_empty());
-    fixture.pause(true).await;
-    assert_eq!(values(&fixture.cluster, "out", 0), ["a", "b"]);
+    // Like a worker's, these ports share no commits, so a stage of a chain waits, too.
+    for follows in [None, Some(1)] {
+        let fixture = Fixture::new();
+        let mut stage = fixture.stage(&[guests::identity()]);
+        stage.keys.follows = follows;
+        // This interval began in 1970, and ends in no test.
+        stage.keys.commit_interval = std::time::Duration::from_secs(1 << 33);
+        fixture.apply(vec![stage]).await;
+        for (calls, value) in (1..).zip(["a", "b", "c"]) {
+            fixture.append(0, &[value]);
+            fixture.until(|| fixture.runtime.status()[0].plugins[0].usage.calls >= calls).await;
+        }
+        assert!(values(&fixture.cluster, "out", 0).is_empty());
+        fixture.pause(true).await;
+        assert_eq!(values(&fixture.cluster, "out", 0), ["a", "b", "c"]);
+        assert_eq!(fixture.cluster.commits(), 1);
+    }
 }

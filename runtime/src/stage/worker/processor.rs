@@ -172,7 +172,7 @@ impl BatchProcessor {
         let is_rewritten = |partition| self.state_of(partition).is_some_and(|state| state.has_slices());
         let is_revoked = || !self.owned.revoked.lock().is_empty();
         let is_prompt = keys.commit_interval.is_zero()
-            || keys.follows.is_some()
+            || self.shared.is_follower
             || self.checked.flush.is_some()
             || is_revoked()
             || self.owned.partitions().into_iter().any(is_rewritten);
