@@ -319,6 +319,23 @@ async fn a_filter_of_keys_hides_no_value() {
 }
 
 #[tokio::test]
+async fn few_changes_are_saved_after_a_minute_and_many_after_ten_seconds() {
+    for (keys, expected_seconds) in [(1, 60), (5000, 10)] {
+        let fixture = Fixture::new().await;
+        fixture.state().committed().save().unwrap();
+        let names: Vec<String> = (0..keys).map(|at| format!("k{at}")).collect();
+        fixture.put("s", &names.iter().map(|key| (key.as_str(), Some("1"))).collect::<Vec<_>>());
+        fixture.commit();
+        let saved_after = (1..100).find(|_| {
+            fixture.clock.advance(std::time::Duration::from_secs(1));
+            fixture.state().committed().save_if_due().unwrap();
+            fixture.stores.budget.unsaved_bytes() == 0
+        });
+        assert_eq!(saved_after, Some(expected_seconds), "{keys} keys");
+    }
+}
+
+#[tokio::test]
 async fn a_call_that_fails_leaves_no_trace() {
     let fixture = Fixture::new().await;
     fixture.put("s", &[("a", Some("1"))]);
