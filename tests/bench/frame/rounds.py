@@ -3,8 +3,9 @@
 import contextlib
 import dataclasses
 import time
+from collections.abc import Iterator
 
-from frame.lab import Lab
+from frame.lab import Failure, Lab
 from frame.model import Benchmark, Samples, Side
 from frame.tables import number
 
@@ -26,15 +27,27 @@ def lineup(benchmark: Benchmark, lab: Lab, has_peers: bool, other: tuple[str, st
     return sides
 
 
+@contextlib.contextmanager
+def failing_as(step: str) -> Iterator[None]:
+    try:
+        yield
+    except Failure as failure:
+        raise Failure(f"{step}: {failure}") from failure
+
+
 def alternate(sides: list[tuple[Side, Lab]], rounds: int) -> Samples:
     """Every other round has the reverse order, so that a machine that gets faster or slower favours no side."""
     samples: Samples = {side.name: {} for side, _ in sides}
     with contextlib.ExitStack() as stack:
-        runs = [(side.name, stack.enter_context(side.prepare(lab))) for side, lab in sides]
+        runs = []
+        for side, lab in sides:
+            with failing_as(f"preparing {side.name}"):
+                runs.append((side.name, stack.enter_context(side.prepare(lab))))
         for turn in range(1, rounds + 1):
             for name, run in runs if turn % 2 else reversed(runs):
                 started = time.monotonic()
-                figures = run()
+                with failing_as(f"round {turn}, {name}"):
+                    figures = run()
                 for column, value in figures.items():
                     samples[name].setdefault(column, []).append(float(f"{value:.5g}"))
                 shown = "; ".join(f"{column}: {number(value)}" for column, value in figures.items())
