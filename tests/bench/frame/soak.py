@@ -18,8 +18,8 @@ from frame.tables import number, table
 
 RETENTION = ("--config", "retention.ms=120000")
 SETTINGS = {"MILLSTREAM_CONFIG_LOG_RETENTION_CHECK_INTERVAL_MS": "10000"}
-# Sizes rise and fall with retention and compaction, so one sample a minute would miss their peaks.
-SAMPLE_SECONDS = 3
+# Sizes rise and fall with retention and compaction, so fewer samples would miss their peaks.
+SAMPLE_SECONDS = 1
 GROWTH_SHARE_MAX = 0.05
 GROWTH_MB_MAX = 0.05
 
