@@ -8,8 +8,8 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
 use table_rows::{
-    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_table, check_whole,
-    continue_at_once, key_of_values, origin_of, plain_key, prefix_of,
+    MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
+    check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of,
 };
 
 use crate::config::Plan;
@@ -108,13 +108,7 @@ impl Tables {
         };
         let old = self.rows[table].get(&key)?;
         old.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
-        if let Some(old) = old.filter(|old| old.origin.partition != origin.partition) {
-            return Err(Error::stop(format!(
-                "its key is in the partitions {} and {}, so the order of its changes is unknown: write the rows to a new \
-                 topic with one partitioner, and read that in a new stage",
-                old.origin.partition, origin.partition
-            )));
-        }
+        old.iter().try_for_each(|old| check_same_partition(&old.origin, &origin))?;
         let row = match record.value() {
             Some(value) if !self.truncates[table].have_deleted(&origin)? => {
                 let (foreign_key, is_number) = if table == MAIN && !self.by.is_empty() {

@@ -62,3 +62,15 @@ pub fn check_same_table(old: &Origin, new: &Origin) -> Result<()> {
     }
     Ok(())
 }
+
+/// Stops the stage if two changes of a key come from different partitions.
+pub fn check_same_partition(old: &Origin, new: &Origin) -> Result<()> {
+    if old.partition == new.partition {
+        return Ok(());
+    }
+    Err(Error::stop(format!(
+        "its key is in the partitions {} and {}, so the order of its changes is unknown: write the rows to a new topic with \
+         one partitioner, and read that in a new stage",
+        old.partition, new.partition
+    )))
+}

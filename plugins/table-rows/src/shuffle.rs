@@ -2,7 +2,7 @@
 
 use change_fields::envelope::Envelope;
 pub use change_fields::envelope::Envelopes;
-use millstream_sdk::description::{CHANGE_HEADER, GONE_HEADER, ROW_HEADER, TABLE_HEADER};
+use millstream_sdk::description::{CHANGE_HEADER, GONE_HEADER, Origin, ROW_HEADER, TABLE_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{RecordBuilder, table_in_envelope};
 
@@ -48,13 +48,10 @@ pub fn output<'o, 'r>(
     exists: bool,
     output: RecordBuilder<'o, 'r>,
 ) -> RecordBuilder<'o, 'r> {
-    let place = match record.header(MOVED_HEADER) {
-        Some(_) if row.is_none() => format!("-1 {}", record.timestamp()),
-        _ => format!("{} {}", record.partition(), record.offset()),
-    };
+    let (partition, offset) = place(record, row.is_none());
+    let place = format!("{partition} {offset}");
     let mut output = output.null_key().remove_header(ROW_HEADER).header(ROW_HEADER, place);
-    let is_named = record.header(CHANGE_HEADER).or_else(|| record.header(TABLE_HEADER)).is_some();
-    if let Some(table) = record.value().filter(|_| !is_named).and_then(table_in_envelope) {
+    if let Some(table) = unnamed_table(record) {
         output = output.header(TABLE_HEADER, table);
     }
     let output = if exists { output } else { output.null_value() };
@@ -62,4 +59,27 @@ pub fn output<'o, 'r>(
         Some(row) => output.header(KEY_HEADER, row.to_vec()),
         None => output.null_header(KEY_HEADER),
     }
+}
+
+/// Returns the origin of a record in its table's own topic.
+pub fn origin(record: &Record<'_>, change: &Change<'_>) -> Origin {
+    let (partition, offset) = place(record, change.is_truncate);
+    let table = change.envelope.and_then(|_| unnamed_table(record));
+    Origin::new(partition, offset, record.timestamp(), |name| match &table {
+        Some(table) if name == TABLE_HEADER => Some(table.as_bytes()),
+        _ => record.header(name)?.value,
+    })
+}
+
+fn place(record: &Record<'_>, is_truncate: bool) -> (i32, i64) {
+    match record.header(MOVED_HEADER) {
+        Some(_) if is_truncate => (-1, record.timestamp()),
+        _ => (record.partition().cast_signed(), record.offset()),
+    }
+}
+
+/// Returns the table of an envelope, unless a header names it.
+fn unnamed_table(record: &Record<'_>) -> Option<String> {
+    let is_named = record.header(CHANGE_HEADER).or_else(|| record.header(TABLE_HEADER)).is_some();
+    record.value().filter(|_| !is_named).and_then(table_in_envelope)
 }
