@@ -16,7 +16,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         ".",
         "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
          broker/registry oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units \
-         node/shared node/http",
+         node/shared node/http node/stores sql/planner",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // Only the command line reaches OCI registries.
@@ -25,14 +25,14 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "node",
         "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
-         node/shared node/stores node/http broker/base sdk/formats sdk/record sdk/units",
+         node/shared node/stores node/http sql/planner broker/base sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // The code that both a node and the command line run. It needs no broker.
     (
         "node/shared",
         "node/pipelines node/api node/http broker/registry broker/client broker/base broker/wire runtime sdk/formats \
-         sdk/record",
+         sdk/record plugins/builtin sql/planner",
         "axum openssl redb tokio wasmtime",
     ),
     ("node/http", "broker/auth", "openssl tokio"),
@@ -78,6 +78,15 @@ const TABLE: &[(&str, &str, &str)] = &[
          plugins/change-fields plugins/table-rows sdk/rust sdk/csv sdk/formats sdk/value",
         "",
     ),
+    (
+        "plugins/sql",
+        "plugins/change-fields plugins/record-identity plugins/table-rows sql/program sql/value sdk/rust sdk/value",
+        "",
+    ),
+    ("sql/planner", "sql/program sql/scalar sql/value sdk/description", ""),
+    ("sql/program", "sql/value sdk/description", ""),
+    ("sql/scalar", "sql/value", ""),
+    ("sql/value", "sdk/value", ""),
     ("plugins/table-rows", "plugins/change-fields plugins/record-identity sdk/rust", ""),
     ("plugins/change-fields", "sdk/rust", ""),
     ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),

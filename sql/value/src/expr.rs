@@ -95,6 +95,15 @@ impl Expr {
         }
     }
 
+    /// Returns the operands of a timestamp minus a timestamp.
+    pub fn as_time_difference(&self) -> Option<[&Self; 2]> {
+        let Self::Call(Function::Builtin(builtin), operands) = self else { return None };
+        match (builtin.name, builtin.takes, &operands[..]) {
+            ("-", [_, Type::Timestamp | Type::Timestamptz], [later, earlier]) => Some([later, earlier]),
+            _ => None,
+        }
+    }
+
     /// For a timestamp plus or minus a literal interval of a fixed length, returns the timestamp and the microseconds.
     pub fn as_shifted_time(&self) -> Option<(&Self, i64)> {
         let Self::Call(Function::Builtin(builtin), operands) = self else { return None };

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD
 use crate::bytes::write_decimal;
 use crate::calendar::{self, DAY, SECOND, days_of};
 use crate::cast::integer;
-use crate::failure::{Result, invalid};
+use crate::failure::{Result, failure, invalid};
 use crate::float::Float;
 use crate::jsonb::{self, Shape};
 use crate::numeric::Numeric;
@@ -16,16 +16,21 @@ use crate::value::Value;
 use crate::zone::UTC;
 
 /// Reads seconds, milliseconds, microseconds or nanoseconds: the unit that gives a year from 1973 to 2100, or else
-/// milliseconds.
-fn timestamp_of_number(json: &str) -> Result<i64> {
+/// milliseconds. Debezium's unit depends on the column, so that is not assumed for a captured row.
+fn timestamp_of_number(json: &str, is_captured: bool) -> Result<i64> {
     const FIRST: i64 = days_of(1973, 1, 1) * (DAY / SECOND);
     const END: i64 = days_of(2101, 1, 1) * (DAY / SECOND);
     let Numeric::Finite(digits, scale) = Numeric::parse(json)? else {
         return Err(invalid("timestamp", json));
     };
     let whole = digits.shifted(-scale).small().unwrap_or(0);
-    let units = [(1, 6), (1_000_000, 0), (1_000_000_000, -3)];
+    let units = [(1, 6), (1000, 3), (1_000_000, 0), (1_000_000_000, -3)];
     let unit = units.iter().find(|(per_second, _)| (FIRST * per_second..END * per_second).contains(&whole));
+    if unit.is_none() && is_captured && whole != 0 {
+        return Err(failure(&format!(
+            "the unit of the time {whole} is unknown: declare a bigint, and use to_timestamp"
+        )));
+    }
     calendar::timestamp(digits.shifted(unit.map_or(3, |(_, power)| *power) - scale).small())
 }
 
@@ -54,7 +59,7 @@ impl Value {
             (Shape::Null, _) => Ok(Self::Null),
             (Shape::Number, Type::Int2 | Type::Int4 | Type::Int8) => integer(whole_number(json, ty)?, ty),
             (Shape::Number, Type::Timestamp | Type::Timestamptz) => {
-                timestamp_of_number(json).map(Self::Timestamp)
+                timestamp_of_number(json, is_captured).map(Self::Timestamp)
             }
             (Shape::Number, Type::Date) => {
                 calendar::date(whole_number(json, ty)?.unwrap_or(i64::MAX)).map(Self::Date)

@@ -1,0 +1,77 @@
+//! All that the planner knows beside the text of a query.
+
+use std::collections::BTreeMap;
+
+use millstream_sql_program::Late;
+use millstream_sql_value::Type;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    /// By the name in the query: a topic or a file.
+    pub inputs: BTreeMap<String, Input>,
+    /// The plugins that can be called, by their names in SQL.
+    pub functions: BTreeMap<String, Signature>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Input {
+    pub columns: Columns,
+    pub kind: InputKind,
+    /// The column that has the event time, if the user has named one.
+    pub time: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum InputKind {
+    /// Each record is a new row. A captured update or delete stops the stage.
+    #[default]
+    Events,
+    /// The user wants each version of a row as a new row. Deletes are skipped.
+    StatedEvents,
+    /// A record replaces the row of its key.
+    Table,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Columns {
+    pub columns: Vec<Column>,
+    /// The names of the primary key's columns. Empty if it is unknown.
+    pub key: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Column {
+    /// The name of a field of the JSON value.
+    pub name: String,
+    #[serde(rename = "type")]
+    pub ty: Type,
+}
+
+#[derive(Clone, Debug)]
+pub struct Signature {
+    pub takes: Vec<Column>,
+    pub returns: Type,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    pub purpose: Purpose,
+    /// The columns of the result that become the records' keys.
+    pub key: Option<Vec<String>>,
+    /// How far a record may lag behind the event time.
+    pub grace_ms: i64,
+    pub late: Option<Late>,
+    /// The time zone of the session. Default: UTC.
+    pub zone: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    #[default]
+    Stage,
+    /// The input ends with a flush, so no record is late. `now()` has this value.
+    Once { now_ms: i64 },
+    /// Like a stage, but the caller sorts and limits the result, and tumbling and hopping windows show each change.
+    Follow,
+}

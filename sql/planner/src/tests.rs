@@ -1,0 +1,129 @@
+//! Checks plans and refusals. plugins/sql runs the plans.
+
+use crate::{
+    Catalog, Input, InputKind, Options, Query, Signature, SqlError, Type, inputs, parse_columns, plan,
+};
+
+fn planned(text: &str) -> Result<Query, SqlError> {
+    let input = |(name, _): (String, _)| {
+        let columns =
+            parse_columns("id int primary key, k int, total numeric(10,2), createdAt timestamptz").unwrap();
+        let kind = if name.starts_with('e') { InputKind::Events } else { InputKind::Table };
+        (name, Input { columns, kind, time: None })
+    };
+    let risk = Signature { takes: parse_columns("x numeric").unwrap().columns, returns: Type::Int4 };
+    let catalog = Catalog {
+        inputs: inputs(text)?.into_iter().map(input).collect(),
+        functions: [("risk".to_owned(), risk)].into(),
+    };
+    plan(text, &catalog, &Options::default()).map(|(query, _)| query)
+}
+
+const PLANS: [(&str, &str); 11] = [
+    ("SELECT count(*) FROM session(e, createdAt, '1 s', k) GROUP BY k, window_start", "e sessions events ()"),
+    ("SELECT id, createdat FROM e WHERE k>-1;", "events ()"),
+    ("SELECT risk(total) FROM shop.a", "shop-a table ()"),
+    ("SELECT b.k, sum(a.total) FROM a, b WHERE b.id = a.k GROUP BY 1", "a a-rows b b-rows join table (k)"),
+    ("SELECT a.id, risk(b.total) FROM a LEFT JOIN b ON b.id = a.k", "a a-rows b b-rows join risk table (id)"),
+    ("SELECT id FROM e WHERE k IN (SELECT k FROM e2)", "e e2 events ()"),
+    ("SELECT id FROM e UNION ALL SELECT NULL FROM e", "e e-2 events ()"),
+    ("SELECT window_end, count(*) FROM tumble(e, createdAt, '1 min') GROUP BY 1", "e events (window_end)"),
+    (
+        "SELECT window_end, count(*) FROM tumble(a, createdAt, '1 min') GROUP BY 1",
+        "a a-rows table (window_end)",
+    ),
+    (
+        "WITH e AS (SELECT *, row_number() OVER (PARTITION BY k) n FROM e) SELECT * FROM e WHERE n = 1",
+        "e table (k)",
+    ),
+    (
+        "SELECT k FROM e GROUP BY k HAVING count(*) > (SELECT avg(k) FROM e)",
+        "e e-2 group group-2 join table (k)",
+    ),
+];
+
+#[test]
+fn a_query_is_cut_where_its_key_changes() {
+    for (text, expect) in PLANS {
+        let query = planned(text).unwrap();
+        let names: Vec<&str> = query.pieces.iter().map(|piece| piece.name.as_str()).collect();
+        let kind = if query.is_table { "table" } else { "events" };
+        assert_eq!(format!("{}{kind} ({})", names.join(" "), query.columns.key.join(" ")), expect, "{text}");
+    }
+}
+
+#[test]
+fn a_refusal_has_its_place() {
+    for (text, expect) in [
+        ("SELECT id,\n  totl FROM a", "2:3: column \"totl\" does not exist; did you mean \"total\"?"),
+        ("SELECT id FROM a JOIN b ON a.k = b.k", "1:8: column \"id\" is ambiguous"),
+        ("SELECT a.id FROM a JOIN b ON a.k < b.k", "1:25: this join has no key"),
+        ("SELECT k, total FROM a GROUP BY k", "1:11: column \"total\" must be in GROUP BY"),
+        ("SELECT k FROM a WHERE sum(k) > 1", "1:23: aggregate functions are not allowed in WHERE"),
+        ("SELECT row_number() OVER () FROM a", "1:8: row_number() needs a limit"),
+        ("SELECT (SELECT k FROM b) FROM a", "1:9: this subquery can have several rows"),
+        ("SELECT (SELECT max(k) FROM b WHERE b.k = a.k) FROM a", "1:42: column \"a.k\" of an outer query"),
+        ("SELECT k FROM session(a, createdAt, '1 s')", "1:15: sessions need rows that never change"),
+        ("SELECT k FROM a WHERE", "1:22: syntax error"),
+        ("SELECT k FROM a; SELECT 1", "1:18: syntax error at SELECT"),
+    ] {
+        let error = planned(text).unwrap_err().to_string();
+        assert!(error.starts_with(expect), "{text}: {error}");
+    }
+}
+
+#[test]
+fn a_huge_or_deep_query_is_refused() {
+    let doubling =
+        (0..60).map(|n| format!("t{} AS (SELECT k FROM t{n} UNION ALL SELECT k FROM t{n})", n + 1));
+    for text in [
+        format!("SELECT k{} FROM a", " + k".repeat(9000)),
+        format!("SELECT k{} FROM a", ", k".repeat(100_000)),
+        format!("SELECT {}k FROM a", "NOT ".repeat(9000)),
+        format!("SELECT {}k{} FROM a", "(".repeat(5000), ")".repeat(5000)),
+        format!("SELECT {}k FROM a", "CAST(".repeat(60)),
+        format!("SELECT k FROM a{}", " UNION SELECT k FROM a".repeat(3000)),
+        format!("{}SELECT k FROM a{}", "SELECT k FROM a WHERE k IN (".repeat(40), ")".repeat(40)),
+        format!("WITH {} SELECT k FROM t60", Vec::from_iter(doubling).join(", ")),
+    ] {
+        let error = planned(&text).unwrap_err().to_string();
+        assert!(error.len() < 300 && !error.contains("has failed"), "{error}");
+    }
+}
+
+#[test]
+fn no_mixture_of_queries_breaks_the_planner() {
+    let words: Vec<&str> = PLANS.iter().flat_map(|(text, _)| text.split_inclusive([' ', '(', ','])).collect();
+    for seed in 0..1000_usize {
+        let mut text: Vec<&str> = PLANS[seed % PLANS.len()].0.split_inclusive([' ', '(', ',']).collect();
+        let at = seed / 10 % text.len();
+        text.splice(at..=at, words.iter().copied().skip(seed * 7919 % words.len()).take(seed % 3));
+        let error = planned(&text.concat()).err();
+        assert!(
+            error.iter().all(|error| error.place.line == 1 && !error.message.contains("has failed")),
+            "{text:?}: {error:?}"
+        );
+    }
+}
+
+#[test]
+fn only_an_edit_before_the_last_groups_needs_new_states() {
+    let id = |text| planned(text).unwrap().state_id;
+    let first = id("SELECT k, sum(total) FROM a WHERE id > 1 GROUP BY k");
+    assert_eq!(
+        id("select x.k, round(sum(x.total)) r\nfrom a x where x.id>1 group by 1 having sum(total) > 5"),
+        first
+    );
+    assert_ne!(id("SELECT k, sum(total) FROM a WHERE id > 2 GROUP BY k"), first);
+    assert_ne!(id("SELECT k AS other, sum(total) FROM a WHERE id > 1 GROUP BY k"), first);
+    assert_ne!(id("SELECT k, sum(total) FROM b WHERE id > 1 GROUP BY k"), first);
+}
+
+#[test]
+fn a_declaration_can_be_read_again() {
+    let columns =
+        parse_columns(r#"aB int not null, "x ""y" numeric(10,2), order text, primary key (aB, order),"#)
+            .unwrap();
+    assert_eq!(columns.key, ["aB", "order"]);
+    assert_eq!(parse_columns(&columns.to_string()), Ok(columns));
+}

@@ -1,0 +1,25 @@
+//! The programs that `builtin:sql` runs, and the records between them. Both are stored, so their forms must stay readable.
+//!
+//! ```text
+//! record ──> Source ──> Steps ──> Sink ──> records
+//!            makes rows   filter them, and append columns   picks columns
+//! ```
+//!
+//! A row has a weight: 1 adds it, and -1 takes it back. Both take the same way through all shuffles, so no operator sees a
+//! row taken back before it was added. Rows that never change always have the weight 1.
+
+pub mod wire;
+
+mod operator;
+mod program;
+
+pub use operator::{Aggregate, AsOf, Deadline, Fold, Join, JoinKind, Operator, Sessions, Top, Total, Within};
+pub use program::{
+    Answer, Ask, Combine, Field, Formula, Hop, Late, Named, Program, Read, ReadMode, ResultKey, Results,
+    Shuffle, Sink, Sort, Source, Step,
+};
+
+/// Has the bytes by which the caller of a one-off query sorts its results.
+pub const SORT_HEADER: &str = "sql.sort";
+/// Has the reason why a user's function has no result for a record.
+pub const ERROR_HEADER: &str = "sql.error";
