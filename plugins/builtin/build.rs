@@ -52,6 +52,7 @@ const BUILTIN: Plugins = Plugins {
         "rekey",
         "s3",
         "sample",
+        "sql",
         "throttle",
         "top",
         "validate",

@@ -35,6 +35,8 @@ const SHARED_SOURCES: &[&str] = &[
     "sdk/value",
     "sdk/description",
     "sdk/wit",
+    "sql/program/src",
+    "sql/value/src",
 ];
 
 /// Prefixes of the variables that the nested cargo inherits: where cargo finds files, and how it reports. All other

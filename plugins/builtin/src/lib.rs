@@ -51,7 +51,7 @@ fn with_prefix<S: Serializer>(name: &str, serializer: S) -> Result<S::Ok, S::Err
 }
 
 /// All built-in plugins, sorted by name. This is a static, because each use of a constant may copy the components.
-pub static BUILTINS: [Builtin; 32] = [
+pub static BUILTINS: [Builtin; 33] = [
     Builtin {
         name: "access-log-errors",
         role: "transform",
@@ -247,6 +247,13 @@ pub static BUILTINS: [Builtin; 32] = [
         description: "keeps a share of the records, or of their keys or fields",
         compressed: include_bytes!(env!("GUEST_SAMPLE")),
         sha256: env!("SHA256_SAMPLE"),
+    },
+    Builtin {
+        name: "sql",
+        role: "transform",
+        description: "runs one piece of a SQL query",
+        compressed: include_bytes!(env!("GUEST_SQL")),
+        sha256: env!("SHA256_SQL"),
     },
     Builtin {
         name: "throttle",

@@ -1,0 +1,168 @@
+//! For each key, a sorted multiset of any size: the rows of a join's key, or the values of a group.
+//!
+//! A bag consists of pages. Its last one is stored under the bag's key, so a small bag needs no scan, and is read together with
+//! those of the next records. Each other page is stored under that key and the page's upper bound. No key may begin another one.
+//!
+//! Changes stay here until the end of the call. Until then pages are only split, so a range that is not cached is as it is stored.
+
+mod page;
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use millstream_sdk::prelude::*;
+use millstream_sdk::state::Bytes;
+
+pub(crate) use self::page::Entry;
+use self::page::Page;
+use crate::rows::{Map, entry, malformed};
+use crate::totals::too_many;
+
+pub(crate) struct Bags {
+    lasts: State<Bytes>,
+    pages: State<Bytes>,
+    cached: Map<Bag>,
+    scratch: Vec<u8>,
+}
+
+struct Bag {
+    last: Page,
+    /// By their upper bounds, which are exclusive.
+    earlier: BTreeMap<Vec<u8>, Page>,
+}
+
+impl Bag {
+    fn load(lasts: &State<Bytes>, key: &[u8]) -> Result<Self> {
+        let last = lasts.get(key)?.map_or_else(|| Some(Page::default()), |bytes| Page::read(bytes.0));
+        Ok(Self { last: last.ok_or_else(malformed)?, earlier: BTreeMap::new() })
+    }
+
+    /// Returns the page to which a member belongs, with its upper bound.
+    fn page(
+        &mut self,
+        pages: &State<Bytes>,
+        key: &[u8],
+        member: &[u8],
+    ) -> Result<(Option<&Vec<u8>>, &mut Page)> {
+        if *self.last.lower <= *member {
+            return Ok((None, &mut self.last));
+        }
+        let behind = (Excluded(member), Unbounded);
+        if self.earlier.range::<[u8], _>(behind).next().is_none_or(|(_, page)| *page.lower > *member) {
+            let stored = pages.range([key, member, &[0]].concat(), [key, &self.last.lower, &[0]].concat())?;
+            let (name, bytes) = stored.expecting(1).next().ok_or_else(malformed)??;
+            self.earlier.insert(name[key.len()..].to_vec(), Page::read(bytes.0).ok_or_else(malformed)?);
+        }
+        let (upper, page) = self.earlier.range_mut::<[u8], _>(behind).next().ok_or_else(malformed)?;
+        Ok((Some(upper), page))
+    }
+}
+
+impl Bags {
+    pub(crate) fn open(name: &str) -> Result<Self> {
+        let pages = State::open(&format!("{name}.pages"))?;
+        Ok(Self { lasts: State::open(name)?, pages, cached: Map::default(), scratch: Vec::new() })
+    }
+
+    /// Returns the first entry from a member on.
+    pub(crate) fn first<T>(
+        &mut self,
+        key: &[u8],
+        from: &[u8],
+        read: impl Fn(Entry<'_>) -> T,
+    ) -> Result<Option<T>> {
+        let mut found = None;
+        self.walk(key, from, |entry| {
+            found = Some(read(*entry));
+            Ok(false)
+        })?;
+        Ok(found)
+    }
+
+    pub(crate) fn get(&mut self, key: &[u8], member: &[u8]) -> Result<Option<Entry<'_>>> {
+        let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
+        let (_, page) = bag.page(&self.pages, key, member)?;
+        Ok(page.search(member).ok().and_then(|index| page.get(index)))
+    }
+
+    /// Inserts an entry, or adds its count to that of its member. Returns the count before.
+    pub(crate) fn add(&mut self, key: &[u8], new: Entry<'_>) -> Result<i64> {
+        let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
+        let (_, page) = bag.page(&self.pages, key, new.member)?;
+        let found = page.search(new.member);
+        let old = found.ok().and_then(|index| page.get(index)).unwrap_or(Entry { count: 0, ..new });
+        let before = old.count;
+        let count = before.checked_add(new.count).ok_or_else(too_many)?;
+        if count < 0 {
+            return Err(malformed());
+        }
+        Entry { count, ..old }.write(&mut self.scratch);
+        page.set(found, &self.scratch);
+        if let Err(index) = found {
+            let parts = page.cuts(index).map(|cut| page.split(cut).map(|part| (page.lower.clone(), part)));
+            bag.earlier.extend(parts.into_iter().flatten());
+        }
+        Ok(before)
+    }
+
+    /// Visits the entries from a member on, while `visit` returns true. It may change their counts and marks. Returns true if
+    /// it has reached the end.
+    pub(crate) fn walk(
+        &mut self,
+        key: &[u8],
+        from: &[u8],
+        mut visit: impl FnMut(&mut Entry<'_>) -> Result<bool>,
+    ) -> Result<bool> {
+        let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
+        let mut next: Option<Vec<u8>> = None;
+        loop {
+            let (upper, page) = bag.page(&self.pages, key, next.as_deref().unwrap_or(from))?;
+            let (Ok(mut index) | Err(mut index)) = if from.is_empty() { Ok(0) } else { page.search(from) };
+            while let Some(mut entry) = page.get(index) {
+                let before = (entry.count, entry.mark);
+                let continues = visit(&mut entry)?;
+                let stays = entry.count > 0;
+                if before != (entry.count, entry.mark) {
+                    entry.write(&mut self.scratch);
+                    page.set(Ok(index), &self.scratch);
+                }
+                if !continues {
+                    return Ok(false);
+                }
+                index += usize::from(stays);
+            }
+            let Some(upper) = upper else { return Ok(true) };
+            next = Some(upper.clone());
+        }
+    }
+
+    /// Stores the changes. Returns the change in the number of bags.
+    pub(crate) fn flush(&mut self) -> Result<i64> {
+        let mut removed = Vec::new();
+        // All scans come before the writes, which would slow them down.
+        for (key, bag) in &mut self.cached {
+            let empty = bag.earlier.extract_if(.., |_, page| page.is_empty()).collect::<Vec<_>>();
+            for (upper, page) in empty.into_iter().rev() {
+                let (_, next) = bag.page(&self.pages, key, &upper)?;
+                next.lower = page.lower;
+                next.is_changed = true;
+                removed.extend(page.is_stored.then(|| [&key[..], &upper].concat()));
+            }
+        }
+        removed.into_iter().try_for_each(|name| self.pages.delete(name))?;
+        let mut added = 0;
+        for (key, Bag { last, earlier }) in self.cached.drain(..) {
+            for (upper, page) in earlier.iter().filter(|(_, page)| page.is_changed) {
+                self.pages.put([&key[..], upper].concat(), Bytes(page.to_bytes()))?;
+            }
+            let exists = !last.is_empty() || !last.lower.is_empty();
+            added += i64::from(exists) - i64::from(last.is_stored);
+            if exists && last.is_changed {
+                self.lasts.put(key, Bytes(last.to_bytes()))?;
+            } else if !exists && last.is_stored {
+                self.lasts.delete(key)?;
+            }
+        }
+        Ok(added)
+    }
+}

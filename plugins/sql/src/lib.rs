@@ -1,0 +1,129 @@
+//! Runs one piece of a SQL query. Its configuration is a [`Program`], which the planner writes.
+//!
+//! ```text
+//! without state:  record ──> reader or functions ──> emitter (steps) ──> sinks
+//! with state:     record ──> driver ──> operators ──> context ──> emitter ──> sinks
+//! ```
+//!
+//! A program without state rejects the record of a row that fails. One with state must take each record in, so it rejects a
+//! timer instead: see `failures`.
+
+mod agenda;
+mod bags;
+mod context;
+mod driver;
+mod emitter;
+mod failures;
+mod functions;
+mod operators;
+mod reader;
+mod results;
+mod rows;
+mod sinks;
+mod totals;
+mod upsert;
+
+use millstream_sdk::describe;
+use millstream_sdk::description::Description;
+use millstream_sdk::prelude::*;
+use millstream_sdk::schema::Schema;
+use millstream_sql_program::{Answer, Program, Source};
+use serde::Deserialize;
+
+use crate::driver::Driver;
+use crate::emitter::Emitter;
+use crate::reader::Reader;
+use crate::rows::{Target, decoded, message};
+
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Config(Program);
+
+impl ConfigSchema for Config {
+    const SCHEMA: Schema = Schema::Text(r#""type":"object""#);
+}
+
+struct Sql {
+    id: u32,
+    input: Input,
+    emitter: Emitter,
+    /// The records of this call so far.
+    count: usize,
+    /// The index of the last one that was not rejected. Outputs that stand for several records are made of it.
+    carrier: Option<usize>,
+}
+
+enum Input {
+    Read(Box<Reader>),
+    Pass,
+    Answer(Answer),
+    Operator(Box<Driver>),
+}
+
+#[describe]
+fn description(config: Config) -> Result<Description> {
+    Ok(config.0.description())
+}
+
+#[transform]
+impl Transform for Sql {
+    type Config = Config;
+
+    fn new(Config(program): Config) -> Result<Self> {
+        let input = match &program.source {
+            Source::Read(read) => Input::Read(Box::new(Reader::new(read.clone())?)),
+            Source::Pass => Input::Pass,
+            Source::Answer(answer) => Input::Answer(answer.clone()),
+            Source::Operator(operator) => Input::Operator(Box::new(Driver::open(&program, operator)?)),
+        };
+        Ok(Self { id: program.id, input, emitter: Emitter::new(program), count: 0, carrier: None })
+    }
+
+    fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        self.count += 1;
+        let mut target = Target::new(&record, out);
+        match &mut self.input {
+            Input::Read(reader) => reader.read(&mut self.emitter, &mut target)?,
+            Input::Pass => {
+                for (row, weight) in message(record.value(), self.id)?.rows() {
+                    self.emitter.emit(&mut decoded(row)?, weight, &mut target)?;
+                }
+            }
+            Input::Answer(answer) => {
+                let answered = functions::answered(answer, &record, self.id)?;
+                let message = message(Some(&answered), self.id)?;
+                let mut row = message.rows().next().map(|(row, _)| decoded(row)).transpose()?;
+                match &mut row {
+                    Some(row) if message.extra.is_empty() => self.emitter.emit(row, 1, &mut target)?,
+                    row => self.emitter.upsert(record.key(), message.extra, row.as_mut(), &mut target)?,
+                }
+            }
+            Input::Operator(driver) => {
+                failures::report(&record)?;
+                driver.record(&mut self.emitter, target).map_err(|error| Error::stop(error.reason()))?;
+            }
+        }
+        self.carrier = Some(self.count - 1);
+        Ok(())
+    }
+
+    fn end_batch<'a>(
+        &mut self,
+        mut records: impl Iterator<Item = Record<'a>>,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        self.count = 0;
+        let has_work = matches!(self.input, Input::Operator(_)) || self.emitter.sink.holds_rows();
+        let Some(record) = self.carrier.take().filter(|_| has_work).and_then(|index| records.nth(index))
+        else {
+            return Ok(());
+        };
+        if let Input::Operator(driver) = &mut self.input {
+            driver.end_call(&mut self.emitter, Target::new(&record, out))?;
+        }
+        self.emitter.sink.flush(&mut Target::new(&record, out))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,220 @@
+//! Makes rows of a user's records: JSON objects, or Debezium's envelopes.
+
+use std::ops::Range;
+
+use change_fields::envelope::{Envelope, Envelopes};
+use millstream_sdk::Expected;
+use millstream_sdk::description::{CHANGE_HEADER, UNCHANGED};
+use millstream_sdk::prelude::*;
+use millstream_sql_program::{Field, Read, ReadMode};
+use millstream_sql_value::Value;
+use millstream_value::scan;
+use millstream_value::search::is_equal;
+use record_identity::{canonical, hex, sha256};
+use table_rows::shuffle::{self, Change};
+
+use crate::emitter::Emitter;
+use crate::rows::{Row, Target};
+use crate::upsert::Upsert;
+
+const AS_TABLE: &str = "if its topic is a table, give it `kind: table`; or add `read: events` to the stage";
+
+pub(crate) struct Reader {
+    read: Read,
+    members: Vec<Member>,
+    envelopes: Envelopes,
+    row: Row,
+}
+
+/// A field of the JSON value that is a column.
+struct Member {
+    name: Vec<u8>,
+    expected: Expected,
+    /// Its place in the last value. Empty if it is missing.
+    place: Range<usize>,
+}
+
+/// The fields of the last value that may wrap its row.
+#[derive(Default)]
+struct Wrapping {
+    has_op: bool,
+    has_schema: bool,
+    payload: Option<Range<usize>>,
+    fields: usize,
+}
+
+impl Reader {
+    pub(crate) fn new(read: Read) -> Result<Self> {
+        let member = |field: &Field| match field {
+            Field::Json(name, _) => {
+                Some(Member { name: name.clone().into_bytes(), expected: Expected::field(name), place: 0..0 })
+            }
+            _ => None,
+        };
+        let members = read.fields.iter().filter_map(member).collect();
+        Ok(Self { read, members, envelopes: Envelopes::new()?, row: Row::new() })
+    }
+
+    pub(crate) fn read(&mut self, emitter: &mut Emitter, target: &mut Target<'_, '_>) -> Result<()> {
+        if self.read.mode == ReadMode::Table {
+            return self.read_change(emitter, target);
+        }
+        let record = target.record;
+        if let Some(json) = record.value().filter(|_| record.header(CHANGE_HEADER).is_none())
+            && self.find(json).is_some_and(|found| !found.has_op && !found.has_schema)
+        {
+            self.convert(json, false, target)?;
+            return emitter.emit(&mut self.row, 1, target);
+        }
+        let change = Change::of(record, &self.envelopes);
+        if self.read.mode == ReadMode::Events && change.replaces_rows() {
+            return Err(Error::stop(format!("the record updates or deletes a row: {AS_TABLE}")));
+        }
+        if self.read.mode == ReadMode::Events && !change.exists {
+            return Err(Error::reject(format!("the record has no value: {AS_TABLE}")));
+        }
+        if change.exists || (self.read.keeps_envelope && change.envelope.is_some()) {
+            self.parse(&change, target)?;
+            emitter.emit(&mut self.row, 1, target)?;
+        }
+        Ok(())
+    }
+
+    fn read_change(&mut self, emitter: &mut Emitter, target: &mut Target<'_, '_>) -> Result<()> {
+        let record = target.record;
+        let change = Change::of(record, &self.envelopes);
+        let origin = shuffle::origin(record, &change);
+        let mut send = |key: Option<&[u8]>, exists: bool, copies: i64| {
+            if exists {
+                self.parse(&change, target)?;
+            }
+            emitter.upsert(
+                key,
+                &Upsert { origin, copies }.to_bytes(),
+                exists.then_some(&mut self.row),
+                target,
+            )
+        };
+        let hash = |row: &str| Ok::<_, Error>(hex(&sha256([canonical(row)?.as_bytes()])[..16]).into_bytes());
+        match (record.key(), change.envelope, change.mark) {
+            _ if change.is_truncate => send(None, false, 0),
+            (Some(key), ..) => send(Some(key), change.exists, 0),
+            (None, Some(Envelope { op, before, after }), mark) if mark != Some(b'r') => {
+                let replaces = matches!(op, b'u' | b'd');
+                if replaces {
+                    send(Some(&hash(before.unwrap_or("null"))?), false, -1)?;
+                }
+                // Without a key, no tombstone can take the place of a rejected update.
+                let sent = after.map_or(Ok(()), |after| send(Some(&hash(after)?), true, 1));
+                sent.map_err(|error| if replaces { Error::stop(error.reason()) } else { error })
+            }
+            // Nothing can refer to this row again.
+            (None, None, Some(b'c')) => {
+                send(Some(format!("{} {}", record.partition(), record.offset()).as_bytes()), true, 0)
+            }
+            (None, ..) => Err(Error::stop(
+                "a row of the table has no key: write its records with keys, or add `read: events` to the stage",
+            )),
+        }
+    }
+
+    /// Makes the row of a record in any form.
+    fn parse(&mut self, change: &Change<'_>, target: &mut Target<'_, '_>) -> Result<()> {
+        let mut json = match change.envelope.filter(|_| !self.read.keeps_envelope) {
+            Some(envelope) => envelope.after.ok_or("the envelope has no row in `after`")?.as_bytes(),
+            None => target.record.bytes()?,
+        };
+        json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+        let mut found = self.find(json);
+        if let Some(Wrapping { has_schema: true, payload: Some(payload), fields: 2, .. }) = &found
+            && self.members.iter().all(|member| member.place.is_empty())
+        {
+            json = &json[payload.clone()];
+            found = self.find(json);
+        }
+        if found.is_none() && !self.members.is_empty() {
+            return Err(match scan::whole(json, |at| scan::value_end(json, at, 0)) {
+                Some(_) => Error::reject("the value is not a JSON object"),
+                None => Error::reject(scan::mistake(json)),
+            });
+        }
+        self.convert(json, change.envelope.is_some() || change.mark.is_some(), target)
+    }
+
+    /// Notes the places of the columns. Returns `None` unless the value is a JSON object.
+    #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
+    fn find(&mut self, json: &[u8]) -> Option<Wrapping> {
+        self.members.iter_mut().for_each(|member| member.place = 0..0);
+        let mut found = Wrapping::default();
+        let start = scan::after_blanks(json, 0);
+        if *json.get(start)? != b'{' {
+            return None;
+        }
+        let end = scan::object_end(json, start, |name, at| {
+            let end = scan::value_end(json, at, 1)?;
+            let unescaped;
+            let name = if name.is_plain {
+                json.get(name.place.start + 1..name.place.end - 1)?
+            } else {
+                unescaped = name.text(json)?;
+                unescaped.as_bytes()
+            };
+            if let Some(member) = self.members.iter_mut().find(|member| is_equal(&member.name, name)) {
+                member.place = at..end;
+            }
+            match name {
+                b"op" => found.has_op = true,
+                b"schema" => found.has_schema = true,
+                b"payload" => found.payload = Some(at..end),
+                _ => {}
+            }
+            found.fields += 1;
+            Some(end)
+        })?;
+        (scan::after_blanks(json, end) == json.len()).then_some(found)
+    }
+
+    /// Makes a row of the places that were found, and tells the host its time.
+    fn convert(&mut self, json: &[u8], is_captured: bool, target: &mut Target<'_, '_>) -> Result<()> {
+        let record = target.record;
+        let text = |name: &str, bytes: Option<&[u8]>| match bytes.map(str::from_utf8) {
+            None => Ok(Value::Null),
+            Some(Ok(text)) => Ok(Value::Text(text.into())),
+            Some(Err(_)) => Err(not_text(name)),
+        };
+        let mut members = self.members.iter();
+        self.row.clear();
+        for field in &self.read.fields {
+            self.row.push(match field {
+                Field::Json(name, ty) => {
+                    let member = members.next().expect("each such field has a member");
+                    member.expected.note(!member.place.is_empty());
+                    let json = str::from_utf8(&json[member.place.clone()]).map_err(|_| not_text(name))?;
+                    if json == UNCHANGED {
+                        table_rows::check_whole(json)?;
+                    }
+                    Value::from_json(if json.is_empty() { "null" } else { json }, *ty, is_captured)
+                        .map_err(|failure| Error::reject(format!("column {name:?}: {failure}")))?
+                }
+                Field::Key => text("_key", record.key())?,
+                Field::Value => text("_value", record.value())?,
+                Field::Timestamp if record.timestamp() < 0 => Value::Null,
+                Field::Timestamp => Value::Timestamp(record.timestamp().saturating_mul(1000)),
+                Field::Partition => Value::Int(record.partition().into()),
+                Field::Offset => Value::Int(record.offset()),
+            });
+        }
+        // A row without a time fails only if it reaches an operator that needs one.
+        if let Some(Ok(Value::Timestamp(time_us))) = self.read.time.as_ref().map(|time| time.eval(&self.row))
+            && (0..i64::MAX).contains(&time_us)
+        {
+            target.at = time_us / 1000;
+            target.output().null_key().null_value().emit()?;
+        }
+        Ok(())
+    }
+}
+
+fn not_text(column: &str) -> Error {
+    Error::reject(format!("column {column:?} is not UTF-8"))
+}

@@ -1,0 +1,171 @@
+//! Writes rows to a shuffle, to a function or to the result. Changes are added up until the end of the call.
+
+use std::mem::take;
+
+use millstream_sdk::prelude::*;
+use millstream_sql_program::wire::{Message, NULL_KEY, RIGHT};
+use millstream_sql_program::{Ask, ERROR_HEADER, Shuffle, Sink};
+use millstream_sql_value::{Failure, Value};
+
+use crate::functions::{self, ROW_HEADER};
+use crate::results::ResultWriter;
+use crate::rows::{Map, Target, encode, encode_key, entry};
+use crate::totals::Partial;
+
+/// An entry of the state has 1 MB, and can hold a row twice.
+const ROW_BYTES_MAX: usize = 400_000;
+/// A record takes no more rows once it has this size.
+const RECORD_BYTES: usize = 64 << 10;
+
+pub(crate) struct Writer {
+    id: u32,
+    sink: Sink,
+    /// The columns that reach a state.
+    stored: Vec<usize>,
+    netted: Map<Netted>,
+    partials: Map<Partial>,
+    pub(crate) results: Option<ResultWriter>,
+    /// The latest timestamp of the rows that wait.
+    latest: i64,
+    key: Vec<u8>,
+    row: Vec<u8>,
+    value: Vec<u8>,
+}
+
+/// The changes of one key.
+struct Netted {
+    flags: u8,
+    rows: Vec<(Vec<u8>, i64)>,
+}
+
+impl Writer {
+    pub(crate) fn new(id: u32, sink: Sink) -> Self {
+        let stored = match &sink {
+            Sink::Upserts(columns) | Sink::Shuffle(Shuffle { columns, .. }) => columns.clone(),
+            Sink::Combine(combine) => {
+                combine.totals.iter().map(|(_, column)| column).chain(&combine.key).copied().collect()
+            }
+            Sink::Ask(_) | Sink::Results(_) => Vec::new(),
+        };
+        Self {
+            id,
+            results: if let Sink::Results(results) = &sink { Some(ResultWriter::new(results)) } else { None },
+            sink,
+            stored,
+            netted: Map::default(),
+            partials: Map::default(),
+            latest: 0,
+            key: Vec::new(),
+            row: Vec::new(),
+            value: Vec::new(),
+        }
+    }
+
+    pub(crate) fn check_size(&self, row: &[Value]) -> Result<(), Failure> {
+        match self.stored.iter().map(|column| row[*column].size()).sum() {
+            ..=ROW_BYTES_MAX => Ok(()),
+            bytes => Err(Failure(format!(
+                "the used columns of a row have {bytes} bytes; the limit is {ROW_BYTES_MAX}"
+            ))),
+        }
+    }
+
+    pub(crate) fn write(&mut self, row: &[Value], weight: i64, target: &mut Target<'_, '_>) -> Result<()> {
+        self.latest = self.latest.max(target.at);
+        match (&self.sink, &mut self.results) {
+            (_, Some(results)) => results.write(row, weight, target),
+            (Sink::Shuffle(shuffle), _) => {
+                match &shuffle.key {
+                    Some(key) => encode_key(row, key, &mut self.key),
+                    None => encode_key(&[Value::Int(target.record.partition().into())], &[0], &mut self.key),
+                }
+                encode(row, &shuffle.columns, &mut self.row);
+                let has_null = shuffle.key.iter().flatten().any(|column| row[*column].is_null());
+                let flags = (u8::from(shuffle.is_right) * RIGHT) | (u8::from(has_null) * NULL_KEY);
+                if shuffle.is_netted {
+                    let netted =
+                        entry(&mut self.netted, &self.key, || Ok(Netted { flags, rows: Vec::new() }))?;
+                    netted.rows.push((self.row.clone(), weight));
+                    return Ok(());
+                }
+                Message::begin(&mut self.value, self.id, flags, &[]);
+                Message::add_row(&mut self.value, &self.row, weight);
+                target.output().key(&self.key[..]).value(&self.value[..]).emit()
+            }
+            (Sink::Combine(combine), _) => {
+                encode_key(row, &combine.key, &mut self.key);
+                let partial = entry(&mut self.partials, &self.key, || Ok(Partial::new(combine, row)))?;
+                partial.add(combine, row, weight, &mut self.row)?;
+                if partial.bytes < RECORD_BYTES {
+                    return Ok(());
+                }
+                partial.write(self.id, &mut self.row, &mut self.value);
+                self.partials.swap_remove(&self.key);
+                target.output().key(&self.key[..]).value(&self.value[..]).emit()
+            }
+            _ => self.write_alone(target.record.key(), &[], Some((row, weight)), target),
+        }
+    }
+
+    /// Writes the change of a table, or the call of a function.
+    pub(crate) fn write_alone(
+        &mut self,
+        key: Option<&[u8]>,
+        extra: &[u8],
+        row: Option<(&[Value], i64)>,
+        target: &mut Target<'_, '_>,
+    ) -> Result<()> {
+        let (Sink::Upserts(columns) | Sink::Ask(Ask { columns, .. })) = &self.sink else {
+            return Err(Error::stop("the program does not keep the rows of its table"));
+        };
+        Message::begin(&mut self.value, self.id, 0, extra);
+        if let Some((row, weight)) = row {
+            encode(row, columns, &mut self.row);
+            Message::add_row(&mut self.value, &self.row, weight);
+        }
+        let output = match key {
+            Some(key) => target.output().key(key),
+            None => target.output().null_key(),
+        };
+        let Sink::Ask(ask) = &self.sink else { return output.value(&self.value[..]).emit() };
+        let output = output.header(ROW_HEADER, &self.value[..]);
+        // A row that is taken back gets the stored answer.
+        match row.filter(|(_, weight)| *weight > 0).map(|(row, _)| functions::arguments(ask, row)) {
+            Some(Ok(json)) => output.value(json).emit(),
+            Some(Err(failure)) => output.header(ERROR_HEADER, failure.0).null_value().emit(),
+            None => output.null_value().emit(),
+        }
+    }
+
+    pub(crate) fn holds_rows(&self) -> bool {
+        !self.netted.is_empty() || !self.partials.is_empty()
+    }
+
+    pub(crate) fn flush(&mut self, target: &mut Target<'_, '_>) -> Result<()> {
+        // The host would take an earlier timestamp than the record's for a delay, and hold event time back by it.
+        target.at = target.at.max(take(&mut self.latest));
+        for (key, partial) in self.partials.drain(..) {
+            partial.write(self.id, &mut self.row, &mut self.value);
+            target.output().key(key).value(&self.value[..]).emit()?;
+        }
+        for (key, Netted { flags, mut rows }) in self.netted.drain(..) {
+            rows.sort_unstable();
+            rows.dedup_by(|later, first| {
+                let is_equal = later.0 == first.0;
+                first.1 += if is_equal { later.1 } else { 0 };
+                is_equal
+            });
+            // New rows come first, so that an update leaves no partner alone in between.
+            let mut rest =
+                rows.iter().filter(|row| row.1 > 0).chain(rows.iter().filter(|row| row.1 < 0)).peekable();
+            while rest.peek().is_some() {
+                Message::begin(&mut self.value, self.id, flags, &[]);
+                while let Some((row, weight)) = rest.next_if(|_| self.value.len() < RECORD_BYTES) {
+                    Message::add_row(&mut self.value, row, *weight);
+                }
+                target.output().key(&key[..]).value(&self.value[..]).emit()?;
+            }
+        }
+        self.results.as_mut().map_or(Ok(()), |results| results.flush(target))
+    }
+}

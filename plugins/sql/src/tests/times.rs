@@ -1,0 +1,113 @@
+//! Windows and joins by event time, which moves while the events arrive.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value as Json, json};
+
+use super::cluster::{Cluster, GRACE_MS, sorted};
+
+#[derive(Clone, Copy)]
+struct Event {
+    id: u64,
+    k: u64,
+    t: u64,
+}
+
+/// `kept` names the stores that are not empty in the end.
+fn check(query: &str, kept: &[&str], expect: impl Fn(&[Event], &[Event]) -> Vec<Json>) {
+    for partitions in [1, 3] {
+        let mut cluster = Cluster::new(query, partitions);
+        let mut topics = [Vec::new(), Vec::new()];
+        for id in 0..400 {
+            let side = cluster.random(2) as usize;
+            let clock = 1000 + id * 2;
+            let event = Event { id, k: cluster.random(3), t: clock - cluster.random(GRACE_MS as u64 + 1) };
+            if cluster.random(25) == 0 {
+                cluster.advance(clock.cast_signed());
+            }
+            if topics[side].iter().all(|other: &Event| (other.k, other.t) != (event.k, event.t)) {
+                topics[side].push(event);
+                cluster.write(["e", "f"][side], id, Some(json!({"id": id, "k": event.k, "t": event.t})));
+            }
+        }
+        assert!(!cluster.result().is_empty(), "{query} waits for the end");
+        cluster.advance(10_000);
+        assert_eq!(cluster.result(), sorted(expect(&topics[0], &topics[1])), "{query}");
+        assert_eq!((cluster.late(), &cluster.used_stores()[..]), (0, kept), "{query}");
+    }
+}
+
+#[test]
+fn a_top_list_of_hopping_windows_is_written_once() {
+    let query = "WITH w AS (SELECT window_start s, k, count(DISTINCT id % 9) c FROM hop(e, t, '20 ms', '50 ms') GROUP BY 1, 2) \
+                 SELECT DISTINCT ON (s) (extract(epoch FROM s) * 1000)::int ms, k, c FROM w ORDER BY s, c DESC, k DESC";
+    check(query, &[], |e, _| {
+        let best = |start: u64| {
+            let mut groups: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
+            for event in e.iter().filter(|event| (start..start + 50).contains(&event.t)) {
+                groups.entry(event.k).or_default().insert(event.id % 9);
+            }
+            groups
+                .iter()
+                .map(|(k, ids)| (ids.len(), k))
+                .max()
+                .map(|(c, k)| json!({"ms": start, "k": k, "c": c}))
+        };
+        (0..2000).step_by(20).filter_map(best).collect()
+    });
+}
+
+#[test]
+fn sessions_merge_in_any_order() {
+    check(
+        "SELECT k, count(*) c FROM session(e, t, '15 ms', k) GROUP BY k, window_start, window_end",
+        &[],
+        |e, _| {
+            let mut events = e.to_vec();
+            events.sort_by_key(|event| (event.k, event.t));
+            let sessions = events.chunk_by(|one, next| one.k == next.k && next.t < one.t + 15);
+            sessions.map(|session| json!({"k": session[0].k, "c": session.len()})).collect()
+        },
+    );
+}
+
+#[test]
+fn no_row_of_an_outer_join_within_a_time_is_late_for_the_next_window() {
+    let query = "WITH j AS (SELECT e.t, f.id FROM e LEFT JOIN f ON e.k = f.k AND f.t >= e.t - interval '3 ms' AND f.t - e.t <= '9 ms') \
+                 SELECT count(*) c, count(id) paired FROM tumble(j, t, '5 ms') GROUP BY window_end";
+    check(query, &[], |e, f| {
+        let mut windows: BTreeMap<u64, [usize; 2]> = BTreeMap::new();
+        for e in e {
+            let partners = f.iter().filter(|f| f.k == e.k && (e.t - 3..=e.t + 9).contains(&f.t)).count();
+            let [rows, paired] = windows.entry(e.t / 5).or_default();
+            *rows += partners.max(1);
+            *paired += partners;
+        }
+        windows.values().map(|[c, paired]| json!({"c": c, "paired": paired})).collect()
+    });
+}
+
+#[test]
+fn an_event_gets_the_version_of_its_time() {
+    let lateral =
+        "LATERAL (SELECT id FROM f WHERE f.k = e.k AND f.t <= e.t ORDER BY f.t DESC LIMIT 1) v ON true";
+    for right in [lateral, "f FOR SYSTEM_TIME AS OF e.t AS v ON v.k = e.k"] {
+        check(&format!("SELECT e.id, v.id version FROM e LEFT JOIN {right}"), &["meta"], |e, f| {
+            let version =
+                |e: &Event| f.iter().filter(|f| f.k == e.k && f.t <= e.t).max_by_key(|f| f.t).map(|f| f.id);
+            e.iter().map(|e| json!({"id": e.id, "version": version(e)})).collect()
+        });
+    }
+}
+
+#[test]
+fn a_row_that_is_inserted_again_ends_its_delete() {
+    let mut cluster =
+        Cluster::new("SELECT v.n FROM e JOIN a FOR SYSTEM_TIME AS OF e.t AS v ON v.id = e.k", 1);
+    for row in [Some(json!({"id": 1, "n": 5, "t": 100})), None, Some(json!({"id": 1, "n": 6, "t": 100}))] {
+        cluster.write("a", 1, row);
+    }
+    cluster.write("e", 0, Some(json!({"k": 1, "t": 900})));
+    cluster.advance(10_000);
+    assert_eq!(cluster.result(), [json!({"n": 6})]);
+}
