@@ -4,6 +4,8 @@
 //! `resolve` makes the `steps` for a reader's and a writer's types, by which `decode` writes JSON while it reads bytes.
 //! Neither builds a tree of values.
 
+#[cfg(not(target_family = "wasm"))]
+mod columns;
 mod compatibility;
 mod decode;
 mod encode;

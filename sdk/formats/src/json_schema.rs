@@ -5,6 +5,8 @@
 //! limit on its work, and compares numbers as floats: for it, 19.99 is no multiple of 0.01.
 
 mod build;
+#[cfg(not(target_family = "wasm"))]
+mod columns;
 mod compatibility;
 mod draft;
 mod graph;

@@ -1,6 +1,8 @@
 //! Protobuf: schemas as .proto text or descriptors, their compatibility, and records as JSON.
 
 mod builtin;
+#[cfg(not(target_family = "wasm"))]
+mod columns;
 mod compatibility;
 mod compile;
 mod decode;

@@ -146,6 +146,17 @@ impl Schema {
         }
     }
 
+    /// Returns the fields of a decoded record, or of the object in its field `within`, each with the name of its type in
+    /// PostgreSQL. Nested values, and those of several types, are `jsonb`. Returns `None` if that is not an object.
+    #[must_use]
+    pub fn columns(&self, message: &[u32], within: Option<&str>) -> Option<Vec<(String, String)>> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.columns(within),
+            Parsed::Protobuf(schema) => schema.columns(message, within),
+            Parsed::Json(schema) => schema.columns(within),
+        }
+    }
+
     /// Returns a Protobuf schema as a `FileDescriptorProto` in base64, for `format=serialized`.
     #[must_use]
     pub fn serialized(&self) -> Option<String> {

@@ -54,6 +54,15 @@ fn debezium_name_in(object: Members<'_>) -> &str {
     name.and_then(|name| name.strip_prefix("io.debezium.time.")).unwrap_or_default()
 }
 
+/// Returns true if a type, or a branch of it, is Debezium's string for a timestamp with a zone.
+pub(super) fn is_zoned(ty: Json<'_>) -> bool {
+    match ty {
+        Json::Object(object) => debezium_name_in(object) == "ZonedTimestamp",
+        Json::Array(mut branches) => branches.any(is_zoned),
+        _ => false,
+    }
+}
+
 impl Whole {
     pub(super) fn of_int(object: Members<'_>) -> Self {
         match name_in(object) {

@@ -265,7 +265,8 @@ impl<'a> Parser<'a> {
         }
         let ty = self.ty(object.get("type").ok_or_else(|| "it has no `type`".to_owned())?, namespace)?;
         let (aliases, has_default) = (self.aliases(object), object.get("default").is_some());
-        Ok(Field { name: name.to_owned(), aliases, ty, has_default, default: None })
+        let is_zoned = object.get("type").is_some_and(logical::is_zoned);
+        Ok(Field { name: name.to_owned(), aliases, ty, is_zoned, has_default, default: None })
     }
 
     fn aliases(&mut self, object: Members<'a>) -> Vec<String> {

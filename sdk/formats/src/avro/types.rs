@@ -52,14 +52,23 @@ pub(super) struct Record {
     pub(super) is_decimal: bool,
 }
 
-#[derive(PartialEq)]
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
     pub(super) ty: Type,
+    /// True if its strings are Debezium's timestamps with a zone.
+    pub(super) is_zoned: bool,
     pub(super) has_default: bool,
     /// The default's bytes, if it fits the type.
     pub(super) default: Option<Vec<u8>>,
+}
+
+/// Two definitions of a field agree if they have the same bytes and the same JSON.
+impl PartialEq for Field {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.name, &self.aliases, &self.ty, self.has_default, &self.default)
+            == (&other.name, &other.aliases, &other.ty, other.has_default, &other.default)
+    }
 }
 
 #[derive(PartialEq)]

@@ -110,7 +110,12 @@ impl<'a> Builder<'a> {
             self.read_objects(&mut rules)?;
             self.read_combinators(&mut rules)?;
         }
-        Ok(Node { rules, has_default: self.json("default").is_some(), ..Node::default() })
+        let format = self.json("format").and_then(Json::as_str).map(str::to_owned);
+        let names = match self.json("properties") {
+            Some(Json::Object(members)) => members.map(|(name, _)| name.to_owned()).collect(),
+            _ => Vec::new(),
+        };
+        Ok(Node { rules, format, names, has_default: self.json("default").is_some(), ..Node::default() })
     }
 
     fn read_values(&mut self, rules: &mut Rules) -> Result<(), String> {

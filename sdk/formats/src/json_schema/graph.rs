@@ -55,6 +55,10 @@ pub(super) struct Node {
     /// All links of `rules`. Nodes with equal rules have them in the same order.
     pub(super) links: Vec<usize>,
     pub(super) has_default: bool,
+    /// `format`, also if it is only a note.
+    pub(super) format: Option<String>,
+    /// The names of `properties`, in their written order.
+    pub(super) names: Vec<String>,
     /// The size of the rules, as steps of work.
     pub(super) weight: usize,
 }
