@@ -19,6 +19,7 @@ mod capture;
 mod catalog;
 mod changes;
 mod check;
+mod columns;
 mod config;
 mod guard;
 mod hash;
@@ -57,7 +58,7 @@ fn description(config: Config) -> Result<Description> {
     Ok(Description { writes: Some(kind), marks_changes: true, catches_up: true, ..Description::default() })
 }
 
-#[source(check = check, stop_warning = stop_warning, captured = names::captured)]
+#[source(check = check, stop_warning = stop_warning, captured = names::captured, columns = columns::columns)]
 fn postgres_changes(source: &mut Source, config: &Config) -> Result<()> {
     let mut capture = Capture::start(source, config)?;
     let result = run(&mut capture);

@@ -6,7 +6,19 @@ The build derives what a plugin may use from the names that it imports from this
 from . import consumer, http, metrics, positions, producer, secrets, timers
 from ._errors import HostError, Invalid, NotGranted, NotOwned, Reject, Retry, Stop, Stopping, Unavailable
 from ._partial import Partial, PartialNumbers
-from ._plugin import captured, check, compare, describe, refusal, sink, sink_loop, source, stop_warning, transform
+from ._plugin import (
+    captured,
+    check,
+    columns,
+    compare,
+    describe,
+    refusal,
+    sink,
+    sink_loop,
+    source,
+    stop_warning,
+    transform,
+)
 from ._record import DROP, Outputs, Record
 from ._scope import in_order
 from ._state import State, Table
@@ -33,6 +45,7 @@ __all__ = [
     "Windows",
     "captured",
     "check",
+    "columns",
     "compare",
     "consumer",
     "describe",

@@ -122,5 +122,9 @@ def captured() -> Any:
     return _ask("captured", _config, [], list)
 
 
+def columns(table: Any) -> Any:
+    return _ask("columns", _config, [], list, table)
+
+
 def refusal(feeds: list[Any]) -> Any:
     return _ask("refusal", _config, None, lambda why: text(why) if why else None, feeds)

@@ -19,7 +19,13 @@ Check = TypeVar("Check", bound=Callable[..., Iterable[tuple[Literal["ok", "warni
 
 MARK = "__millstream__"
 ROLES = ("transform", "sink", "sink_loop", "source")
-_PARAMETERS = {"transform": ["record"], "sink": ["record"], "compare": ["earlier"], "refusal": ["feeds"]}
+_PARAMETERS = {
+    "transform": ["record"],
+    "sink": ["record"],
+    "compare": ["earlier"],
+    "columns": ["table"],
+    "refusal": ["feeds"],
+}
 
 
 def _mark(function: F, role: str) -> F:
@@ -73,6 +79,11 @@ def stop_warning(function: F) -> F:
 def captured(function: F) -> F:
     """Marks a function of `(config)` that implements `captured` of copies.wit, with the raw bindings' types."""
     return _mark(function, "captured")
+
+
+def columns(function: F) -> F:
+    """Marks a function of `(table, config)` that implements `columns` of copies.wit."""
+    return _mark(function, "columns")
 
 
 def refusal(function: F) -> F:

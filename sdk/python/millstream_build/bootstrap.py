@@ -69,6 +69,7 @@ class Exports:
     check = forward("check")
     stop_warning = forward("stop_warning")
     captured = forward("captured")
+    columns = forward("columns")
     refusal = forward("refusal")
 
 

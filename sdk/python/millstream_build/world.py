@@ -45,6 +45,7 @@ NEEDS = {
     "check": "diagnostics",
     "stop_warning": "diagnostics",
     "captured": "tables",
+    "columns": "tables",
     "refusal": "tables",
 }
 # Code that sends requests through the standard library has one of these texts.

@@ -205,7 +205,7 @@ pub use transform::{NoConfig, Transform};
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __export_run {
-    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)? $(; $captured:expr, $refusal:expr)?) => {
+    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)? $(; $captured:expr, $columns:expr, $refusal:expr)?) => {
         const _: fn(&$config) -> $crate::Result<()> = $run;
         $(
             const _: fn(&$config) -> Option<$crate::run::connector::Check> = $check;
@@ -213,6 +213,8 @@ macro_rules! __export_run {
         )?
         $(
             const _: fn(&$config) -> Vec<$crate::run::copies::Table> = $captured;
+            const _: fn(&$crate::run::copies::Table, &$config) -> $crate::Result<Vec<$crate::run::copies::Column>> =
+                $columns;
             const _: fn(&[$crate::run::copies::Feed], &$config) -> $crate::Result<Option<String>> = $refusal;
         )?
     };

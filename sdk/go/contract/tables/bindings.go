@@ -17,6 +17,15 @@ type Table struct {
 	Topic string
 }
 
+// A field of the rows in a table's records.
+type Column struct {
+	Name string
+	// Its type in SQL stages, like `numeric(10,2)`. One that they don't have is read as text, with a warning.
+	SqlType string
+	// True if it is a part of the primary key.
+	IsKey bool
+}
+
 // A captured table whose changes reach a sink, directly or through stages without state.
 type Feed struct {
 	// Its topic is the one that the sink reads.
@@ -34,6 +43,9 @@ var Exports struct {
 	// Returns the tables that a source captures. They follow from its configuration: it can reach no other system. The
 	// host keeps the first 1,000 whose names have at most 256 bytes.
 	Captured func() []Table
+	// Returns the columns of one of these tables, at most 1,600, or none if the source doesn't know them. The host asks
+	// only if a SQL query reads the table. It may connect as `refusal` does.
+	Columns func(table Table) ([]Column, error)
 	// Returns the reason why a sink refuses these feeds, with the remedy. `millstream apply` then changes nothing. It may
 	// connect as `check` of `millstream:connector/diagnostics` does, and has the same time. An error means that the sink
 	// can't tell now: the pipeline is applied with a warning.
@@ -50,6 +62,30 @@ func wasmCaptured() uint32 {
 		*abi.At[abi.Span](p) = c.StoreString(v.Schema)
 		*abi.At[abi.Span](p + 8) = c.StoreString(v.Name)
 		*abi.At[abi.Span](p + 16) = c.StoreString(v.Topic)
+	})
+	return p
+}
+
+//go:wasmexport millstream:copies/tables@0.6.0#columns
+func wasmColumns(a0 uint32, a1 uint32, a2 uint32, a3 uint32, a4 uint32, a5 uint32) uint32 {
+	c := abi.BeginExport()
+	table := Table{
+		Schema: abi.LoadString(abi.Span{Address: a0, Length: a1}),
+		Name:   abi.LoadString(abi.Span{Address: a2, Length: a3}),
+		Topic:  abi.LoadString(abi.Span{Address: a4, Length: a5}),
+	}
+	c.End()
+	result, err := Exports.Columns(table)
+	p := c.Allocate(12)
+	if err != nil {
+		*abi.At[bool](p) = true
+		*abi.At[abi.Span](p + 4) = c.StoreString(err.Error())
+		return p
+	}
+	*abi.At[abi.Span](p + 4) = abi.StoreList(c, result, 20, func(p uint32, v Column) {
+		*abi.At[abi.Span](p) = c.StoreString(v.Name)
+		*abi.At[abi.Span](p + 8) = c.StoreString(v.SqlType)
+		*abi.At[bool](p + 16) = v.IsKey
 	})
 	return p
 }

@@ -12,6 +12,7 @@ struct Arguments {
     check: Option<Path>,
     stop_warning: Option<Path>,
     captured: Option<Path>,
+    columns: Option<Path>,
     refusal: Option<Path>,
     /// The function that runs in place of a source's, if the plugin is used as a sink.
     sink: Option<Path>,
@@ -26,9 +27,11 @@ impl Arguments {
                 Some("stop_warning") => &mut arguments.stop_warning,
                 Some("sink") if attribute == "source" => &mut arguments.sink,
                 Some("captured") if attribute == "source" => &mut arguments.captured,
+                Some("columns") if attribute == "source" => &mut arguments.columns,
                 Some("refusal") => &mut arguments.refusal,
                 _ => {
-                    let known = "`check`, `stop_warning`, `refusal`, or in a source `captured` or `sink`";
+                    let known =
+                        "`check`, `stop_warning`, `refusal`, or in a source `captured`, `columns` or `sink`";
                     return Err(meta.error(format!("expected {known}, as in `check = FUNCTION`")));
                 }
             };
@@ -43,7 +46,8 @@ impl Arguments {
 /// `handle` is the type that the function gets from the host.
 pub(crate) fn expand_run(handle: &str, arguments: &Tokens, item: Tokens) -> Result<Tokens, Error> {
     let (attribute, handle) = (handle.to_lowercase(), Ident::new(handle, Span::call_site()));
-    let Arguments { check, stop_warning, captured, refusal, sink } = Arguments::parse(&attribute, arguments)?;
+    let Arguments { check, stop_warning, captured, columns, refusal, sink } =
+        Arguments::parse(&attribute, arguments)?;
     let whole = item.span();
     let Item::Fn(function) = syn::parse2(item)? else {
         return Err(Error::new(whole, format!("#[{attribute}] goes on a function")));
@@ -83,11 +87,13 @@ pub(crate) fn expand_run(handle: &str, arguments: &Tokens, item: Tokens) -> Resu
         let warning = stop_warning.map_or(quote!(None), |warning| quote!(#warning(#argument)));
         quote!(, |__config: &#config| #check, |__config: &#config| #warning)
     });
-    let copies = (captured.is_some() || refusal.is_some()).then(|| {
+    let copies = (captured.is_some() || columns.is_some() || refusal.is_some()).then(|| {
         let captured = captured.map_or(quote!(Vec::new()), |captured| quote!(#captured(#argument)));
+        let columns = columns.map_or(quote!(Ok(Vec::new())), |columns| quote!(#columns(__table, #argument)));
+        let columns = quote!(|__table: &::millstream_sdk::run::copies::Table, __config: &#config| #columns);
         let refusal = refusal.map_or(quote!(Ok(None)), |refusal| quote!(#refusal(__feeds, #argument)));
         let feeds = quote!(&[::millstream_sdk::run::copies::Feed]);
-        quote!(; |__config: &#config| #captured, |__feeds: #feeds, __config: &#config| #refusal)
+        quote!(; |__config: &#config| #captured, #columns, |__feeds: #feeds, __config: &#config| #refusal)
     });
     Ok(quote! {
         #function

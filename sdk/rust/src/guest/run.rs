@@ -18,7 +18,7 @@ use crate::{Error, Result};
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __export_run {
-    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)? $(; $captured:expr, $refusal:expr)?) => {
+    ($config:ty, $run:expr $(, $check:expr, $stop_warning:expr)? $(; $captured:expr, $columns:expr, $refusal:expr)?) => {
         const _: () = {
             struct Plugin;
 
@@ -64,6 +64,16 @@ macro_rules! __export_run {
                     fn captured() -> Vec<$crate::guest::copies::Table> {
                         let tables = CONFIG.with_borrow(|config| config.as_ref().map($captured));
                         $crate::guest::copies::tables(tables.unwrap_or_default())
+                    }
+
+                    fn columns(
+                        table: $crate::guest::copies::Table,
+                    ) -> Result<Vec<$crate::guest::copies::Column>, String> {
+                        let answer = CONFIG.with_borrow(|config| match config {
+                            Some(config) => $columns(&$crate::guest::copies::table(table), config),
+                            None => Err($crate::Error::stop("columns was called before init")),
+                        });
+                        answer.map($crate::guest::copies::columns).map_err($crate::run::connector::__failure)
                     }
 
                     fn refusal(feeds: Vec<$crate::guest::copies::Feed>) -> Result<Option<String>, String> {

@@ -19,7 +19,10 @@
 //! }
 //! ```
 //!
-//! If the plugin has a configuration, both functions get `config: &Config` as their last parameter.
+//! With `columns = FUNCTION`, a source also gives SQL stages the columns of a table. That function gets a `&Table`, may
+//! connect, and returns a `Result<Vec<Column>>`.
+//!
+//! If the plugin has a configuration, all these functions get `config: &Config` as their last parameter.
 
 /// A table whose changes are the records of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +33,17 @@ pub struct Table {
     pub name: String,
     /// A source leaves it empty for the first topic of `to`.
     pub topic: String,
+}
+
+/// A field of the rows in a table's records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    /// The field's name.
+    pub name: String,
+    /// Its type in SQL stages, like `numeric(10,2)`. One that they don't have is read as text, with a warning.
+    pub sql_type: String,
+    /// True if it is a part of the primary key.
+    pub is_key: bool,
 }
 
 /// A captured table whose changes reach a sink, directly or through stages without state.

@@ -94,6 +94,7 @@ fn the_kit_names_every_function_and_every_error_of_the_contract() {
         "run.init",
         "run.run",
         "tables.captured",
+        "tables.columns",
         "tables.refusal",
         "transform.init",
         "transform.transform",

@@ -37,6 +37,27 @@ pub mod exports {
                             .finish()
                     }
                 }
+                /// A field of the rows in a table's records.
+                #[derive(Clone)]
+                pub struct Column {
+                    pub name: _rt::String,
+                    /// Its type in SQL stages, like `numeric(10,2)`. One that they don't have is read as text, with a warning.
+                    pub sql_type: _rt::String,
+                    /// True if it is a part of the primary key.
+                    pub is_key: bool,
+                }
+                impl ::core::fmt::Debug for Column {
+                    fn fmt(
+                        &self,
+                        f: &mut ::core::fmt::Formatter<'_>,
+                    ) -> ::core::fmt::Result {
+                        f.debug_struct("Column")
+                            .field("name", &self.name)
+                            .field("sql-type", &self.sql_type)
+                            .field("is-key", &self.is_key)
+                            .finish()
+                    }
+                }
                 /// A captured table whose changes reach a sink, directly or through stages without state.
                 #[derive(Clone)]
                 pub struct Feed {
@@ -161,6 +182,170 @@ pub mod exports {
                             len8 * (6 * ::core::mem::size_of::<*const u8>()),
                             ::core::mem::size_of::<*const u8>(),
                         );
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_columns_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                    arg2: *mut u8,
+                    arg3: usize,
+                    arg4: *mut u8,
+                    arg5: usize,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result3 = {
+                            let len0 = arg1;
+                            let bytes0 = _rt::Vec::from_raw_parts(
+                                arg0.cast(),
+                                len0,
+                                len0,
+                            );
+                            let len1 = arg3;
+                            let bytes1 = _rt::Vec::from_raw_parts(
+                                arg2.cast(),
+                                len1,
+                                len1,
+                            );
+                            let len2 = arg5;
+                            let bytes2 = _rt::Vec::from_raw_parts(
+                                arg4.cast(),
+                                len2,
+                                len2,
+                            );
+                            T_::columns(Table {
+                                schema: _rt::string_lift(bytes0),
+                                name: _rt::string_lift(bytes1),
+                                topic: _rt::string_lift(bytes2),
+                            })
+                        };
+                        let ptr4 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result3 {
+                            Ok(e) => {
+                                *ptr4.add(0).cast::<u8>() = (0i32) as u8;
+                                let vec8 = e;
+                                let len8 = vec8.len();
+                                let layout8 = _rt::alloc::Layout::from_size_align(
+                                        vec8.len() * (5 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    )
+                                    .unwrap();
+                                let (result8, _cleanup8) = wit_bindgen::rt::Cleanup::new(
+                                    layout8,
+                                );
+                                if let Some(cleanup) = _cleanup8 {
+                                    cleanup.forget();
+                                }
+                                for (i, e) in vec8.into_iter().enumerate() {
+                                    let base = result8
+                                        .add(i * (5 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let Column {
+                                            name: name5,
+                                            sql_type: sql_type5,
+                                            is_key: is_key5,
+                                        } = e;
+                                        let vec6 = (name5.into_bytes()).into_boxed_slice();
+                                        let ptr6 = vec6.as_ptr().cast::<u8>();
+                                        let len6 = vec6.len();
+                                        ::core::mem::forget(vec6);
+                                        *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len6;
+                                        *base.add(0).cast::<*mut u8>() = ptr6.cast_mut();
+                                        let vec7 = (sql_type5.into_bytes()).into_boxed_slice();
+                                        let ptr7 = vec7.as_ptr().cast::<u8>();
+                                        let len7 = vec7.len();
+                                        ::core::mem::forget(vec7);
+                                        *base
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len7;
+                                        *base
+                                            .add(2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>() = ptr7.cast_mut();
+                                        *base
+                                            .add(4 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>() = (match is_key5 {
+                                            true => 1,
+                                            false => 0,
+                                        }) as u8;
+                                    }
+                                }
+                                *ptr4
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len8;
+                                *ptr4
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = result8;
+                            }
+                            Err(e) => {
+                                *ptr4.add(0).cast::<u8>() = (1i32) as u8;
+                                let vec9 = (e.into_bytes()).into_boxed_slice();
+                                let ptr9 = vec9.as_ptr().cast::<u8>();
+                                let len9 = vec9.len();
+                                ::core::mem::forget(vec9);
+                                *ptr4
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len9;
+                                *ptr4
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr9.cast_mut();
+                            }
+                        };
+                        ptr4
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_columns<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {
+                                let l1 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l2 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base7 = l1;
+                                let len7 = l2;
+                                for i in 0..len7 {
+                                    let base = base7
+                                        .add(i * (5 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let l3 = *base.add(0).cast::<*mut u8>();
+                                        let l4 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        _rt::cabi_dealloc(l3, l4, 1);
+                                        let l5 = *base
+                                            .add(2 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<*mut u8>();
+                                        let l6 = *base
+                                            .add(3 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        _rt::cabi_dealloc(l5, l6, 1);
+                                    }
+                                }
+                                _rt::cabi_dealloc(
+                                    base7,
+                                    len7 * (5 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                            }
+                            _ => {
+                                let l8 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                _rt::cabi_dealloc(l8, l9, 1);
+                            }
+                        }
                     }
                 }
                 #[doc(hidden)]
@@ -359,6 +544,12 @@ pub mod exports {
                     /// host keeps the first 1,000 whose names have at most 256 bytes.
                     #[allow(async_fn_in_trait)]
                     fn captured() -> _rt::Vec<Table>;
+                    /// Returns the columns of one of these tables, at most 1,600, or none if the source doesn't know them. The host asks
+                    /// only if a SQL query reads the table. It may connect as `refusal` does.
+                    #[allow(async_fn_in_trait)]
+                    fn columns(
+                        table: Table,
+                    ) -> ::core::result::Result<_rt::Vec<Column>, _rt::String>;
                     /// Returns the reason why a sink refuses these feeds, with the remedy. `millstream apply` then changes nothing. It may
                     /// connect as `check` of `millstream:connector/diagnostics` does, and has the same time. An error means that the sink
                     /// can't tell now: the pipeline is applied with a warning.
@@ -381,6 +572,15 @@ pub mod exports {
                         "cabi_post_millstream:copies/tables@0.6.0#captured")] unsafe
                         extern "C" fn _post_return_captured(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_captured::<$ty > (arg0) } }
+                        #[unsafe (export_name =
+                        "millstream:copies/tables@0.6.0#columns")] unsafe extern "C" fn
+                        export_columns(arg0 : * mut u8, arg1 : usize, arg2 : * mut u8,
+                        arg3 : usize, arg4 : * mut u8, arg5 : usize,) -> * mut u8 {
+                        unsafe { $($path_to_types)*:: _export_columns_cabi::<$ty > (arg0,
+                        arg1, arg2, arg3, arg4, arg5) } } #[unsafe (export_name =
+                        "cabi_post_millstream:copies/tables@0.6.0#columns")] unsafe
+                        extern "C" fn _post_return_columns(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_columns::<$ty > (arg0) } }
                         #[unsafe (export_name =
                         "millstream:copies/tables@0.6.0#refusal")] unsafe extern "C" fn
                         export_refusal(arg0 : * mut u8, arg1 : usize,) -> * mut u8 {
@@ -475,16 +675,18 @@ macro_rules! __export_copier_impl {
         (link_section =
         "component-type:wit-bindgen:0.61.1:millstream:copies@0.6.0:copier:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 341] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 413] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xd8\x01\x01A\x02\x01\
-A\x02\x01B\x0d\x01r\x03\x06schemas\x04names\x05topics\x04\0\x05table\x03\0\0\x01\
-ky\x01ks\x01r\x03\x05table\x01\x08sequence\x02\x0aother-sink\x03\x04\0\x04feed\x03\
-\0\x04\x01p\x01\x01@\0\0\x06\x04\0\x08captured\x01\x07\x01p\x05\x01j\x01\x03\x01\
-s\x01@\x01\x05feeds\x08\0\x09\x04\0\x07refusal\x01\x0a\x04\0\x1emillstream:copie\
-s/tables@0.6.0\x05\0\x04\0\x1emillstream:copies/copier@0.6.0\x04\0\x0b\x0c\x01\0\
-\x06copier\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070\
-.258.3\x10wit-bindgen-rust\x060.61.1";
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xa0\x02\x01A\x02\x01\
+A\x02\x01B\x13\x01r\x03\x06schemas\x04names\x05topics\x04\0\x05table\x03\0\0\x01\
+r\x03\x04names\x08sql-types\x06is-key\x7f\x04\0\x06column\x03\0\x02\x01ky\x01ks\x01\
+r\x03\x05table\x01\x08sequence\x04\x0aother-sink\x05\x04\0\x04feed\x03\0\x06\x01\
+p\x01\x01@\0\0\x08\x04\0\x08captured\x01\x09\x01p\x03\x01j\x01\x0a\x01s\x01@\x01\
+\x05table\x01\0\x0b\x04\0\x07columns\x01\x0c\x01p\x07\x01j\x01\x05\x01s\x01@\x01\
+\x05feeds\x0d\0\x0e\x04\0\x07refusal\x01\x0f\x04\0\x1emillstream:copies/tables@0\
+.6.0\x05\0\x04\0\x1emillstream:copies/copier@0.6.0\x04\0\x0b\x0c\x01\0\x06copier\
+\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10\
+wit-bindgen-rust\x060.61.1";
         };
     };
 }
