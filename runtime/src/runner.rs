@@ -31,7 +31,7 @@ mod shutdown;
 mod thread;
 
 pub use finding::{Finding, FindingLevel};
-pub use instance::copies::{CapturedTable, Feed};
+pub use instance::copies::{CapturedColumn, CapturedTable, Feed};
 pub use positions::{POSITIONS_TOPIC, position_tombstone};
 
 pub(crate) use check::{describe, start};

@@ -69,6 +69,15 @@ impl DeclaredSchemas {
         (Self { file: spec.file.clone(), schemas: comparison.declared.split_off(before) }, problems)
     }
 
+    /// Adds the schemas of the earlier files of a plan. No reference of theirs reaches the registry, because the client
+    /// may lack the right to read it.
+    pub(crate) async fn assume(&mut self, earlier: &[PipelineSpec]) {
+        for file in earlier.iter().rev() {
+            let (declared, _) = Self::check(&MemorySchemas::default(), file, &[]).await;
+            self.schemas.splice(..0, declared.schemas);
+        }
+    }
+
     /// Returns the subjects that get a version or another level.
     pub(crate) fn plan(&self) -> Vec<NamedPlan> {
         let change = |path: &str, old: Value, new: Value| ValueChange { path: path.to_owned(), old, new };

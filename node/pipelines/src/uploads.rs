@@ -9,8 +9,10 @@ use millstream_api::plan::PlanComponent;
 use millstream_api::plugins::{InspectedPlugin, StoredPlugin, plugin_hash};
 use millstream_builtin as builtin;
 use millstream_runtime::pipeline::{self, BUILTIN, PipelineSpec, PluginSource, Problem};
+use millstream_runtime::stage::StageSpec;
 use tokio_util::sync::CancellationToken;
 
+use crate::backend::Snapshot;
 use crate::dependencies::Dependencies;
 use crate::inspect::describe_plugin;
 use crate::plugins::store::{PluginStoreError, Unused};
@@ -73,6 +75,21 @@ impl Uploads {
         let bytes = self.node.plugins.store.get(sha256)?;
         let plugin = self.node.engine.load_shared(stop, &bytes)?;
         Ok(describe_plugin(&plugin, &bytes))
+    }
+
+    /// Loads a source of an applied pipeline. Blocks.
+    pub(crate) fn applied_source(
+        &self,
+        snapshot: &Snapshot,
+        pipeline: &str,
+        name: &str,
+        stop: &CancellationToken,
+    ) -> Option<StageSpec> {
+        let document = PipelineDocument::find(snapshot, pipeline).0.ok()??;
+        let mut spec = document.spec().ok()?;
+        spec.stages.retain(|stage| stage.name == name);
+        let plugins = Uploaded { uploads: self, document: &document, lent: None };
+        pipeline::load_runners(spec, &self.node.engine, &plugins, stop).pop()
     }
 
     pub fn list(&self) -> Result<Vec<StoredPlugin>, PluginStoreError> {

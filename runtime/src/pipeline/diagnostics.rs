@@ -5,12 +5,14 @@
 use std::io;
 
 use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
 use millstream_description::{Earlier, Effect};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{Loader, PluginSource, load_plugins};
-use super::problem::Problems;
+use super::plan::writes;
+use super::problem::{Problem, Problems};
 use super::spec::PipelineSpec;
 use super::validate::{Needs, resolve};
 use crate::clock::SharedClock;
@@ -18,8 +20,11 @@ use crate::environment::Environment;
 use crate::loader::PluginEngine;
 use crate::outputs::cut;
 use crate::plugin::Capabilities;
-use crate::runner::{self, CapturedTable, Feed, Finding};
+use crate::runner::{self, CapturedColumn, CapturedTable, Feed, Finding};
 use crate::stage::{StagePlugin, StageSpec};
+
+/// The most tables whose columns are read at the same time.
+const TABLES_AT_ONCE: usize = 8;
 
 /// Lets these sources and sinks try their connections, all at the same time. Returns the findings of each, or `None` for
 /// one without a check.
@@ -74,6 +79,42 @@ pub fn captured_tables(
     block_on(asked, stop)?.ok_or_else(|| io::Error::other("a source fails to name its tables"))
 }
 
+/// Asks each source for the columns of the table that it writes to a topic. They are empty if it has no such table.
+pub fn captured_columns(
+    asked: &[(&StageSpec, &str)],
+    environment: &Environment,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> io::Result<Vec<Result<Vec<CapturedColumn>, String>>> {
+    let answers = stream::iter(asked).map(|(source, topic)| columns_in(source, topic, environment, clock));
+    block_on(answers.buffered(TABLES_AT_ONCE).collect(), stop)
+}
+
+async fn columns_in(
+    source: &StageSpec,
+    topic: &str,
+    environment: &Environment,
+    clock: &SharedClock,
+) -> Result<Vec<CapturedColumn>, String> {
+    let Some(plugin) = source.plugins.first().filter(|plugin| plugin.plugin.knows_copies()) else {
+        return Ok(Vec::new());
+    };
+    // The source's file is not validated yet.
+    if let Some(problem) = environment.check(&plugin.grants).into_iter().find(|problem| !problem.is_warning) {
+        return Err(format!("{}; {}", problem.message, problem.remedy));
+    }
+    let started = runner::start(source, plugin, environment, clock).await;
+    let mut instance = started.map_err(|error| error.to_string())?;
+    let mut tables = instance.captured_tables().await.ok_or("it fails to name its tables")?;
+    let is_first = source.to.first().is_some_and(|first| **first == *topic);
+    tables.retain(|table| table.topic == topic || (is_first && table.topic.is_empty()));
+    match tables.as_slice() {
+        [] => Ok(Vec::new()),
+        [table] => instance.columns(table).await,
+        _ => Err("it writes several tables to this topic".to_owned()),
+    }
+}
+
 /// Asks these sinks about their feeds, all at the same time. Returns the refusal of each, or the reason why it can't tell.
 pub fn refusals(
     sinks: &[(&StageSpec, Vec<Feed>)],
@@ -97,14 +138,58 @@ pub fn load_runners(
     stop: &CancellationToken,
 ) -> Vec<StageSpec> {
     spec.stages.retain(|stage| stage.runner.is_some());
+    load_parts(spec, engine, plugins, stop).0
+}
+
+/// Loads the parts of an unsplit `spec` whose records reach its queries, and notes the descriptions of their transforms
+/// in it. Returns those that load, and the problems of the others.
+pub fn load_writers(
+    spec: &mut PipelineSpec,
+    engine: &PluginEngine,
+    plugins: &dyn PluginSource,
+    clock: &SharedClock,
+    stop: &CancellationToken,
+) -> (Vec<StageSpec>, Vec<Problem>) {
+    let mut writers = spec.clone();
+    let mut others = std::mem::take(&mut writers.stages);
+    let mut topics: Vec<String> = spec.sql_inputs().into_iter().map(str::to_owned).collect();
+    while let Some(topic) = topics.pop() {
+        for part in others.extract_if(.., |part| part.sql.is_none() && writes(part, &topic)) {
+            topics.extend(part.from.iter().map(|(from, _)| from.clone()));
+            writers.stages.push(part);
+        }
+    }
+    let (stages, problems) = load_parts(writers, engine, plugins, stop);
+    for part in spec.stages.iter_mut().filter(|part| part.runner.is_none()) {
+        let Some(stage) = stages.iter().find(|stage| stage.name == part.name) else { continue };
+        for (used, plugin) in part.plugins.iter_mut().zip(&stage.plugins) {
+            if plugin.plugin.has_description() {
+                let config = plugin.instance_config(stage, clock, Capabilities::default());
+                if let Ok(Ok(description)) = block_on(plugin.plugin.describe(config), stop) {
+                    used.step.description = description;
+                }
+            }
+        }
+    }
+    (stages, problems)
+}
+
+fn load_parts(
+    mut spec: PipelineSpec,
+    engine: &PluginEngine,
+    plugins: &dyn PluginSource,
+    stop: &CancellationToken,
+) -> (Vec<StageSpec>, Vec<Problem>) {
     let used = spec.stages.iter().flat_map(|stage| &stage.plugins);
     spec.plugins.retain(|plugin| used.clone().any(|used| used.name == plugin.name));
-    let mut ignored = Problems::new(&spec.file);
-    let loaded = load_plugins(&spec, &Loader { engine, source: plugins, stop }, &mut ignored);
-    spec.stages
+    let mut problems = Problems::new(&spec.file);
+    let loaded = load_plugins(&spec, &Loader { engine, source: plugins, stop }, &mut problems);
+    let stages = spec
+        .stages
         .iter()
-        .filter_map(|stage| resolve(&spec, stage, &loaded, &mut Needs::default(), &mut ignored))
-        .collect()
+        .filter_map(|stage| resolve(&spec, stage, &loaded, &mut Needs::default(), &mut problems))
+        .collect();
+    (stages, problems.into_sorted())
 }
 
 /// Returns the names and the warnings of the sources and sinks that have one. A plugin that does not start has none.

@@ -2,13 +2,14 @@
 
 use std::io;
 
-use millstream_pipelines::is_node_topic;
+use millstream_pipelines::columns;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
-    BUILTIN, DirPlugins, PipelineSpec, Planned, PluginSource, StageDefinition, TopicCatalogue, TopicSpec,
-    World, make_plan,
+    BUILTIN, DirPlugins, PipelineSpec, Planned, PluginSource, StageDefinition, World, make_plan,
 };
+use millstream_runtime::schemas::MemorySchemas;
+use millstream_shared::no_topics::NoTopics;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::plugin::compile;
@@ -16,13 +17,21 @@ use crate::input::oci::Puller;
 use crate::input::pipeline_file::PipelineFile;
 
 /// `spec` is that of the file, unsplit. A plugin that can't be loaded counts as one without a description.
-pub(in crate::cli) fn plan(file: &PipelineFile, spec: &PipelineSpec, engine: &PluginEngine) -> Planned {
+pub(in crate::cli) fn plan(
+    file: &PipelineFile,
+    spec: &PipelineSpec,
+    engine: &PluginEngine,
+    registry: MemorySchemas,
+) -> Planned {
     let formats = |_: &str, _: &str| Default::default();
     let world = World { topics: &NoTopics, others: &[], environment: &Default::default(), formats: &formats };
+    let plugins = LocalPlugins::of(file);
+    let mut spec = spec.clone();
+    spec.found = columns::without_node(&spec, engine, &plugins, registry);
     make_plan(
-        spec,
+        &spec,
         engine,
-        &LocalPlugins::of(file),
+        &plugins,
         &world,
         &Default::default(),
         &SystemClock::shared(),
@@ -37,36 +46,8 @@ pub(in crate::cli) fn described(file: &PipelineFile, wanted: fn(&StageDefinition
     written.plugins.retain(|plugin| {
         uses.clone().any(|used| used.name == plugin.name) && LocalPlugins::of(file).is_described(&plugin.file)
     });
-    file.spec.with_plan(&plan(file, &written, &compile::engine()).plan).unwrap_or_else(|_| file.spec.clone())
-}
-
-/// A cluster without topics, which accepts any new one.
-pub(in crate::cli) struct NoTopics;
-
-impl TopicCatalogue for NoTopics {
-    fn partitions_of(&self, _: &str) -> Option<i32> {
-        None
-    }
-
-    fn names(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    fn is_internal(&self, topic: &str) -> bool {
-        is_node_topic(topic)
-    }
-
-    fn is_view(&self, _: &str) -> bool {
-        false
-    }
-
-    fn config_of(&self, _: &str, _: &str) -> Option<String> {
-        None
-    }
-
-    fn check_new(&self, _: &TopicSpec) -> Result<(), String> {
-        Ok(())
-    }
+    let planned = plan(file, &written, &compile::engine(), MemorySchemas::default());
+    file.spec.with_plan(&planned.plan).unwrap_or_else(|_| file.spec.clone())
 }
 
 /// The built-in plugins, the files beside the pipeline, and the plugins that were pulled.

@@ -11,12 +11,15 @@ use millstream_runtime::pipeline::{
     OnErrorSpec, Pipeline, PipelineSpec, Place, Planned, Problem, Severity, TopicSpec, World, did_you_mean,
     unknown_tables, validate,
 };
+use millstream_runtime::schemas::MemorySchemas;
+use millstream_shared::no_topics::NoTopics;
 use tokio_util::sync::CancellationToken;
 
 use super::case::Case;
 use crate::admin::client::report_warnings;
 use crate::cli::cases::grants::GrantsDir;
-use crate::cli::pipeline::offline::{self, LocalPlugins, NoTopics};
+use crate::cli::cases::schemas::registry_of;
+use crate::cli::pipeline::offline::{self, LocalPlugins};
 use crate::cli::pipeline::pull;
 use crate::cli::plugin::compile;
 use crate::input::oci::Puller;
@@ -25,8 +28,8 @@ use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::remark;
 
-/// The file of a pipeline, and a case's variables, secrets and partitions.
-type Settings = (PathBuf, BTreeMap<String, String>, BTreeMap<String, String>, BTreeMap<String, i32>);
+/// The file of a pipeline, and a case's variables, secrets, partitions and schemas.
+type Settings = (PathBuf, BTreeMap<String, String>, BTreeMap<String, String>, BTreeMap<String, i32>, String);
 
 pub(super) struct Preparer {
     engine: PluginEngine,
@@ -58,7 +61,9 @@ impl Preparer {
     }
 
     pub(super) fn prepare(&mut self, pipeline: &Path, case: &Case) -> Result<Rc<Prepared>, String> {
-        let settings = (pipeline.to_owned(), case.set.clone(), case.secrets.clone(), case.partitions.clone());
+        let schemas = format!("{:?}", case.schemas);
+        let settings =
+            (pipeline.to_owned(), case.set.clone(), case.secrets.clone(), case.partitions.clone(), schemas);
         if let Some(prepared) = self.prepared.get(&settings) {
             return prepared.clone();
         }
@@ -90,8 +95,12 @@ impl Preparer {
         self.warn(&file);
         self.known.extend(file.variables.iter().cloned());
         case.set.keys().try_for_each(|name| check_name("variable", name, file.variables.iter()))?;
-        let planned = self.plan(&file).map_err(text_of)?;
+        let (registry, _) = registry_of(&case.schemas)?;
+        let planned = self.plan(&file, registry).map_err(text_of)?;
         let split = file.spec.with_plan(&planned.plan).map_err(|problems| self.errors(&file, problems))?;
+        if split.stages.iter().any(|part| part.sql.is_some() && part.piece.is_none()) {
+            return Err(self.errors(&file, planned.problems));
+        }
         let mut spec = with_all_topics(&split, &case.partitions)?;
         let granted: Vec<_> = spec.plugins.iter().flat_map(|plugin| &plugin.grants.secrets).collect();
         case.secrets.keys().try_for_each(|name| check_name("secret", name, granted.iter()))?;
@@ -141,16 +150,18 @@ impl Preparer {
     }
 
     /// Plans the file as a node does. Sources and sinks don't run, so only those with a description are compiled.
-    fn plan(&self, file: &PipelineFile) -> Result<Planned, Failure> {
+    fn plan(&self, file: &PipelineFile, registry: MemorySchemas) -> Result<Planned, Failure> {
         let mut spec = file.spec.unsplit();
         let plugins = LocalPlugins::of(file);
         let transforms =
             spec.stages.iter().filter(|part| part.runner.is_none()).flat_map(|part| &part.plugins);
         spec.plugins.retain(|plugin| {
-            transforms.clone().any(|used| used.name == plugin.name) || plugins.is_described(&plugin.file)
+            transforms.clone().any(|used| used.name == plugin.name)
+                || spec.functions.iter().any(|function| function.plugin.name == plugin.name)
+                || plugins.is_described(&plugin.file)
         });
         pull(file, &spec.plugins)?;
-        Ok(offline::plan(file, &spec, &self.engine))
+        Ok(offline::plan(file, &spec, &self.engine, registry))
     }
 
     /// Prints the warnings, and returns the errors.
@@ -211,7 +222,7 @@ fn all_topics(spec: &PipelineSpec) -> Vec<TopicSpec> {
         spec.stdio.iter().flat_map(|part| &part.topics).map(|(topic, place)| (topic, *place)).collect();
     for part in &spec.stages {
         let named = part.from.iter().chain(&part.to).map(|(topic, place)| (topic, *place));
-        used.extend(named.filter(|(topic, _)| Some(topic.as_str()) != part.repartition_topic()));
+        used.extend(named.filter(|(topic, _)| !part.is_shuffle(topic)));
         used.extend(part.tables.iter().map(|table| (&table.topic, table.place)));
         if let OnErrorSpec::DeadLetter { topic, place } = &part.on_error {
             used.push((topic, *place));

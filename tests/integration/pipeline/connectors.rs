@@ -143,6 +143,24 @@ fn a_sink_refuses_the_tables_that_reach_it_before_anything_changes() {
 }
 
 #[test]
+fn a_source_gives_a_query_the_columns_of_its_table() {
+    let node = Node::start();
+    for (columns, is_accepted, expected) in [
+        (json!([["id", "bigint", true], ["mood", "feeling", false]]), true, "is read as text"),
+        (json!([["x".repeat(257), "text", false]]), false, "more than 256 bytes"),
+        (json!("error"), false, "no columns of t"),
+        (json!("trap"), false, "can't describe its table"),
+    ] {
+        let sources = json!({"capture": source(&json!({"captured": [["s", "t", ""]], "columns": columns}))});
+        let stages = json!({"query": {"sql": "SELECT id + 1 AS n, mood FROM \"out\"", "to": "in"}});
+        let (_dir, file) = file(peer(), &[], json!({"sources": sources, "stages": stages}));
+        let ended = admin(&node, &["validate", &text(&file)]);
+        let output = format!("{}{}", ended.stdout, ended.stderr);
+        assert!(ended.status.success() == is_accepted && output.contains(expected), "{output}");
+    }
+}
+
+#[test]
 fn a_bad_description_refuses_its_pipeline() {
     let node = Node::start();
     for (description, expected) in [

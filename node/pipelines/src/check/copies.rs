@@ -5,9 +5,7 @@ use std::io;
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Problem, Severity, captured_tables, load_runners, refusals,
-};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, Severity, captured_tables, refusals};
 use millstream_runtime::runner::{CapturedTable, Feed};
 use millstream_runtime::stage::StageSpec;
 use tokio_util::sync::CancellationToken;
@@ -18,10 +16,8 @@ use super::feeds::{Route, routes};
 use crate::backend::Snapshot;
 use crate::dependencies::Dependencies;
 use crate::problems::warning_of;
-use crate::stored::document::PipelineDocument;
 use crate::stored::has_changelog;
 use crate::stored::parts::Part;
-use crate::uploads::Uploaded;
 
 /// Limits of all feeds that a sink gets.
 const FEEDS_MAX: usize = 10_000;
@@ -57,6 +53,7 @@ impl Copies {
                 _ => !stage.has_state(),
             })
         }));
+        parts.retain(|part| part.query.is_none());
         let partitions_of = |topic: &str| {
             let defined = pipeline.topics.iter().find(|of| of.name == topic).and_then(|of| of.partitions);
             let existing = snapshot.partition_count(topic);
@@ -113,7 +110,7 @@ impl Copies {
             }
             let source = match *pipeline == self.spec.name {
                 true => self.pipeline.stages.iter().find(|stage| stage.name == *name).cloned(),
-                false => self.applied_source(pipeline, name, diagnostics, stop),
+                false => diagnostics.uploads.applied_source(&self.snapshot, pipeline, name, stop),
             };
             let source = source.ok_or_else(|| io::Error::other("a source can't be loaded"))?;
             captured.insert(
@@ -122,20 +119,6 @@ impl Copies {
             );
         }
         Ok(captured)
-    }
-
-    fn applied_source(
-        &self,
-        pipeline: &str,
-        name: &str,
-        diagnostics: &Diagnostics,
-        stop: &CancellationToken,
-    ) -> Option<StageSpec> {
-        let document = PipelineDocument::find(&self.snapshot, pipeline).0.ok()??;
-        let mut spec = document.spec().ok()?;
-        spec.stages.retain(|stage| stage.name == name);
-        let plugins = Uploaded { uploads: &diagnostics.uploads, document: &document, lent: None };
-        load_runners(spec, &diagnostics.node.engine, &plugins, stop).pop()
     }
 
     /// Returns the feeds of a sink, and of the others with its component. Returns `None` if they are too many.
