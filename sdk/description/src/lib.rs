@@ -33,6 +33,8 @@ pub const GONE_HEADER: &str = "postgres.gone";
 pub const CAUGHT_UP_GAUGE: &str = "caught_up";
 /// The store in which a transform can count the records that it holds back. `millstream status` shows its key `count`.
 pub const WAITING_STORE: &str = "millstream.waiting";
+/// The key of the wall clock timer for [`Description::starts`]. It can fire any number of times.
+pub const START_TIMER: &[u8] = b"\0start";
 
 /// The behaviour of a plugin with one configuration. The default is a transform that may change or drop each record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +141,13 @@ pub struct Description {
     /// Set if it takes records that were added up before its shuffle. That needs `fields` and `keeps_time`.
     #[serde(skip_serializing_if = "is_default")]
     pub combines: Option<Combines>,
+    /// True if it reports the time of each record in an output without a key and a value. The host removes those
+    /// outputs, and the clock of the partition follows only them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ticks: bool,
+    /// True if it gets [`START_TIMER`] whenever it starts to work on a partition, even on an empty one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub starts: bool,
     /// True if it imports stores or timers. The host sets this itself.
     #[serde(skip_serializing_if = "is_default")]
     pub has_state: bool,

@@ -67,6 +67,8 @@ type Description struct {
 	Warning         string   `json:"warning,omitzero"`
 	StateIsOptional bool     `json:"state_is_optional,omitzero"`
 	StateSets       string   `json:"state_sets,omitzero"`
+	Ticks           bool     `json:"ticks,omitzero"`
+	Starts          bool     `json:"starts,omitzero"`
 	Fields          []string `json:"fields,omitzero"`
 
 	Combines *Combines `json:"combines,omitzero"`

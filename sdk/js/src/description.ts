@@ -19,6 +19,8 @@ type Flag =
   | "encodes"
   | "sets_time"
   | "state_is_optional"
+  | "ticks"
+  | "starts"
   | "joins";
 
 export interface Description extends Partial<Record<Flag, boolean>> {
