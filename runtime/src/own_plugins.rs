@@ -6,5 +6,7 @@ pub const REKEY: &str = "builtin:rekey";
 pub const REGROUP: &str = "builtin:regroup";
 /// Runs the condition of a search.
 pub const JQ: &str = "jq";
-/// The remedy for records with a schema.
+/// Runs the pieces of a query.
+pub const SQL: &str = "builtin:sql";
+/// Decodes the inputs of queries. It is also the remedy for records with a schema.
 pub const DECODE: &str = "builtin:decode";

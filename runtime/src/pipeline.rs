@@ -33,7 +33,10 @@ mod topics;
 mod validate;
 mod yaml;
 
-pub use diagnostics::{captured_tables, check_connections, compare, load_runners, refusals, stop_warnings};
+pub use diagnostics::{
+    captured_columns, captured_tables, check_connections, compare, load_runners, load_writers, refusals,
+    stop_warnings,
+};
 pub use flow::{flow_to, table_writers};
 pub use granted_paths::replace_granted_paths;
 pub use level::needs_of_level_2;
@@ -45,15 +48,16 @@ pub use millstream_description::{
 pub use node::file_values;
 pub use passwords::{PASSWORD_REMEDY, refuse_passwords};
 pub use plan::{
-    Outdated, OutdatedStages, Plan, Planned, Reading, Shuffle, Step, make_plan, outdated_stages, release_0_3,
+    FoundColumns, Outdated, OutdatedStages, Plan, Planned, Reading, Shuffle, Step, Upstream, input_kind,
+    known_columns, make_plan, outdated_stages, release_0_3, upstream,
 };
 pub use problem::{Place, Problem, Severity, did_you_mean};
 pub use schema::json_schema;
 pub use schema_files::{SchemaFile, schema_files};
 pub use spec::{
-    BUILTIN, InlineOptions, OnErrorSpec, Optimize, PipelineSpec, PluginSpec, PluginUse, ReferenceSpec,
-    Repartition, SchemaSpec, StageDefinition, StdioConfig, StdioPart, TopicSpec, builtin_of, parse,
-    parse_level_1, parse_planned, parse_yaml_1_1, unknown_builtin,
+    BUILTIN, FunctionSpec, InlineOptions, OnErrorSpec, Optimize, PipelineSpec, PluginSpec, PluginUse,
+    QueryPiece, ReferenceSpec, Repartition, SchemaSpec, SqlStage, StageDefinition, StdioConfig, StdioPart,
+    TopicSpec, builtin_of, parse, parse_level_1, parse_planned, parse_yaml_1_1, unknown_builtin,
 };
 pub use topics::TopicCatalogue;
 pub use validate::{Validated, World, validate};
@@ -71,6 +75,13 @@ pub struct Pipeline {
     pub stages: Vec<StageSpec>,
     /// Ingests and views.
     pub inlines: Vec<InlineSpec>,
+}
+
+impl Pipeline {
+    /// Returns the topics of the file that the query of a piece reads.
+    pub fn query_inputs(&self, piece: &StageSpec) -> Vec<std::sync::Arc<str>> {
+        piece.query_inputs(&self.stages)
+    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ use tokio_util::task::TaskTracker;
 
 pub use self::change::{Change, stays_finished};
 use self::inlines::Inlines;
-pub use self::lockstep::{Lockstep, StoredRecord};
+pub use self::lockstep::{BulkTopics, Lockstep, StoredRecord};
 pub use self::pauses::Pauses;
 pub use self::state::StateQueryError;
 use crate::clock::SharedClock;

@@ -50,11 +50,13 @@ pub use narrowing::{MARK_HEADER, Mark, ShuffleSpec};
 pub use observe::consumer_lag::consumer_lag;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
-pub use output::repartition::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER, repartition_topic};
+pub use output::repartition::{
+    KEY_HEADER, REPARTITION_PREFIX, SHUFFLE_BYTES_MAX, SOURCE_HEADER, repartition_topic,
+};
 pub use shadow::{Shadow, ShadowSample, add_diff};
 pub(crate) use spec::COMMIT_INTERVAL_MAX;
 pub use spec::{
-    Deletes, KeyUse, Numbering, Numbers, OnError, PLUGINS_MAX, Previous, RetryPolicy, RunnerSpec,
+    Deletes, KeyUse, Numbering, Numbers, OnError, PLUGINS_MAX, PieceUse, Previous, RetryPolicy, RunnerSpec,
     StagePlugin, StageSpec, TOPICS_MAX, plugin_principal,
 };
 pub use status::{StageEvent, StageFailure, StageState, StageStatus};

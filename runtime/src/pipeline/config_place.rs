@@ -27,6 +27,11 @@ pub(super) fn locate(file: &str, used: &PluginUse, config: &str, reason: &str) -
     Some((place_in(file, node, line, column).unwrap_or(node.place), format!("{key:?}: {message}")))
 }
 
+/// Returns the place in the file of a place in the SQL that `node` has.
+pub(super) fn place_in_sql(file: &str, node: &Node, place: millstream_sql::Place) -> Place {
+    place_in(file, node, place.line as usize, place.column as usize).unwrap_or(node.place)
+}
+
 fn inner<'n>(node: &'n Node, key: &str) -> Option<&'n Node> {
     match &node.value {
         Value::List(list) => list.get(key.parse::<usize>().ok()?),

@@ -41,6 +41,12 @@ impl<'a> Fields<'a> {
         Some(&self.rest.remove(at).1)
     }
 
+    /// Returns the place of a key that does not belong here.
+    pub(super) fn remove(&mut self, name: &str) -> Option<Place> {
+        let at = self.rest.iter().position(|(key, _)| key.name == name)?;
+        Some(self.rest.remove(at).0.place)
+    }
+
     pub(super) fn require(&mut self, name: &'static str, problems: &mut Problems) -> Option<&'a Node> {
         let node = self.take(name);
         if node.is_none() {
@@ -53,6 +59,22 @@ impl<'a> Fields<'a> {
     pub(super) fn string(&mut self, name: &'static str, problems: &mut Problems) -> Option<(String, Place)> {
         let node = self.take(name)?;
         Some((string(node, &format!("{name:?} of {}", self.what), problems)?, node.place))
+    }
+
+    /// Reads a string, and adds a problem with this remedy if `parse` refuses it.
+    pub(super) fn parsed<T>(
+        &mut self,
+        name: &'static str,
+        parse: impl Fn(&str) -> Option<T>,
+        remedy: &str,
+        problems: &mut Problems,
+    ) -> Option<T> {
+        let (text, place) = self.string(name, problems)?;
+        let value = parse(&text);
+        if value.is_none() {
+            problems.error(place, format!("{name:?} of {} is {text:?}", self.what), Some(remedy.to_owned()));
+        }
+        value
     }
 
     /// Returns the value if it is a whole number from `min` to `max`, inclusive. If the name has a unit, like

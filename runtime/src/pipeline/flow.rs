@@ -116,6 +116,7 @@ fn add(
     }
     let timing = match stage.time.field {
         Some(_) => Timing::Sets,
+        None if stage.descriptions().any(|plugin| plugin.ticks) => Timing::Sets,
         None if stage.descriptions().all(|plugin| plugin.keeps_time) => Timing::Keeps,
         None => Timing::Unknown,
     };

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use millstream_description::{Takes, Waits};
+
 use super::problem::Place;
-use super::spec::{PipelineSpec, TopicSpec};
+use super::spec::{PipelineSpec, StageDefinition, TopicSpec};
 use super::topics::{TopicCatalogue, read, written};
 use crate::batch::Position;
 
@@ -73,12 +75,37 @@ impl PipelineSpec {
         let inputs = self.stages.iter().flat_map(|part| &part.from);
         let printed = self.stdio.iter().filter(|part| !part.is_input).flat_map(|part| &part.topics);
         let (key, value) = match (is_table, inputs.chain(printed).any(|(input, _)| input == topic)) {
-            (false, _) => return BTreeMap::new(),
+            _ if self.may_compact_result(topic) => ("cleanup.policy", "compact"),
+            (false, _) if self.table_query(topic).is_none() => return BTreeMap::new(),
             (true, false) => ("cleanup.policy", "compact"),
             // The other readers need each record.
-            (true, true) => ("retention.ms", "-1"),
+            _ => ("retention.ms", "-1"),
         };
         BTreeMap::from([(key.to_owned(), value.to_owned())])
+    }
+
+    fn table_query(&self, topic: &str) -> Option<&StageDefinition> {
+        self.query_writing(topic).filter(|writer| writer.query().is_some_and(|query| query.is_table))
+    }
+
+    /// True if each record of a query's table has a key, and no reader needs the earlier versions of a row.
+    fn may_compact_result(&self, topic: &str) -> bool {
+        let Some((writer, plan)) = self.table_query(topic).zip(self.plan.as_ref()) else { return false };
+        let keeps_rows = |reader: &StageDefinition| {
+            // A query that waits for event time may join as of a time.
+            let mut of_query = self.pieces_of(reader.name_in_file()).flat_map(StageDefinition::descriptions);
+            match reader.runner {
+                Some(_) => reader.descriptions().any(|sink| sink.takes == Takes::Rows),
+                None => reader.reads_rows() && of_query.all(|plugin| plugin.waits != Waits::ForTime),
+            }
+        };
+        plan.computes_table(&writer.name)
+            && self.stdio.iter().flat_map(|part| &part.topics).all(|(printed, _)| printed != topic)
+            && self
+                .stages
+                .iter()
+                .filter(|part| part.from.iter().any(|(from, _)| from == topic))
+                .all(keeps_rows)
     }
 }
 

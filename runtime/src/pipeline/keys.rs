@@ -6,9 +6,10 @@ use std::time::Duration;
 use millstream_description::{Groups, Keys, Kind, Takes};
 
 use super::flow::fills_table;
-use super::order::{numbering_of, readers};
-use super::spec::{PipelineSpec, Repartition, StageDefinition};
-use crate::stage::{Deletes, KeyUse};
+use super::order::{bits, numbering_of, readers};
+use super::spec::{PipelineSpec, PluginUse, Repartition, StageDefinition};
+use crate::partitioner::fnv1a;
+use crate::stage::{Deletes, KeyUse, PieceUse};
 use crate::state::CopiedRows;
 
 /// The most records of a call to a plugin that reads state or runs a pattern for each record.
@@ -43,6 +44,25 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
             .take_while(|deletes| matches!(deletes, Deletes::Checked | Deletes::Converted))
             .count(),
     };
+    keys.ticks = bits(stage.descriptions().map(|plugin| plugin.ticks));
+    keys.starts = stage.descriptions().any(|plugin| plugin.starts);
+    if let Some(piece) = &stage.piece {
+        let reads_shuffle = stage.shuffle_input().is_some();
+        let is_program = |used: &PluginUse| !used.step.is_function && !used.step.description.decodes;
+        keys.is_always_hashed |= reads_shuffle;
+        keys.broadcasts = piece.reads_table() && !piece.is_last();
+        keys.deleting_plugins = if piece.reads_table() { stage.plugins.len() } else { 0 };
+        keys.piece = Some(PieceUse {
+            query: fnv1a(stage.name_in_file().as_bytes()),
+            is_single: piece.is_single(),
+            is_last: piece.is_last(),
+            functions: bits(stage.plugins.iter().map(|used| used.step.is_function)),
+            needed_plugins: bits(
+                stage.plugins.iter().map(|used| reads_shuffle || (!piece.is_last() && is_program(used))),
+            ),
+            needs_outputs: piece.query.pieces.len() > 1 || piece.reads_table(),
+        });
+    }
     keys
 }
 
@@ -62,16 +82,20 @@ fn feeds_copy<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition, seen: &mut 
         return part.descriptions().any(|sink| sink.takes != Takes::Any);
     }
     !part.reading.is_regrouped
+        && part.piece.is_none()
         && seen.insert(&part.name)
         && readers(spec, part).any(|reader| feeds_copy(spec, reader, seen))
 }
 
-/// Returns the records of a part's input that pass no state, and then replace rows in a sink.
+/// Returns the records of a part's input that pass no state, and then replace rows in a sink or in a query.
 fn copied_rows<'a>(
     spec: &'a PipelineSpec,
     part: &'a StageDefinition,
     seen: &mut BTreeSet<&'a str>,
 ) -> Option<CopiedRows> {
+    if let Some(piece) = &part.piece {
+        return piece.reads_table().then_some(CopiedRows::All);
+    }
     let has_state = part.descriptions().any(|plugin| plugin.has_state && plugin.looks_up.is_none());
     if has_state || !seen.insert(&part.name) {
         return None;

@@ -86,7 +86,7 @@ pub(super) struct Loaded {
 }
 
 pub(super) struct LoadedVersion {
-    plugin: Arc<Plugin>,
+    pub(super) plugin: Arc<Plugin>,
     number: u32,
     config: serde_json::Value,
     limits: PluginLimits,

@@ -12,7 +12,7 @@ use super::yaml::{PlainMessages, yaml_options};
 /// Maximum size of a pipeline file. Such files are written by hand.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Node {
     pub(super) place: Place,
     pub(super) value: Value,
@@ -22,8 +22,9 @@ pub(super) struct Node {
     written: String,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) enum Value {
+    #[default]
     Null,
     Bool(bool),
     /// From the lowest i64 to the highest u64.

@@ -36,7 +36,7 @@ pub(super) fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbe
     }
 }
 
-fn bits(flags: impl Iterator<Item = bool>) -> u64 {
+pub(super) fn bits(flags: impl Iterator<Item = bool>) -> u64 {
     (0..u64::BITS).zip(flags).map(|(at, flag)| u64::from(flag) << at).sum()
 }
 
@@ -76,6 +76,7 @@ pub(super) fn passes_records(part: &StageDefinition) -> bool {
                 && plugin.writes.is_none())
     };
     part.runner.is_none()
+        && part.sql.is_none()
         && !needs_order(part)
         && part.plugins.iter().all(|used| used.step.index.is_none() || passes(&used.step.description))
 }

@@ -13,12 +13,15 @@ mod lost_order;
 mod optional_state;
 mod outdated;
 mod planner;
+mod queries;
 pub mod release_0_3;
 mod shuffle;
+mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_description::{Description, Growth, Kind};
+use millstream_sql::{Columns, Query};
 use serde::{Deserialize, Serialize};
 
 use self::edge::Edge;
@@ -26,7 +29,10 @@ pub(super) use self::facts::check_description;
 pub use self::facts::{Planned, make_plan};
 pub use self::outdated::{Outdated, OutdatedStages, outdated_stages};
 pub(super) use self::planner::writes;
+pub(super) use self::queries::PlannedQuery;
+pub use self::queries::{FoundColumns, input_kind, known_columns};
 pub use self::shuffle::Shuffle;
+pub use self::upstream::{Upstream, upstream};
 use super::problem::Problems;
 use super::spec::PipelineSpec;
 use crate::stage::Deletes;
@@ -34,7 +40,7 @@ use crate::stage::Deletes;
 /// The version of the rules by which a plan splits the stages of its file.
 const VERSION: u32 = 1;
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
     version: u32,
@@ -69,6 +75,12 @@ struct Facts {
     on_events: BTreeSet<String>,
     /// The sinks that have run without a plan.
     old_sinks: BTreeSet<String>,
+    /// By the names of their stages, which have no descriptions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    queries: BTreeMap<String, PlannedQuery>,
+    /// The columns of the queries' inputs, by topic. The next plan uses them if their server is down.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    found: BTreeMap<String, Columns>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +103,8 @@ pub struct Step {
     pub(super) deletes: Deletes,
     /// Its place among the part's plugins in the file. `None` if the plan has added it.
     pub(super) index: Option<usize>,
+    /// True if a query calls it.
+    pub is_function: bool,
 }
 
 impl Step {
@@ -116,6 +130,7 @@ impl super::StageDefinition {
     /// True if it treats its input as the rows of a table.
     pub fn reads_rows(&self) -> bool {
         self.reading.is_regrouped
+            || self.piece.as_ref().is_some_and(super::QueryPiece::reads_table)
             || self.reading.stated == Some(Kind::Table)
             || self
                 .plugins
@@ -124,7 +139,10 @@ impl super::StageDefinition {
     }
 
     /// Names the things with which the state of a planned stage grows.
-    pub fn state_grows_with(&self) -> Option<&'static str> {
+    pub fn state_grows_with(&self) -> Option<&str> {
+        if let Some(piece) = &self.piece {
+            return piece.get().grows_with.as_deref();
+        }
         let plugin = self.descriptions().find(|plugin| plugin.has_state)?;
         if self.reading.is_regrouped || plugin.looks_up.is_some() {
             return Some("rows");
@@ -184,6 +202,7 @@ impl Plan {
             description: self.facts.descriptions.get(part)?.get(index)?.clone(),
             deletes: *self.parts.get(part)?.deletes.get(index)?,
             index: Some(index),
+            is_function: false,
         })
     }
 
@@ -196,8 +215,25 @@ impl Plan {
         self.parts.get(part).is_some_and(|part| part.is_regrouped)
     }
 
+    pub(super) fn planned_query(&self, part: &str) -> Option<&PlannedQuery> {
+        self.facts.queries.get(part)
+    }
+
+    /// Returns the columns that were found for an input of its queries.
+    pub fn found(&self, topic: &str) -> Option<FoundColumns> {
+        let is_encoded = self.facts.queries.values().any(|planned| planned.encoded.contains(topic));
+        Some(FoundColumns { columns: Ok(self.facts.found.get(topic)?.clone()), is_encoded })
+    }
+
+    pub fn query(&self, part: &str) -> Option<&Query> {
+        self.planned_query(part).map(|planned| &planned.query)
+    }
+
     /// True if a stage computes a table from its state.
     pub fn computes_table(&self, part: &str) -> bool {
+        if let Some(query) = self.query(part) {
+            return query.is_table && query.pieces.iter().any(|piece| piece.grows_with.is_some());
+        }
         let mut plugins = self.running().get(part).into_iter().flatten();
         self.parts.get(part).is_some_and(|part| part.writes.is_table())
             && plugins.any(|plugin| plugin.has_state && plugin.writes == Some(Kind::Table))

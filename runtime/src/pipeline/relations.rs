@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millstream_base::gather::Gather as _;
 
 use super::problem::Problems;
-use super::spec::{OnErrorSpec, PipelineSpec, Repartition, StageDefinition};
+use super::spec::{OnErrorSpec, PipelineSpec, StageDefinition};
 use crate::batch::Position;
 
 /// Checks that no two stages have the same group, because they would divide the partitions between them.
@@ -33,13 +33,14 @@ pub(super) fn check_repartition_topics(
     others: &[PipelineSpec],
     problems: &mut Problems,
 ) {
-    for stage in spec.stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-        let is_same = |other: &&StageDefinition| other.repartition_topic() == stage.repartition_topic();
+    for stage in spec.stages.iter().filter(|stage| stage.shuffle_input().is_some()) {
+        let is_same = |other: &&StageDefinition| other.shuffle_input() == stage.shuffle_input();
         let found = others.iter().find_map(|other| Some((other, other.stages.iter().find(is_same)?)));
         let Some((pipeline, other)) = found else { continue };
         let message = format!(
-            "the \"by\" of stage {:?} needs the same topic as that of {:?} of pipeline {:?}",
-            stage.name,
+            "the {:?} of stage {:?} needs the same topic as that of {:?} of pipeline {:?}",
+            if stage.sql.is_some() { "sql" } else { "by" },
+            stage.name_in_file(),
             other.name_in_file(),
             pipeline.name
         );
@@ -131,7 +132,7 @@ pub(super) fn check_cycles(spec: &PipelineSpec, others: &[PipelineSpec], problem
         }
     }
     // The reader of a repartition topic is in a cycle only together with its writer.
-    for stage in carriers_of(spec).filter(|stage| stage.repartition != Some(Repartition::Reader)) {
+    for stage in carriers_of(spec).filter(|stage| stage.shuffle_input().is_none()) {
         let reached = reached(stage, &readers);
         let Some((topic, place)) = stage.from.iter().find(|(topic, _)| reached.contains_key(topic.as_str()))
         else {

@@ -35,7 +35,8 @@ pub fn json_schema() -> Value {
             "optimize": optimize(),
             "topics": section("#/$defs/topic", "Topics to create, by name"),
             "plugins": section("#/$defs/plugin", "WebAssembly components, by name"),
-            "stages": section("#/$defs/stage", "Stages, by name: each reads topics, transforms the records, and writes them to topics"),
+            "functions": section("#/$defs/function", "Plugins that queries can call, by their names in SQL"),
+            "stages": section("#/$defs/anyStage", "Stages, by name: each reads topics, transforms the records, and writes them to topics"),
             "sources": section("#/$defs/source", "Sources, by name: each runs a plugin that writes records to topics"),
             "sinks": section("#/$defs/sink", "Sinks, by name: each runs a plugin that reads records from topics"),
             "ingests": section("#/$defs/ingest", "Ingests, by name: each transforms the records that producers send to a topic, before they are stored"),
@@ -57,7 +58,10 @@ pub fn json_schema() -> Value {
             "grants": grants(),
             "source": runner(&["plugin", "to"]),
             "sink": runner(&["plugin", "from"]),
+            "anyStage": { "if": { "required": ["sql"] }, "then": { "$ref": "#/$defs/sqlStage" }, "else": { "$ref": "#/$defs/stage" } },
             "stage": stage(),
+            "sqlStage": sql_stage(),
+            "function": function(),
             "ingest": ingest(),
             "view": view(),
         },
@@ -97,6 +101,7 @@ fn topic() -> Value {
         "properties": {
             "partitions": { "type": "integer", "minimum": 1, "description": "Number of partitions; default: the broker's num.partitions" },
             "kind": { "enum": ["events", "table"], "description": "With table, a record replaces the row of its key; default: that of its writers, or table if it is compacted" },
+            "columns": columns("Fields of the values, for queries"),
             "schema": { "$ref": "#/$defs/recordSchema", "description": "Schema of the values, which is registered as TOPIC-value" },
             "key_schema": { "$ref": "#/$defs/recordSchema", "description": "Schema of the keys, which is registered as TOPIC-key" },
             "config": {
@@ -401,4 +406,43 @@ fn stage() -> Value {
             },
         },
     })
+}
+
+fn columns(what: &str) -> Value {
+    json!({ "type": ["string", "object"], "additionalProperties": { "type": "string" },
+        "description": format!("{what}: a list like \"id bigint, name text\", or a type for each name") })
+}
+
+fn function() -> Value {
+    json!({
+        "type": "object",
+        "required": ["plugin", "takes", "returns"],
+        "additionalProperties": false,
+        "properties": {
+            "plugin": { "$ref": "#/$defs/pluginName" },
+            "config": { "description": "The configuration of \"plugin\"" },
+            "takes": columns("Arguments, which the plugin gets as a JSON object"),
+            "returns": { "type": "string", "description": "Type of the plugin's output" },
+        },
+    })
+}
+
+fn sql_stage() -> Value {
+    let by_topic = |one: Value, description: &str| json!({ "description": description, "oneOf": [one, { "type": "object", "additionalProperties": one }] });
+    let mut properties = json!({
+        "sql": { "type": "string", "description": "A SELECT over topics" },
+        "to": { "$ref": "#/$defs/topicNames", "maxItems": 1, "description": "Topic of the result" },
+        "key": { "type": ["string", "array"], "items": { "type": "string" }, "description": "Columns of the result that become the records' keys" },
+        "time": by_topic(json!({ "type": "string" }), "Column with the event time, of all inputs that have it or of each"),
+        "grace": { "type": ["string", "integer"], "pattern": TIME, "maximum": 0, "default": "0s", "description": "Time by which a record may lag behind the event time" },
+        "late": { "enum": ["drop", "reject"], "description": "Handling of a record that lags more" },
+        "zone": { "type": "string", "default": "UTC", "description": "Time zone of the query" },
+        "read": by_topic(json!({ "enum": ["events", "table"] }), "Meaning of all inputs, or of each; default: the kind of its topic"),
+    });
+    let stage = stage();
+    let common = "idle standby was group parallelism compression delivery retries retry_backoff_ms retry_backoff_max_ms on_error";
+    for key in common.split(' ') {
+        properties[key] = stage["properties"][key].clone();
+    }
+    json!({ "type": "object", "required": ["sql", "to"], "additionalProperties": false, "properties": properties })
 }

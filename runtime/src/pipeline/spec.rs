@@ -7,11 +7,15 @@ mod chain;
 mod inlines;
 mod names;
 mod optimize;
+mod pieces;
 mod planning;
+mod plugins;
 mod renames;
 mod repartition;
 mod runners;
 mod schemas;
+mod signatures;
+mod sql;
 mod stdio;
 mod time;
 mod topics;
@@ -22,6 +26,7 @@ use std::time::Duration;
 
 use millstream_description::Kind;
 use millstream_record::Compression;
+use millstream_sql::Columns;
 use serde_saphyr::Options;
 
 pub use self::builtin::{BUILTIN, builtin_of, unknown_builtin};
@@ -30,17 +35,20 @@ pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 use self::names::{check_group, check_name, check_topic_name};
 pub use self::optimize::Optimize;
+pub use self::pieces::QueryPiece;
 use self::planning::Planning;
 pub use self::planning::parse_planned;
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
 pub(super) use self::schemas::{COMPATIBILITY_LEVELS, SCHEMA_KEYS};
 pub use self::schemas::{ReferenceSpec, SchemaSpec};
+pub use self::signatures::FunctionSpec;
+pub use self::sql::SqlStage;
 pub use self::stdio::{StdioConfig, StdioPart};
 use super::fields::{Fields, string, strings};
 use super::invisible;
 use super::node::{self, Node, Value};
-use super::plan::{Plan, Reading, Step};
+use super::plan::{FoundColumns, Plan, Reading, Step};
 use super::problem::{Place, Problem, Problems};
 use super::yaml::{yaml_1_1_options, yaml_options};
 use crate::batch::Position;
@@ -74,6 +82,11 @@ pub struct PipelineSpec {
     pub topics: Vec<TopicSpec>,
     /// The kinds that the file declares, by topic.
     pub kinds: BTreeMap<String, Kind>,
+    /// The columns that the file declares, by topic.
+    pub columns: BTreeMap<String, Columns>,
+    /// The answers of sources and schemas, by topic. The caller of [`make_plan`](super::make_plan) adds them.
+    pub found: BTreeMap<String, FoundColumns>,
+    pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
     pub plugins: Vec<PluginSpec>,
@@ -83,6 +96,29 @@ pub struct PipelineSpec {
     pub stdio: Vec<StdioPart>,
     /// The characters of the file that can't be seen, each with a message.
     pub(super) invisible: Vec<(Place, String)>,
+}
+
+impl PipelineSpec {
+    fn empty(file: &str, name: &str, optimize: Optimize) -> Self {
+        Self {
+            file: file.to_owned(),
+            text: String::new(),
+            name: name.to_owned(),
+            level: 2,
+            plan: None,
+            optimize,
+            topics: Vec::new(),
+            kinds: BTreeMap::new(),
+            columns: BTreeMap::new(),
+            found: BTreeMap::new(),
+            functions: Vec::new(),
+            schemas: Vec::new(),
+            plugins: Vec::new(),
+            stages: Vec::new(),
+            stdio: Vec::new(),
+            invisible: Vec::new(),
+        }
+    }
 }
 
 /// A topic that the pipeline creates.
@@ -119,7 +155,7 @@ impl PluginSpec {
             file: file.to_owned(),
             file_place,
             config: serde_json::Value::Null,
-            limits: PluginLimits::default(),
+            limits: plugins::default_limits(file),
             grants: Grants::default(),
         }
     }
@@ -150,6 +186,9 @@ pub struct StageDefinition {
     pub runner: Option<RunnerKind>,
     /// Only set for the two stages that were made of one with `by`.
     pub repartition: Option<Repartition>,
+    /// Set for a stage with a query, and for each of its pieces.
+    pub sql: Option<Arc<SqlStage>>,
+    pub piece: Option<QueryPiece>,
     pub from: Vec<(String, Place)>,
     pub reading: Reading,
     pub plugins: Vec<PluginUse>,
@@ -215,10 +254,10 @@ fn parse_with(
 ) -> Result<PipelineSpec, Vec<Problem>> {
     let mut problems = Problems::new(file);
     let root = node::parse(text, options, &mut problems);
-    let spec = root.and_then(|root| pipeline(file, &root, level, planning, &mut problems));
+    let spec = root.and_then(|root| pipeline(file, text, &root, level, planning, &mut problems));
     match spec {
         Some(spec) if problems.error_count() == 0 => {
-            Ok(PipelineSpec { text: text.to_owned(), invisible: invisible::find(text), ..spec })
+            Ok(PipelineSpec { invisible: invisible::find(text), ..spec })
         }
         _ => Err([invisible::errors(file, text), problems.into_sorted()].concat()),
     }
@@ -226,6 +265,7 @@ fn parse_with(
 
 fn pipeline(
     file: &str,
+    text: &str,
     root: &Node,
     level: u8,
     planning: Planning<'_>,
@@ -242,16 +282,21 @@ fn pipeline(
         let remedy = "apply the file with `millstream apply`, or replace them yourself".to_owned();
         problems.error(node.place, "a node does not replace variables", Some(remedy));
     }
-    let mut schemas = Vec::new();
-    let mut kinds = BTreeMap::new();
-    let topics = entries(fields.take("topics"), "topics", problems, |name, place, node, problems| {
-        topics::topic(name, place, node, &mut schemas, &mut kinds, problems)
-    });
-    let mut plugins = entries(fields.take("plugins"), "plugins", problems, plugin);
     let pipeline = name.unwrap_or_default();
+    let mut spec = PipelineSpec::empty(file, &pipeline, Optimize::read(None, problems));
+    text.clone_into(&mut spec.text);
+    spec.topics = entries(fields.take("topics"), "topics", problems, |name, place, node, problems| {
+        topics::topic(name, place, node, &mut spec, problems)
+    });
+    let mut plugins = entries(fields.take("plugins"), "plugins", problems, plugins::plugin);
+    let functions =
+        entries(fields.take("functions"), "functions", problems, |name, place, node, problems| {
+            signatures::function(text, name, place, node, problems)
+        });
     let parts =
         ["sources", "stages", "sinks", "ingests", "views"].map(|section| (section, fields.take(section)));
-    let splitter = Splitter { pipeline: &pipeline, plugins: &plugins, level, planning };
+    let splitter =
+        Splitter { pipeline: &pipeline, text, plugins: &plugins, functions: &functions, level, planning };
     let mut stages = Vec::new();
     for (section, node) in parts {
         let read = entries(node, section, problems, |name, place, node, problems| {
@@ -278,21 +323,9 @@ fn pipeline(
     let stdio = stdio::take(&mut plugins, &mut stages, problems);
     let optimize = Optimize::read(fields.take("optimize"), problems);
     fields.finish(problems);
-    Some(PipelineSpec {
-        file: file.to_owned(),
-        text: String::new(),
-        name: pipeline,
-        level,
-        plan: None,
-        optimize,
-        topics,
-        kinds,
-        schemas,
-        plugins,
-        stages,
-        stdio,
-        invisible: Vec::new(),
-    })
+    spec = PipelineSpec { level, optimize, functions, plugins, stages, stdio, ..spec };
+    topics::remove_views(&mut spec);
+    Some(spec)
 }
 
 /// Names must be unique, because metrics and the status identify a part by its name.
@@ -330,61 +363,6 @@ fn entries<T>(
     }
 }
 
-fn plugin(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Option<PluginSpec> {
-    check_name(name, "plugin", place, problems);
-    let what = format!("plugin {name:?}");
-    if let Value::String(file) = &node.value {
-        return Some(PluginSpec::new(name, place, file, node.place));
-    }
-    let mut fields = Fields::of(node, &what, problems)?;
-    let file = fields.require("file", problems);
-    let file =
-        file.and_then(|node| Some((string(node, &format!("the file of {what}"), problems)?, node.place)));
-    let config = fields.take("config").map_or(serde_json::Value::Null, Node::to_json);
-    let mut limits = fields.take("limits").map(|node| limits(node, &what, problems)).unwrap_or_default();
-    let grants = fields.take("grants").map(|node| runners::grants(node, &what, problems)).unwrap_or_default();
-    limits.calls = fields
-        .take("calls")
-        .and_then(|node| calls::settings(node, &grants, &what, problems))
-        .unwrap_or_default();
-    fields.finish(problems);
-    let (file, file_place) = file?;
-    Some(PluginSpec { config, limits, grants, ..PluginSpec::new(name, place, &file, file_place) })
-}
-
-fn limits(node: &Node, what: &str, problems: &mut Problems) -> PluginLimits {
-    let limits = PluginLimits::default();
-    let Some(mut fields) = Fields::of(node, &format!("the limits of {what}"), problems) else {
-        return limits;
-    };
-    let mut take =
-        |name, default: u64| fields.number(name, 1, i64::MAX, problems).map_or(default, i64::unsigned_abs);
-    let narrow = |value| u32::try_from(value).unwrap_or(u32::MAX);
-    let limits = PluginLimits {
-        memory_bytes_max: take("memory_bytes_max", limits.memory_bytes_max),
-        call_timeout_ms: take("call_timeout_ms", limits.call_timeout_ms),
-        init_timeout_ms: take("init_timeout_ms", limits.init_timeout_ms),
-        output_bytes_max: narrow(take("output_bytes_max", limits.output_bytes_max.into())),
-        outputs_per_record_max: narrow(take("outputs_per_record_max", limits.outputs_per_record_max.into())),
-        cpu_percent_max: narrow(take("cpu_percent_max", limits.cpu_percent_max.into())),
-        handles_max: narrow(take("handles_max", limits.handles_max.into())),
-        table_elements_max: narrow(take("table_elements_max", limits.table_elements_max.into())),
-        log_lines_per_second_max: narrow(take(
-            "log_lines_per_second_max",
-            limits.log_lines_per_second_max.into(),
-        )),
-        http_requests_max: narrow(take("http_requests_max", limits.http_requests_max.into())),
-        state_keys_max: take("state_keys_max", limits.state_keys_max),
-        state_bytes_max: take("state_bytes_max", limits.state_bytes_max),
-        calls: limits.calls,
-    };
-    fields.finish(problems);
-    if let Err(error) = limits.validate() {
-        problems.error(node.place, format!("the limits of {what}: {error}"), None);
-    }
-    limits
-}
-
 /// Reads a stage. With `by`, it becomes two.
 fn stage(
     splitter: &Splitter<'_>,
@@ -393,10 +371,12 @@ fn stage(
     node: &Node,
     problems: &mut Problems,
 ) -> Option<Vec<StageDefinition>> {
-    let pipeline = splitter.pipeline;
     check_name(name, "stage", place, problems);
     let what = format!("stage {name:?}");
     let mut fields = Fields::of(node, &what, problems)?;
+    if fields.has("sql") {
+        return sql::stage(splitter, name, place, fields, problems);
+    }
     let from = topics_of(&mut fields, "from", &what, problems);
     let by = fields.take("by");
     let reading = Reading { stated: planning::kind(&mut fields, "read", problems), ..Reading::default() };
@@ -404,9 +384,24 @@ fn stage(
     splitter.planning.describe(name, &mut plugins, splitter.plugins);
     let to = topics_of(&mut fields, "to", &what, problems);
     let tables = entries(fields.take("tables"), "tables", problems, table);
-    let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
     let time = time::stage_time(&mut fields, &plugins, &what, problems);
-    let was = renames::was(&mut fields, pipeline, problems);
+    let common = common_keys(&mut fields, splitter.pipeline, name, place, problems);
+    fields.finish(problems);
+    let stage = StageDefinition { from, reading, plugins, tables, time, to, ..common? };
+    Some(splitter.split(stage, by, problems))
+}
+
+/// Reads the keys that a stage has with plugins and with a query alike.
+fn common_keys(
+    fields: &mut Fields<'_>,
+    pipeline: &str,
+    name: &str,
+    place: Place,
+    problems: &mut Problems,
+) -> Option<StageDefinition> {
+    let what = format!("stage {name:?}");
+    let standby = fields.number("standby", 0, STANDBY_MAX, problems).unwrap_or(0);
+    let was = renames::was(fields, pipeline, problems);
     let group = fields.string("group", problems);
     if let Some((group, place)) = &group {
         check_group(group, &what, *place, problems);
@@ -414,21 +409,14 @@ fn stage(
     let parallelism = fields.number("parallelism", 1, PARALLELISM_MAX.into(), problems).unwrap_or(1);
     let on_error =
         fields.take("on_error").map_or(Some(OnErrorSpec::Stop), |node| on_error(node, &what, problems));
-    let retry = retry_policy(&mut fields, problems);
-    let compression = compression(&mut fields, &what, problems);
-    let delivery = delivery(&mut fields, &what, problems);
-    fields.finish(problems);
-    let stage = StageDefinition {
+    let retry = retry_policy(fields, problems);
+    let compression = compression(fields, &what, problems);
+    let delivery = delivery(fields, &what, problems);
+    Some(StageDefinition {
         name: name.to_owned(),
         was,
         place,
-        reading,
-        from,
-        plugins,
-        tables,
         standby: u32::try_from(standby).unwrap_or(0),
-        time,
-        to,
         group: group.map_or_else(|| format!("{pipeline}.{name}"), |(group, _)| group),
         parallelism: u32::try_from(parallelism).unwrap_or(1),
         on_error: on_error?,
@@ -436,8 +424,7 @@ fn stage(
         compression,
         delivery,
         ..StageDefinition::default()
-    };
-    Some(splitter.split(stage, by, problems))
+    })
 }
 
 fn table(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Option<TableDefinition> {

@@ -5,6 +5,7 @@ mod relations;
 mod repartition;
 mod scalars;
 mod schema;
+mod sql;
 mod units;
 
 use std::collections::BTreeMap;
@@ -199,7 +200,7 @@ fn errors_for_unknown_keys_name_the_nearest_key() {
         "{partitions: 3,",
         "{colour: red,",
         "p.yaml:3:12: error: unknown key \"colour\" in topic \"parsed\"; known keys: partitions, config, \
-         key_schema, schema, kind",
+         key_schema, schema, columns, kind",
     );
     check(
         "{call_timeout_ms: 50}",

@@ -1,7 +1,7 @@
 //! Checks a pipeline's topics against the existing ones.
 
 use super::problem::{Place, Problems, nearest};
-use super::spec::{OnErrorSpec, PipelineSpec, Repartition, StageDefinition, TopicSpec};
+use super::spec::{OnErrorSpec, PipelineSpec, StageDefinition, TopicSpec};
 use crate::batch::Position;
 
 /// The existing topics, and the rules for new ones.
@@ -103,9 +103,8 @@ fn check_view(
 
 /// Returns the topics that the pipeline's file lets its parts read. So repartition topics are left out.
 pub(super) fn read(spec: &PipelineSpec) -> impl Iterator<Item = (&str, Place)> {
-    let reads = |stage: &&StageDefinition| {
-        stage.position != Position::Ingest && stage.repartition != Some(Repartition::Reader)
-    };
+    let reads =
+        |stage: &&StageDefinition| stage.position != Position::Ingest && stage.shuffle_input().is_none();
     let read = spec.stages.iter().filter(reads).flat_map(|stage| &stage.from);
     let tables = spec.stages.iter().flat_map(|stage| &stage.tables);
     let tables = tables.map(|table| (table.topic.as_str(), table.place));
@@ -119,9 +118,8 @@ fn of_stdio(spec: &PipelineSpec, is_input: bool) -> impl Iterator<Item = (&str, 
 
 pub(super) fn written(spec: &PipelineSpec) -> impl Iterator<Item = (&str, Place)> {
     // The reader of a repartition topic has the same dead letter topic as its writer.
-    let writes = |stage: &&StageDefinition| {
-        stage.position != Position::View && stage.repartition != Some(Repartition::Writer)
-    };
+    let writes =
+        |stage: &&StageDefinition| stage.position != Position::View && stage.shuffle_output().is_none();
     let of_stages = spec.stages.iter().filter(writes).flat_map(|stage| {
         let dead_letters = match &stage.on_error {
             OnErrorSpec::DeadLetter { topic, place } => Some((topic.as_str(), *place)),

@@ -97,6 +97,14 @@ pub fn validate(
     let (mut stages, mut inlines) = (Vec::new(), Vec::new());
     let mut resolved = Vec::new();
     for definition in &spec.stages {
+        if definition.sql.is_some() && definition.piece.is_none() {
+            problems.error(
+                definition.place,
+                format!("the query of stage {:?} is not planned", definition.name),
+                None,
+            );
+            continue;
+        }
         check_canaries(spec, definition, &loaded, topics, &mut problems);
         let Some(mut stage) = resolve(spec, definition, &loaded, &mut needs, &mut problems) else { continue };
         // A TRUNCATE in one partition deletes rows of all. It has no key, so only a compacted topic can't get one.
@@ -271,7 +279,9 @@ fn check_state(stage: &StageDefinition, plugins: &[StagePlugin], problems: &mut 
         let message = format!("no plugin of stage {:?} keeps state, so it has no standbys", stage.name);
         problems.warning(stage.place, message, Some("delete \"standby\"".to_owned()));
     }
-    if let [first, second, ..] = with_state[..] {
+    if let [first, second, ..] = with_state[..]
+        && stage.piece.is_none()
+    {
         let message = format!("plugins {first:?} and {second:?} of stage {:?} both keep state", stage.name);
         let remedy = "put them into two stages, with a topic between them".to_owned();
         problems.error(stage.place, message, Some(remedy));
@@ -337,6 +347,11 @@ fn check_role(
             format!("plugin {:?} is a transform, which {what} {:?} can't run", used.name, stage.name);
         problems.error(used.place, message, Some("put it under \"stages\"".to_owned()));
     }
+    if plugin.has_state() && used.step.is_function {
+        let message =
+            format!("plugin {:?}{} keeps state, which a function can't", used.name, version.label());
+        return problems.error(used.place, message, Some("give it a stage of its own".to_owned()));
+    }
     if plugin.has_state() && (stage.position != Position::Stream || stage.delivery != Delivery::ExactlyOnce) {
         let (what_else, remedy) = match stage.position {
             Position::Stream => ("only with exactly-once delivery", "delete \"delivery\""),
@@ -400,10 +415,7 @@ fn check_configs(
                             Capabilities::for_trial(plugin.grants.clone(), environment.clone());
                         let config = plugin.instance_config(stage, clock, capabilities);
                         let instance = Instance::start(&plugin.plugin, config).await?;
-                        let is_keeper =
-                            |other: &StagePlugin| other.name != plugin.name && other.plugin.has_state();
-                        // The stage's state belongs to another plugin of its chain.
-                        if !plugin.plugin.has_state() && stage.plugins.iter().any(is_keeper) {
+                        if is_beside_state(stage, plugin) {
                             return Ok(());
                         }
                         instance.check_formats(&formats(&stage.pipeline, &stage.name))
@@ -452,6 +464,12 @@ fn check_configs(
         stage.keys.call_records_max = is_slow.then_some(SLOW_RECORDS_MAX);
     }
     plan.filter(|_| has_changed).map(|plan| Box::new(plan.with_deployed_outputs(spec)))
+}
+
+/// True if the stage's state belongs to another plugin of its chain.
+fn is_beside_state(stage: &StageSpec, plugin: &StagePlugin) -> bool {
+    let is_keeper = |other: &StagePlugin| other.name != plugin.name && other.plugin.has_state();
+    !plugin.plugin.has_state() && (stage.keys.piece.is_some() || stage.plugins.iter().any(is_keeper))
 }
 
 /// Returns what helps if a plugin can't start.

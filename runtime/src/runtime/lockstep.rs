@@ -9,6 +9,7 @@
 //!
 //! Sources and sinks don't run. Each stage has one task, and retries without a wait. Ingests and views have no time budget.
 
+mod bulk;
 mod flows;
 mod topics;
 
@@ -18,6 +19,7 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use prometheus_client::registry::Registry;
 
+pub use self::bulk::BulkTopics;
 use self::flows::MemoryFlows;
 pub use self::topics::StoredRecord;
 use self::topics::Topics;
@@ -29,7 +31,7 @@ use crate::pipeline::{Pipeline, PipelineSpec};
 use crate::plugin::{LineFilter, LogLine};
 use crate::stage::memory::MemoryCluster;
 use crate::stage::{RuntimeMetrics, StageShared, StageSpec, StageState, StageStatus, SteppedStage};
-use crate::state::{MemoryStores, StateBackend, StateError};
+use crate::state::{LocalStores, MemoryStores, StateBackend, StateError};
 use crate::time::{Flows as _, Now};
 use crate::trial::{TrialClock, TrialEntry, TrialRecord};
 
@@ -68,11 +70,25 @@ impl Lockstep {
         environment: Environment,
         now_ms: i64,
     ) -> LocalBoxFuture<'a, std::io::Result<Self>> {
+        Self::start_with(spec, pipeline, environment, now_ms, None)
+    }
+
+    /// With `stores`, the stages keep their state there, and work in bulk: without limits of time, while the caller
+    /// empties the [`BulkTopics`].
+    pub fn start_with<'a>(
+        spec: &'a PipelineSpec,
+        pipeline: &'a Pipeline,
+        environment: Environment,
+        now_ms: i64,
+        stores: Option<Arc<dyn LocalStores>>,
+    ) -> LocalBoxFuture<'a, std::io::Result<Self>> {
         Box::pin(async move {
             let clock = Arc::new(TrialClock::standing(now_ms));
             let cluster = MemoryCluster::new(clock.clone());
             let flows = Arc::new(MemoryFlows::new(spec, cluster.clone()));
-            let (changelogs, stores) = (Arc::new(cluster.clone()), Arc::new(MemoryStores::default()));
+            let is_bulk = stores.is_some();
+            let stores = stores.unwrap_or_else(|| Arc::new(MemoryStores::default()));
+            let changelogs = Arc::new(cluster.clone());
             let state = StateBackend { changelogs: changelogs.clone(), stores, placement: changelogs };
             let (metrics, handle) =
                 (RuntimeMetrics::register(&mut Registry::default()), tokio::runtime::Handle::current());
@@ -88,7 +104,7 @@ impl Lockstep {
             let mut stages = Vec::new();
             for spec in in_flow_order(&pipeline.stages, &topics) {
                 let shared = runtime.share(alone(spec));
-                let started = SteppedStage::start(Arc::clone(&shared), &runtime.factory).await;
+                let started = SteppedStage::start(Arc::clone(&shared), &runtime.factory, is_bulk).await;
                 let running = started.map_err(|failure| shared.set_state(StageState::Failed(*failure))).ok();
                 stages.push(Stage { shared, running });
             }
@@ -121,15 +137,17 @@ impl Lockstep {
     pub fn settle(&mut self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             loop {
+                let mut has_timers = false;
                 for at in 0..self.stages.len() {
-                    self.run_stage(at).await;
+                    has_timers |= self.run_stage(at).await;
                 }
                 self.topics.update_views().await;
                 // Stages whose tables lead in a circle have no order.
-                if !self
-                    .stages
-                    .iter()
-                    .any(|stage| stage.running.is_some() && self.flows.lags(&stage.shared.spec))
+                if !has_timers
+                    && !self
+                        .stages
+                        .iter()
+                        .any(|stage| stage.running.is_some() && self.flows.lags(&stage.shared.spec))
                 {
                     return;
                 }
@@ -137,10 +155,11 @@ impl Lockstep {
         })
     }
 
-    async fn run_stage(&mut self, at: usize) {
+    /// Returns true if timers may still be due.
+    async fn run_stage(&mut self, at: usize) -> bool {
         let Self { stages, topics, flows, clock, .. } = self;
         let Stage { shared, running } = &mut stages[at];
-        let Some(stage) = running else { return };
+        let Some(stage) = running else { return false };
         topics.update_views().await;
         let write = async |outputs| topics.commit(outputs).await;
         let work = async {
@@ -149,10 +168,11 @@ impl Lockstep {
             }
             stage.fire_timers(Now { monotonic: clock.wall(), wall_ms: clock.wall_ms() }, &write).await
         };
-        if let Err(failure) = work.await {
+        work.await.unwrap_or_else(|failure| {
             shared.set_state(StageState::Failed(*failure));
             *running = None;
-        }
+            false
+        })
     }
 
     /// Lets time pass. The wall clock stops at each timer.

@@ -2,6 +2,7 @@
 
 pub(super) mod crash_lines;
 mod deletes;
+mod functions;
 mod narrow;
 mod numbers;
 mod promises;
@@ -21,7 +22,7 @@ use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
 use super::rejection::Rejection;
 use super::rejection::undecoded::with_remedy;
-use super::spec::{Numbering, OnError, StagePlugin};
+use super::spec::{Numbering, OnError, StagePlugin, has_bit};
 use super::status::StageShared;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span, put_record};
 use crate::call_size::CallSize;
@@ -33,7 +34,7 @@ use crate::plugin::{
 use crate::state::{KeyCheck, StageStates, StateCall, StateChanges, timers_of};
 use crate::time::TimeField;
 
-/// The output of a timer that is further ahead of the node's clock gets the present time.
+/// The output of a timer or a query that is further ahead of the node's clock gets the present time.
 const TIMER_AHEAD_MS_MAX: i64 = 59 * 60_000;
 
 /// The live instances of a chain.
@@ -49,6 +50,7 @@ pub(crate) struct Chain {
     /// A row that one of so many first plugins rejects is deleted.
     deleting_plugins: usize,
     feeds_copy: bool,
+    ends_query: bool,
     numbering: Numbering,
     /// The input of the last plugin that was called; none if that is the stage's own input.
     derived: Option<InputBatch>,
@@ -81,6 +83,8 @@ struct Link {
     lines: Arc<CrashLines>,
     out: Transformed,
     deleter: Deleter,
+    is_function: bool,
+    ticks: bool,
     plugin: Arc<Plugin>,
     config: InstanceConfig,
     /// The share of its time limit that the plugin took for the last batch.
@@ -90,6 +94,75 @@ struct Link {
 }
 
 impl Link {
+    async fn start(shared: &StageShared, index: usize, link: &StagePlugin) -> Result<Self, StartError> {
+        let clock = &shared.clock;
+        let mut config = shared.instance_config(index, link);
+        let lines = Arc::new(CrashLines::new(config.log));
+        config.log = Arc::clone(&lines) as _;
+        let (name, plugin) = (link.name.clone(), Arc::clone(&link.plugin));
+        let (began, cpu_began) = (clock.monotonic(), clock.thread_cpu());
+        let description = match plugin.has_description() {
+            true => plugin.describe(config.clone()).await.unwrap_or_default(),
+            false => Description::default(),
+        };
+        let started = Instance::start(&plugin, config.clone()).await;
+        let account = shared.cpu_account(link);
+        account.charge(began, clock.thread_cpu().saturating_sub(cpu_began));
+        let instance = started?;
+        if link.plugin.has_state() {
+            let states = shared.states.iter().flat_map(|states| states.all());
+            let formats = states.flat_map(|state| state.formats()).collect();
+            instance.check_formats(&formats)?;
+        }
+        let usage = InstanceUsage::new(shared.usage(index), account, instance.memory_bytes());
+        let record = shared.deployments.track_record(link);
+        record.formats.get_or_init(|| instance.formats());
+        Ok(Self {
+            name,
+            instance,
+            description,
+            usage,
+            version_usage: None,
+            record,
+            lines,
+            out: Transformed::default(),
+            deleter: Deleter::new(&shared.spec.keys, index),
+            is_function: shared.spec.keys.piece.is_some_and(|piece| has_bit(piece.functions, index)),
+            ticks: has_bit(shared.spec.keys.ticks, index),
+            plugin,
+            config,
+            load: 0.0,
+            fan_out_max: usize::MAX,
+        })
+    }
+
+    /// Maps records into `out`, and accounts for the call.
+    async fn call(
+        &mut self,
+        input: &InputBatch,
+        has_one_origin: bool,
+        topics: &[Arc<str>],
+        clock: &SharedClock,
+    ) -> Result<(), PluginError> {
+        // A function has no arguments in a batch of deletes.
+        if input.is_empty() {
+            self.out.clear();
+            return Ok(());
+        }
+        let (before, cpu_before) = (clock.monotonic(), clock.thread_cpu());
+        let result = self.transform(input, has_one_origin, topics).await;
+        let time = clock.monotonic().saturating_sub(before);
+        // The thread does no other work, not even while the guest waits.
+        let cpu = clock.thread_cpu().saturating_sub(cpu_before);
+        let records = result.as_ref().ok().map(|()| (input.len(), self.out.outputs.len()));
+        self.count(&CallUsage { time, cpu, records });
+        self.usage.charge(before, cpu);
+        if result.as_ref().is_err_and(PluginError::is_crash) {
+            self.lines.crashed();
+        }
+        result
+    }
+
     fn count(&mut self, call: &CallUsage) {
         self.usage.count(call, self.instance.memory_bytes());
         if let Some(usage) = &self.version_usage {
@@ -116,7 +189,9 @@ pub(crate) struct ChainOutput<'a> {
     last: Option<&'a Transformed>,
     /// True if the last plugin's input was made by another plugin.
     derived: bool,
-    timers_ms: Option<i64>,
+    is_of_timers: bool,
+    /// The present time, if it replaces timestamps that are far ahead.
+    present_ms: Option<i64>,
     /// The rejections in the order of the plugins. A record can be rejected several times, and have outputs as well.
     pub(crate) rejected: &'a [Rejection],
 }
@@ -130,42 +205,7 @@ impl Chain {
         let clock = &shared.clock;
         let mut links = Vec::with_capacity(plugins.len());
         for (index, link) in plugins.iter().enumerate() {
-            let mut config = shared.instance_config(index, link);
-            let lines = Arc::new(CrashLines::new(config.log));
-            config.log = Arc::clone(&lines) as _;
-            let (name, plugin) = (link.name.clone(), Arc::clone(&link.plugin));
-            let (began, cpu_began) = (clock.monotonic(), clock.thread_cpu());
-            let description = match plugin.has_description() {
-                true => plugin.describe(config.clone()).await.unwrap_or_default(),
-                false => Description::default(),
-            };
-            let started = Instance::start(&plugin, config.clone()).await;
-            let account = shared.cpu_account(link);
-            account.charge(began, clock.thread_cpu().saturating_sub(cpu_began));
-            let instance = started.map_err(|error| (index, error))?;
-            if link.plugin.has_state() {
-                let states = shared.states.iter().flat_map(|states| states.all());
-                let formats = states.flat_map(|state| state.formats()).collect();
-                instance.check_formats(&formats).map_err(|error| (index, error))?;
-            }
-            let usage = InstanceUsage::new(shared.usage(index), account, instance.memory_bytes());
-            let record = shared.deployments.track_record(link);
-            record.formats.get_or_init(|| instance.formats());
-            links.push(Link {
-                name,
-                instance,
-                description,
-                usage,
-                version_usage: None,
-                record,
-                lines,
-                out: Transformed::default(),
-                deleter: Deleter::new(&shared.spec.keys, index),
-                plugin,
-                config,
-                load: 0.0,
-                fan_out_max: usize::MAX,
-            });
+            links.push(Link::start(shared, index, link).await.map_err(|error| (index, error))?);
         }
         let with_state = plugins.iter().position(|link| link.plugin.has_state());
         let spec = &shared.spec;
@@ -179,6 +219,7 @@ impl Chain {
             rejected: Vec::new(),
             deleting_plugins: if spec.on_error == OnError::Stop { 0 } else { spec.keys.deleting_plugins },
             feeds_copy: spec.keys.feeds_copy,
+            ends_query: spec.keys.piece.is_some_and(|piece| piece.is_last),
             numbering: spec.keys.numbering,
             derived: None,
             last: None,
@@ -410,17 +451,9 @@ impl Chain {
                 link.instance
                     .begin_state(call.noting(self.key_check.iter().flat_map(|check| check.tables())));
             }
-            let (before, cpu_before) = (self.clock.monotonic(), self.clock.thread_cpu());
-            let result = link.transform(current, input.len() == 1, &self.topics).await;
-            let time = self.clock.monotonic().saturating_sub(before);
-            // The thread does no other work, not even while the guest waits.
-            let cpu = self.clock.thread_cpu().saturating_sub(cpu_before);
-            let records = result.as_ref().ok().map(|()| (current.len(), link.out.outputs.len()));
-            link.count(&CallUsage { time, cpu, records });
-            link.usage.charge(before, cpu);
-            if result.as_ref().is_err_and(PluginError::is_crash) {
-                link.lines.crashed();
-            }
+            let arguments = link.is_function.then(|| functions::arguments(current));
+            let given = arguments.as_ref().unwrap_or(current);
+            let result = link.call(given, input.len() == 1, &self.topics, &self.clock).await;
             // The changes are taken even after an error: a state that is in use can't be closed, and this instance may
             // not be called again.
             let changes = link.instance.end_state();
@@ -436,10 +469,16 @@ impl Chain {
                 }
                 self.changes = changes;
             }
+            if link.ticks {
+                self.stamps.take_ticks(current, &mut link.out);
+            }
             if states.is_none() || self.timers_ms.is_none() {
-                promises::check(&link.description, current, &link.out).map_err(stop)?;
+                promises::check(&link.description, given, &link.out).map_err(stop)?;
             }
             link.record.add(link.out.outputs.len() as u64);
+            if let Some(arguments) = &arguments {
+                link.out = functions::results(current, arguments, &link.out);
+            }
             link.deleter.complete(current, &mut link.out).map_err(stop)?;
             numbers::keep(self.numbering, index, current, &mut link.out);
             self.note_rejected(input, index, self.timers_ms.is_some() && states.is_none());
@@ -471,7 +510,8 @@ impl Chain {
         ChainOutput {
             input: self.derived.as_ref().unwrap_or(input),
             last: self.last.map(|last| &self.links[last].out),
-            timers_ms: self.timers_ms,
+            is_of_timers: self.timers_ms.is_some(),
+            present_ms: self.timers_ms.or_else(|| self.ends_query.then(|| self.clock.wall_ms())),
             derived: self.derived.is_some(),
             rejected: &self.rejected,
         }
@@ -480,7 +520,7 @@ impl Chain {
 
 impl ChainOutput<'_> {
     pub(super) fn is_of_timers(&self) -> bool {
-        self.timers_ms.is_some()
+        self.is_of_timers
     }
 
     /// Returns the records that leave the chain, in order.
@@ -498,7 +538,7 @@ impl ChainOutput<'_> {
         let lineage = lineage(self.input, output.index);
         let timestamp = output.timestamp.unwrap_or(input.timestamp);
         // A flush closes windows that end in the future, and topics take no such timestamps.
-        let present = self.timers_ms.filter(|now_ms| timestamp > now_ms.saturating_add(TIMER_AHEAD_MS_MAX));
+        let present = self.present_ms.filter(|now_ms| timestamp > now_ms.saturating_add(TIMER_AHEAD_MS_MAX));
         ChainRecord {
             origin: lineage.origin,
             topic: output.topic.or(lineage.topic).unwrap_or(0),

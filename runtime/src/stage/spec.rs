@@ -177,6 +177,31 @@ pub struct KeyUse {
     /// The records of its input that must reach a sink in the order of their keys.
     pub copied_rows: Option<CopiedRows>,
     pub numbering: Numbering,
+    /// A bit for each plugin that [ticks](millstream_description::Description::ticks).
+    pub ticks: u64,
+    /// True if the plugin with state gets [`START_TIMER`](millstream_description::START_TIMER).
+    pub starts: bool,
+    pub piece: Option<PieceUse>,
+}
+
+/// The facts about a stage that is a piece of a query.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PieceUse {
+    /// Equal in all pieces of a query.
+    pub query: u32,
+    /// True if it reads a shuffle that must have exactly one partition.
+    pub is_single: bool,
+    pub(crate) is_last: bool,
+    /// A bit for each plugin that is a function.
+    pub(crate) functions: u64,
+    /// A bit for each plugin whose crash stops the stage, because results would be wrong without the record.
+    pub(crate) needed_plugins: u64,
+    /// True if no output may be left out: it can stand for other records, or replace a row.
+    pub(crate) needs_outputs: bool,
+}
+
+pub(super) fn has_bit(plugins: u64, index: usize) -> bool {
+    index < u64::BITS as usize && plugins & (1 << index) != 0
 }
 
 /// The age after which results are committed. A crash repeats at most this much of a slow plugin's work.
@@ -275,6 +300,26 @@ impl StageSpec {
         self.stored_as.clone().unwrap_or_else(|| StoredName::new(&self.pipeline, &self.name))
     }
 
+    /// Returns the topics of the file that the query of this piece reads. `stages` are those of its pipeline.
+    pub(crate) fn query_inputs(&self, stages: &[Self]) -> Vec<Arc<str>> {
+        let is_sibling = |other: &&Self| {
+            self.keys.piece.zip(other.keys.piece).is_some_and(|(own, other)| own.query == other.query)
+        };
+        let inputs = stages.iter().filter(is_sibling).flat_map(|piece| &piece.from);
+        inputs.filter(|topic| !topic.starts_with(REPARTITION_PREFIX)).cloned().collect()
+    }
+
+    /// True if the records at which this plugin fails can't be rejected.
+    pub(super) fn stops_at_failure(&self, plugin: usize) -> bool {
+        self.on_error == OnError::Stop
+            || self.keys.piece.is_some_and(|piece| has_bit(piece.needed_plugins, plugin))
+    }
+
+    /// True if the clocks of its partitions follow times in the data.
+    pub(super) fn reads_times(&self) -> bool {
+        self.time.field.is_some() || self.keys.ticks != 0
+    }
+
     /// Returns the id of a chain that begins with this stage.
     pub(crate) fn chain_id(&self) -> u32 {
         fnv1a(self.group.as_bytes())
@@ -316,7 +361,9 @@ impl StageSpec {
 
     /// Creates the check of the keys that the plugin with state gets.
     pub(super) fn key_check(&self, backend: &StateBackend, clock: &SharedClock) -> KeyCheck {
-        let keys_from = if !self.plugins.first().is_some_and(|first| first.plugin.has_state()) {
+        let keys_from = if self.keys.piece.is_some() {
+            KeysFrom::Host
+        } else if !self.plugins.first().is_some_and(|first| first.plugin.has_state()) {
             KeysFrom::Plugin
         } else if self.from.iter().any(|topic| topic.starts_with(REPARTITION_PREFIX)) {
             KeysFrom::Host

@@ -205,6 +205,7 @@ impl StageShared {
         let status = MutableStatus { since_ms: clock.wall_ms(), ..MutableStatus::default() };
         let deployments = Deployments::new(spec.plugins.clone(), spec.canary.clone());
         Self {
+            taps: Arc::new(Taps::new(spec.keys.piece.is_some())),
             spec,
             deployments,
             events,
@@ -213,7 +214,6 @@ impl StageShared {
             plugin_metrics,
             clock,
             logs,
-            taps: Arc::default(),
             feeds: Feeds::default(),
             usages,
             cpu_accounts: CpuAccounts::default(),

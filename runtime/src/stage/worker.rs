@@ -8,6 +8,7 @@ mod isolate;
 mod on_error;
 pub(super) mod processor;
 mod rest;
+mod starts;
 mod state_limit;
 mod timers;
 pub(super) mod unit;

@@ -107,6 +107,16 @@ impl StateBudget {
         self.caches.taken() + self.rows.taken() + self.unsaved_bytes() + self.filters.taken()
     }
 
+    /// Estimates the memory of all state, for local stores that lie in memory.
+    pub fn bytes_if_in_memory(&self) -> u64 {
+        const ENTRY_OVERHEAD: u64 = 128;
+        let bytes = |account: &Arc<Account>| {
+            let keys = account.stored.lock().keys;
+            account.bytes_at_most() + keys * ENTRY_OVERHEAD
+        };
+        self.accounts.lock().values().map(bytes).sum()
+    }
+
     /// Returns the share of the Bloom filters.
     pub fn filters(&self) -> &Arc<MemoryPool> {
         &self.filters

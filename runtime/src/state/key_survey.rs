@@ -252,7 +252,10 @@ pub(super) async fn read(
     let mut parts = Vec::new();
     while progress.next_offset < bounds.stable_offset && progress.bytes < BYTES_MAX {
         let part = changelogs.read(of, progress.next_offset).await?;
-        progress.next_offset = progress.next_offset.max(part.next_offset);
+        if part.next_offset <= progress.next_offset {
+            break;
+        }
+        progress.next_offset = part.next_offset;
         progress.bytes += part.batches.len();
         parts.push(part);
     }

@@ -86,7 +86,7 @@ impl RowOrder {
                 return Err(format!(
                     "an older row could overwrite a newer one: {topic} has got more partitions, and key {:?} of partition \
                      {partition} has a later record in another one; fill an empty copy from a new topic, or write \
-                     \"read: events\" in the sink if the order does not matter",
+                     \"read: events\" in the sink or the SQL stage if the order does not matter",
                     shown(key)
                 ));
             }

@@ -201,7 +201,7 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// Returns the status of all parts, under their names in the file. A stage with `by` has two.
+    /// Returns the status of all parts, under their names in the file. A stage with `by` or `sql` has several.
     fn status(&self) -> Vec<StageStatus> {
         let mut status = self.lockstep.status();
         for part in &mut status {

@@ -1,6 +1,7 @@
 //! The meaning of the records between two plugins, or in a topic.
 
 use millstream_description::{Description, Groups, Kind, Takes};
+use millstream_sql::InputKind;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +38,33 @@ impl Edge {
             (_, None) => edges.iter().min_by_key(|edge| edge.kind.is_some()).cloned().unwrap_or_default(),
         };
         Self { lacks: edges.into_iter().find_map(|edge| edge.lacks), ..merged }
+    }
+
+    /// Returns the records of a topic, from the outputs of its writers and its stated kind.
+    pub(super) fn of_topic(
+        topic: &str,
+        outputs: Vec<Self>,
+        stated: Option<Kind>,
+        is_compacted: bool,
+    ) -> Self {
+        let mut edge = Self::merged(outputs, &format!("topic {topic} has several writers"));
+        edge.is_compacted |= is_compacted;
+        match stated {
+            Some(kind) => edge.stated(kind, format!("topic {topic} has \"kind: table\"")),
+            None if edge.kind.is_none() && is_compacted => {
+                Self { filtered_by: None, ..edge }.stated(Kind::Table, format!("topic {topic} is compacted"))
+            }
+            None => edge,
+        }
+    }
+
+    /// Returns `None` if no query can read them.
+    pub(super) fn for_query(&self) -> Option<InputKind> {
+        match self.kind {
+            None | Some(Kind::Events) => Some(InputKind::Events),
+            Some(Kind::Table) => Some(InputKind::Table),
+            Some(Kind::Updates) => None,
+        }
     }
 
     pub(super) fn is_table(&self) -> bool {

@@ -17,6 +17,7 @@ use super::lost_order::check_lost_order;
 use super::optional_state::remove_impossible_state;
 use super::outdated::{missing_deletes, outdated_stages};
 use super::planner::{decide, kinds, writes};
+use super::queries::plan_queries;
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::{Facts, Plan, VERSION};
 use crate::clock::SharedClock;
@@ -52,20 +53,26 @@ pub fn make_plan(
     let mut ignored = Problems::new(&spec.file);
     let loaded = load_plugins(spec, &Loader { engine, source, stop }, &mut ignored);
     let mut facts = of_cluster(spec, &|topic, key| world.topics.config_of(topic, key), world.others);
-    let mut plugins = Vec::new();
+    let plugins = loaded.values().map(|loaded| Arc::clone(&loaded.active.plugin)).collect();
     let mut problems = Problems::new(&spec.file);
     for part in &spec.stages {
+        if part.sql.is_some() {
+            facts.descriptions.insert(part.name.clone(), Vec::new());
+            continue;
+        }
         let mut descriptions = vec![Description::default(); part.plugins.len()];
         if let Some(stage) = resolve(spec, part, &loaded, &mut Needs::default(), &mut ignored) {
             for (description, plugin) in descriptions.iter_mut().zip(&stage.plugins) {
                 let given = block_on(describe(&stage, plugin, world.environment, clock), stop);
                 *description = given.ok().and_then(Result::ok).unwrap_or_else(|| undescribed(plugin));
-                plugins.push(Arc::clone(&plugin.plugin));
             }
         }
         remove_impossible_state(part, &mut descriptions, &mut problems);
         facts.descriptions.insert(part.name.clone(), descriptions);
     }
+    let found = spec.found.iter().filter_map(|(topic, of)| Some((topic.clone(), of.columns.clone().ok()?)));
+    facts.found.extend(found);
+    plan_queries(spec, world.others, &mut facts, &mut problems);
     hash_new_keys(spec, world.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);
     // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
@@ -140,7 +147,7 @@ pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &
         // The topic of a table is created as a compacted one.
         let is_implied = || {
             spec.implied_topics().iter().any(|(name, _)| name == topic)
-                && spec.config_for(topic).contains_key(POLICY)
+                && (spec.config_for(topic).contains_key(POLICY) || spec.query_writing(topic).is_some())
         };
         if policy.is_some_and(|policy| policy.contains("compact")) && !is_implied() {
             facts.compacted.insert(topic.clone());
@@ -173,12 +180,13 @@ pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &
 fn adds_events(stage: &StageDefinition) -> bool {
     let mut takes = stage.plugins.iter().map(|used| used.step.description.takes);
     stage.runner.is_none()
+        && stage.sql.is_none()
         && !stage.reading.is_regrouped
         && takes.any(|of| matches!(of, Takes::Events | Takes::Rows))
 }
 
 /// Returns what the parts of an applied pipeline write to a topic.
-fn outputs_in(other: &PipelineSpec, topic: &str) -> Vec<Edge> {
+pub(super) fn outputs_in(other: &PipelineSpec, topic: &str) -> Vec<Edge> {
     let unplanned = |edge: Edge, plugin: &Description| match edge.has_changes() && may_drop(plugin) {
         true => Edge { dropped_by: Some(String::new()), ..edge.broken("") },
         false => edge.after(plugin, ""),

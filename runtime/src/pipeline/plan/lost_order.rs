@@ -66,7 +66,9 @@ fn spreading_stage<'a>(
     part: &'a StageDefinition,
     spreads: impl Fn(&StageDefinition, &str) -> bool,
 ) -> Option<&'a str> {
-    let sorting = part.descriptions().find(|of| of.waits == Waits::ForOrder && !of.needs_order)?;
+    let sorting = part
+        .descriptions()
+        .find(|of| of.waits == Waits::ForOrder && !of.needs_order && part.sql.is_none())?;
     let shuffle = spec.stages.iter().find(|of| of.repartitions_for(part));
     let mut seen = BTreeSet::from_iter(shuffle.unwrap_or(part).from.iter().map(|(topic, _)| topic));
     seen.retain(|topic| sorting.versions_of.as_ref().is_none_or(|versions| versions == *topic));

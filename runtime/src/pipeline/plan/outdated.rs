@@ -69,15 +69,19 @@ fn compare(
     parts: &BTreeMap<String, PartPlan>,
     problems: &Problems,
 ) -> BTreeMap<String, Outdated> {
+    let has_error =
+        |place| problems.list.iter().any(|of| of.severity == Severity::Error && of.place == place);
     let is_refused = |used: &PluginUse| {
-        matches!(used.step.description.takes, Takes::Events | Takes::Rows)
-            && problems.list.iter().any(|of| of.severity == Severity::Error && of.place == used.place)
+        matches!(used.step.description.takes, Takes::Events | Takes::Rows) && has_error(used.place)
     };
     let mut found = BTreeMap::new();
     for part in spec.stages.iter().filter(|part| part.runner.is_none()) {
         let Some(new) = parts.get(&part.name).or(parts.get(part.name_in_file())) else { continue };
         let misreads = new.is_regrouped != part.reading.is_regrouped || part.plugins.iter().any(is_refused);
         let fault = match (misreads, part.reading.is_regrouped) {
+            _ if part.piece.is_some() && part.from.iter().any(|(_, place)| has_error(*place)) => {
+                "has a query that was planned for another kind of input"
+            }
             (true, true) => "takes records as the rows of a table, which they no longer are",
             (true, false) => "takes the updates of a table as new records",
             _ if missing_deletes(part, new) != Deletes::Ignored => {

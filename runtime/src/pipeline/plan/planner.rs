@@ -1,11 +1,14 @@
 //! Follows the kinds of records through a file, and decides where rows are regrouped and deleted. It is a pure function
 //! of the file and the facts.
 
+mod sql;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_base::gather::Gather as _;
 use millstream_description::{Description, Groups, Keys, Kind, Takes};
 
+pub(super) use self::sql::query_input;
 use super::super::problem::Problems;
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition, builtin_of};
 use super::edge::{Edge, maps_rows, may_drop};
@@ -27,6 +30,15 @@ pub(super) fn decide(
     facts: &Facts,
     problems: &mut Problems,
 ) -> BTreeMap<String, PartPlan> {
+    let facts = with_stated_tables(spec, facts);
+    let mut planner = Planner { spec, facts: &facts, parts: BTreeMap::new(), problems };
+    for part in &spec.stages {
+        planner.output_of(part);
+    }
+    planner.parts
+}
+
+fn with_stated_tables(spec: &PipelineSpec, facts: &Facts) -> Facts {
     let mut facts = facts.clone();
     // A plugin can only guess from its configuration that changes are meant as events.
     for part in spec.stages.iter().filter(|part| part.reading.stated == Some(Kind::Table)) {
@@ -36,11 +48,7 @@ pub(super) fn decide(
             }
         }
     }
-    let mut planner = Planner { spec, facts: &facts, parts: BTreeMap::new(), problems };
-    for part in &spec.stages {
-        planner.output_of(part);
-    }
-    planner.parts
+    facts
 }
 
 /// Returns the known kinds of a file's topics, after the decisions for its parts.
@@ -92,15 +100,12 @@ impl<'a> Planner<'a> {
         let mut edges = self.facts.foreign.get(topic).cloned().unwrap_or_default();
         let spec = self.spec;
         edges.extend(spec.stages.iter().filter(|part| writes(part, topic)).map(|part| self.output_of(part)));
-        let mut edge = Edge::merged(edges, &format!("topic {topic} has several writers"));
-        edge.is_compacted |= self.facts.compacted.contains(topic);
-        match self.facts.kinds.get(topic) {
-            Some(kind) => edge.stated(*kind, format!("topic {topic} has \"kind: table\"")),
-            None if edge.kind.is_none() && self.facts.compacted.contains(topic) => {
-                Edge { filtered_by: None, ..edge }.stated(Kind::Table, format!("topic {topic} is compacted"))
-            }
-            None => edge,
-        }
+        Edge::of_topic(
+            topic,
+            edges,
+            self.facts.kinds.get(topic).copied(),
+            self.facts.compacted.contains(topic),
+        )
     }
 
     /// Returns the setting of a part with which it can't read a table as one.
@@ -181,6 +186,16 @@ impl<'a> Planner<'a> {
         }
         // This ends a circle, which another check reports.
         self.parts.insert(part.name.clone(), PartPlan::default());
+        let plan = match &part.sql {
+            Some(sql) => PartPlan { writes: self.result_of(part, sql), ..PartPlan::default() },
+            None => self.plan_chain(part),
+        };
+        let edge = plan.writes.clone();
+        self.parts.insert(part.name.clone(), plan);
+        edge
+    }
+
+    fn plan_chain(&mut self, part: &StageDefinition) -> PartPlan {
         let grouping = || self.plugins_of(part).iter().filter(|plugin| plugin.groups.is_some());
         // Another check reports two plugins with state.
         if grouping().count() > 1 && grouping().any(|plugin| !plugin.has_state) {
@@ -239,15 +254,15 @@ impl<'a> Planner<'a> {
         plan.writes = edge.clone();
         self.check_other_readers(part, &plan);
         self.check_compacted_outputs(part, &edge);
-        self.parts.insert(part.name.clone(), plan);
-        edge
+        plan
     }
 
     /// True if a plugin from `first` on, or one behind the part, decodes. Other readers can't read a TRUNCATE without a schema.
     fn is_decoded(&self, part: &StageDefinition, first: usize, seen: &mut BTreeSet<String>) -> bool {
         let mut readers =
             self.spec.stages.iter().filter(|reader| part.to.iter().any(|(to, _)| reads(reader, to)));
-        self.plugins_of(part).iter().skip(first).any(|plugin| plugin.decodes)
+        part.sql.is_some()
+            || self.plugins_of(part).iter().skip(first).any(|plugin| plugin.decodes)
             || (seen.insert(part.name.clone()) && readers.any(|reader| self.is_decoded(reader, 0, seen)))
     }
 
@@ -317,6 +332,10 @@ impl<'a> Planner<'a> {
         for reader in self.spec.stages.iter().filter(|reader| reads(reader, topic)) {
             if reader.runner.is_some() {
                 demand = demand.max(self.demand_of_sink(reader, &edge)?);
+            } else if let Some(sql) = &reader.sql {
+                if sql.read.get(topic) != Some(&Kind::Events) {
+                    demand = Deletes::Checked;
+                }
             } else if reader.reading.stated != Some(Kind::Events) && self.obstacle(reader).is_none() {
                 demand = demand.max(self.demand(reader, 0, edge.clone(), seen)?);
             }

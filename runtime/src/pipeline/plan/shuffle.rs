@@ -125,8 +125,10 @@ fn needs_hashes(
         }
         for reader in spec.stages.iter().filter(|reader| reads(reader, topic) && seen.insert(&reader.name)) {
             let groups = facts.descriptions[&reader.name].iter().find_map(|plugin| plugin.groups.as_ref());
-            let is_regrouped = parts[&reader.name].is_regrouped;
+            let is_regrouped = parts[&reader.name].is_regrouped
+                || facts.queries.get(&reader.name).is_some_and(|query| query.tables.contains(topic));
             let is_shuffled = is_regrouped
+                || facts.queries.get(&reader.name).is_some_and(|planned| planned.query.pieces.len() > 1)
                 || reader.reading.changes_keys
                 || groups.is_some_and(|groups| *groups != Groups::Key);
             let meets_others =

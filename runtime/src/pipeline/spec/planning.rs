@@ -66,6 +66,10 @@ impl PipelineSpec {
 /// Reads `kind` of a topic, or `read` of a stage.
 pub(super) fn kind(fields: &mut Fields<'_>, key: &'static str, problems: &mut Problems) -> Option<Kind> {
     let (word, place) = fields.string(key, problems)?;
+    kind_named(&word, key, place, problems)
+}
+
+pub(super) fn kind_named(word: &str, key: &str, place: Place, problems: &mut Problems) -> Option<Kind> {
     let kind = [("events", Kind::Events), ("table", Kind::Table)].into_iter().find(|(name, _)| *name == word);
     if kind.is_none() {
         problems.error(place, format!("{key:?} is {word:?}"), Some("write events or table".to_owned()));

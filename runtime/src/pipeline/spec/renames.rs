@@ -33,7 +33,7 @@ impl PipelineSpec {
         for (name, stored) in names {
             let group = StoredName::new(&self.name, name).default_group();
             let topic = repartition_topic(&self.name, name);
-            // With `by`, there are several. Their names, groups and topics begin with those of the file's stage.
+            // With `by` or `sql`, there are several. Their names, groups and topics begin with those of the file's stage.
             let stages: Vec<_> =
                 self.stages.iter_mut().filter(|stage| stage.name_in_file() == name).collect();
             let has_default_group = stages.iter().any(|stage| stage.group == group);
@@ -43,8 +43,9 @@ impl PipelineSpec {
                 if has_default_group {
                     stage.group = stage.group.replacen(&group, &stored.default_group(), 1);
                 }
+                let is_split = stage.repartition.is_some() || stage.piece.is_some();
                 for (used, _) in stage.from.iter_mut().chain(&mut stage.to) {
-                    if let Some(rest) = used.strip_prefix(&topic).filter(|_| stage.repartition.is_some()) {
+                    if let Some(rest) = used.strip_prefix(&topic).filter(|_| is_split) {
                         *used = repartition_topic(&stored.pipeline, &stored.stage) + rest;
                     }
                 }

@@ -23,7 +23,8 @@ use super::super::problem::{Place, Problems, did_you_mean};
 use super::builtin::builtin_of;
 use super::planning::Planning;
 use super::{
-    BUILTIN, GROUP_BYTES_MAX, NAME_BYTES_MAX, PluginSpec, PluginUse, StageDefinition, check_group, check_name,
+    BUILTIN, FunctionSpec, GROUP_BYTES_MAX, NAME_BYTES_MAX, PluginSpec, PluginUse, StageDefinition,
+    check_group, check_name,
 };
 use crate::own_plugins::{REGROUP, REKEY};
 use crate::stage::{KEY_HEADER, SOURCE_HEADER, repartition_topic};
@@ -46,6 +47,9 @@ pub enum Repartition {
 impl StageDefinition {
     /// Returns the name that the stage has in the pipeline's file.
     pub fn name_in_file(&self) -> &str {
+        if let Some(sql) = &self.sql {
+            return &sql.name;
+        }
         let is_writer = self.repartition == Some(Repartition::Writer);
         self.name.strip_suffix(SUFFIX).filter(|_| is_writer).unwrap_or(&self.name)
     }
@@ -70,7 +74,10 @@ impl StageDefinition {
 /// Splits the stages of one pipeline.
 pub(super) struct Splitter<'a> {
     pub(super) pipeline: &'a str,
+    /// The content of the file.
+    pub(super) text: &'a str,
     pub(super) plugins: &'a [PluginSpec],
+    pub(super) functions: &'a [FunctionSpec],
     /// See [`PipelineSpec::level`](super::PipelineSpec::level).
     pub(super) level: u8,
     pub(super) planning: Planning<'a>,

@@ -26,22 +26,26 @@ pub(super) fn stage_time(
     problems: &mut Problems,
 ) -> StageTime {
     let field = fields.take("time").and_then(|node| field(node, &format!("\"time\" of {what}"), problems));
-    let idle = fields.string("idle", problems).and_then(|(text, place)| {
-        let idle = if text == "never" {
-            Some(Duration::MAX)
-        } else {
-            millstream_units::duration(&text).ok().filter(|idle| !idle.is_zero())
-        };
-        if idle.is_none() {
-            let remedy = "write a time like 500ms, 30s, 5m, 12h or 7d, or never".to_owned();
-            problems.error(place, format!("\"idle\" of {what} is {text:?}"), Some(remedy));
-        }
-        idle
-    });
+    let idle = idle(fields, problems);
     let waits_only_for_order = waits_only_for_order(chain);
     let has_wait = chain.iter().any(|used| used.step.description.wait_ms.is_some());
     let idle = idle.unwrap_or(if waits_only_for_order && !has_wait { GATE_IDLE } else { IDLE });
     StageTime { field, idle, waits_only_for_order }
+}
+
+/// A piece of a query waits for order only to report the rows that fail, so its wait does not raise the default.
+pub(super) fn of_piece(chain: &[PluginUse], idle: Option<Duration>) -> StageTime {
+    let waits_only_for_order = waits_only_for_order(chain);
+    let idle = idle.unwrap_or(if waits_only_for_order { GATE_IDLE } else { IDLE });
+    StageTime { field: None, idle, waits_only_for_order }
+}
+
+pub(super) fn idle(fields: &mut Fields<'_>, problems: &mut Problems) -> Option<Duration> {
+    let parse = |text: &str| match text {
+        "never" => Some(Duration::MAX),
+        _ => millstream_units::duration(text).ok().filter(|idle| !idle.is_zero()),
+    };
+    fields.parsed("idle", parse, "write a time like 500ms, 30s, 5m, 12h or 7d, or never", problems)
 }
 
 fn field(node: &Node, what: &str, problems: &mut Problems) -> Option<TimeField> {

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use super::super::fields::{Fields, string, with_suffix};
 use super::super::node::{Node, Value};
 use super::super::problem::{Place, Problems};
-use super::{Kind, SchemaSpec, TopicSpec, check_topic_name, entries, planning, schemas};
+use super::{PipelineSpec, TopicSpec, check_topic_name, entries, planning, schemas, signatures};
+use crate::batch::Position;
 
 const PARTITIONS_MAX: i64 = 100_000;
 
-/// Reads a topic, and adds its schemas to `declared`, and its kind to `kinds`.
+/// Reads a topic, and adds its schemas, its kind and its columns to `spec`.
 pub(super) fn topic(
     name: &str,
     place: Place,
     node: &Node,
-    declared: &mut Vec<SchemaSpec>,
-    kinds: &mut BTreeMap<String, Kind>,
+    spec: &mut PipelineSpec,
     problems: &mut Problems,
 ) -> Option<TopicSpec> {
     check_topic_name(name, place, problems);
@@ -31,11 +31,27 @@ pub(super) fn topic(
     }) {
         config.insert(key, value);
     }
-    schemas::of_topic(name, &mut fields, declared, problems);
-    kinds.extend(planning::kind(&mut fields, "kind", problems).map(|kind| (name.to_owned(), kind)));
+    schemas::of_topic(name, &mut fields, &mut spec.schemas, problems);
+    let columns = fields
+        .take("columns")
+        .and_then(|node| signatures::columns(&spec.text, node, "\"columns\"", problems));
+    spec.columns.extend(columns.map(|columns| (name.to_owned(), columns)));
+    spec.kinds.extend(planning::kind(&mut fields, "kind", problems).map(|kind| (name.to_owned(), kind)));
     fields.finish(problems);
     let partitions = partitions.and_then(|partitions| i32::try_from(partitions).ok());
     Some(TopicSpec { name: name.to_owned(), place, partitions, config })
+}
+
+/// Removes the entries that only give a view its columns.
+pub(super) fn remove_views(spec: &mut PipelineSpec) {
+    spec.topics.retain(|topic| {
+        let is_view =
+            spec.stages.iter().any(|part| part.position == Position::View && part.name == topic.name);
+        !(is_view
+            && spec.columns.contains_key(&topic.name)
+            && topic.partitions.is_none()
+            && topic.config.is_empty())
+    });
 }
 
 fn scalar(node: &Node, what: &str, problems: &mut Problems) -> Option<String> {

@@ -38,6 +38,11 @@ fn the_schema_and_the_parser_know_the_same_keys() {
     let runners = |part: &str| format!("pipeline: p\nplugins: {{a: a.wasm}}\n{part}\n");
     for (part, pointer) in [
         ("sinks: {s: {from: in, to: out, plugin: a, zzzzzzzzzzzzzz: 1}}", "/$defs/sink/properties"),
+        ("stages: {s: {sql: SELECT a FROM t, to: out, zzzzzzzzzzzzzz: 1}}", "/$defs/sqlStage/properties"),
+        (
+            "functions: {f: {plugin: a, takes: a int, returns: int, zzzzzzzzzzzzzz: 1}}\nstages: {s: {from: a, to: b}}",
+            "/$defs/function/properties",
+        ),
         ("sources: {s: {to: out, plugin: a, zzzzzzzzzzzzzz: 1}}", "/$defs/source/properties"),
     ] {
         let problem = &parse("p.yaml", &runners(part)).unwrap_err()[0];

@@ -13,7 +13,9 @@ use crate::inline::{Inline, InlineAnswer, InlineBatch, InlineRecords};
 use crate::partitioner::partition_of_key;
 use crate::pipeline::TopicSpec;
 use crate::stage::memory::MemoryCluster;
-use crate::stage::{OutputBatch, REPARTITION_PREFIX, StageFailure, StageSpec, StageState, TopicRules};
+use crate::stage::{
+    OutputBatch, REPARTITION_PREFIX, SHUFFLE_BYTES_MAX, StageFailure, StageSpec, StageState, TopicRules,
+};
 use crate::trial::{TrialRecord, append};
 
 /// The size at which a producer closes a batch: the default of Java's.
@@ -29,7 +31,7 @@ pub struct StoredRecord {
 }
 
 pub(super) struct Topics {
-    cluster: MemoryCluster,
+    pub(super) cluster: MemoryCluster,
     clock: SharedClock,
     rules: BTreeMap<String, TopicRules>,
     inlines: Vec<Inline>,
@@ -57,7 +59,25 @@ impl Topics {
         for view in topics.inlines(Position::View) {
             like(&view.spec().name, &view.spec().stage.from[0], TopicRules::default());
         }
-        for writer in stages {
+        for reader in stages {
+            let Some(piece) = reader.keys.piece.filter(|_| reader.from[0].starts_with(REPARTITION_PREFIX))
+            else {
+                continue;
+            };
+            let most =
+                reader.query_inputs(stages).iter().map(|input| topics.cluster.end_offsets(input).len()).max();
+            let rules = TopicRules {
+                batch_bytes_max: SHUFFLE_BYTES_MAX,
+                needs_keys: false,
+                timestamp_ms_max: Some((i64::MAX, i64::MAX)),
+            };
+            topics.cluster.create_topic_with(
+                &reader.from[0],
+                most.filter(|_| !piece.is_single).unwrap_or(1),
+                rules,
+            );
+        }
+        for writer in stages.iter().filter(|stage| stage.keys.piece.is_none()) {
             if let Some(topic) = writer.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)) {
                 like(topic, &writer.from[0], topics.repartition_rules(writer, specs));
             }

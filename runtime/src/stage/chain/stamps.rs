@@ -1,6 +1,8 @@
 //! The timestamps of one batch on its way through a chain: those that `time:` sets, and those that the partition's clock
 //! follows.
 
+use millstream_record::RecordBody;
+
 use super::{lineage, next_input};
 use crate::batch::InputBatch;
 use crate::outputs::{OutputRecord, Transformed};
@@ -14,6 +16,8 @@ pub(in crate::stage) struct Stamps {
     entered: Vec<Option<i64>>,
     /// The records that reach the plugin with timers, or else leave the chain: the index of each one's origin, and its time.
     passed: Vec<(u32, i64)>,
+    /// The times that a plugin has reported.
+    ticks: Vec<i64>,
 }
 
 impl Stamps {
@@ -25,6 +29,7 @@ impl Stamps {
         field: Option<&TimeField>,
     ) -> Option<InputBatch> {
         self.passed.clear();
+        self.ticks.clear();
         self.entered.clear();
         let Some(field) = field else {
             self.entered.extend(input.records.iter().map(|record| Some(record.timestamp)));
@@ -73,6 +78,24 @@ impl Stamps {
         self.passed.extend(out.outputs.iter().map(|OutputRecord { index, timestamp, .. }| {
             (lineage(batch, *index).origin, timestamp.unwrap_or(batch.records[*index as usize].timestamp))
         }));
+    }
+
+    /// Removes the outputs without key, value and headers, and notes their times.
+    pub(super) fn take_ticks(&mut self, batch: &InputBatch, out: &mut Transformed) {
+        out.outputs.retain(|output| {
+            let record = &batch.records[output.index as usize];
+            let body = output.body.map_or_else(|| batch.body(record), |body| body.of(&out.payload));
+            let is_tick =
+                matches!(RecordBody::trusted(body).fields(), (None, None, headers) if headers.len() == 0);
+            if is_tick {
+                self.ticks.push(output.timestamp.unwrap_or(record.timestamp));
+            }
+            !is_tick
+        });
+    }
+
+    pub(in crate::stage) fn ticks(&self) -> impl Iterator<Item = i64> {
+        self.ticks.iter().copied()
     }
 
     pub(in crate::stage) fn entered(&self) -> impl Iterator<Item = i64> {

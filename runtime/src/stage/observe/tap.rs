@@ -1,6 +1,7 @@
 //! Taps copy the records of a stage for an observer. Without a tap, a batch costs one atomic load. A tap has a bounded
 //! queue. Records that do not fit are counted and dropped, so that no tap slows its stage down.
 
+use std::cell::LazyCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -13,6 +14,7 @@ use tokio::sync::Notify;
 use crate::batch::{InputBatch, InputRecord};
 use crate::stage::chain::{ChainOutput, ChainRecord};
 use crate::stage::narrowing::MARK_HEADER;
+use crate::stage::output::repartition::REPARTITION_PREFIX;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::undecoded::{KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER, may_name_schema};
 
@@ -28,6 +30,8 @@ const HEADERS_MAX: usize = 64;
 /// The taps of a stage.
 #[derive(Default)]
 pub(crate) struct Taps {
+    /// True for a piece of a query, whose shuffles have binary rows.
+    is_piece: bool,
     open: AtomicUsize,
     taps: Mutex<Vec<Arc<Queue>>>,
 }
@@ -122,6 +126,14 @@ pub(crate) struct TappedBatch<'a> {
 }
 
 impl Taps {
+    pub(crate) fn new(is_piece: bool) -> Self {
+        Self { is_piece, open: AtomicUsize::new(0), taps: Mutex::default() }
+    }
+
+    fn has_rows(&self, topic: &str) -> bool {
+        self.is_piece && topic.starts_with(REPARTITION_PREFIX)
+    }
+
     pub(crate) fn open(self: &Arc<Self>, filter: TapFilter) -> Result<Tap, TapError> {
         let mut taps = self.taps.lock();
         if taps.len() >= TAPS_MAX {
@@ -170,12 +182,18 @@ impl Taps {
                 (None, _) => TapFate::Passed,
             };
             for tap in taps.iter().filter(|tap| tap.wants(TapSide::In)) {
-                tap.offer(Some(fate), batch.input.partition, batch.input.fields(record), || TapRecord {
-                    outputs,
-                    plugin: rejection.and_then(|rejection| rejection.plugin).map(&name),
-                    reason: rejection.map(|rejection| rejection.reason.to_string()),
-                    ..incoming(batch.input, record, fate)
-                });
+                tap.offer(
+                    Some(fate),
+                    batch.input.partition,
+                    batch.input.fields(record),
+                    self.has_rows(&batch.input.topic),
+                    || TapRecord {
+                        outputs,
+                        plugin: rejection.and_then(|rejection| rejection.plugin).map(&name),
+                        reason: rejection.map(|rejection| rejection.reason.to_string()),
+                        ..incoming(batch.input, record, fate)
+                    },
+                );
             }
         };
         // An input record comes before its outputs. So both sides are visible even if the batch does not fit the queue.
@@ -189,7 +207,7 @@ impl Taps {
                 let origin = &batch.input.records[record.origin as usize];
                 let body = RecordBody::parse(record.body).expect("bodies are checked when they enter");
                 for tap in taps.iter().filter(|tap| tap.wants(TapSide::Out)) {
-                    tap.offer(None, partition, body, || TapRecord {
+                    tap.offer(None, partition, body, self.has_rows(&topic), || TapRecord {
                         side: TapSide::Out,
                         topic: Arc::clone(&topic),
                         partition,
@@ -259,16 +277,19 @@ impl Queue {
         fate: Option<TapFate>,
         partition: i32,
         body: RecordBody<'_>,
+        is_row: bool,
         record: impl FnOnce() -> TapRecord,
     ) {
         let (key, value, headers) = body.fields();
         let TapFilter { side: _, partition: of, key: with_key, fate: with_fate, value_contains: text } =
             &self.filter;
+        let json = LazyCell::new(|| value.filter(|_| is_row).and_then(millstream_sql::shown));
+        let value = || json.as_deref().map(str::as_bytes).or(value);
         let shown = |bytes: &[u8]| bytes.len().min(FIELD_BYTES_MAX);
         let contains = |text: &String| {
             text.is_empty()
-                || may_name_schema(body, value, VALUE_SCHEMA_HEADER)
-                || value.is_some_and(|value| finds(&value[..shown(value)], text.as_bytes()))
+                || may_name_schema(body, value(), VALUE_SCHEMA_HEADER)
+                || value().is_some_and(|value| finds(&value[..shown(value)], text.as_bytes()))
         };
         let is_wanted = of.is_none_or(|of| of == partition)
             && with_key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()) || may_name_schema(body, key, KEY_SCHEMA_HEADER))
@@ -291,7 +312,7 @@ impl Queue {
             bytes[..shown(bytes)].to_vec()
         };
         let mut record = record();
-        (record.key, record.value) = (key.map(&mut copy), value.map(&mut copy));
+        (record.key, record.value) = (key.map(&mut copy), value().map(&mut copy));
         let mut bytes = record.key.as_ref().map_or(0, Vec::len) + record.value.as_ref().map_or(0, Vec::len);
         for (at, header) in headers.filter(|header| header.key != MARK_HEADER.as_bytes()).enumerate() {
             if at == HEADERS_MAX || bytes > 3 * FIELD_BYTES_MAX {

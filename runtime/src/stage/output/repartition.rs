@@ -22,6 +22,8 @@ pub const SOURCE_HEADER: &str = "__by.source";
 pub const KEY_HEADER: &str = "__by.key";
 /// Begins the names of all repartition topics.
 pub const REPARTITION_PREFIX: &str = "__by.";
+/// The largest batch in the shuffle of a query. A joined row can be larger than any record of its inputs.
+pub const SHUFFLE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Returns the name of the topic through which the records of a stage with `by` go.
 pub fn repartition_topic(pipeline: &str, stage: &str) -> String {

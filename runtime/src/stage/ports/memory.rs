@@ -108,12 +108,32 @@ impl MemoryCluster {
 
     /// Sets the first offset of an empty partition.
     pub fn begin_at(&self, topic: &str, partition: i32, offset: i64) {
-        let mut state = self.state.lock();
-        let logs = state.topics.get_mut(topic).map(|topic| &mut topic.logs);
-        let log = logs.and_then(|logs| logs.get_mut(usize::try_from(partition).ok()?));
-        if let Some(log) = log.filter(|log| log.batches.is_empty()) {
+        if let Some(log) = self.state.lock().log(topic, partition).filter(|log| log.batches.is_empty()) {
             log.end = offset;
         }
+    }
+
+    /// Lets the next batch of a partition begin at this offset.
+    pub(crate) fn skip_to(&self, topic: &str, partition: i32, offset: i64) {
+        if let Some(log) = self.state.lock().log(topic, partition) {
+            log.end = log.end.max(offset);
+        }
+    }
+
+    /// Removes and returns the batches that end before an offset. Nobody may fetch them later.
+    pub(crate) fn remove_before(&self, topic: &str, partition: i32, offset: i64) -> Vec<Bytes> {
+        let mut state = self.state.lock();
+        let Some(Log { batches, end }) = state.log(topic, partition) else { return Vec::new() };
+        let begun = batches.partition_point(|(base, _)| *base <= offset);
+        let ended = if offset >= *end { begun } else { begun.saturating_sub(1) };
+        batches.drain(..ended).map(|(_, batch)| batch).collect()
+    }
+
+    /// Returns the size of all topics.
+    pub(crate) fn bytes(&self) -> usize {
+        let state = self.state.lock();
+        let logs = state.topics.values().flat_map(|topic| &topic.logs);
+        logs.flat_map(|log| &log.batches).map(|(_, batch)| batch.len()).sum()
     }
 
     /// Appends a batch to a partition, with the next offsets.
@@ -192,6 +212,10 @@ impl MemoryCluster {
 }
 
 impl State {
+    fn log(&mut self, topic: &str, partition: i32) -> Option<&mut Log> {
+        self.topics.get_mut(topic)?.logs.get_mut(usize::try_from(partition).ok()?)
+    }
+
     /// Returns a fatal error if a broker would refuse the batch.
     fn refuse(&self, output: &OutputBatch, now_ms: i64) -> Result<(), PortError> {
         let Some(Topic { rules, .. }) = self.topics.get(&output.topic) else { return Ok(()) };

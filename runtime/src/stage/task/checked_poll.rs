@@ -46,8 +46,14 @@ fn check_input(spec: &StageSpec, states: &StageStates) -> Result<(), PortError> 
     for topic in &spec.from {
         if let Some((partitions, state_partitions)) = states.outgrown_by(topic) {
             let (pipeline, stage) = (spec.pipeline.clone(), spec.name.clone());
-            let grown =
-                GrownInput { pipeline, stage, topic: topic.to_string(), partitions, state_partitions };
+            let grown = GrownInput {
+                pipeline,
+                stage,
+                topic: topic.to_string(),
+                partitions,
+                state_partitions,
+                is_piece: spec.keys.piece.is_some(),
+            };
             return Err(PortError::Fatal(format!("{grown}; {}", grown.remedy())));
         }
     }

@@ -15,6 +15,8 @@ pub struct GrownInput {
     pub topic: String,
     pub partitions: i32,
     pub state_partitions: i32,
+    /// True for a piece of a query.
+    pub is_piece: bool,
 }
 
 impl GrownInput {
@@ -26,7 +28,13 @@ impl GrownInput {
     /// Returns the steps after which the stage has the right state. A reset alone is not enough: the old records of a key
     /// stay in its old partition.
     pub fn remedy(&self) -> String {
-        Self::remedy_for(&self.pipeline, &self.stage, self.is_repartitioned())
+        let Self { pipeline, stage, .. } = self;
+        if self.is_piece {
+            return format!(
+                "pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"
+            );
+        }
+        Self::remedy_for(pipeline, stage, self.is_repartitioned())
     }
 
     /// Returns the remedy for a stage whose input has not grown yet.

@@ -2,6 +2,7 @@
 //! the event time of a task, without the task's queues and waits. So a test gets the same results each time.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,11 +37,18 @@ pub(crate) struct SteppedStage {
     units: mpsc::Receiver<Unit>,
     partitions: BTreeSet<i32>,
     tracker: Tracker,
+    /// True if the work may be long and its outputs large. The caller then limits the time, and each unit is committed
+    /// as soon as it is full.
+    is_bulk: bool,
 }
 
 impl SteppedStage {
     /// Starts the plugins, and opens the state of all partitions. The stage's inputs must be empty.
-    pub(crate) async fn start(shared: Arc<StageShared>, factory: &AnyFactory) -> Outcome<Self> {
+    pub(crate) async fn start(
+        shared: Arc<StageShared>,
+        factory: &AnyFactory,
+        is_bulk: bool,
+    ) -> Outcome<Self> {
         let port = factory.open(shared.port_request(0)).await.map_err(port_failure)?;
         let topology = Arc::new(topology(&shared, &port).await.map_err(port_failure)?);
         // The units of a job are committed after it, so the processor must never wait for room.
@@ -64,14 +72,24 @@ impl SteppedStage {
                 .try_collect::<Vec<_>>()
                 .await
                 .map_err(port_failure)?;
-            owned.set(partitions.iter().copied());
+            // The outputs of the first job are not written, so it must not fire a start timer.
+            owned.set(partitions.iter().copied().filter(|_| !shared.spec.keys.starts));
         }
         shared.set_state(StageState::Running);
         let job =
             Job { fetched: Vec::new(), topology: Arc::clone(&topology), notes: notes.map_err(port_failure)? };
-        let mut stage =
-            Self { shared, port, topology, processor, units, partitions, tracker: Tracker::default() };
+        let mut stage = Self {
+            shared,
+            port,
+            topology,
+            processor,
+            units,
+            partitions,
+            tracker: Tracker::default(),
+            is_bulk,
+        };
         stage.work(job, &async |_| Ok(())).await?;
+        owned.set(stage.partitions.iter().copied().filter(|_| stage.shared.states.is_some()));
         Ok(stage)
     }
 
@@ -96,25 +114,28 @@ impl SteppedStage {
     }
 
     /// Reads the event time, and fires timers until none is due. No input may have changed since the last call, except
-    /// at `now`.
+    /// at `now`. In bulk there is one round, so that the next stage gets its turn. Returns true if more may be due.
     pub(crate) async fn fire_timers(
         &mut self,
         now: Now,
         write: &impl AsyncFn(Vec<OutputBatch>) -> Result<(), String>,
-    ) -> Outcome {
+    ) -> Outcome<bool> {
         let shared = Arc::clone(&self.shared);
-        let (Some(states), Some(event_time)) = (&shared.states, &shared.event_time) else { return Ok(()) };
+        let (Some(states), Some(event_time)) = (&shared.states, &shared.event_time) else { return Ok(false) };
         self.tracker.skip_to(now.monotonic);
         for _ in 0..TIMER_ROUNDS_MAX {
             shared.read_event_time(event_time, &mut self.tracker, now).await;
             if !self.processor.has_due_timers() {
-                return Ok(());
+                return Ok(false);
             }
             if !shared.spec.tables.is_empty() {
                 states.update_tables(&self.partitions).await.map_err(|error| port_failure(error.into()))?;
             }
             let job = Job { fetched: Vec::new(), topology: Arc::clone(&self.topology), notes: Vec::new() };
             self.work(job, write).await?;
+            if self.is_bulk {
+                return Ok(true);
+            }
         }
         Err(failure("timeout", "its timers never end: the plugin keeps setting timers that are due at once"))
     }
@@ -124,20 +145,39 @@ impl SteppedStage {
         job: Job,
         write: &impl AsyncFn(Vec<OutputBatch>) -> Result<(), String>,
     ) -> Outcome {
-        let Ok(worked) = tokio::time::timeout(JOB_TIME_MAX, Box::pin(self.processor.work(&job))).await else {
-            let reason = format!(
-                "it has not finished a step in {} s: the clock stands still while a plugin waits",
-                JOB_TIME_MAX.as_secs()
-            );
-            return Err(failure("timeout", &reason));
-        };
-        // The batches before a failure are committed.
-        self.processor.send_unit(None).await;
-        while let Ok(Unit { mut commit, counts, changes, .. }) = self.units.try_recv() {
+        let Self { shared, port, processor, units, is_bulk, .. } = self;
+        let commit = async |Unit { mut commit, counts, changes, .. }: Unit| -> Outcome {
             write(std::mem::take(&mut commit.outputs)).await.map_err(|reason| failure("port", &reason))?;
-            self.port.commit(commit).await.map_err(port_failure)?;
-            self.shared.count_commit(&counts);
+            port.commit(commit).await.map_err(port_failure)?;
+            shared.count_commit(&counts);
             changes.iter().for_each(SentChanges::confirm);
+            Ok(())
+        };
+        let mut working = Box::pin(processor.work(&job));
+        let mut too_long = pin!(tokio::time::sleep(JOB_TIME_MAX));
+        let worked = loop {
+            tokio::select! {
+                biased;
+                worked = &mut working => break worked,
+                Some(unit) = units.recv(), if *is_bulk => {
+                    commit(unit).await?;
+                    // The caller takes the outputs before the plugin is called again.
+                    tokio::task::yield_now().await;
+                }
+                () = &mut too_long, if !*is_bulk => {
+                    let reason = format!(
+                        "it has not finished a step in {} s: the clock stands still while a plugin waits",
+                        JOB_TIME_MAX.as_secs()
+                    );
+                    return Err(failure("timeout", &reason));
+                }
+            }
+        };
+        drop(working);
+        // The batches before a failure are committed.
+        processor.send_unit(None).await;
+        while let Ok(unit) = units.try_recv() {
+            commit(unit).await?;
         }
         match worked {
             Ok(()) | Err(Halt::Asked) => Ok(()),

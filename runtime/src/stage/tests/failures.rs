@@ -266,3 +266,30 @@ async fn a_stage_without_memory_waits_and_skips_nothing() {
     );
     fixture.runtime.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_row_that_a_function_rejects_goes_on_with_the_reason() {
+    let fixture = Fixture::new();
+    fixture.append(0, &["a", "b"]);
+    let mut stage = fixture.stage(&[rejecting()]);
+    stage.keys.piece = Some(PieceUse { functions: 1, ..PieceUse::default() });
+    fixture.apply(vec![stage]).await;
+    fixture.until_committed(0, 2).await;
+    assert_eq!(
+        records(&fixture.cluster, "out", 0),
+        [("a".to_owned(), 1000, 0), ("null".to_owned(), 1001, 1)]
+    );
+    fixture.runtime.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_piece_skips_no_record_that_its_query_needs() {
+    let fixture = Fixture::new();
+    fixture.append(0, &["a"]);
+    let mut stage =
+        StageSpec { on_error: OnError::Skip, ..fixture.stage(&[guests::batch_guest("unreachable")]) };
+    stage.keys.piece = Some(PieceUse { needed_plugins: 1, ..PieceUse::default() });
+    fixture.apply(vec![stage]).await;
+    assert_eq!(fixture.until_failed().await.kind, "trap");
+    fixture.runtime.shutdown().await;
+}

@@ -36,7 +36,7 @@ impl BatchProcessor {
         });
         let now_ms = self.shared.clock.wall_ms();
         let chain = self.chains.of(input.partition);
-        let refused = self.unit.assembler.check(&chain.output(input), now_ms);
+        let refused = self.refused_outputs(input, now_ms)?;
         let rejections = chain.narrow.for_each_record([chain.output(input).rejected, &refused].concat());
         let rejections = Rejection::first_of_each(rejections);
         let letters = if !rejections.is_empty() && chain.narrow.letters_need_originals() {
@@ -59,7 +59,7 @@ impl BatchProcessor {
                 (Arc::clone(topic), partition)
             });
         }
-        let has_rows = deleting_plugins > 0 || deletes.contains(&Deletes::Checked);
+        let has_rows = self.needs_outputs() || deleting_plugins > 0 || deletes.contains(&Deletes::Checked);
         let is_rejected = |origin| {
             let found = rejections.binary_search_by_key(&origin, |rejection| rejection.origin);
             found.is_ok_and(|at| rejections[at].output.is_none())
@@ -88,6 +88,22 @@ impl BatchProcessor {
             self.shared.set_last_rejection(&last.reason);
         }
         Ok(rejected)
+    }
+
+    fn needs_outputs(&self) -> bool {
+        self.shared.spec.keys.piece.is_some_and(|piece| piece.needs_outputs)
+    }
+
+    /// Returns the outputs that their topics do not take. Fails if a query can't do without them.
+    fn refused_outputs(&self, input: &InputBatch, now_ms: i64) -> Result<Vec<Rejection>, Box<StageFailure>> {
+        let refused = self.unit.assembler.check(&self.chains.of(input.partition).output(input), now_ms);
+        let Some(first) = refused.first().filter(|_| self.needs_outputs()) else { return Ok(refused) };
+        // A remedy follows the semicolon, and `on_error` is none here.
+        let reason = first.reason.split(';').next().unwrap_or_default();
+        let reason = format!(
+            "can't write a row that the query's result needs: {reason}; change the topic or the query"
+        );
+        Err(Box::new(StageFailure::without_batch("refused", &reason)))
     }
 
     /// Rejects a batch that can't be opened, as if a plugin had rejected its records. Otherwise it would block its

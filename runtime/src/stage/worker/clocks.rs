@@ -62,14 +62,17 @@ impl BatchProcessor {
             }
         }
         let Some(of) = self.clocks.0.get_mut(&self.reading).filter(|_| timers.is_none()) else { return };
-        of.follows_outputs |= stamps.are_moved();
-        if (of.follows_outputs || self.shared.spec.time.field.is_some()) && of.note.basis != Basis::Set {
+        // One output of a query can stand for many records, so its timestamp says nothing about them.
+        of.follows_outputs =
+            self.shared.spec.keys.piece.is_none() && (of.follows_outputs || stamps.are_moved());
+        if (of.follows_outputs || self.shared.spec.reads_times()) && of.note.basis != Basis::Set {
             (of.clock, of.note.basis) = (OriginClock::default(), Basis::Set);
         } else if of.note.basis == Basis::Input && stamps.passed().next().is_some() {
             of.note.basis = Basis::Kept;
         }
         // Records that a plugin drops advance the partition's clock, too.
         match of.follows_outputs {
+            _ if self.shared.spec.keys.ticks != 0 => of.clock.observe(stamps.ticks(), now_ms),
             true => of.clock.observe(stamps.passed(), now_ms),
             false => of.clock.observe(stamps.entered(), now_ms),
         }
@@ -121,7 +124,8 @@ impl BatchProcessor {
             if let Some(cause) = missing_clock(&flow, &readings) {
                 let reason = format!(
                     "a record is late, perhaps only because {cause}, and reset the pipeline; or accept late records with \"late\" \
-                 in the plugin's \"config\""
+                 in {}",
+                    if spec.keys.piece.is_some() { "the stage" } else { "the plugin's \"config\"" }
                 );
                 return Err(self.stopped(input.partition, plugin, PluginError::Stop(reason)));
             }

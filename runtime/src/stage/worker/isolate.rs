@@ -64,7 +64,7 @@ impl BatchProcessor {
                 continue;
             }
             self.restart_crashed(input.partition, plugin, &error).await?;
-            if matches!(error, PluginError::Stop(_)) {
+            if matches!(error, PluginError::Stop(_)) || self.shared.spec.stops_at_failure(plugin) {
                 return Err(at(self.stopped(input.partition, plugin, error), &part));
             }
             if halving.halve(&range) {

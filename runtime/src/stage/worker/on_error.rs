@@ -7,6 +7,7 @@ use crate::stage::rejection::encoding::{Cause, Original};
 use crate::stage::rejection::letter::Letter;
 use crate::stage::spec::{OnError, StagePlugin};
 use crate::stage::status::StageFailure;
+use crate::state::timers_of;
 
 impl BatchProcessor {
     /// Applies the stage's policy to rejected records. Returns their dead letters, or the failure that stops the stage.
@@ -23,6 +24,10 @@ impl BatchProcessor {
                 let offset = input.offset(&input.records[first.origin as usize]);
                 let reason = &first.reason;
                 let (kind, what) = match first.plugin {
+                    Some(_) if self.shared.spec.keys.piece.is_some() && timers_of(input).is_some() => (
+                        "rejected",
+                        "the query fails at a row of its state, which \"on_error\" can leave out".to_owned(),
+                    ),
                     Some(_) => ("rejected", format!("the plugin rejected the record at offset {offset}")),
                     None if first.lacks_time => {
                         ("rejected", format!("the record at offset {offset} is rejected"))

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::clocks::Clocks;
 use super::rest::REST_AFTER;
+use super::starts::Started;
 use super::unit::{BatchCounts, Unit, UnitBuilder};
 use super::{Assignment, Job, Topology};
 use crate::batch::{InputBatch, Position};
@@ -23,7 +24,6 @@ use crate::stage::deployment::{AfterCrash, Crash};
 use crate::stage::narrowing::originals::Originals;
 use crate::stage::narrowing::reader::call_size;
 use crate::stage::observe::consumer_lag::consumer_lag;
-use crate::stage::spec::OnError;
 use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::task::event_time::Moment;
 use crate::state::TimerClock;
@@ -46,6 +46,7 @@ pub(in crate::stage) struct BatchProcessor {
     pub(super) topology: Arc<Topology>,
     pub(super) owned: Assignment,
     pub(super) clocks: Clocks,
+    pub(super) started: Started,
     /// The partition of the last batch.
     pub(super) reading: TopicPartition,
     /// The moment that the timers of all partitions were checked at.
@@ -104,6 +105,7 @@ impl BatchProcessor {
             topology,
             owned,
             clocks,
+            started: Started::new(),
             reading,
             checked,
             has_all_clocks: false,
@@ -210,11 +212,7 @@ impl BatchProcessor {
         self.topology = Arc::clone(&job.topology);
         self.unit.use_topology(&job.topology);
         self.has_all_clocks = false;
-        self.clocks.restore(
-            job.notes.clone(),
-            self.shared.spec.time.field.is_some(),
-            self.shared.clock.wall_ms(),
-        );
+        self.clocks.restore(job.notes.clone(), self.shared.spec.reads_times(), self.shared.clock.wall_ms());
         // A slow plugin may need minutes for one job.
         job.fetched.iter().for_each(|fetched| self.report_lag(fetched, fetched.position));
         for fetched in &job.fetched {
@@ -236,6 +234,7 @@ impl BatchProcessor {
                 };
                 self.pay(partition.partition).await?;
                 self.switch_deployment().await?;
+                self.start_partition(partition.partition).await?;
                 self.unit.begin_batch(self.shared.clock.monotonic());
                 if let Some(state) = self.state_of(partition.partition) {
                     // A new group deletes the old state with its first offset, even if the plugin is not called.
@@ -380,7 +379,7 @@ impl BatchProcessor {
             Mapping::Again => return Ok(false),
             Mapping::Failed(plugin, error) => (plugin, error),
         };
-        if is_needed || self.shared.spec.on_error == OnError::Stop {
+        if is_needed || self.shared.spec.stops_at_failure(plugin) {
             return Err(self.stopped(input.partition, plugin, error));
         }
         self.restart_crashed(input.partition, plugin, &error).await?;

@@ -125,9 +125,12 @@ impl BatchProcessor {
     /// Returns a time of the node's clock before which no timer is due.
     pub(in crate::stage) fn next_timer(&self) -> Option<i64> {
         let states = self.owned.partitions().into_iter().filter_map(|partition| self.state_of(partition));
-        // Without positions there was no commit, and so no timer.
-        let states = states.filter(|state| !state.positions().is_empty());
-        states.map(|state| state.next_timer()).min()
+        let next = |state: Arc<PartitionState>| match self.awaits_start(&state) {
+            true => Some(i64::MIN),
+            // Without positions there was no commit, and so no timer.
+            false => (!state.positions().is_empty()).then(|| state.next_timer()),
+        };
+        states.filter_map(next).min()
     }
 
     /// True if the event time has moved since the timers were checked, or if a timer may be due.
@@ -140,6 +143,7 @@ impl BatchProcessor {
         self.checked = self.moment();
         for partition in self.owned.partitions() {
             let Some(state) = self.state_of(partition) else { continue };
+            self.start_partition(partition).await?;
             // The node's budget counts changes from here on, even if the partition gets no more records.
             state.settle();
             state.advance(self.checked.time);
@@ -176,6 +180,21 @@ impl BatchProcessor {
         let _ = event_time.moment.subscribe().wait_for(|moment| *moment != self.checked).await;
     }
 
+    /// Fires the wall clock timers with which a piece of a query continues long work. Returns false if the partition is revoked.
+    async fn finish_query_work(&mut self, state: &Arc<PartitionState>) -> Result<bool, Halt> {
+        while self.shared.spec.keys.piece.is_some() && !state.positions().is_empty() {
+            if !self.owned.contains(state.partition()) {
+                return Ok(false);
+            }
+            let due = state.due(TimerClock::Wall, self.shared.clock.wall_ms(), 1);
+            if due.map_err(|error| Halt::NoRoom(error.to_string()))?.is_empty() {
+                break;
+            }
+            self.fire_timers(state, TimerClock::Wall).await?;
+        }
+        Ok(true)
+    }
+
     /// Moves the event time of a partition to its last timer, once for each flush. It goes no further, so that the
     /// records of later windows are not late.
     async fn flush(&mut self, state: &Arc<PartitionState>, flush: Flush) -> Result<(), Halt> {
@@ -186,6 +205,9 @@ impl BatchProcessor {
         let latest = self.clocks.notes(partition).filter_map(|note| note.latest).max();
         let waits_until = latest.map(|latest| latest.saturating_add(flush.delay_ms).saturating_add(1));
         for _ in 0..FLUSH_ROUNDS {
+            if !self.finish_query_work(state).await? {
+                return Ok(());
+            }
             let last = state.last_event_timer().map_err(|error| Halt::NoRoom(error.to_string()))?;
             let Some(last) = last else { break };
             state.advance(waits_until.max(Some(last)));

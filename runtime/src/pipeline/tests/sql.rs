@@ -1,0 +1,89 @@
+//! Tests stages with `sql`: the places of their errors, and their plans.
+
+use super::*;
+use crate::stage::{Deletes, StoredName};
+
+const TOPICS: &str =
+    "pipeline: p\ntopics: {rows: {kind: table, columns: 'id int primary key, n int'}}\nstages:\n";
+
+/// Plans a file. No plugin can be loaded, so each counts as one that may drop records.
+fn planned(text: &str, others: &[PipelineSpec]) -> (PipelineSpec, Vec<Problem>) {
+    let written = parse("p.yaml", text).unwrap().unsplit();
+    let engine = PluginEngine::new(EngineConfig { instances_max: 1, ..EngineConfig::default() });
+    let world = World {
+        topics: &Topics,
+        others,
+        environment: &Environment::default(),
+        formats: &|_, _| UsedFormats::new(),
+    };
+    let files = Files(BTreeMap::new());
+    let made = make_plan(
+        &written,
+        &engine,
+        &files,
+        &world,
+        &BTreeMap::new(),
+        &SystemClock::shared(),
+        &CancellationToken::new(),
+    );
+    let stored: Plan = serde_json::from_str(&serde_json::to_string(&made.plan).unwrap()).unwrap();
+    assert_eq!(stored, made.plan);
+    (written.with_plan(&stored).unwrap(), made.problems)
+}
+
+#[test]
+fn an_error_has_its_place_in_each_style_of_yaml() {
+    for scalar in [
+        "|\n      SELECT 'ä' AS a,\n\n        wrong FROM rows",
+        ">- # comment\n      SELECT id,\n      wrong FROM rows",
+        "SELECT id,\n      wrong FROM rows",
+        "'SELECT ''a'' AS a, wrong FROM rows'",
+        r#""SELECT \"id\",\n\twrong FROM rows""#,
+    ] {
+        for newline in ["\n", "\r\n"] {
+            let text = format!("{TOPICS}  s:\n    sql: {scalar}\n    to: sink\n").replace('\n', newline);
+            let Place { line, column } = planned(&text, &[]).1[0].place;
+            let line = text.lines().nth(line as usize - 1).unwrap();
+            assert_eq!(line.chars().skip(column as usize - 1).take(5).collect::<String>(), "wrong", "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_query_reads_the_table_of_a_later_one_through_pieces_that_keep_their_stored_names() {
+    let stages = "  second: {sql: SELECT sum(c) AS total FROM counts, to: sink}\n  \
+                  first: {sql: 'SELECT n, count(*) AS c FROM rows GROUP BY n', to: counts}";
+    let (spec, problems) = planned(&format!("{TOPICS}{stages}"), &[]);
+    assert!(problems.iter().all(|problem| problem.severity == Severity::Warning), "{problems:?}");
+    assert_eq!(spec.config_for("counts")["cleanup.policy"], "compact");
+    let spec = spec.with_stored_names(&[("second".to_owned(), StoredName::new("q", "old"))].into());
+    let pieces: Vec<_> = spec.pieces_of("second").collect();
+    assert!(pieces[0].reads_rows());
+    assert!(pieces.windows(2).all(|pair| pair[0].shuffles_for(pair[1])));
+    assert!(pieces.iter().all(|piece| piece.group.starts_with("q.old")));
+    assert_eq!(pieces.last().unwrap().shuffle_input(), Some("__by.q.old"));
+}
+
+#[test]
+fn a_filter_writes_deletes_unless_the_query_reads_events() {
+    for (read, deletes) in [("", Deletes::Checked), (", read: events", Deletes::Ignored)] {
+        let topics = TOPICS.replace("topics: {", "topics: {kept: {columns: {n: int}}, ");
+        let stages = format!(
+            "  f: {{from: rows, plugin: f, to: kept}}\n  s: {{sql: SELECT n FROM kept, to: sink{read}}}"
+        );
+        assert_eq!(planned(&(topics + &stages), &[]).0.stages[0].plugins[0].step.deletes, deletes);
+    }
+}
+
+#[test]
+fn a_query_is_outdated_when_its_input_becomes_a_table() {
+    let writer = |read: &str| {
+        planned(&format!("{TOPICS}  s: {{sql: SELECT n FROM rows, read: {read}, to: other}}"), &[]).0
+    };
+    let (reader, _) =
+        planned("pipeline: q\nstages: {r: {sql: SELECT n FROM other, to: sink}}", &[writer("events")]);
+    for (read, count) in [("events", 0), ("table", 1)] {
+        let outdated = outdated_stages(vec![writer(read), reader.clone()], &|_, _| None);
+        assert_eq!(outdated.values().flatten().count(), count, "{read}");
+    }
+}
