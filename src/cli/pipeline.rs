@@ -129,6 +129,7 @@ fn apply_file(
         (&outcome.created_topics, "created topics"),
         (&outcome.updated_topics, "updated topics"),
         (&outcome.registered_schemas, "registered schemas"),
+        (&outcome.rebuilt, "rebuilding"),
         (&stages.started, "started"),
         (&stages.restarted, "restarted"),
         (&stages.swapped, "swapped"),

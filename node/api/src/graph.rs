@@ -28,6 +28,9 @@ pub struct GraphNode {
     /// The fields by which a stage repartitions its records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// The stages that run before this one as pieces of its query, by their names in the status.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pieces: Vec<String>,
     /// `table` or `updates`, for a topic whose records replace earlier ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records: Option<String>,

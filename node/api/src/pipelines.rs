@@ -74,6 +74,9 @@ pub struct ApplyOutcome {
     pub stages: StageChanges,
     /// The sources that another broker runs.
     pub elsewhere: Vec<String>,
+    /// The stages that compute their states and results again, because their queries have changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rebuilt: Vec<String>,
     pub warnings: Vec<FileProblem>,
 }
 

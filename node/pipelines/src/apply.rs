@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest, RemoveOutcome};
 use millstream_api::plan::ApplyParameters;
-use millstream_runtime::pipeline::Validated;
+use millstream_runtime::pipeline::{PipelineSpec, Validated};
 use millstream_runtime::runtime::Applied;
 use tokio::sync::OwnedMutexGuard;
 
@@ -24,6 +24,7 @@ use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::plugins::store::Unused;
 use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views};
+use crate::stored::builds::{query_topics, remember_builds};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
 use crate::stored::{applied_specs, caught_up, find_spec};
@@ -51,12 +52,16 @@ impl Pipelines {
         permit: FilePermit<'a>,
     ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
         Box::pin(async move {
+            // This comes before the lock: a captured server that hangs must delay no other change.
+            let inputs = self.checker.inputs_of(request, None).await?;
             let check = async || {
                 let applying = self.applying.lock().await;
-                let options = FileOptions { update_topics, preview: None };
-                let mut checked = self.checker.checked_file(request.clone(), options).await?;
+                let options = FileOptions { update_topics, ..FileOptions::default() };
+                let mut checked = self.checker.checked_with(request.clone(), options, &inputs).await?;
                 if checked.is_stored && self.node.peers.members().len() > 1 {
-                    self.require_newest(&checked).await?;
+                    if let Some(pipeline) = &checked.validated.pipeline {
+                        self.require_newest(&pipeline.name, checked.basis.replaces).await?;
+                    }
                     // Other brokers restart their failed parts only for a new version.
                     checked.is_stored = !self.restarts_a_part(&checked).await;
                 }
@@ -84,6 +89,9 @@ impl Pipelines {
                     sinks.extend(pipeline.stages.iter().filter(|stage| is_checked_by_apply(stage)).cloned());
                 }
                 let mut outcome = self.run_checked(applying, checked).await?;
+                if !outcome.rebuilt.is_empty() {
+                    self.rebuild_applied(&mut outcome).await;
+                }
                 // The lock is released by now, so a server that hangs delays no other change.
                 let warnings = self.checker.diagnostics.sink_warnings(&outcome.pipeline, sinks).await;
                 outcome.warnings.extend(warnings);
@@ -93,22 +101,15 @@ impl Pipelines {
         })
     }
 
-    /// Returns an error if the file was compared with an outdated document, because this node lags behind the cluster.
+    /// Returns an error if the version `read` of a pipeline is outdated, also if this node lags behind the cluster.
     /// A write that must fail shows that, and changes nothing.
-    async fn require_newest(&self, checked: &Checked) -> Result<(), PipelineError> {
-        let Some(name) = checked.validated.pipeline.as_ref().map(|pipeline| &pipeline.name) else {
-            return Ok(());
-        };
+    pub(crate) async fn require_newest(&self, name: &str, read: u64) -> Result<(), PipelineError> {
         match self.node.documents.put(BARRIER, name, Vec::new(), Some(u64::MAX)).await {
             Ok(_) | Err(DocumentError::Conflict(_) | DocumentError::Missing(_)) => {}
             Err(error) => return Err(PipelineError::Write(error)),
         }
         let version = self.node.snapshot().document(PIPELINE, name).map(|document| document.version);
-        if version == Some(checked.basis.replaces) {
-            Ok(())
-        } else {
-            Err(PipelineError::Overtaken(name.clone()))
-        }
+        if version == Some(read) { Ok(()) } else { Err(PipelineError::Overtaken(name.to_owned())) }
     }
 
     /// Writes and runs a checked pipeline, unless it has errors. A document that is stored already is not written again.
@@ -125,11 +126,11 @@ impl Pipelines {
         let state = Arc::clone(self);
         let made = run_to_completion(&self.node.tasks, async move {
             let _applying = applying;
-            if let Ok(spec) = document.spec() {
-                key_moves::keep_keys_with_state(&state.node, &spec).await?;
-                state.checker.note_old_states(&spec, &document).await?;
-            }
-            repartition::check_removed_by(&state.node, &pipeline).await?;
+            let after = document.spec().map_err(PipelineError::Problems)?;
+            let (spec, continuing) = document.continuing(&after, &pipeline);
+            key_moves::keep_keys_with_state(&state.node, &spec).await?;
+            state.checker.note_old_states(&spec, &document).await?;
+            repartition::check_removed_by(&state.node, &continuing).await?;
             let registered = schemas.register(&*state.node.subjects).await;
             let registered_schemas = registered.map_err(|problem| PipelineError::Problems(vec![problem]))?;
             let (snapshot, mut updated_topics) = (state.node.snapshot(), Vec::new());
@@ -137,7 +138,7 @@ impl Pipelines {
                 topic.update(&snapshot, &*state.node.topics).await?;
                 updated_topics.push(topic.name.clone());
             }
-            let created_topics = stage_topics::create(&state.node, &pipeline).await?;
+            let created_topics = stage_topics::create(&state.node, &continuing).await?;
             views::check(&state.node, &pipeline)?;
             state.uploads.share(uploaded).await;
             if basis.replaces == 0 {
@@ -147,7 +148,7 @@ impl Pipelines {
                     .map_err(PipelineError::Write)?;
             }
             let before = find_spec(&state.node.snapshot(), &pipeline.name);
-            if let (Some(before), Ok(after)) = (&before, document.spec()) {
+            if let Some(before) = &before {
                 remember_parts(&*state.node.documents, before, Some(&after), state.node.clock.wall_ms())
                     .await?;
                 state.pauser.carry_to_new_names(before, &after).await?;
@@ -155,7 +156,7 @@ impl Pipelines {
             let version = if is_stored {
                 basis.replaces
             } else {
-                state.put_document(&pipeline.name, &document, basis).await?
+                state.put_with_builds(&after, document.clone(), basis).await?
             };
             state.node.bindings.release(&pipeline.name, &applied_specs(&state.node.snapshot()));
             state.runner.update_views().await;
@@ -173,6 +174,7 @@ impl Pipelines {
                 pipeline_version: version,
                 stages,
                 elsewhere,
+                rebuilt: document.rebuilding.into_iter().flat_map(|of| of.stages.into_keys()).collect(),
                 warnings,
             })
         });
@@ -201,6 +203,7 @@ impl Pipelines {
                 if let Some(before) = &before {
                     remember_parts(&*state.node.documents, before, None, state.node.clock.wall_ms()).await?;
                 }
+                remember_builds(&*state.node.documents, &name, None).await?;
                 state.node.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;
                 if let Err(error) = state.pauser.forget(&name).await {
                     // The next pipeline of that name deletes them before it starts.
@@ -217,6 +220,21 @@ impl Pipelines {
             })
             .await
         })
+    }
+
+    /// Writes the document of `spec` after the builds that it ends. The topics of its file must exist.
+    async fn put_with_builds(
+        &self,
+        spec: &PipelineSpec,
+        mut document: PipelineDocument,
+        basis: Basis,
+    ) -> Result<u64, PipelineError> {
+        // A deploy changes no query.
+        if basis.newest.is_some() {
+            remember_builds(&*self.node.documents, &spec.name, Some(&document)).await?;
+            document.query_topics = query_topics(&self.node.snapshot(), spec);
+        }
+        self.put_document(&spec.name, &document, basis).await
     }
 
     /// Writes the document of a pipeline, unless its basis is outdated.

@@ -2,6 +2,7 @@
 //! that the change would have on state and outputs.
 
 mod canaries;
+mod columns;
 mod comparison;
 pub(crate) mod copies;
 pub(crate) mod diagnostics;
@@ -14,6 +15,7 @@ mod new_grants;
 pub(crate) mod new_topics;
 mod old_states;
 mod planning;
+mod rebuilds;
 mod schemas;
 pub(crate) mod topic_updates;
 mod undecoded;
@@ -24,11 +26,12 @@ use std::sync::Arc;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::PlanComponent;
 use millstream_runtime::pipeline::{
-    PipelineSpec, Place, Problem, Severity, TopicCatalogue as _, Validated, World, parse, refuse_passwords,
-    validate,
+    FoundColumns, PipelineSpec, Place, Problem, Severity, TopicCatalogue as _, Validated, World, parse,
+    refuse_passwords, validate,
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::backend::Snapshot;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
@@ -37,11 +40,13 @@ use crate::check::new_topics::end_other_versions;
 use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check_queue::{CheckError, Checks};
 use crate::client_ids::RESET_CLIENT_ID;
+use crate::columns::{ColumnFinder, Inputs};
 use crate::declared_schemas::DeclaredSchemas;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::offsets::has_records;
 use crate::stage_topics;
+use crate::stored::builds::find_rebuilds;
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::renames::{check_stored_names, name_before, stored_names};
 use crate::stored::{applied_specs, find_spec};
@@ -53,6 +58,7 @@ pub(crate) struct Checker {
     pub(crate) node: Arc<Dependencies>,
     uploads: Arc<Uploads>,
     pub(crate) diagnostics: Arc<Diagnostics>,
+    pub(crate) columns: ColumnFinder,
     pub(crate) checks: Checks,
 }
 
@@ -62,6 +68,7 @@ impl Checker {
             node: Arc::clone(node),
             uploads: Arc::clone(uploads),
             diagnostics: Diagnostics::new(node, uploads),
+            columns: ColumnFinder::new(node, uploads),
             checks: Checks::new(node.stop.clone()),
         }
     }
@@ -72,9 +79,25 @@ impl Checker {
         request: ApplyRequest,
         options: FileOptions,
     ) -> Result<Checked, CheckError> {
+        let inputs = self.inputs_of(&request, options.preview.clone()).await?;
+        self.checked_with(request, options, &inputs).await
+    }
+
+    /// Does the same with the result of [`inputs_of`](Self::inputs_of), so that it waits for no captured server.
+    pub(crate) async fn checked_with(
+        self: &Arc<Self>,
+        request: ApplyRequest,
+        options: FileOptions,
+        inputs: &Inputs,
+    ) -> Result<Checked, CheckError> {
+        if inputs.problems.iter().any(|problem| problem.severity == Severity::Error) {
+            return Ok(Checked::refused(inputs.problems.clone()));
+        }
+        let options = FileOptions { found: inputs.found.clone(), ..options };
         let (updated, file) = (self.node.topics.update_for(&request).await, request.file.clone());
         let preview = options.preview.clone();
         let mut checked = self.checked(Wanted::File(request), options).await?;
+        add_problems(&mut checked.validated, inputs.problems.clone());
         let problems = match (updated, checked.document.as_ref().map(PipelineDocument::spec)) {
             (Err(error), _) => {
                 let message = format!("can't read the topics of the cluster: {error}");
@@ -122,10 +145,18 @@ impl Checker {
             .await?;
         let mut of_topics = Vec::new();
         let spec = checked.document.as_ref().filter(|_| is_file).and_then(|document| document.spec().ok());
-        if let (Some(spec), Validated { pipeline: Some(pipeline), problems, .. }) =
-            (spec, &mut checked.validated)
+        if let (Some(spec), Some(document), Validated { pipeline: Some(pipeline), problems, .. }) =
+            (spec, &mut checked.document, &mut checked.validated)
         {
-            for (warning, is_harm) in check_duplicates(&self.node, &spec).await {
+            let mut warnings = Vec::new();
+            if !checked.is_stored {
+                match rebuilds::check_rebuilds(&self.node, &spec, document).await {
+                    Ok(found) => warnings = found,
+                    Err(error) => of_topics.push(error),
+                }
+            }
+            warnings.extend(check_duplicates(&self.node, &spec, document).await);
+            for (warning, is_harm) in warnings {
                 if is_harm {
                     checked.harms.push(problems.len());
                 }
@@ -188,8 +219,7 @@ impl Checker {
                 let mut document =
                     PipelineDocument::applied(request, &spec, before.as_ref(), self.node.clock.wall_ms());
                 kept.extend(end_other_versions(&*self.node.peers, before.as_ref(), &spec, &mut document));
-                is_stored =
-                    before.is_some_and(|before| document.is_stored_as(&before, &self.node.plugins.shipped));
+                is_stored = self.note_rebuilds(&snapshot, &spec, &mut document, before.as_ref());
                 (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
             }
             Wanted::Document { document, read } => {
@@ -204,7 +234,8 @@ impl Checker {
         new_grants::check_level(&*self.node.peers, &spec, &document, &mut validated);
         // A pipeline that was applied before had its changelogs then.
         if let (Some(pipeline), MissingTopics::Refused) = (&validated.pipeline, missing) {
-            let problems = stage_topics::check(&self.node, &spec, pipeline);
+            let (spec, continuing) = document.continuing(&spec, pipeline);
+            let problems = stage_topics::check(&self.node, &spec, &continuing);
             add_problems(&mut validated, problems);
         }
         if matches!(missing, MissingTopics::Refused) {
@@ -221,13 +252,31 @@ impl Checker {
         Ok(Checked { validated, document, basis, uploaded, topics, is_stored, ..Checked::default() })
     }
 
+    /// Notes the stages that a new document rebuilds. Returns true if the document is stored already.
+    fn note_rebuilds(
+        &self,
+        snapshot: &Snapshot,
+        spec: &PipelineSpec,
+        document: &mut PipelineDocument,
+        before: Option<&PipelineDocument>,
+    ) -> bool {
+        let is_same = before.is_some_and(|before| document.is_stored_as(before, &self.node.plugins.shipped));
+        // A node that has begun to rebuild keeps that job, so that no two nodes delete topics.
+        let busy = document.rebuilding.as_ref().map(|rebuilding| rebuilding.node);
+        if is_same && busy.is_some() {
+            return true;
+        }
+        document.rebuilding = find_rebuilds(snapshot, spec, busy.unwrap_or(self.node.peers.own_id()));
+        is_same && document.rebuilding.is_none()
+    }
+
     /// Checks the parts of a pipeline against its topics, its plugins and the other pipelines.
     fn check_parts(
         &self,
         spec: &PipelineSpec,
         document: &PipelineDocument,
         mut topics: KnownTopics<'_>,
-        FileOptions { update_topics, preview }: &FileOptions,
+        FileOptions { update_topics, preview, .. }: &FileOptions,
         stop: &CancellationToken,
     ) -> Result<(Validated, TopicFindings), Problem> {
         let lent = preview.as_ref().map(|preview| &preview.components);
@@ -253,6 +302,9 @@ impl Checker {
         }
         let applied = find_spec(&self.node.snapshot(), &spec.name);
         let formats = |pipeline: &str, stage: &str| {
+            if spec.stages.iter().any(|of| of.name == stage && document.rebuilds(of.name_in_file())) {
+                return Default::default();
+            }
             let before = applied.as_ref().and_then(|applied| name_before(applied, spec, stage));
             self.node.runtime.state_formats(pipeline, before.unwrap_or(stage))
         };
@@ -278,6 +330,8 @@ pub(crate) struct FileOptions {
     /// True if existing topics are changed to match the file.
     pub(crate) update_topics: bool,
     pub(crate) preview: Option<Arc<Preview>>,
+    /// The columns of the topics that its queries read. The check fills them in.
+    pub(crate) found: BTreeMap<String, FoundColumns>,
 }
 
 /// The additions to a check that stores nothing, not even plugins.

@@ -153,6 +153,10 @@ pub enum ResetError {
     PartOfState(String),
     #[error("the totals of a table need all its rows: reset {0}, which resets this stage too")]
     HalfOfTable(String),
+    #[error("a piece of a query can't be reset alone: reset {0}")]
+    PieceOfQuery(String),
+    #[error("stage {0:?} is being rebuilt: `millstream status` shows what it waits for")]
+    Rebuilding(String),
     #[error("this reset would give wrong results: {0}")]
     Grown(String),
     #[error("this reset can give wrong results: {0}; to reset anyway, add `--force`")]

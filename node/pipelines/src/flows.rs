@@ -30,7 +30,7 @@ use crate::backend::{Documents, Snapshot, Topics};
 use crate::client_ids::PRINCIPAL;
 use crate::offsets::{group_client, partitions_of};
 use crate::stored::document::PIPELINE;
-use crate::stored::{applied_specs, pauses_of};
+use crate::stored::{applied_specs, pauses_of, unit_of};
 
 /// The kind of the document that asks a stage to close its windows. Its name is `PIPELINE/STAGE`, and its version is the number
 /// of the flush.
@@ -182,11 +182,13 @@ impl Flows for NodeFlows {
 
     fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow> {
         let snapshot = self.documents.snapshot();
-        let mut flow =
-            flow_to(self.pipelines(&snapshot).iter().chain(&*self.topics.upstream()), pipeline, stage)?;
+        let pipelines = self.pipelines(&snapshot);
+        let mut flow = flow_to(pipelines.iter().chain(&*self.topics.upstream()), pipeline, stage)?;
         for stage in &mut flow.stages {
             let (pauses, _) = pauses_of(&snapshot, &stage.pipeline);
-            stage.is_paused = pauses.is_ok_and(|pauses| pauses.is_paused(&stage.name));
+            let mut parts = pipelines.iter().filter(|of| of.name == stage.pipeline).flat_map(|of| &of.stages);
+            let unit = parts.find(|part| part.name == stage.name).map_or(stage.name.as_str(), unit_of);
+            stage.is_paused = pauses.is_ok_and(|pauses| pauses.is_paused(unit));
         }
         Some(flow)
     }

@@ -18,7 +18,7 @@ use crate::error::{FlushError, PipelineError};
 use crate::flows::{FLUSH, FlushDocument};
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
-use crate::stored::{applied_spec, has_changelog};
+use crate::stored::{applied_spec, has_changelog, rebuilding_of};
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(8 * 60);
@@ -49,8 +49,16 @@ impl Pipelines {
             }
             let (spec, until) =
                 (applied_spec(&self.node.snapshot(), pipeline)?, Instant::now() + FLUSH_TIME_MAX);
+            if rebuilding_of(&self.node.snapshot(), pipeline).is_some() {
+                return Err(FlushError::NotDone(self.runner.run_state.rebuild_remark(pipeline)).into());
+            }
             let stages = match only {
-                Some(_) => crate::pauses::stages(&spec, only)?,
+                Some(name) => {
+                    // A piece is flushed alone: the other inputs of its query may not have ended.
+                    let mut stages = crate::pauses::stages(&spec, only)?;
+                    stages.retain(|stage| stage.name == name || stage.name_in_file() == name);
+                    stages
+                }
                 None => spec.stages.iter().collect(),
             };
             let mut flows: Vec<Flow> =
@@ -98,6 +106,7 @@ impl Pipelines {
         let sources = spec.stages.iter().filter(|stage| stage.runner == Some(RunnerKind::Source));
         let of_sources: Vec<&str> =
             sources.flat_map(|source| &source.to).map(|(topic, _)| topic.as_str()).collect();
+        let flows = &outermost(flows);
         let mut caught_up = None;
         loop {
             let before = self.origin_ends(flows, until).await?;
@@ -146,12 +155,15 @@ impl Pipelines {
     async fn drain(&self, flow: &Flow, until: Instant) -> Result<(), FlushError> {
         let mut readings = self.wait_for(flow, until, |_| None).await?;
         for at in 0..flow.stages.len() {
-            let ends = std::mem::take(&mut readings[at]);
+            let ends = readings[at].clone();
             let lags = |now: &Readings| {
                 let mut partitions = now[at].iter().zip(&ends).flat_map(|(now, ends)| now.iter().zip(ends));
                 partitions.any(|(now, before)| !now.has_passed(before.end)).then_some(at)
             };
-            readings = self.wait_for(flow, until, lags).await?;
+            // The ends were read after the offsets, so they include the outputs of a stage without a lag.
+            if lags(&readings).is_some() {
+                readings = self.wait_for(flow, until, lags).await?;
+            }
         }
         Ok(())
     }
@@ -205,8 +217,14 @@ impl Pipelines {
         let document = serde_json::to_vec(&FlushDocument { until_ms: self.node.clock.wall_ms() + left_ms });
         let number = self.node.documents.put(FLUSH, &name, document.expect("a number is JSON"), None).await;
         let number = number.map_err(PipelineError::Write)?;
+        // Such a plugin has outputs in a partition that has never had a record.
+        let starts = self.spec(&flow.stages[last].pipeline).is_some_and(|spec| {
+            spec.stages
+                .iter()
+                .any(|of| of.name == flow.stages[last].name && of.descriptions().any(|of| of.starts))
+        });
         let is_open = |of: &Reading| {
-            of.committed.is_some()
+            (of.committed.is_some() || starts)
                 && of.note.as_ref().and_then(|note| note.flushed).is_none_or(|flushed| flushed < number)
         };
         let closed =
@@ -262,6 +280,20 @@ impl Pipelines {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the flows that no other one contains.
+fn outermost(flows: &[Flow]) -> Vec<Flow> {
+    let is_outermost = |flow: &&Flow| {
+        let mut of_larger = flows
+            .iter()
+            .filter(|other| other.stages.len() > flow.stages.len())
+            .flat_map(|other| &other.stages);
+        flow.stages
+            .last()
+            .is_some_and(|last| !of_larger.any(|of| of.pipeline == last.pipeline && of.name == last.name))
+    };
+    flows.iter().filter(is_outermost).cloned().collect()
 }
 
 fn name_of(stage: &FlowStage) -> String {

@@ -9,6 +9,7 @@ use millstream_runtime::pipeline::{
 };
 use serde_json::Value;
 
+use crate::stage_topics::shuffles::inputs_of;
 use crate::stored::parts::kind_of;
 
 pub fn graph_of(spec: &PipelineSpec) -> Graph {
@@ -18,7 +19,11 @@ pub fn graph_of(spec: &PipelineSpec) -> Graph {
     }
     spec.stdio.iter().filter(|part| part.is_input).for_each(|part| shape.add_stdio(part));
     for part in &spec.stages {
-        shape.add(part, spec);
+        match part.piece {
+            Some(_) if part.name == part.name_in_file() => shape.add_query(part, spec),
+            Some(_) => {}
+            None => shape.add(part, spec),
+        }
     }
     spec.stdio.iter().filter(|part| !part.is_input).for_each(|part| shape.add_stdio(part));
     for topic in &spec.topics {
@@ -52,6 +57,7 @@ impl Shape {
                 partitions: None,
                 plugins: Vec::new(),
                 by: None,
+                pieces: Vec::new(),
                 records: None,
                 state_grows_with: None,
                 records_per_s: None,
@@ -88,6 +94,26 @@ impl Shape {
         }
     }
 
+    /// Adds all pieces of a query as one node.
+    fn add_query(&mut self, last: &StageDefinition, spec: &PipelineSpec) {
+        let id = self.node(Kind::Stage, &last.name);
+        let plugins = spec.pieces_of(&last.name).flat_map(|piece| &piece.plugins);
+        self.nodes[id].plugins = distinct(plugins.map(|used| plugin_name(used, spec)));
+        let growth = distinct(spec.pieces_of(&last.name).filter_map(StageDefinition::state_grows_with));
+        self.nodes[id].state_grows_with = (!growth.is_empty()).then(|| growth.join(", "));
+        let pieces = spec.pieces_of(&last.name).filter(|piece| piece.name != last.name);
+        self.nodes[id].pieces = pieces.map(|piece| piece.name.clone()).collect();
+        for topic in distinct(inputs_of(spec, last)) {
+            self.read(topic, id, Carries::Records);
+        }
+        for (topic, _) in &last.to {
+            self.write(id, topic, Carries::Records);
+        }
+        if let OnErrorSpec::DeadLetter { topic, .. } = &last.on_error {
+            self.write(id, topic, Carries::DeadLetters);
+        }
+    }
+
     fn add_stdio(&mut self, part: &StdioPart) {
         let id = self.node(if part.is_input { Kind::Source } else { Kind::Sink }, &part.name);
         self.nodes[id].plugins.push(part.plugin().replace(BUILTIN, ""));
@@ -108,6 +134,16 @@ impl Shape {
         let to = self.node(Kind::Topic, topic);
         self.edges.push(GraphEdge { from, to, carries });
     }
+}
+
+fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut found = Vec::new();
+    for item in items {
+        if !found.contains(&item) {
+            found.push(item);
+        }
+    }
+    found
 }
 
 /// Returns the name of a built-in plugin, or else the name that the file gives the plugin.

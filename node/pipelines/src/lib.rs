@@ -9,9 +9,11 @@
 //! deployments       versions of plugins: deploy, canary, roll back, approve
 //! pipelines         the front for apply, pauses, reset and flush
 //!   check           checks a file and compiles its plugins
+//!   columns         finds the columns of the topics that queries read
 //!   declared_schemas  compares the schemas of a file with the registry, and registers them
 //!   plan            says what applying a checked file would change
 //!   trial           passes given records through a stage of a checked file
+//!   rebuild         computes the states and results of an edited query again
 //!   stage_topics    changelogs, repartition topics and views
 //!   run             makes this node run what the documents say
 //!   stored          the documents, and the history of their parts
@@ -34,6 +36,7 @@ mod check;
 mod check_queue;
 mod client_ids;
 mod cluster_queries;
+pub mod columns;
 pub mod config_schema;
 pub mod data_files;
 pub mod dead_letters;
@@ -55,6 +58,7 @@ mod plan;
 mod plugins;
 mod prefix_limits;
 mod problems;
+mod rebuild;
 pub mod regular_file;
 mod reset;
 mod run;
@@ -71,6 +75,7 @@ pub mod to_api;
 mod trial;
 mod uploads;
 mod versions;
+mod writers;
 
 pub use self::attempts::{FilePermit, Permit};
 pub use self::bindings::{Bindings, IngestState};
@@ -105,5 +110,6 @@ pub use self::stage_topics::processed::check_shuffle_offsets;
 pub use self::stage_topics::{is_node_topic, use_of_topic};
 pub use self::stored::history::written_topics;
 pub use self::stored::lineage::{Inheritance, Lineage, PartNames, Quoted};
+pub use self::stored::old_letters::old_letters;
 pub use self::uploads::Uploads;
 pub use self::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};

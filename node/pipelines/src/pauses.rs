@@ -26,7 +26,7 @@ use crate::error::{PauseError, PipelineError};
 use crate::problems::error_of;
 use crate::run_state::RunState;
 use crate::stored::document::{PAUSES, PIPELINE};
-use crate::stored::{applied_spec, pauses_of};
+use crate::stored::{applied_spec, effective_pauses, pauses_of, rebuilding_of, unit_of};
 
 /// Writes the pauses of pipelines, and applies them on this node.
 pub(crate) struct Pauser {
@@ -65,14 +65,16 @@ impl Pauser {
         let (paused, not_paused) = retry_overtaken(async || {
             let pausing = self.pausing.lock().await;
             let spec = applied_spec(&self.node.snapshot(), pipeline)?;
-            stages(&spec, stage)?;
+            let first = stages(&spec, stage)?[0];
+            let stage = stage.map(|_| unit_of(first));
             let (before, replaces) = pauses_of(&self.node.snapshot(), pipeline);
             // A change of the whole pipeline needs nothing of the document that it replaces.
             let before = if stage.is_some() { Some(before?) } else { before.ok() };
             let mut pauses = before.clone().unwrap_or_default();
             pauses.set(stage, is_paused);
-            let paused =
-                |part: &&StageDefinition| part.position == Position::Stream && pauses.is_paused(&part.name);
+            let paused = |part: &&StageDefinition| {
+                part.position == Position::Stream && pauses.is_paused(unit_of(part))
+            };
             let (paused, not_paused): (Vec<_>, Vec<_>) = spec.stages.iter().partition(paused);
             let named = (names(paused), names(not_paused));
             let (state, name) = (Arc::clone(self), pipeline.to_owned());
@@ -200,10 +202,13 @@ impl Pauser {
     /// Does the same for a caller that has locked the pauses.
     pub(crate) async fn apply_locked(&self, pipeline: &str) -> Result<u64, Problem> {
         let snapshot = self.node.snapshot();
-        let (pauses, version) = pauses_of(&snapshot, pipeline);
+        let (pauses, version) = effective_pauses(&snapshot, pipeline);
         let newest = snapshot.document(PIPELINE, pipeline).map(|document| document.version);
         let is_read = pauses.is_ok();
-        let pauses = pauses.unwrap_or_else(|_| self.current_pauses(pipeline));
+        let mut pauses = pauses.unwrap_or_else(|_| self.current_pauses(pipeline));
+        if !is_read && rebuilding_of(&snapshot, pipeline).is_some() {
+            pauses.set(None, true);
+        }
         match self.run_state.running_version(pipeline) == newest {
             true => self.node.runtime.pause(pipeline, pauses).await,
             false => self.node.runtime.pause_until_applied(pipeline, pauses).await,
@@ -230,7 +235,8 @@ impl Pauser {
     }
 }
 
-/// Returns the stages, sources and sinks of a pipeline, or only the one with this name.
+/// Returns the stages, sources and sinks of a pipeline, or only the one with this name. The name of a query, or of one of
+/// its pieces, stands for all its pieces.
 pub(crate) fn stages<'a>(
     spec: &'a PipelineSpec,
     name: Option<&str>,
@@ -241,7 +247,9 @@ pub(crate) fn stages<'a>(
     };
     let part = spec.stages.iter().find(|part| part.name == name);
     match part.map(|part| (part, part.position)) {
-        Some((stage, Position::Stream)) => Ok(vec![stage]),
+        Some((stage, Position::Stream)) => {
+            Ok(stages.into_iter().filter(|other| unit_of(other) == unit_of(stage)).collect())
+        }
         Some((_, Position::Ingest)) => Err(PauseError::Ingest(name.to_owned())),
         Some((_, Position::View)) => Err(PauseError::View(name.to_owned())),
         None => {

@@ -31,6 +31,7 @@ use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check::{Checker, FileOptions};
 use crate::check_queue::CheckError;
 use crate::cluster_queries::ClusterQueries;
+use crate::columns::TopicColumns;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::pauses::Pauser;
@@ -94,6 +95,11 @@ impl Pipelines {
             };
             Ok(ConnectionChecks { problems: validated.problems, connections })
         })
+    }
+
+    /// Returns the known columns of a topic. It may ask a source, so the caller must have checked the right to read.
+    pub fn topic_columns<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, TopicColumns> {
+        Box::pin(self.checker.columns.of_topic(topic))
     }
 
     /// Passes records through a stage of a file. Changes and stores nothing.

@@ -9,6 +9,7 @@ mod comparison;
 mod drift;
 mod inputs;
 mod parts;
+mod queries;
 mod values;
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, NamedPlan, PartPlan, PipelinePlan, PlanAction, PlanRequest};
 use millstream_runtime::batch::Position;
-use millstream_runtime::pipeline::{Pipeline, Problem, parse};
+use millstream_runtime::pipeline::{Problem, parse};
 
 use self::comparison::Comparison;
 use crate::check::{Checked, FileOptions, Preview};
@@ -36,8 +37,8 @@ impl Pipelines {
     ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
         Box::pin(async move {
             let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
-            let options =
-                FileOptions { update_topics, preview: Some(Arc::new(Preview { components, earlier })) };
+            let preview = Some(Arc::new(Preview { components, earlier }));
+            let options = FileOptions { update_topics, preview, ..FileOptions::default() };
             let mut plan = PipelinePlan { file: file.clone(), ..PipelinePlan::default() };
             let checked = self.checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
             checked.require_version(if_version)?;
@@ -73,11 +74,11 @@ impl Pipelines {
     /// Runs the checks that `apply` makes after that of the file.
     async fn refusal(
         &self,
-        Comparison { snapshot, spec, pipeline, .. }: &Comparison<'_>,
+        Comparison { snapshot, document, spec, pipeline, .. }: &Comparison<'_>,
     ) -> Result<(), PipelineError> {
-        key_moves::new_partitioners(&self.node, spec).await?;
-        repartition::check_removed_by(&self.node, pipeline).await?;
-        let mut existing = Pipeline::clone(pipeline);
+        let (spec, mut existing) = document.continuing(spec, pipeline);
+        key_moves::new_partitioners(&self.node, &spec).await?;
+        repartition::check_removed_by(&self.node, &existing).await?;
         existing
             .inlines
             .retain(|of| of.stage.position == Position::View && snapshot.topic(&of.stage.from[0]).is_some());

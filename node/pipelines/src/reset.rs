@@ -6,9 +6,10 @@
 //! A stage with `by` is two stages, with a topic between them. If the writer is reset, that topic is emptied, and the
 //! reader starts over with what the writer sends.
 
+mod queries;
 pub(crate) mod replay;
 mod reshuffle;
-mod results;
+pub(crate) mod results;
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ use crate::reset::replay::{note_duplicates, plan_replay};
 use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::stage_topics::{changelogs, growth, repartition};
 use crate::stored::document::PAUSES;
-use crate::stored::{applied_spec, caught_up, has_changelog, pauses_of};
+use crate::stored::{applied_spec, caught_up, effective_pauses, has_changelog, rebuilding_of, unit_of};
 
 /// The batches of tombstones in one commit.
 const BATCHES_TOGETHER: usize = 256;
@@ -97,8 +98,13 @@ impl Pipelines {
         stage: Option<&str>,
         request: &ResetRequest,
     ) -> Result<u64, PipelineError> {
-        let (pauses, version) = pauses_of(&self.node.snapshot(), &spec.name);
-        check_reset(&spec.name, stage, &stages_to_reset(spec, stage)?, &pauses?, request)?;
+        let (pauses, version) = effective_pauses(&self.node.snapshot(), &spec.name);
+        let stages = stages_to_reset(spec, stage)?;
+        let held = rebuilding_of(&self.node.snapshot(), &spec.name).map(|of| of.stages).unwrap_or_default();
+        if let Some(rebuilt) = stages.iter().find(|of| held.contains_key(of.name_in_file())) {
+            return Err(ResetError::Rebuilding(rebuilt.name_in_file().to_owned()).into());
+        }
+        check_reset(&spec.name, stage, &stages, &pauses?, request)?;
         self.wait_until_paused(&spec.name, version).await?;
         Ok(version)
     }
@@ -120,27 +126,9 @@ impl Pipelines {
         let mut replay =
             plan_replay(&*self.node.documents, &cluster, pipeline, is_replayed, request.force).await?;
         stages.retain(|stage| !replay.keeps(stage));
-        let mut planned: Vec<Planned> = Vec::new();
-        for &stage in &stages {
-            if stages.iter().any(|writer| writer.repartitions_for(stage)) {
-                continue;
-            }
-            if let Some(grown) = growth::grown_input(&self.node, pipeline, stage) {
-                return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())).into());
-            }
-            let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
-            let group = group_client(&cluster, &stage.group);
-            let offsets = self.plan_offsets(&group, stage, request).await?;
-            if !request.is_for_all() {
-                let mut with_state = [Some(stage), reader].into_iter().flatten();
-                if let Some(stage) = with_state.find(|stage| self.loses_state(pipeline, stage, &offsets)) {
-                    return Err(ResetError::PartOfState(stage.name.clone()).into());
-                }
-            }
-            let reader = reader.filter(|_| request.is_for_all()).cloned();
-            planned.push(Planned { stage: stage.clone(), group, offsets, begins_anew, reader });
-        }
+        let mut planned = self.plan_stages(&spec, &stages, request, begins_anew).await?;
         replay.skip_rewritten(&mut planned, request.to).await?;
+        let emptied = queries::begin_together(&mut planned, request)?;
         let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
         if let Some(writer) = writer.filter(|writer| writer.reading.is_regrouped) {
             return Err(ResetError::HalfOfTable(format!("{pipeline}/{}", writer.name)).into());
@@ -158,10 +146,16 @@ impl Pipelines {
             if state.node.snapshot().version(PAUSES, &pipeline) != version {
                 return Err(ResetError::PausesChanged(pipeline));
             }
+            for query in &emptied {
+                state.empty_query(&spec, query, &planned).await?;
+            }
             let mut stages = state.reset_planned(&pipeline, planned).await?;
             let tombstones = count_tombstones(&results);
             for old in results {
-                state.delete_results(&pipeline, old).await?;
+                state.delete_results(old).await?;
+            }
+            for query in &emptied {
+                stages.extend(state.create_query_topics(&spec, query).await?);
             }
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
@@ -169,6 +163,42 @@ impl Pipelines {
             Ok::<_, ResetError>(ResetOutcome { pipeline, stages, rewritten, tombstones, warnings })
         });
         Ok(made.await?)
+    }
+
+    async fn plan_stages(
+        &self,
+        spec: &PipelineSpec,
+        stages: &[&StageDefinition],
+        request: &ResetRequest,
+        begins_anew: bool,
+    ) -> Result<Vec<Planned>, ResetError> {
+        let pipeline = spec.name.as_str();
+        let cluster = self.node.cluster(RESET_CLIENT_ID);
+        let mut planned: Vec<Planned> = Vec::new();
+        for &stage in stages {
+            if stage.piece.is_some() {
+                planned.extend(self.plan_piece(spec, stage, request).await?);
+                continue;
+            }
+            if stages.iter().any(|writer| writer.repartitions_for(stage)) {
+                continue;
+            }
+            if let Some(grown) = growth::grown_input(&self.node, pipeline, stage) {
+                return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())));
+            }
+            let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
+            let group = group_client(&cluster, &stage.group);
+            let offsets = self.plan_offsets(&group, stage, request).await?;
+            if !request.is_for_all() {
+                let mut with_state = [Some(stage), reader].into_iter().flatten();
+                if let Some(stage) = with_state.find(|stage| self.loses_state(pipeline, stage, &offsets)) {
+                    return Err(ResetError::PartOfState(stage.name.clone()));
+                }
+            }
+            let reader = reader.filter(|_| request.is_for_all()).cloned();
+            planned.push(Planned { stage: stage.clone(), group, offsets, begins_anew, reader });
+        }
+        Ok(planned)
     }
 
     /// Waits until all live brokers have applied this version of the pauses. The caller has locked the pauses.
@@ -282,7 +312,7 @@ impl Pipelines {
 
     /// Returns the committed and the new offsets of a stage. Empty for a source, and for a stage whose topics do not
     /// exist: it reads them from the beginning once they do.
-    async fn plan_offsets(
+    pub(crate) async fn plan_offsets(
         &self,
         group: &GroupClient,
         stage: &StageDefinition,
@@ -318,17 +348,14 @@ impl Pipelines {
     }
 
     /// Writes tombstones in transactions, so that a later reset does not take them for a producer's.
-    async fn delete_results(
+    pub(crate) async fn delete_results(
         &self,
-        pipeline: &str,
-        OldResults { stage, tombstones }: OldResults,
+        OldResults { stage, stored_as, tombstones }: OldResults,
     ) -> Result<(), ResetError> {
-        let failed = |error: PortError| ResetError::RecordsRemain {
-            stage: stage.name.clone(),
-            error: error.to_string(),
-        };
+        let failed =
+            |error: PortError| ResetError::RecordsRemain { stage: stage.clone(), error: error.to_string() };
         let connector = Arc::clone(&self.node.connector);
-        let id = format!("{TRANSACTIONAL_ID_PREFIX}{}/reset", stage.stored_name(pipeline));
+        let id = format!("{TRANSACTIONAL_ID_PREFIX}{stored_as}/reset");
         let port = ClientPort::open_transactional(connector, writer_config(), &id, &self.node.tasks)
             .await
             .map_err(failed)?;
@@ -382,12 +409,15 @@ fn check_reset(
     pauses: &Pauses,
     request: &ResetRequest,
 ) -> Result<(), ResetError> {
+    if let Some(piece) = stages.first().filter(|first| named.is_some_and(|name| name != unit_of(first))) {
+        return Err(ResetError::PieceOfQuery(format!("{pipeline}/{}", unit_of(piece))));
+    }
     if let Some(running) = stages.iter().find(|stage| !pauses.is_paused(&stage.name)) {
         return Err(match named {
             None => ResetError::NotPaused { kind: "pipeline", name: pipeline.to_owned() },
             Some(_) => ResetError::NotPaused {
                 kind: running.runner.map_or("stage", RunnerKind::name),
-                name: format!("{pipeline}/{}", running.name),
+                name: format!("{pipeline}/{}", unit_of(running)),
             },
         });
     }

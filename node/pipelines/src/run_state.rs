@@ -51,6 +51,8 @@ pub(crate) struct RunState {
     pending: Mutex<BTreeMap<String, PendingChange>>,
     running: Mutex<BTreeMap<String, RunningHere>>,
     changed: Notify,
+    /// The errors of the last attempts to rebuild stages, by pipeline.
+    rebuild_errors: Mutex<BTreeMap<String, String>>,
     /// Locked while documents are compared with what runs, so that an older image can't be compared after a newer
     /// one.
     pub(crate) compared: Mutex<ComparedDocuments>,
@@ -134,6 +136,19 @@ impl RunState {
             problems: pending.problems.clone(),
         };
         tried.map(not_running).collect()
+    }
+
+    pub(crate) fn set_rebuild_error(&self, pipeline: &str, error: Option<String>) {
+        match error {
+            Some(error) => self.rebuild_errors.lock().insert(pipeline.to_owned(), error),
+            None => self.rebuild_errors.lock().remove(pipeline),
+        };
+    }
+
+    /// Describes the unfinished rebuild of a pipeline.
+    pub(crate) fn rebuild_remark(&self, pipeline: &str) -> String {
+        let error = self.rebuild_errors.lock().get(pipeline).map(|error| format!(": {error}"));
+        format!("a rebuild is not finished{}", error.unwrap_or_default())
     }
 
     pub(crate) fn is_pending(&self, pipeline: &str) -> bool {

@@ -73,6 +73,7 @@ impl Services {
         tasks.spawn(input_limits::follow(Arc::clone(node)));
         let trimmer = Trimmer::new(node, &runner.run_state, &pauser.pausing);
         tasks.spawn(stop.clone().run_until_cancelled_owned(trimmer.run()));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&self.pipelines).follow_rebuilds()));
         let events = runtime.events().expect("the events are taken only here");
         tasks.spawn(Arc::clone(&self.deployments).follow_stages(events));
         tasks.spawn(Arc::clone(&self.queries).close_unread_taps());

@@ -8,6 +8,7 @@ pub(crate) mod key_moves;
 pub(crate) mod processed;
 pub(crate) mod repartition;
 pub(crate) mod retire;
+pub(crate) mod shuffles;
 pub(crate) mod views;
 
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ use millstream_runtime::state::CHANGELOG_PREFIX;
 use crate::backend::Snapshot;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::stored::applied_specs;
+use crate::stored::{applied_specs, unit_of};
 
 /// Returns the problems that the changelogs and repartition topics of a new file would have. Its topics need not
 /// exist yet.
@@ -78,9 +79,9 @@ pub fn use_of_topic(snapshot: &Snapshot, topic: &str) -> Option<String> {
     }
     applied_specs(snapshot).into_iter().find_map(|PipelineSpec { name, stages, .. }| {
         let needs = |stage: &&StageDefinition| {
-            stage.stored_name(&name).changelog() == topic || stage.repartition_topic() == Some(topic)
+            stage.stored_name(&name).changelog() == topic || stage.is_shuffle(topic)
         };
-        let stage = &stages.iter().find(needs)?.name;
+        let stage = unit_of(stages.iter().find(needs)?);
         Some(format!(
             "stage {name}/{stage} needs it; to start over, pause the stage and run `millstream pipeline reset \
              {name}/{stage} --to beginning`, or else delete the pipeline first"

@@ -1,22 +1,24 @@
 //! Reads the applied pipelines from their documents in a snapshot.
 
 pub(crate) mod applied_file;
+pub(crate) mod builds;
 pub(crate) mod caught_up;
 pub(crate) mod document;
 pub(crate) mod history;
 pub(crate) mod lineage;
+pub(crate) mod old_letters;
 mod parsed;
 pub(crate) mod parts;
 pub(crate) mod renames;
 
 use std::collections::BTreeSet;
 
-use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runtime::Pauses;
 
 use crate::backend::Snapshot;
 use crate::error::{PauseError, PipelineError};
-use crate::stored::document::{Basis, PAUSES, PIPELINE, PipelineDocument, changelog_of};
+use crate::stored::document::{Basis, PAUSES, PIPELINE, PipelineDocument, Rebuilding, changelog_of};
 
 /// Returns the applied pipelines. If the file of a pipeline can't be read, it is left out: it does not run either.
 pub(crate) fn applied_specs(snapshot: &Snapshot) -> Vec<PipelineSpec> {
@@ -57,6 +59,32 @@ pub(crate) fn pauses_of(snapshot: &Snapshot, pipeline: &str) -> (Result<Pauses, 
     let Some(document) = snapshot.document(PAUSES, pipeline) else { return (Ok(Pauses::default()), 0) };
     let pauses = serde_json::from_slice(document.bytes);
     (pauses.map_err(|_| PauseError::Unreadable(pipeline.to_owned())), document.version)
+}
+
+/// Returns the name by which a stage is paused and reset. That of a piece is the name of its query.
+pub(crate) fn unit_of(stage: &StageDefinition) -> &str {
+    if stage.piece.is_some() { stage.name_in_file() } else { &stage.name }
+}
+
+/// Returns the pauses as nodes apply them: pieces follow their queries, and stages wait for their rebuilds.
+pub(crate) fn effective_pauses(snapshot: &Snapshot, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
+    let (mut pauses, version) = pauses_of(snapshot, pipeline);
+    if let (Ok(pauses), Ok((document, _))) = (&mut pauses, read_document(snapshot, pipeline)) {
+        for stage in document.spec().map(|spec| spec.stages).unwrap_or_default() {
+            let is_paused = pauses.is_paused(unit_of(&stage)) || document.rebuilds(stage.name_in_file());
+            pauses.set(Some(&stage.name), is_paused);
+        }
+    }
+    (pauses, version)
+}
+
+/// Returns the unfinished rebuilds of a pipeline.
+pub(crate) fn rebuilding_of(snapshot: &Snapshot, pipeline: &str) -> Option<Rebuilding> {
+    #[derive(serde::Deserialize)]
+    struct Field {
+        rebuilding: Option<Rebuilding>,
+    }
+    serde_json::from_slice::<Field>(snapshot.document(PIPELINE, pipeline)?.bytes).ok()?.rebuilding
 }
 
 /// Returns the hashes of all plugins that pipelines have; `None` if a document can't be read.

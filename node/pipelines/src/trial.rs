@@ -47,7 +47,7 @@ pub(crate) async fn try_stage(
         return Err(PipelineError::Trial(format!("send at most {RECORDS_MAX} records")));
     }
     let preview = Some(Arc::new(Preview { components: BTreeMap::new(), earlier: Vec::new() }));
-    let options = FileOptions { update_topics: false, preview };
+    let options = FileOptions { preview, ..FileOptions::default() };
     let checked = checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
     let Validated { pipeline, problems, .. } = checked.validated;
     let Some(pipeline) = pipeline else { return Err(PipelineError::Problems(problems)) };
@@ -74,6 +74,11 @@ impl Passage {
         let mut stages: Vec<StageSpec> = pipeline.stages.into_iter().chain(inlines).collect();
         let mut inputs = stages.iter().filter(|stage| stage.name == name).flat_map(|stage| &stage.from);
         let between = inputs.find(|topic| topic.starts_with(REPARTITION_PREFIX)).cloned();
+        if between.is_some() && stages.iter().any(|stage| stage.name == name && stage.keys.piece.is_some()) {
+            return Err(format!(
+                "query {name:?} combines records: try it with `millstream sql` or `millstream test`"
+            ));
+        }
         let is_writer = |stage: &StageSpec| between.as_ref().is_some_and(|topic| stage.to.contains(topic));
         stages.retain(|stage| stage.runner.is_none() && (stage.name == name || is_writer(stage)));
         // The last plugin of a repartition topic's writer is not in the file.

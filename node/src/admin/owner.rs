@@ -95,7 +95,7 @@ fn is_used(node: &AdminParts, topic: &str) -> bool {
     let specs = node.pipelines.specs();
     specs.iter().any(|spec| {
         spec.topics.iter().any(|defined| defined.name == topic)
-            || spec.stages.iter().any(|stage| stage.repartition_topic() == Some(topic))
+            || spec.stages.iter().any(|stage| stage.is_shuffle(topic))
             || used_by(spec, |_| true)
                 .iter()
                 .any(|(_, used)| matches!(used, Resource::Topic(name) if *name == topic))

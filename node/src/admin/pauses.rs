@@ -79,15 +79,17 @@ pub(super) fn pause_failed(error: &PauseError) -> StatusCode {
 
 pub(super) fn reset_failed(error: &ResetError) -> StatusCode {
     match error {
-        ResetError::NotPaused { .. } | ResetError::PausesChanged(_) | ResetError::GroupInUse(_) => {
-            StatusCode::CONFLICT
-        }
+        ResetError::NotPaused { .. }
+        | ResetError::PausesChanged(_)
+        | ResetError::GroupInUse(_)
+        | ResetError::Rebuilding(_) => StatusCode::CONFLICT,
         ResetError::NeedsStage(_)
         | ResetError::Source(_)
         | ResetError::NoPartition(_)
         | ResetError::Grown(_)
         | ResetError::NeedsForce(_)
         | ResetError::PartOfState(_)
+        | ResetError::PieceOfQuery(_)
         | ResetError::HalfOfTable(_) => StatusCode::UNPROCESSABLE_ENTITY,
         ResetError::OffsetsRemain { .. } | ResetError::RecordsRemain { .. } => {
             StatusCode::INTERNAL_SERVER_ERROR

@@ -18,7 +18,7 @@ pub(super) fn used_by(spec: &PipelineSpec, exists: impl Fn(&str) -> bool) -> Vec
     let mut created: Vec<&str> = spec.topics.iter().map(|topic| topic.name.as_str()).collect();
     for stage in &spec.stages {
         // The node creates repartition topics, and only the pipeline uses them.
-        let is_own = |topic: &str| stage.repartition_topic() == Some(topic);
+        let is_own = |topic: &str| stage.is_shuffle(topic);
         for (topic, _) in stage.from.iter().filter(|(topic, _)| !is_own(topic)) {
             need(Operation::Read, Resource::Topic(topic));
         }
@@ -99,11 +99,10 @@ pub(super) fn shown_by<'a>(
             }
         }
     }
-    // A repartition topic has the records of its writer's input.
-    if let Some(at) = topics.iter().position(|topic| stage.repartition_topic() == Some(*topic)) {
-        let own = topics.remove(at);
-        let is_writer = |other: &&StageDefinition| other.to.iter().any(|(topic, _)| topic == own);
-        let inputs = spec.stages.iter().find(is_writer).into_iter().flat_map(|writer| &writer.from);
+    // A shuffle has the records of its stage's inputs.
+    if topics.extract_if(.., |topic| stage.is_shuffle(topic)).count() > 0 {
+        let whole = spec.stages.iter().filter(|other| other.name_in_file() == stage.name_in_file());
+        let inputs = whole.filter(|other| other.shuffle_input().is_none()).flat_map(|other| &other.from);
         for (topic, _) in inputs {
             if !topics.contains(&topic.as_str()) {
                 topics.push(topic);

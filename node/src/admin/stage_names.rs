@@ -65,7 +65,7 @@ fn reads_with(stage: &StageDefinition, group: &str) -> bool {
 fn roles(pipeline: &str, stage: &StageDefinition, topic: &str) -> impl Iterator<Item = TopicRole> + use<> {
     let is_changelog =
         topic.starts_with(CHANGELOG_PREFIX) && stage.stored_name(pipeline).changelog() == topic;
-    let is_state = is_changelog || stage.repartition_topic() == Some(topic);
+    let is_state = is_changelog || stage.is_shuffle(topic);
     let is_ingest = stage.position == Position::Ingest;
     let reads = stage.from.iter().any(|(name, _)| name == topic);
     let writes = stage.to.iter().any(|(name, _)| name == topic);

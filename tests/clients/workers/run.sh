@@ -315,6 +315,31 @@ YAML
   [ "$(read_topic replays.again | wc -l)" -eq 3000 ]
 }
 
+# has_rows TOPIC ROW ...: true if these are the live values of a table, in sorted order.
+has_rows() {
+  [ "$("$millstream" consume -b "$plain" -t "$1" --from beginning --until-end -f '%k\t%v\n' 2> /dev/null |
+    awk -F '\t' '{ rows[$1] = $2 } END { for (key in rows) if (rows[key]) print rows[key] }' | sort)" = "$(printf '%s\n' "${@:2}")" ]
+}
+
+test_an_edited_query_is_rebuilt_beside_another_worker() {
+  begin query query.in query.out
+  cat > "$work/query.yaml" << YAML
+pipeline: query
+topics: {query.in: {columns: n int}}
+stages:
+  s: {sql: 'SELECT n % 3 AS g, count(*) AS c FROM "query.in" GROUP BY 1', to: query.out}
+YAML
+  seq -f '{"n":%g}' 60 | "$millstream" produce -b "$plain" -t query.in
+  start_run "$work/query.yaml" --bootstrap "$plain"
+  eventually has_rows query.out '{"g":'{0,1,2}',"c":20}'
+  sed 's/n % 3/n % 2/' "$work/query.yaml" > "$work/edited.yaml"
+  start_run "$work/edited.yaml" --bootstrap "$plain" --replace
+  eventually has_rows query.out '{"g":'{0,1}',"c":30}'
+  kill -9 "${workers[0]}"
+  seq -f '{"n":%g}' 20 | "$millstream" produce -b "$plain" -t query.in
+  eventually has_rows query.out '{"g":'{0,1}',"c":40}'
+}
+
 if ! is_secured; then
   set -- test_results_are_exact_if_one_of_two_workers_is_killed
 elif [ "${1:-}" = --gate ]; then

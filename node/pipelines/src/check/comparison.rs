@@ -54,7 +54,7 @@ impl Checker {
     ) -> Option<Vec<Effect>> {
         let at = stage.plugins.iter().position(|link| link.plugin.has_state())?;
         let definition = spec.stages.iter().find(|of| of.name == stage.name)?;
-        let used = definition.plugins.get(at)?;
+        let used = definition.plugins.get(at).filter(|_| !document.rebuilds(definition.name_in_file()))?;
         let name = name_before(old_spec, spec, &stage.name)
             .filter(|name| has_changelog(&self.node.snapshot(), &spec.name, name))?;
         let has_made_state = |old: &&PluginUse| {

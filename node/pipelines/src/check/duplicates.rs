@@ -14,9 +14,10 @@ use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::offsets::{group_client, has_records, partitions_of};
 use crate::problems::warning_at;
+use crate::stored::document::PipelineDocument;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part, SINK_OUTPUT, SOURCE_INPUT};
-use crate::stored::pauses_of;
+use crate::stored::{pauses_of, unit_of};
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {
@@ -38,7 +39,11 @@ enum Standing {
 }
 
 /// Returns a warning for each part of a file that may write outputs a second time, with true if it will.
-pub(crate) async fn check_duplicates(node: &Dependencies, spec: &PipelineSpec) -> Vec<(Problem, bool)> {
+pub(crate) async fn check_duplicates(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    document: &PipelineDocument,
+) -> Vec<(Problem, bool)> {
     let snapshot = &node.snapshot();
     let (parts, applied, history) = (Part::all_of(spec), Part::applied(snapshot), History::of_all(snapshot));
     let cluster = node.cluster(RESET_CLIENT_ID);
@@ -47,12 +52,16 @@ pub(crate) async fn check_duplicates(node: &Dependencies, spec: &PipelineSpec) -
     for part in &parts {
         for repeat in repeats(part, &parts, &applied, &history.parts) {
             let earlier = repeat.earlier;
-            let read = offsets(snapshot, &cluster, &earlier.group, &earlier.from).await;
+            // A rebuild has its own check.
+            if earlier.stored_as == part.stored_as && document.rebuilds(&part.name) {
+                continue;
+            }
+            let read = offsets(snapshot, &cluster, earlier, &earlier.from).await;
             let read = read.filter(|_| earlier.kind != NodeKind::Source);
             if repeat.standing == Standing::Former && read.as_ref().is_some_and(Offsets::is_empty) {
                 continue;
             }
-            let own = offsets(snapshot, &cluster, &part.group, &earlier.from).await.unwrap_or_default();
+            let own = offsets(snapshot, &cluster, part, &earlier.from).await.unwrap_or_default();
             let is_behind =
                 read.is_none_or(|read| read.iter().any(|(of, at)| own.get(of).unwrap_or(&0) < at));
             let awaits_reset = repeat.line_to_add(&parts).is_none()
@@ -63,7 +72,9 @@ pub(crate) async fn check_duplicates(node: &Dependencies, spec: &PipelineSpec) -
                 spec.stages.iter().filter(|of| of.name == part.name).flat_map(|of| of.descriptions());
             let replaces_state = repeat.standing != Standing::Running
                 && part.to == earlier.to
-                && plugins.any(|of| of.groups.is_some());
+                && (plugins.any(|of| of.groups.is_some())
+                    || part.is_query_with_state()
+                    || earlier.is_query_with_state());
             let is_harm = is_behind
                 && !awaits_reset
                 && (part.work == earlier.work || replaces_state)
@@ -75,18 +86,22 @@ pub(crate) async fn check_duplicates(node: &Dependencies, spec: &PipelineSpec) -
     warnings
 }
 
-/// Returns the offsets of a group in those of the topics that exist now; none if they can't be read.
+/// Returns the offsets of a part in those of the topics that exist now; none if they can't be read.
 async fn offsets(
     snapshot: &Snapshot,
     cluster: &Arc<Cluster>,
-    group: &str,
+    part: &Part,
     topics: &[String],
 ) -> Option<Offsets> {
     let partitions = partitions_of(snapshot, topics);
     if partitions.is_empty() {
         return Some(Offsets::new());
     }
-    group_client(cluster, group).committed(&partitions).await.ok()
+    let mut offsets = Offsets::new();
+    for group in part.groups() {
+        offsets.extend(group_client(cluster, &group).committed(&partitions).await.ok()?);
+    }
+    Some(offsets)
 }
 
 /// Returns the parts whose work `part` would repeat, the closest match first. `file` are all parts of its file.
@@ -164,7 +179,7 @@ impl Repeat<'_> {
             format!(
                 "to skip the records that are there, pause the pipeline, apply the file, and run `millstream pipeline \
                  reset {}/{} --to end -t {input}`",
-                spec.name, reader.name
+                spec.name, unit_of(reader)
             )
         });
         warning_at(&spec.file, part.place, message, Some(remedy))

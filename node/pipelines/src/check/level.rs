@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use millstream_builtin as builtin;
+use millstream_runtime::own_plugins::SQL;
 use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3, OF_LEVEL_4, STATE_OF_LEVEL_4};
 use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, Place, Problem, needs_of_level_2, parse_level_1};
 
@@ -26,6 +27,7 @@ pub(crate) fn check_builtins(
         let needed = match shipped.name {
             name if OF_LEVEL_3.contains(&name) => 3,
             name if OF_LEVEL_4.contains(&name) && document.plugins.get(&plugin.file)? == shipped.sha256 => 4,
+            _ if plugin.file == SQL => 4,
             _ => return None,
         };
         let ClusterLevel { current, remedy } = peers.cluster_level();
@@ -36,6 +38,20 @@ pub(crate) fn check_builtins(
         })
     });
     refusals.collect()
+}
+
+/// Returns an error if a file has keys for SQL, which older brokers refuse.
+pub(super) fn check_sql(peers: &dyn Peers, spec: &PipelineSpec) -> Result<(), Vec<Problem>> {
+    let ClusterLevel { current, remedy } = peers.cluster_level();
+    if current >= 4 || !spec.has_sql() {
+        return Ok(());
+    }
+    let place =
+        spec.stages.iter().find(|stage| stage.sql.is_some()).map(|stage| stage.place).unwrap_or_default();
+    let message = format!(
+        "\"sql\", \"columns\" and \"functions\" need cluster level 4, and the cluster has level {current}"
+    );
+    Err(vec![error_at(&spec.file, place, message, Some(remedy))])
 }
 
 /// Replaces the built-in plugins in `plugins` that are too new by those that the pipeline has had `before`. Returns a

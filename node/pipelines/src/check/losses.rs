@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use millstream_client::each_keyed_record;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition};
+use millstream_runtime::stage::StoredName;
 use millstream_runtime::state::is_event_timer;
 use tokio::time::{Instant, timeout_at};
 
@@ -30,15 +31,12 @@ pub(crate) async fn check(
     let new_parts = after.map(|(spec, _)| Part::all_of(spec)).unwrap_or_default();
     let mut warnings = Vec::new();
     let mut warn = |message, remedy| warnings.push(warning_of(pipeline, message, Some(remedy)));
-    let mut with_state = Part::all_of(before);
-    with_state.retain(|old| {
-        has_changelog(&node.snapshot(), pipeline, &old.name)
-            && !node.runtime.is_stateless(pipeline, &old.name)
-    });
-    for old in &with_state {
+    for old in &with_state(node, before) {
         let name = &old.name;
         let same = new_parts.iter().find(|part| part.stored_as == old.stored_as);
         let change = match same.zip(after) {
+            // It continues with its states, or is rebuilt.
+            Some((part, _)) if part.query.is_some() || old.query.is_some() => continue,
             Some((part, (spec, checked))) => {
                 let has_state =
                     checked.stages.iter().any(|stage| stage.name == part.name && stage.has_state());
@@ -92,6 +90,16 @@ pub(crate) async fn check(
     warnings
 }
 
+fn with_state(node: &Dependencies, spec: &PipelineSpec) -> Vec<Part> {
+    let mut parts = Part::all_of(spec);
+    parts.retain(|part| {
+        part.is_query_with_state()
+            || (has_changelog(&node.snapshot(), &spec.name, &part.name)
+                && !node.runtime.is_stateless(&spec.name, &part.name))
+    });
+    parts
+}
+
 /// Returns a message and a remedy if a stage may have open windows. `change` says what happens to it.
 async fn lost_windows(
     node: &Dependencies,
@@ -100,7 +108,7 @@ async fn lost_windows(
     change: &str,
     deadline: Instant,
 ) -> Option<(String, String)> {
-    let has = match timeout_at(deadline, has_event_timers(node, &old.stored_as.changelog())).await {
+    let has = match timeout_at(deadline, has_event_timers(node, old)).await {
         Ok(Some(false)) => return None,
         Ok(Some(true)) => "has",
         Ok(None) | Err(_) => "may have",
@@ -118,9 +126,9 @@ async fn lost_windows(
 
 /// True if a changelog has timers that wait for event time; none if it can't be read. The changelog tells that
 /// also while the stage is paused, or runs on other brokers.
-async fn has_event_timers(node: &Dependencies, changelog: &str) -> Option<bool> {
+async fn has_event_timers(node: &Dependencies, part: &Part) -> Option<bool> {
     let cluster = node.cluster(RESET_CLIENT_ID);
-    let partitions = partitions_of(&node.snapshot(), [changelog]);
+    let partitions = partitions_of(&node.snapshot(), part.stored_names().iter().map(StoredName::changelog));
     for partition in partitions {
         let mut timers = HashSet::new();
         let mut note = |key: &[u8], value: Option<&[u8]>| match value {

@@ -51,11 +51,12 @@ fn topics<'a>(spec: &'a PipelineSpec, plugin: Option<&str>) -> BTreeSet<(&'stati
         if plugin.is_some_and(|plugin| stage.plugins.iter().all(|used| used.name != plugin)) {
             continue;
         }
-        // A repartition topic has the records of its writer's input.
-        let writer = spec.stages.iter().find(|writer| writer.repartitions_for(stage)).unwrap_or(stage);
-        found.extend(writer.from.iter().map(|(topic, _)| ("reads", topic.as_str())));
+        // A shuffle has the records of its stage's inputs.
+        let whole = spec.stages.iter().filter(|other| other.name_in_file() == stage.name_in_file());
+        let inputs = whole.filter(|other| other.shuffle_input().is_none()).flat_map(|other| &other.from);
+        found.extend(inputs.map(|(topic, _)| ("reads", topic.as_str())));
         found.extend(stage.tables.iter().map(|table| ("reads", table.topic.as_str())));
-        let outputs = stage.to.iter().filter(|(topic, _)| stage.repartition_topic() != Some(topic.as_str()));
+        let outputs = stage.to.iter().filter(|(topic, _)| !stage.is_shuffle(topic));
         found.extend(outputs.map(|(topic, _)| ("writes", topic.as_str())));
         if let OnErrorSpec::DeadLetter { topic, .. } = &stage.on_error {
             found.insert(("writes", topic.as_str()));

@@ -23,7 +23,9 @@ impl Checker {
         let cluster = self.node.cluster(RESET_CLIENT_ID);
         let before = read_document(&snapshot, &spec.name).ok();
         for stage in &spec.stages {
-            let Some(id) = state_id(&snapshot, &spec.name, stage) else { continue };
+            let Some(id) = state_id(&snapshot, &spec.name, stage).filter(|_| stage.piece.is_none()) else {
+                continue;
+            };
             // The shuffle of a table has a changelog of its own.
             let is_new_shuffle = |writer: &StageDefinition| {
                 writer.repartitions_for(stage)

@@ -31,10 +31,12 @@ impl Checker {
         spec: &mut PipelineSpec,
         mut request: ApplyRequest,
         snapshot: &Snapshot,
-        FileOptions { update_topics, preview }: &FileOptions,
+        FileOptions { update_topics, preview, found }: &FileOptions,
         stop: &CancellationToken,
     ) -> Result<Planned, Vec<Problem>> {
-        let written = spec.unsplit();
+        super::level::check_sql(&*self.node.peers, spec)?;
+        let mut written = spec.unsplit();
+        written.found.clone_from(found);
         self.uploads
             .add_builtins(&written, &mut request.plugins, preview.is_none())
             .map_err(|problem| vec![problem])?;
@@ -60,6 +62,12 @@ impl Checker {
         let split = spec.with_plan(&planned.plan);
         if current >= LEVEL {
             *spec = split?;
+            let is_unplanned = |stage: &StageDefinition| stage.sql.is_some() && stage.piece.is_none();
+            if spec.stages.iter().any(is_unplanned)
+                && planned.problems.iter().any(|of| of.severity == Severity::Error)
+            {
+                return Err(planned.problems);
+            }
             return Ok(planned);
         }
         // The warnings are about a plan that is not used.
@@ -109,7 +117,15 @@ fn earlier_shuffles(spec: &PipelineSpec, snapshot: &Snapshot) -> BTreeMap<String
     });
     let known = [Part::applied(snapshot), removed].concat();
     let parts = Part::all_of(&spec.clone().with_stored_names(&stored_names(spec, snapshot)));
-    let shuffle =
-        |part: Part| Some((part.name, known.iter().find(|old| old.stored_as == part.stored_as)?.shuffle));
+    let shuffle = |part: Part| {
+        Some((
+            part.name,
+            known
+                .iter()
+                .find(|old| old.stored_as == part.stored_as)
+                .filter(|old| old.query.is_none())?
+                .shuffle,
+        ))
+    };
     parts.into_iter().filter_map(shuffle).gather()
 }

@@ -9,6 +9,7 @@ use millstream_base::ids::BrokerId;
 
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
+use crate::stored::rebuilding_of;
 
 impl ClusterQueries {
     /// Returns the stages of all brokers that answer soon, as `GET /v1/status` shows them.
@@ -39,6 +40,12 @@ impl ClusterQueries {
             stage.warnings.extend(
                 self.node.flows.outdated(&snapshot, &stage.pipeline, &stage.stage).map(|of| of.message),
             );
+            if stage.state == StageState::Paused
+                && rebuilding_of(&snapshot, &stage.pipeline)
+                    .is_some_and(|of| of.stages.contains_key(&stage.stage))
+            {
+                stage.warnings.push(self.run_state.rebuild_remark(&stage.pipeline));
+            }
         }
         stages
     }

@@ -51,6 +51,13 @@ pub struct Error {
     pub is_in_state: bool,
 }
 
+impl Error {
+    /// True if the letter has a timer itself, and not its output. A replay would write it as a tombstone.
+    pub fn is_timer(&self) -> bool {
+        !self.is_in_state && names::TIMER_TOPICS.contains(&&*self.topic)
+    }
+}
+
 impl Letter {
     /// Returns the letter with these headers, without a time, a key and a value.
     pub fn with_headers(partition: i32, offset: i64, headers: Vec<Header>) -> Self {
@@ -72,6 +79,9 @@ impl Letter {
     pub fn incomplete(&self) -> Option<&'static str> {
         match &self.error {
             None => Some("no stage has written it"),
+            Some(error) if error.is_timer() => {
+                Some("it is a timer, or a row that a query already has and leaves out while it fails")
+            }
             Some(Error { truncated: Some(_), .. }) => Some("its value is cut"),
             Some(Error { batch_records: Some(_), .. }) => Some("it is a batch that can't be opened"),
             Some(_) if self.unreadable > 0 => Some("the name of a header is not UTF-8"),
@@ -109,8 +119,7 @@ fn read(block: &[Header]) -> Option<Error> {
     let name = |name: &str| text(name).map(|text| printable(&text, NAME_BYTES_MAX));
     let topic = text(names::TOPIC)?;
     let is_in_state = text(names::IN_STATE).is_some();
-    // Without that header, the letter has the timer itself, which a replay would write as a tombstone.
-    if !(is_in_state && names::TIMER_TOPICS.contains(&&*topic)) {
+    if !names::TIMER_TOPICS.contains(&&*topic) {
         TopicName::new(&topic).ok()?;
     }
     let label = name(names::PLUGIN);

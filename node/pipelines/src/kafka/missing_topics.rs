@@ -11,7 +11,7 @@ use super::{KafkaBackend, needs};
 use crate::backend::{Documents as _, TopicError};
 use crate::check::known_topics::{KnownTopics, MissingTopics};
 use crate::problems::{error_at, warning_at};
-use crate::stage_topics::{changelogs, is_node_topic, positions_config, repartition};
+use crate::stage_topics::{changelogs, is_node_topic, positions_config, repartition, shuffles};
 
 impl KafkaBackend {
     /// Returns the topics that workers create for a pipeline, whether they exist or not.
@@ -39,6 +39,7 @@ impl KafkaBackend {
                     ..repartition::definition(&snapshot, self, name, &inputs, &topics)
                 });
             }
+            topics.extend(shuffles::read_by(&snapshot, spec, stage, &topics));
             if needs::has_state(stage, checked) {
                 let partitions = inputs.first().and_then(|input| {
                     let defined = || topics.iter().find(|topic| topic.name == *input)?.partitions;

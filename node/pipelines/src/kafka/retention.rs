@@ -50,7 +50,9 @@ fn groups_reading<'a>(spec: &'a PipelineSpec, topic: &str) -> Vec<&'a String> {
 
 /// True if records get their timestamps from `time`, or from a plugin.
 fn has_times_of_data(spec: &PipelineSpec) -> bool {
-    spec.stages.iter().any(|stage| stage.time.field.is_some() || stage.descriptions().any(|of| of.sets_time))
+    spec.stages
+        .iter()
+        .any(|stage| stage.time.field.is_some() || stage.descriptions().any(|of| of.sets_time || of.ticks))
 }
 
 impl KafkaBackend {

@@ -266,6 +266,8 @@ impl Topics for KafkaBackend {
             if checked.is_none() {
                 return self.refused_topics(spec, None).await;
             }
+            // The topics of a query's pieces are known only now.
+            self.followed.lock().extend(needs::topics_of(spec));
             if let Err(missing) = self.check_rights(spec, checked).await {
                 return vec![error_at(&spec.file, Place::default(), missing, None)];
             }

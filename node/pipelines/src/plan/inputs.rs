@@ -25,7 +25,9 @@ impl Comparison<'_> {
         for (part, stage) in parts.iter_mut().zip(&self.spec.stages) {
             let stays =
                 matches!(part.action, PlanAction::Unchanged | PlanAction::Paused) && part.changes.is_empty();
-            if stays || stage.group.is_empty() {
+            let is_rebuilt = self.document.rebuilds(stage.name_in_file());
+            let is_inner = stage.shuffle_input().is_some() && (is_rebuilt || stage.piece.is_some());
+            if stays || is_inner || stage.group.is_empty() {
                 continue;
             }
             let group = group_client(&cluster, &stage.group);
@@ -33,7 +35,7 @@ impl Comparison<'_> {
                 let partitions = partitions_of(&self.snapshot, [topic]);
                 let mut input = InputPlan { topic: topic.clone(), partitions: Vec::new() };
                 if !partitions.is_empty() {
-                    let committed = match has_groups {
+                    let committed = match has_groups && !is_rebuilt {
                         true => retry(RETRY_TIME_MAX, || group.committed(&partitions)).await?,
                         false => Offsets::new(),
                     };

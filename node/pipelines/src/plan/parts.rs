@@ -13,7 +13,7 @@ use super::values;
 use crate::stage_topics::key_moves::with_partitioners;
 use crate::stored::history::History;
 use crate::stored::parts::{Part, kind_of};
-use crate::stored::pauses_of;
+use crate::stored::{pauses_of, unit_of};
 
 impl Comparison<'_> {
     /// Returns the parts of the file, and then those that it removes. `stages` is the status of the cluster.
@@ -33,9 +33,12 @@ impl Comparison<'_> {
             let mut part =
                 PartPlan { changes, group: stage.group.clone(), ..named(stage, PlanAction::Paused) };
             let is_paused = |name: &str| pauses.as_ref().is_some_and(|pauses| pauses.is_paused(name));
-            if stage.inline.is_some() || !is_paused(old.map_or(&stage.name, |old| &old.name)) {
+            if stage.inline.is_some() || !is_paused(unit_of(old.unwrap_or(stage))) {
                 let status = stages.iter().find(|of| of.pipeline == pipeline.name && of.stage == stage.name);
                 self.choose_action(&mut part, runtime, &pipeline, status.map(|status| &status.state));
+                if part.action != PlanAction::Start && self.document.rebuilds(stage.name_in_file()) {
+                    part.action = PlanAction::Restart;
+                }
             }
             if let Some(old) = old.filter(|old| old.name != stage.name) {
                 part.notes.push(format!("it continues the work of {}", old.name));
@@ -47,6 +50,9 @@ impl Comparison<'_> {
             }
             if part.action != PlanAction::Unchanged {
                 part.notes.extend(self.kinds_of(stage));
+            }
+            if part.action != PlanAction::Unchanged || !part.changes.is_empty() {
+                part.notes.extend(self.query_notes(stage));
             }
             parts.push(part);
         }
@@ -64,7 +70,9 @@ impl Comparison<'_> {
             let note = |(topic, _): &(String, _)| Some(format!("it {verb} the {} in {topic}", kind(topic)?));
             notes.extend(topics.iter().filter(|_| verb == "reads" || part.inline.is_none()).filter_map(note));
         }
-        if part.name != part.name_in_file() {
+        if let Some(piece) = &part.piece {
+            notes = vec![format!("it {}", piece.get().does)];
+        } else if part.name != part.name_in_file() {
             notes.push(format!("it shuffles the records of {}", part.name_in_file()));
         }
         notes.extend(part.state_grows_with().map(|things| format!("its state grows with {things}")));
@@ -89,7 +97,9 @@ impl Comparison<'_> {
         let has_writer = self.spec.stages.iter().any(|writer| writer.repartitions_for(stage));
         let is_writer = stage.name != stage.name_in_file();
         let is_by = |path: &str| path.split(['.', '[']).next() == Some("by");
-        changes.retain(|change| if is_by(&change.path) { !has_writer } else { !is_writer });
+        changes.retain(
+            |change| if is_by(&change.path) && stage.piece.is_none() { !has_writer } else { !is_writer },
+        );
         changes
     }
 

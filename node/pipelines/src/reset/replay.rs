@@ -5,40 +5,26 @@
 //! topic counts as an input: it is read again, and the parts that write it stay where they are.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use millstream_api::graph::NodeKind;
 use millstream_api::pipelines::ResetOffset;
 use millstream_api::position::Position;
-use millstream_client::{ClientError, Cluster, each_batch, high_watermarks, retry, transactional_ids};
-use millstream_record::RecordBatch;
+use millstream_client::{Cluster, high_watermarks, retry};
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{Problem, StageDefinition};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition};
 use millstream_runtime::stage::TopicPartition;
 use tokio::time::{Instant, timeout_at};
 
-use crate::backend::Documents;
-use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
+use crate::backend::{Documents, Snapshot};
 use crate::error::{PipelineError, ResetError, list};
-use crate::offsets::{RETRY_TIME_MAX, partitions_of};
+use crate::offsets::RETRY_TIME_MAX;
 use crate::problems::warning_of;
 use crate::reset::Planned;
 use crate::stored::history::{History, change_history};
 use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, has_changelog};
-
-/// How long the topics between stages are searched for the records of producers.
-pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
-
-/// The writers of the records in a topic between stages.
-pub(super) enum Writers {
-    OnlyParts,
-    AlsoProducers,
-    /// A part writes without transactions, so its batches look like those of any idempotent producer.
-    Unknown,
-}
+use crate::writers::{SEARCH_TIME_MAX, Writers, find_writers};
 
 pub(crate) struct Replay {
     pipeline: String,
@@ -237,47 +223,6 @@ pub(crate) async fn plan_replay(
     }
 }
 
-/// Searches the topic for a batch that no part of a pipeline can have written. These always have a producer id, and
-/// most of them a transaction.
-pub(super) async fn find_writers(
-    documents: &dyn Documents,
-    cluster: &Arc<Cluster>,
-    parts: &[Part],
-    topic: &String,
-) -> Result<Writers, ClientError> {
-    let snapshot = documents.snapshot();
-    if snapshot.topic(topic).is_none() {
-        return Ok(Writers::OnlyParts);
-    }
-    let former = History::of_all(&snapshot).parts;
-    let writes = |part: &Part| part.outputs().any(|output| output == topic);
-    let is_transactional = parts.iter().chain(&former).all(|part| part.is_transactional || !writes(part));
-    let mut producers = BTreeSet::new();
-    // The others have taken over the transactional ids of a broker that is away.
-    for broker in snapshot.brokers().into_iter().filter(|broker| broker.is_alive) {
-        let ids = retry(RETRY_TIME_MAX, || transactional_ids(cluster, broker.id.0)).await?;
-        let foreign = ids.into_iter().filter(|(id, _)| !id.starts_with(TRANSACTIONAL_ID_PREFIX));
-        producers.extend(foreign.map(|(_, producer_id)| producer_id));
-    }
-    let mut writers = Writers::OnlyParts;
-    for partition in partitions_of(&snapshot, [topic]) {
-        let mut find = |batch: &RecordBatch<'_>| {
-            let id = batch.producer_id();
-            if id < 0 || producers.contains(&id) || (is_transactional && !batch.is_transactional()) {
-                return Ok(ControlFlow::Break(()));
-            }
-            if !batch.is_transactional() {
-                writers = Writers::Unknown;
-            }
-            Ok(ControlFlow::Continue(()))
-        };
-        if each_batch(cluster, &partition, &mut find).await? {
-            return Ok(Writers::AlsoProducers);
-        }
-    }
-    Ok(writers)
-}
-
 /// Refuses a reset after which records count twice or not at all, and notes the topics that will have them twice.
 pub(crate) async fn note_duplicates(
     documents: &dyn Documents,
@@ -288,25 +233,12 @@ pub(crate) async fn note_duplicates(
     let id_of = |topic: &String| Some(snapshot.topic(topic)?.id.to_string());
     let earlier = History::of_all(&snapshot).rewritten;
     let specs = applied_specs(&snapshot);
-    let has_own_state = |part: &Part| {
-        let stages = specs.iter().filter(|spec| spec.name == part.pipeline).flat_map(|spec| &spec.stages);
-        let mut plugins =
-            stages.filter(|stage| stage.name == part.name).flat_map(StageDefinition::descriptions);
-        has_changelog(&snapshot, &part.pipeline, &part.name)
-            && plugins.all(|plugin| plugin.looks_up.is_none())
-    };
-    // A row that comes again replaces itself, unless state takes it as an event.
-    let takes_rows = |part: &Part| {
-        specs.iter().filter(|spec| spec.name == part.pipeline).any(|spec| {
-            let is_table =
-                |topic: &String| spec.plan.as_ref().and_then(|plan| plan.kind_of(topic)) == Some("table");
-            spec.stages.iter().any(|stage| stage.name == part.name && stage.reading.is_regrouped)
-                || (!has_own_state(part) && part.from.iter().all(is_table))
-        })
-    };
+    let has_own_state = |part: &Part| has_own_state(&snapshot, &specs, part);
+    let takes_rows = |part: &Part| takes_rows(&snapshot, &specs, part);
     replay.check_unsearched(planned, has_own_state)?;
     for reset in planned {
-        if replay.part_of(&reset.stage).is_some_and(takes_rows) {
+        let is_table_of_query = reset.stage.piece.is_some() && reset.stage.reads_rows();
+        if is_table_of_query || replay.part_of(&reset.stage).is_some_and(takes_rows) {
             continue;
         }
         let read_again = reset.offsets.iter().filter(|offset| offset.goes_back()).map(|offset| &offset.topic);
@@ -328,6 +260,7 @@ pub(crate) async fn note_duplicates(
     let is_reset = |part: &Part| planned.iter().any(|reset| replay.part_of(&reset.stage) == Some(part));
     let readers = replay.parts.iter().filter(|part| part.has_progress() && !is_reset(part));
     let readers = readers.filter(|part| !(takes_rows(part) && has_own_state(part)));
+    let readers = readers.filter(|part| !part.queries_only_rows_of(&again));
     let readers: Vec<&Part> =
         readers.filter(|part| part.from.iter().any(|input| again.contains(input))).collect();
     if !readers.is_empty() {
@@ -348,4 +281,22 @@ pub(crate) async fn note_duplicates(
         }
     }
     change_history(documents, &pipeline, |history| history.rewritten.extend(ids)).await
+}
+
+fn has_own_state(snapshot: &Snapshot, specs: &[PipelineSpec], part: &Part) -> bool {
+    let stages = specs.iter().filter(|spec| spec.name == part.pipeline).flat_map(|spec| &spec.stages);
+    let mut plugins = stages.filter(|stage| stage.name == part.name).flat_map(StageDefinition::descriptions);
+    part.is_query_with_state()
+        || (has_changelog(snapshot, &part.pipeline, &part.name)
+            && plugins.all(|plugin| plugin.looks_up.is_none()))
+}
+
+/// A row that comes again replaces itself, unless state takes it as an event.
+fn takes_rows(snapshot: &Snapshot, specs: &[PipelineSpec], part: &Part) -> bool {
+    specs.iter().filter(|spec| spec.name == part.pipeline).any(|spec| {
+        let is_table =
+            |topic: &String| spec.plan.as_ref().and_then(|plan| plan.kind_of(topic)) == Some("table");
+        spec.stages.iter().any(|stage| stage.name == part.name && stage.reading.is_regrouped)
+            || (!has_own_state(snapshot, specs, part) && part.from.iter().all(is_table))
+    })
 }

@@ -3,6 +3,7 @@
 //! | stage | what happens |
 //! | --- | --- |
 //! | has `by` | nothing: the topic of `by` keeps its partitions |
+//! | is a query | its shuffles keep their partitions. The changes of a table lose their order |
 //! | only reads whole tables | its changelog gets the new partitions, too |
 //! | any other | it stops. `apply` and `reset` refuse it until it has `by`, and its state is computed again |
 //!
@@ -98,6 +99,13 @@ pub(crate) fn warnings(
                 table.name
             ));
         }
+        if queries_rows(stage, &grown) {
+            warnings.push(format!(
+                "stage {pipeline}/{} reads {topic} as a table, and keys move to other partitions, so an older row can \
+                 replace a newer one whenever the query lags or is rebuilt; write the rows to a new topic instead",
+                stage.name_in_file()
+            ));
+        }
         if !has_own_state(spec, stage) || topic.starts_with(REPARTITION_PREFIX) {
             continue;
         }
@@ -120,7 +128,14 @@ pub(crate) fn warnings(
 
 /// Returns the parts that must have no lag when the topic gets more partitions.
 pub(crate) fn ordered_parts(node: &Dependencies, topic: &str) -> Vec<String> {
-    overtaken_rows(&applied_specs(&node.snapshot()), topic, &BTreeSet::from([topic])).parts
+    let specs = applied_specs(&node.snapshot());
+    let grown = BTreeSet::from([topic]);
+    let mut parts = overtaken_rows(&specs, topic, &grown).parts;
+    for spec in &specs {
+        let pieces = spec.stages.iter().filter(|stage| queries_rows(stage, &grown));
+        parts.extend(pieces.map(|piece| format!("{}/{}", spec.name, piece.name)));
+    }
+    parts
 }
 
 /// Adds partitions to the changelogs of stages that only read tables, when their inputs have more, until the node stops.
@@ -210,6 +225,11 @@ fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -
     }
 }
 
+/// True for the piece of a query that reads one of these topics as a table.
+fn queries_rows(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {
+    stage.piece.is_some() && stage.reads_rows() && reads(stage, topics)
+}
+
 fn reads(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {
     stage.from.iter().any(|(from, _)| topics.contains(from.as_str()))
 }
@@ -220,7 +240,7 @@ fn topics_behind<'a>(topics: &BTreeSet<&'a str>, stages: &[&'a StageDefinition])
     loop {
         let known = reached.len();
         for &stage in stages {
-            if stage.repartition.is_none() && reads(stage, &reached) {
+            if stage.shuffle_input().or(stage.shuffle_output()).is_none() && reads(stage, &reached) {
                 reached.extend(stage.to.iter().map(|(to, _)| to.as_str()));
             }
         }
@@ -241,6 +261,7 @@ fn larger_input(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinitio
         let defined = || spec.topics.iter().find(|defined| defined.name == *topic)?.partitions;
         let partitions = snapshot.partition_count(topic).or_else(defined)?;
         (partitions > state_partitions).then(|| GrownInput {
+            is_piece: stage.piece.is_some(),
             pipeline: spec.name.clone(),
             stage: stage.name.clone(),
             topic: topic.clone(),

@@ -203,7 +203,7 @@ async fn examine(
 /// Gives the writers of repartition topics their partitioners.
 pub(crate) fn with_partitioners(snapshot: &Snapshot, pipeline: &Pipeline) -> Pipeline {
     let mut pipeline = pipeline.clone();
-    for stage in &mut pipeline.stages {
+    for stage in pipeline.stages.iter_mut().filter(|stage| stage.keys.piece.is_none()) {
         if let Some(topic) = stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)) {
             stage.keys.partitioner = partitioner_of(snapshot, topic);
         }

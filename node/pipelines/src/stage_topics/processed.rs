@@ -13,7 +13,7 @@ use millstream_client::{
     ClientError, Cluster, Connector, GroupClient, Offsets, TIMESTAMP_EARLIEST, TopicAdmin, TopicAdminError,
     high_watermarks, offsets_at,
 };
-use millstream_runtime::pipeline::{OnErrorSpec, Repartition, StageDefinition};
+use millstream_runtime::pipeline::{OnErrorSpec, StageDefinition};
 use millstream_runtime::stage::{PortError, PortRequest, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -26,7 +26,7 @@ use crate::offsets::{group_client, partitions_of};
 use crate::run_state::RunState;
 use crate::stage_topics::repartition::{CLIENT_ID, TRIMMED_SHUFFLE};
 use crate::stored::document::{PAUSES, PIPELINE};
-use crate::stored::{applied_specs, pauses_of};
+use crate::stored::{applied_specs, effective_pauses};
 
 const INTERVAL: Duration = Duration::from_secs(20);
 /// The wait after the cluster has forbidden a deletion.
@@ -88,13 +88,10 @@ impl Trimmer {
             if spec.plan.is_none() || self.run_state.running_version(&spec.name).is_none() {
                 continue;
             }
-            let (Ok(pauses), _) = pauses_of(&snapshot, &spec.name) else { continue };
+            let (Ok(pauses), _) = effective_pauses(&snapshot, &spec.name) else { continue };
             for stage in &spec.stages {
-                let Some(topic) = stage.repartition_topic() else { continue };
-                if stage.repartition != Some(Repartition::Reader)
-                    || pauses.is_paused(&stage.name)
-                    || self.forbidden.contains_key(topic)
-                {
+                let Some(topic) = stage.shuffle_input() else { continue };
+                if pauses.is_paused(&stage.name) || self.forbidden.contains_key(topic) {
                     continue;
                 }
                 let trimmed = self.trim(&snapshot, &spec.name, stage, topic).await;
@@ -171,7 +168,8 @@ impl Trimmer {
         reader: &StageDefinition,
     ) -> Result<bool, ClientError> {
         let OnErrorSpec::DeadLetter { topic, .. } = &reader.on_error else { return Ok(false) };
-        if !self.node.peers.may_have_acls() {
+        // No letter is replayed into the shuffle of a query.
+        if reader.piece.is_some() || !self.node.peers.may_have_acls() {
             return Ok(false);
         }
         let partitions = partitions_of(snapshot, [topic]);

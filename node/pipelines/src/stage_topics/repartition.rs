@@ -17,6 +17,7 @@ use crate::error::PipelineError;
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of};
 use crate::problems::{error_of, warning_of};
 use crate::stage_topics::key_moves::key_fields;
+use crate::stage_topics::shuffles;
 use crate::stored::renames::name_before;
 use crate::stored::{find_spec, has_changelog, pauses_of};
 
@@ -82,19 +83,21 @@ pub(crate) fn definition(
 pub(crate) fn definitions(node: &Dependencies, pipeline: &Pipeline) -> Vec<TopicSpec> {
     let topic =
         |stage: &StageSpec| stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)).cloned();
-    let writers = pipeline.stages.iter().filter_map(|stage| Some((topic(stage)?, stage)));
+    let with_by = pipeline.stages.iter().filter(|stage| stage.keys.piece.is_none());
+    let writers = with_by.filter_map(|stage| Some((topic(stage)?, stage)));
     let define = |(topic, writer): (Arc<str>, &StageSpec)| {
         let inputs: Vec<&str> = writer.from.iter().map(|input| &**input).collect();
         definition(&node.snapshot(), &*node.topics, &topic, &inputs, &pipeline.topics)
     };
-    writers.map(define).collect()
+    writers.map(define).chain(shuffles::definitions(&node.snapshot(), pipeline)).collect()
 }
 
 /// Creates the missing repartition topics of a pipeline whose topics exist.
 pub(crate) async fn ensure(node: &Dependencies, pipeline: &Pipeline) -> Result<(), PipelineError> {
+    let in_use = shuffles::of_running_queries(&node.snapshot(), &pipeline.name);
     for TopicSpec { name, partitions, config, .. } in definitions(node, pipeline) {
         // Without an input, the stage waits for it.
-        if partitions.is_none() {
+        if partitions.is_none() || in_use.contains(&name) {
             continue;
         }
         let created = node.topics.ensure(&name, partitions, config).await;
@@ -121,7 +124,7 @@ fn new_with_state<'a>(node: &Dependencies, pipeline: &'a Pipeline) -> Vec<(&'a S
     let applied = find_spec(&node.snapshot(), &pipeline.name);
     let is_applied = |topic: &str| {
         let mut stages = applied.iter().flat_map(|spec| &spec.stages);
-        stages.any(|stage| stage.repartition_topic() == Some(topic))
+        stages.any(|stage| stage.is_shuffle(topic))
     };
     let mut found = Vec::new();
     for reader in &pipeline.stages {
@@ -146,7 +149,9 @@ async fn keep_state(node: &Dependencies, writer: &StageSpec, reader: &StageSpec)
     }
     let cluster = node.cluster(CLIENT_ID);
     let writers = group_client(&cluster, &writer.group);
-    let has_written = !retry(RETRY_TIME_MAX, || writers.committed(&inputs)).await?.is_empty();
+    // A piece can have several writers, and a query without offsets is rebuilt.
+    let has_written = reader.keys.piece.is_some()
+        || !retry(RETRY_TIME_MAX, || writers.committed(&inputs)).await?.is_empty();
     let partitions = partitions_of(&snapshot, &reader.from);
     let readers = group_client(&cluster, &reader.group);
     let has_read = !retry(RETRY_TIME_MAX, || readers.committed(&partitions)).await?.is_empty();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_client::{ClientError, Cluster};
-use millstream_runtime::pipeline::{PipelineSpec, Repartition, StageDefinition};
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use tokio::time::Instant;
 
 use crate::attempts::ChangeLock;
@@ -25,10 +25,10 @@ use crate::stored::document::PIPELINE;
 const STOP_TIME_MAX: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A stage with `by` that its pipeline no longer has.
+/// A stage with `by`, or a piece of a query, that its pipeline no longer has.
 struct RetiredStage {
     pipeline: String,
-    writer: StageDefinition,
+    writers: Vec<StageDefinition>,
     reader: StageDefinition,
     topic: String,
 }
@@ -56,15 +56,14 @@ pub(crate) fn retire_topics_of(
     before: Option<PipelineSpec>,
 ) {
     let Some(PipelineSpec { name, stages, .. }) = before else { return };
-    for reader in stages.iter().filter(|stage| stage.repartition == Some(Repartition::Reader)) {
-        let writer = stages.iter().find(|writer| writer.repartitions_for(reader));
-        let (Some(writer), Some(topic)) = (writer, reader.repartition_topic()) else { continue };
+    for reader in &stages {
+        let Some(topic) = reader.shuffle_input() else { continue };
         if is_wanted(node, topic) {
             continue;
         }
         let retired = RetiredStage {
             pipeline: name.clone(),
-            writer: writer.clone(),
+            writers: stages.iter().filter(|writer| writer.shuffles_for(reader)).cloned().collect(),
             reader: reader.clone(),
             topic: topic.to_owned(),
         };
@@ -78,8 +77,7 @@ fn is_wanted(node: &Dependencies, topic: &str) -> bool {
     let snapshot = node.snapshot();
     let applied = applied_specs(&snapshot);
     let mut stages = applied.iter().flat_map(|spec| &spec.stages);
-    applied.len() < snapshot.documents(PIPELINE).count()
-        || stages.any(|stage| stage.repartition_topic() == Some(topic))
+    applied.len() < snapshot.documents(PIPELINE).count() || stages.any(|stage| stage.is_shuffle(topic))
 }
 
 async fn retire(node: Arc<Dependencies>, applying: ChangeLock, retired: RetiredStage) {
@@ -112,17 +110,21 @@ async fn delete_unused(
 ) -> Result<(), InUse> {
     // Keeps clients from applying the pipeline again through this broker in the meantime.
     let _applying = applying.lock().await;
-    let RetiredStage { pipeline, writer, reader, topic } = retired;
-    // The writer comes first: later, there are no new records.
-    let writers = group_client(cluster, &writer.group);
-    if writers.has_member(&client_id_of(pipeline, &writer.name)).await? {
-        return Err(InUse::Running(writer.name.clone()));
-    }
-    let readers = group_client(cluster, &reader.group);
-    let is_running = readers.has_member(&client_id_of(pipeline, &reader.name)).await?;
+    let RetiredStage { pipeline, writers, reader, topic } = retired;
     if node.snapshot().topic(topic).is_none() {
         return Ok(());
     }
+    if is_wanted(node, topic) {
+        return Err(InUse::Wanted);
+    }
+    // The writers come first: later, there are no new records.
+    for writer in writers {
+        if group_client(cluster, &writer.group).has_member(&client_id_of(pipeline, &writer.name)).await? {
+            return Err(InUse::Running(writer.name.clone()));
+        }
+    }
+    let readers = group_client(cluster, &reader.group);
+    let is_running = readers.has_member(&client_id_of(pipeline, &reader.name)).await?;
     let lag = unprocessed(&node.snapshot(), &readers, topic).await?;
     match (is_running, lag) {
         (true, _) => Err(InUse::Running(reader.name.clone())),

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_base::gather::Gather as _;
+use millstream_base::ids::BrokerId;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::pipeline::{
-    PipelineSpec, Plan, Problem, parse, parse_level_1, parse_planned, parse_yaml_1_1,
+    Pipeline, PipelineSpec, Plan, Problem, parse, parse_level_1, parse_planned, parse_yaml_1_1,
 };
 use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,24 @@ pub struct PipelineDocument {
     /// `None` if the file was applied below cluster level 4, whose nodes refuse this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<Box<Plan>>,
+    /// Only queries cause rebuilds, and they need cluster level 4, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rebuilding: Option<Rebuilding>,
+    /// The ids that the inputs and outputs of its queries had when the file was applied.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) query_topics: BTreeMap<String, String>,
+}
+
+/// The stages that must not run until their old states and results are deleted.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rebuilding {
+    /// The only node that may delete them.
+    pub(crate) node: BrokerId,
+    /// The reasons, by the names in the file.
+    pub(crate) stages: BTreeMap<String, String>,
+    /// The outputs whose rows are deleted.
+    pub(crate) cleared: BTreeSet<String>,
 }
 
 /// The versions of the documents from which a new document was made. If these have changed, the new one is outdated.
@@ -56,6 +75,21 @@ pub struct Basis {
 }
 
 impl PipelineDocument {
+    /// True if the stage with this name in the file waits for its rebuild.
+    pub(crate) fn rebuilds(&self, stage: &str) -> bool {
+        self.rebuilding.as_ref().is_some_and(|rebuilding| rebuilding.stages.contains_key(stage))
+    }
+
+    /// Returns the pipeline without the stages that are rebuilt. Only the others must fit their stored states.
+    pub(crate) fn continuing(&self, spec: &PipelineSpec, pipeline: &Pipeline) -> (PipelineSpec, Pipeline) {
+        let mut spec = spec.clone();
+        let mut pipeline = pipeline.clone();
+        for rebuilt in spec.stages.extract_if(.., |stage| self.rebuilds(stage.name_in_file())) {
+            pipeline.stages.retain(|stage| stage.name != rebuilt.name);
+        }
+        (spec, pipeline)
+    }
+
     /// Returns the grants that a plugin has in the file, and those that were approved since.
     pub fn grants(&self, plugin: &str) -> Grants {
         let granted = self.versions.get(plugin).and_then(|versions| versions.granted.clone());
@@ -156,6 +190,8 @@ impl PipelineDocument {
             versions,
             stored_as,
             plan: spec.plan.as_deref().cloned().map(Box::new),
+            rebuilding: before.and_then(|before| before.rebuilding.clone()),
+            query_topics: before.map(|before| before.query_topics.clone()).unwrap_or_default(),
         }
     }
 
@@ -248,6 +284,8 @@ mod tests {
         let ApplyRequest { file, text, plugins } = request.clone();
         let older = PipelineDocument {
             plan: None,
+            rebuilding: None,
+            query_topics: BTreeMap::new(),
             file,
             text,
             plugins,

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::PipelineSpec;
-use millstream_runtime::stage::{StoredName, repartition_topic};
+use millstream_runtime::stage::StoredName;
 
 use crate::backend::Snapshot;
 use crate::stored::history::History;
-use crate::stored::parts::{Ending, Part};
+use crate::stored::parts::{Ending, Part, stores};
 
 /// How long a part may still run on some broker after its pipeline has changed.
 const STOP_TIME_MS: i64 = 60_000;
@@ -69,6 +69,12 @@ impl Lineage {
         let mut found = Inheritance::default();
         for part in Part::all_of(spec).into_iter().filter(Part::has_progress) {
             let stored = &part.stored_as;
+            for piece in part.stored_names().iter().filter(|piece| *piece != stored) {
+                // A rebuild deletes the topics of a piece, so they must not be those of another team's stage.
+                if self.users_of(piece).next().is_none_or(|user| user.stored_as != *stored) {
+                    self.add_earlier_users(piece, &mut found);
+                }
+            }
             let origins = self.state_origins(stored);
             if let Some(own) =
                 self.applied.iter().find(|own| own.pipeline == spec.name && own.stored_as == *stored)
@@ -79,17 +85,21 @@ impl Lineage {
                 found.former_inputs.extend(former);
                 continue;
             }
-            found.topics.extend(origins);
+            self.add_earlier_users(stored, &mut found);
             found.pipelines.insert(stored.pipeline.clone());
             found.pipelines.extend(part.was.iter().map(|was| was.pipeline.clone()));
-            found.pipelines.extend(self.users_of(stored).map(|user| user.pipeline.clone()));
-            if self.users_of(stored).next().is_none() {
-                found
-                    .orphans
-                    .extend(stores(stored).into_iter().filter(|name| self.snapshot.topic(name).is_some()));
-            }
         }
         found
+    }
+
+    fn add_earlier_users(&self, stored: &StoredName, found: &mut Inheritance) {
+        found.topics.extend(self.state_origins(stored));
+        found.pipelines.extend(self.users_of(stored).map(|user| user.pipeline.clone()));
+        if self.users_of(stored).next().is_none() {
+            found
+                .orphans
+                .extend(stores(stored).into_iter().filter(|name| self.snapshot.topic(name).is_some()));
+        }
     }
 
     /// Returns the topics whose records a part may quote in its state, and in its messages from `time_ms` on. None if
@@ -116,8 +126,8 @@ impl Lineage {
     /// Returns the names of all applied and former parts.
     pub fn names(&self) -> impl Iterator<Item = PartNames<'_>> {
         self.applied.iter().chain(&self.former).map(|part| {
-            let named = part.from.iter().chain(part.outputs()).chain(&part.tables).chain([&part.group]);
-            let resources = named.cloned().chain(stores(&part.stored_as)).collect();
+            let named = part.from.iter().chain(part.outputs()).chain(&part.tables);
+            let resources = named.cloned().chain(part.groups()).chain(part.stores()).collect();
             PartNames { pipeline: &part.pipeline, part: &part.name, resources }
         })
     }
@@ -139,14 +149,19 @@ impl Lineage {
     fn users_of(&self, stored: &StoredName) -> impl Iterator<Item = &Part> + use<'_> {
         let changelog = stored.changelog();
         let parts = self.applied.iter().chain(&self.former);
-        parts.filter(move |part| part.has_progress() && part.stored_as.changelog() == changelog)
+        parts.filter(move |part| {
+            part.has_progress() && part.stored_names().iter().any(|name| name.changelog() == changelog)
+        })
     }
 }
 
 impl Ending {
     /// Describes the end of a part that is removed or changed now.
     pub(crate) fn of(part: &Part, snapshot: &Snapshot, time_ms: i64) -> Self {
-        Self { time_ms, stores: store_ids(snapshot, &part.stored_as) }
+        Self {
+            time_ms,
+            stores: part.stored_names().iter().flat_map(|name| store_ids(snapshot, name)).collect(),
+        }
     }
 }
 
@@ -154,11 +169,6 @@ impl Ending {
 fn inputs(part: &Part) -> impl Iterator<Item = &String> {
     let topics = if part.kind == NodeKind::Source { &[][..] } else { &part.from[..] };
     topics.iter().chain(&part.tables)
-}
-
-/// Returns the names of the topics in which a stage may store records.
-fn stores(stored: &StoredName) -> [String; 2] {
-    [stored.changelog(), repartition_topic(&stored.pipeline, &stored.stage)]
 }
 
 fn store_ids(snapshot: &Snapshot, stored: &StoredName) -> Vec<String> {

@@ -6,8 +6,8 @@ use millstream_api::graph::NodeKind;
 use millstream_api::name_of;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Repartition, Shuffle, StageDefinition};
-use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName};
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Shuffle, StageDefinition};
+use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName, repartition_topic};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -19,7 +19,7 @@ pub(crate) const SINK_OUTPUT: &str = "sink ";
 /// The same for the outside that a source reads.
 pub(crate) const SOURCE_INPUT: &str = "source ";
 
-/// A source, stage, sink, ingest or view. A stage with `by` is one part, without its repartition topics.
+/// A source, stage, sink, ingest or view. A stage with `by` or a query is one part, without its repartition topics.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) pipeline: String,
@@ -50,6 +50,41 @@ pub(crate) struct Part {
     /// Equal for parts with the same plugins and settings. Empty if an older release has recorded the part.
     #[serde(default)]
     pub(crate) work: String,
+    /// None unless it is a planned query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) query: Option<QueryPart>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct QueryPart {
+    pub(crate) state_id: u32,
+    /// The names of all pieces but the last.
+    pub(crate) pieces: Vec<String>,
+    /// The inputs that it reads as events.
+    pub(crate) events: Vec<String>,
+    /// The kind of its result, and the columns of its key.
+    pub(crate) is_table: bool,
+    pub(crate) key: Vec<String>,
+}
+
+impl QueryPart {
+    fn of(spec: &PipelineSpec, stage: &StageDefinition) -> Option<Self> {
+        let query = stage.query()?;
+        let of_events =
+            spec.pieces_of(&stage.name).filter(|of| of.shuffle_input().is_none() && !of.reads_rows());
+        Some(Self {
+            state_id: query.state_id,
+            pieces: query
+                .pieces
+                .iter()
+                .map(|piece| piece.name.clone())
+                .filter(|name| !name.is_empty())
+                .collect(),
+            events: of_events.flat_map(|piece| &piece.from).map(|(topic, _)| topic.clone()).collect(),
+            is_table: query.is_table,
+            key: query.columns.key.clone(),
+        })
+    }
 }
 
 /// The moment at which a part was removed or changed.
@@ -74,7 +109,7 @@ pub(crate) fn kind_of(part: &StageDefinition) -> NodeKind {
 impl Part {
     /// Returns the parts of a pipeline.
     pub(crate) fn all_of(spec: &PipelineSpec) -> Vec<Self> {
-        let in_file = spec.stages.iter().filter(|stage| stage.repartition != Some(Repartition::Writer));
+        let in_file = spec.stages.iter().filter(|stage| stage.name == stage.name_in_file());
         in_file.map(|stage| Self::new(spec, stage)).collect()
     }
 
@@ -93,6 +128,10 @@ impl Part {
         let file = plugins.first().map_or("", |(file, ..)| file.as_str());
         let inputs = halves().flat_map(|half| &half.from).map(|(topic, _)| topic.clone());
         let mut from: Vec<String> = inputs.filter(|topic| !topic.starts_with(REPARTITION_PREFIX)).collect();
+        if stage.sql.is_some() {
+            from.sort_unstable();
+            from.dedup();
+        }
         let mut to: Vec<String> = stage.to.iter().map(|(topic, _)| topic.clone()).collect();
         let stored_as = stage.stored_name(&spec.name);
         // The groups of the halves begin with that of the file.
@@ -113,7 +152,8 @@ impl Part {
         };
         Self {
             pipeline: spec.name.clone(),
-            is_repartitioned: stage.repartition.is_some(),
+            is_repartitioned: stage.shuffle_input().is_some(),
+            query: QueryPart::of(spec, stage),
             shuffle: Shuffle::of(stage),
             name: stage.name.clone(),
             kind,
@@ -129,6 +169,41 @@ impl Part {
             is_transactional: stage.delivery == Delivery::ExactlyOnce,
             work: crate::hex::encode(Sha256::digest(format!("{plugins:?}"))),
         }
+    }
+
+    pub(crate) fn is_query_with_state(&self) -> bool {
+        self.query.as_ref().is_some_and(|query| query.state_id != 0)
+    }
+
+    /// True for a query that reads none of these topics as events.
+    pub(crate) fn queries_only_rows_of(&self, topics: &BTreeSet<&String>) -> bool {
+        self.query.as_ref().is_some_and(|query| !query.events.iter().any(|topic| topics.contains(topic)))
+    }
+
+    /// Returns a name, and those that the pieces of a query derive from it.
+    fn with_pieces(&self, name: &str) -> Vec<String> {
+        let pieces = self.query.iter().flat_map(|query| &query.pieces);
+        pieces.map(|piece| format!("{name}.{piece}")).chain([name.to_owned()]).collect()
+    }
+
+    /// Returns the groups that may have offsets in its inputs.
+    pub(crate) fn groups(&self) -> Vec<String> {
+        self.with_pieces(&self.group)
+    }
+
+    /// Returns its stored name, and those of its pieces.
+    pub(crate) fn stored_names(&self) -> Vec<StoredName> {
+        let StoredName { pipeline, stage } = &self.stored_as;
+        self.with_pieces(stage).iter().map(|stage| StoredName::new(pipeline, stage)).collect()
+    }
+
+    /// Returns the changelogs and repartition topics that it may have.
+    pub(crate) fn stores(&self) -> Vec<String> {
+        let mut topics: Vec<String> = self.stored_names().iter().flat_map(stores).collect();
+        if self.is_repartitioned && self.query.is_none() {
+            topics.push(format!("{}.by", self.stored_as.changelog()));
+        }
+        topics
     }
 
     /// True for a source, a stage and a sink.
@@ -153,6 +228,11 @@ impl Part {
     pub(crate) fn label_in(&self, pipeline: &str) -> String {
         format!("{} {:?}", name_of(self.kind), self.name_in(pipeline))
     }
+}
+
+/// Returns the names of the topics in which a stage may store records.
+pub(super) fn stores(stored: &StoredName) -> [String; 2] {
+    [stored.changelog(), repartition_topic(&stored.pipeline, &stored.stage)]
 }
 
 /// Pairs of an input and an output of the same part.

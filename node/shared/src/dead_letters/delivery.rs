@@ -12,7 +12,7 @@ use millstream_record::{Compression, crc32c_append};
 use millstream_runtime::stage::{KEY_HEADER, MARK_HEADER, Mark, SOURCE_HEADER};
 
 use super::access::Access;
-use super::inputs::{Origin, Trust, Withheld, Writer, check_team, origin_of};
+use super::inputs::{Origin, Trust, Withheld, Writer, check_team, is_outdated, origin_of};
 use crate::records::lane::whole_lanes;
 use crate::records::select::{Found, Reader, Room, Selector};
 use crate::records::send::{RecordBytes, send};
@@ -23,6 +23,9 @@ const STORED_PAGE: Room = Room { records: 4096, bytes: 4 << 20 };
 
 const UNVERIFIED: &str = "users who may not write to its topic can write letters, and that topic does not have its \
     record: if you trust the letter, use `millstream dlq replay` with --partition, --offset and --to";
+const OUTDATED: &str = "its query was rebuilt or reset since, and has read its input again";
+const SHUFFLE: &str =
+    "that is the shuffle of a query, which only its pieces may write: name an input of the query";
 const REPEATED: &str = "this replay has sent its record already, for another letter";
 const DELETED: &str = "users who may not write to that topic can write letters, and it has deleted the record, so the \
     letter can't be verified: if you trust the letters, name their topic with `millstream dlq replay --to`, or else \
@@ -168,7 +171,7 @@ impl Delivery {
         if self.request.dismiss {
             return Ok(Step::Dismiss);
         }
-        let Some(error) = &letter.error else {
+        let Some(error) = letter.error.as_ref().filter(|error| !error.is_timer()) else {
             return Ok(Step::PassOver(letter.incomplete().unwrap_or_default()));
         };
         let is_corrected = self.correction.is_some();
@@ -177,6 +180,17 @@ impl Delivery {
             (None, Ok(origin)) => (origin.input.topic.clone(), Some(origin)),
             (None, Err(why)) => return Ok(Step::Withhold(why)),
         };
+        if origin.is_some() && is_outdated(&access.inputs, letter, error) {
+            return Ok(Step::PassOver(OUTDATED));
+        }
+        if access
+            .specs
+            .iter()
+            .flat_map(|spec| &spec.stages)
+            .any(|of| of.piece.is_some() && of.is_shuffle(&topic))
+        {
+            return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, SHUFFLE));
+        }
         if let Some(why) = letter.incomplete().filter(|_| !is_corrected) {
             return Ok(Step::PassOver(why));
         }

@@ -1,8 +1,10 @@
 //! Decides where a letter may go. Everybody who may write to a dead letter topic can choose the headers of a letter, so
 //! they only select among the inputs of the stages that use this topic.
 
-use millstream_pipelines::dead_letters::Error;
-use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec};
+use millstream_pipelines::backend::Snapshot;
+use millstream_pipelines::dead_letters::{Error, Letter};
+use millstream_pipelines::old_letters;
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, StageDefinition};
 
 /// A topic that a stage, a sink or an ingest with the dead letter topic reads.
 #[derive(Debug, Clone, Hash)]
@@ -21,6 +23,69 @@ pub struct Input {
     pub is_own: bool,
     /// The trust in the least trusted user who may write letters.
     pub trust: Trust,
+    query: Option<QueryInput>,
+}
+
+/// The input of a query's piece.
+#[derive(Debug, Clone, Hash)]
+struct QueryInput {
+    /// The query's name in its file.
+    name: String,
+    is_shuffle: bool,
+    /// True if another piece reads the topic, too. It has counted the record, or has a letter of its own.
+    is_shared: bool,
+    /// Partitions of the dead letter topic, with their ends when the query last began anew. None if only a worker
+    /// knows them.
+    old_letters: Option<Vec<(i32, i64)>>,
+}
+
+impl QueryInput {
+    fn of(specs: &[PipelineSpec], piece: &StageDefinition, topic: &str) -> Option<Self> {
+        let query = piece.query()?;
+        let pieces = specs.iter().flat_map(|spec| &spec.stages).filter(|stage| stage.piece.is_some());
+        Some(Self {
+            name: piece.name_in_file().to_owned(),
+            is_shuffle: piece.shuffle_input().is_some(),
+            is_shared: pieces.flat_map(|other| &other.from).filter(|(input, _)| input == topic).count() > 1,
+            old_letters: (query.state_id == 0).then(Vec::new),
+        })
+    }
+
+    fn check(&self, error: &Error) -> Result<(), Withheld> {
+        if self.is_shuffle || error.is_in_state {
+            Err(Withheld::InQuery)
+        } else if self.is_shared {
+            Err(Withheld::SharedByQueries(error.topic.clone()))
+        } else if self.old_letters.is_none() {
+            Err(Withheld::MayBeOld)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Input {
+    /// Looks up when its query last began anew. `spec` is its pipeline.
+    pub fn find_old_letters(&mut self, snapshot: &Snapshot, spec: &PipelineSpec, letter_topic: &str) {
+        if let Some(query) = &mut self.query
+            && let Some(stage) = spec.stages.iter().find(|stage| stage.name == query.name)
+        {
+            query.old_letters = Some(old_letters(snapshot, &stage.stored_name(&spec.name), letter_topic));
+        }
+    }
+}
+
+/// True if the letter's query has begun anew since, and so has read the record again.
+pub(super) fn is_outdated(inputs: &[Input], letter: &Letter, error: &Error) -> bool {
+    let ends = query_of(inputs, error).and_then(|query| query.old_letters.as_ref());
+    ends.into_iter().flatten().any(|(partition, end)| letter.partition == *partition && letter.offset < *end)
+}
+
+/// Returns the piece that has written a letter, or that reads its topic since an edit.
+fn query_of<'a>(inputs: &'a [Input], error: &Error) -> Option<&'a QueryInput> {
+    let is_own =
+        |input: &&Input| input.stage == error.stage && (error.is_in_state || input.topic == error.topic);
+    inputs.iter().find(is_own).or_else(|| named_input(inputs, error))?.query.as_ref()
 }
 
 /// How far the letters that a user can write are trusted for an input.
@@ -79,6 +144,21 @@ pub(super) enum Withheld {
          topic with `millstream dlq replay --to`"
     )]
     InState,
+    #[error(
+        "the query has its row already, and leaves it out while it fails: correct the input or the query, and dismiss \
+         the letter"
+    )]
+    InQuery,
+    #[error(
+        "queries read topic {0} more than once, and would count the record twice: reset the query; or, if none has \
+         counted it, send one letter with `millstream dlq replay --to`"
+    )]
+    SharedByQueries(String),
+    #[error(
+        "a query that was rebuilt or reset since has read the record again: if it was not, name the record's topic with \
+         `millstream dlq replay --to`"
+    )]
+    MayBeOld,
 }
 
 /// Returns the inputs of the parts with this dead letter topic, for a caller who may do everything.
@@ -100,6 +180,7 @@ pub fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
             writer: Some(Writer::Caller),
             is_own: true,
             trust: Trust::Full,
+            query: QueryInput::of(specs, stage, topic),
         }));
     }
     inputs
@@ -114,7 +195,7 @@ fn named_input<'a>(inputs: &'a [Input], error: &Error) -> Option<&'a Input> {
     let of_timer = own.or_else(|| of_pipeline.max_by_key(|input| input.pipeline.len()));
     named
         .find(|input| own.is_none_or(|own| own.pipeline == input.pipeline))
-        .or(of_timer.filter(|_| error.is_in_state))
+        .or(of_timer.filter(|_| error.is_in_state || error.is_timer()))
 }
 
 /// Fails if the caller's team shares the dead letter topic, and the letter is another team's.
@@ -140,6 +221,9 @@ pub(super) fn origin_of<'a>(
     };
     if inputs.iter().any(|of| of.has_rows && of.topic == origin.input.topic) {
         return Err(Withheld::Row);
+    }
+    if let Some(query) = query_of(inputs, error) {
+        query.check(error)?;
     }
     if error.is_in_state {
         return Err(Withheld::InState);

@@ -27,6 +27,12 @@ pub(super) async fn access_of(node: &AdminParts, caller: &Caller, topic: &str) -
         Some(broker) => on_broker(Access::of_workers(connector, topic).await?, node, broker, caller, topic),
         None => Access::of_other_kafka(connector, topic).await?,
     };
+    let snapshot = node.broker.snapshot();
+    for spec in node.pipelines.specs().iter() {
+        for input in access.inputs.iter_mut().filter(|input| input.pipeline == spec.name) {
+            input.find_old_letters(&snapshot, spec, topic);
+        }
+    }
     access.statuses = node.queries.stages_and_silent_brokers().await.0;
     Ok(access)
 }

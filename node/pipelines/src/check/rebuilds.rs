@@ -1,0 +1,218 @@
+//! Chooses the old results that the rebuilds of a file delete, and warns of rebuilds whose results would be wrong.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millstream_client::{ClientError, Cluster, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition, known_columns};
+use tokio::time::timeout;
+
+use crate::backend::Snapshot;
+use crate::client_ids::RESET_CLIENT_ID;
+use crate::dependencies::Dependencies;
+use crate::offsets::{RETRY_TIME_MAX, group_client, has_records, partitions_of};
+use crate::problems::{error_of, warning_at};
+use crate::stored::builds::{Succession, successions};
+use crate::stored::document::{PipelineDocument, Rebuilding};
+use crate::stored::history::History;
+use crate::stored::parts::Part;
+use crate::stored::{applied_specs, find_spec};
+use crate::writers::{SEARCH_TIME_MAX, Writers, find_writers};
+
+struct Review<'a> {
+    node: &'a Dependencies,
+    snapshot: Snapshot,
+    cluster: Arc<Cluster>,
+    spec: &'a PipelineSpec,
+    /// Warnings, each with true if it needs `--force`.
+    warnings: Vec<(Problem, bool)>,
+}
+
+/// Completes the rebuilds of a new document. Returns warnings, each with true if it needs `--force`.
+pub(super) async fn check_rebuilds(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    document: &mut PipelineDocument,
+) -> Result<Vec<(Problem, bool)>, Problem> {
+    let cluster = node.cluster(RESET_CLIENT_ID);
+    let mut review = Review { node, snapshot: node.snapshot(), cluster, spec, warnings: Vec::new() };
+    let mut rebuilding = document.rebuilding.clone().unwrap_or_else(|| Rebuilding {
+        node: node.peers.own_id(),
+        stages: BTreeMap::new(),
+        cleared: BTreeSet::new(),
+    });
+    let stages = successions(&review.snapshot, spec);
+    for stage in &stages {
+        review.check(stage, &mut rebuilding).await.map_err(|error| {
+            let message = format!(
+                "can't read the topics of stage {:?}: {}",
+                stage.new.part.name,
+                error.to_port_error()
+            );
+            error_of(&spec.name, message, Some("try again when the cluster answers".to_owned()))
+        })?;
+    }
+    for stage in &stages {
+        if rebuilding.stages.contains_key(&stage.new.part.name) {
+            review.check_neighbours(stage, &rebuilding).await;
+        }
+    }
+    document.rebuilding = Some(rebuilding).filter(|rebuilding| !rebuilding.stages.is_empty());
+    Ok(review.warnings)
+}
+
+impl Review<'_> {
+    async fn check(&mut self, stage: &Succession, rebuilding: &mut Rebuilding) -> Result<(), ClientError> {
+        let Succession { old, new, is_running } = stage;
+        let name = &new.part.name;
+        let is_query = new.part.query.is_some();
+        if is_query && new.has_state && !is_running && !self.has_offsets(&old.part).await? {
+            rebuilding.stages.entry(name.clone()).or_insert_with(|| "its offsets are gone".to_owned());
+        }
+        if rebuilding.stages.contains_key(name) {
+            self.check_inputs(&new.part).await?;
+            for topic in &new.part.to {
+                if self.clears(stage, topic).await? {
+                    rebuilding.cleared.insert(topic.clone());
+                }
+            }
+        } else if is_query && !new.has_state && !new.tables.is_empty() && old.part.work != new.part.work {
+            let message =
+                format!("stage {name:?} has no state, so the rows of its old query stay until they change");
+            let remedy = format!(
+                "to compute all rows again, pause it and run `millstream pipeline reset {}/{name} --to beginning`",
+                self.spec.name
+            );
+            self.warnings.push((warning_at(&self.spec.file, new.part.place, message, Some(remedy)), false));
+        }
+        Ok(())
+    }
+
+    /// False if no piece has an offset in an input. The offsets of a deleted pipeline expire.
+    async fn has_offsets(&self, part: &Part) -> Result<bool, ClientError> {
+        let partitions = partitions_of(&self.snapshot, &part.from);
+        if partitions.is_empty() {
+            return Ok(false);
+        }
+        for group in part.groups() {
+            let group = group_client(&self.cluster, &group);
+            if !retry(RETRY_TIME_MAX, || group.last_committed(&partitions)).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn check_inputs(&mut self, part: &Part) -> Result<(), ClientError> {
+        let remedy = "keep the applied stage, and add the new one with another name and another output";
+        let rewritten = History::of_all(&self.snapshot).rewritten;
+        for topic in &part.from {
+            let partitions = partitions_of(&self.snapshot, [topic]);
+            let starts =
+                retry(RETRY_TIME_MAX, || offsets_at(&self.cluster, &partitions, TIMESTAMP_EARLIEST)).await?;
+            let policy = self.node.topics.config(topic, "cleanup.policy").unwrap_or_default();
+            let reads_events = part.query.as_ref().is_some_and(|query| query.events.contains(topic));
+            let id = self.snapshot.topic(topic).map(|topic| topic.id.to_string());
+            let flaw = if policy != "compact" && starts.values().any(|start| *start > 0) {
+                "has lost its beginning, so the results will lack those records"
+            } else if reads_events && policy.contains("compact") {
+                "is compacted, so the results may lack earlier events"
+            } else if reads_events && id.is_some_and(|id| rewritten.contains(&id)) {
+                "has records that were written twice, and both will count"
+            } else {
+                continue;
+            };
+            self.harm(part, &format!("topic {topic} {flaw}"), remedy);
+        }
+        Ok(())
+    }
+
+    /// Warns if an input no longer fits the results, or if a reader takes the new rows as more events.
+    async fn check_neighbours(&mut self, Succession { old, new, .. }: &Succession, rebuilding: &Rebuilding) {
+        let before = find_spec(&self.snapshot, &self.spec.name);
+        let has_results = has_records(&self.snapshot, &self.cluster, &new.part.to).await;
+        for topic in &new.part.from {
+            if rebuilding.cleared.contains(topic) {
+                continue;
+            }
+            let columns = known_columns(topic, before.as_ref()).zip(known_columns(topic, [self.spec]));
+            let has_new_column =
+                columns.is_some_and(|(old, new)| new.columns.iter().any(|of| !old.columns.contains(of)));
+            if has_new_column && has_records(&self.snapshot, &self.cluster, std::slice::from_ref(topic)).await
+            {
+                let remedy = "give that topic a new name, and reset its writer";
+                self.harm(&new.part, &format!("topic {topic} has records with other columns"), remedy);
+            } else if has_results && old.has_lost(topic, &self.snapshot) {
+                let flaw = format!("topic {topic} was deleted, so the results will lack its old records");
+                self.harm(&new.part, &flaw, "to keep the old results, let it write to another topic");
+            }
+        }
+        let mut specs = applied_specs(&self.snapshot);
+        specs.retain(|spec| spec.name != self.spec.name);
+        let mut own = self.spec.clone();
+        own.stages.retain(|stage| !rebuilding.stages.contains_key(stage.name_in_file()));
+        specs.push(own);
+        for topic in new.tables.iter().filter(|_| has_results) {
+            if specs.iter().any(|spec| spec.stages.iter().any(|stage| counts_events(spec, stage, topic))) {
+                let flaw = format!("a stage reads topic {topic} as events, and gets its rows a second time");
+                self.harm(&new.part, &flaw, "let it write to an empty topic");
+            }
+        }
+    }
+
+    /// True if the old rows in an output are to be deleted.
+    async fn clears(&mut self, stage: &Succession, topic: &String) -> Result<bool, ClientError> {
+        let Succession { old, new, .. } = stage;
+        let remedy = "let it write to an empty topic";
+        let has_rows = new.tables.contains(topic) || old.tables.contains(topic);
+        let partitions = partitions_of(&self.snapshot, [topic]);
+        let ends = retry(RETRY_TIME_MAX, || high_watermarks(&self.cluster, &partitions)).await?;
+        let has_records = ends.values().any(|end| *end > 0);
+        let applied = Part::applied(&self.snapshot);
+        let mut writers = [applied.clone(), History::of_all(&self.snapshot).parts].concat();
+        writers.retain(|part| part.outputs().any(|output| output == topic));
+        let is_own = |part: &Part| part.stored_as == new.part.stored_as;
+        let had_events = match old.part.to.contains(topic) {
+            true => !old.tables.contains(topic),
+            false => !has_rows && writers.iter().any(is_own),
+        };
+        if has_records && had_events {
+            self.harm(
+                &new.part,
+                &format!("the events in topic {topic} stay, and are written a second time"),
+                remedy,
+            );
+        }
+        if !has_rows {
+            return Ok(false);
+        }
+        writers.extend(Part::all_of(self.spec).into_iter().filter(|part| part.to.contains(topic)));
+        let is_alone = writers.iter().all(is_own) && {
+            let search = find_writers(&*self.node.documents, &self.cluster, &applied, topic);
+            let found = timeout(SEARCH_TIME_MAX, search).await.unwrap_or(Ok(Writers::Unknown))?;
+            matches!(found, Writers::OnlyParts)
+        };
+        if has_records && !is_alone {
+            let flaw = format!(
+                "the old rows in topic {topic} stay, because it may have records of others, or is too large"
+            );
+            self.harm(&new.part, &flaw, remedy);
+        }
+        Ok(is_alone)
+    }
+
+    fn harm(&mut self, part: &Part, flaw: &str, remedy: &str) {
+        let message = format!("stage {:?} must read its input again, but {flaw}", part.name);
+        self.warnings.push((warning_at(&self.spec.file, part.place, message, Some(remedy.to_owned())), true));
+    }
+}
+
+/// True if a query, or a stage with a state of its own, takes each record of a topic as a new one.
+fn counts_events(spec: &PipelineSpec, stage: &StageDefinition, topic: &str) -> bool {
+    let whole = spec.stages.iter().filter(|other| other.name_in_file() == stage.name_in_file());
+    let has_state =
+        whole.flat_map(StageDefinition::descriptions).any(|of| of.has_state && of.looks_up.is_none());
+    stage.from.iter().any(|(input, _)| input == topic)
+        && !stage.reads_rows()
+        && (stage.piece.is_some() || has_state)
+}
