@@ -88,6 +88,6 @@ class Benchmark:
     method: str
     sides: tuple[Side, ...]
     quantities: tuple[Quantity, ...] = ()
-    # `goals` runs by default. The others are `tenfold` and `more`.
+    # `goals` runs by default. The others are `sql`, `tenfold` and `more`.
     group: str = "goals"
     reads_access_log: bool = False

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Sequence
 from frame.model import Quantity, Samples
 
 NOT_MEASURED = "not measured"
+# A table with more figures has a row for each figure, and a column for each side.
+COLUMNS_MAX = 20
 
 
 def number(value: float) -> str:
@@ -26,6 +28,9 @@ def figures_table(samples: Samples) -> str:
         [side, *(number(statistics.median(figures[name])) if name in figures else "" for name in columns)]
         for side, figures in samples.items()
     ]
+    if len(columns) > COLUMNS_MAX:
+        headings, *turned = zip(["", *columns], *rows, strict=True)
+        return table(headings, turned)
     return table(["", *columns], rows)
 
 

@@ -52,7 +52,7 @@ public class AccessLog {
         return lines.filter(line -> !line.f0.isEmpty());
     }
 
-    private static Configuration settings(Path state) {
+    static Configuration settings(Path state) {
         var settings = new Configuration();
         settings.setString("execution.checkpointing.interval", "1s");
         settings.setString("execution.checkpointing.dir", state.toUri().toString());
