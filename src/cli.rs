@@ -22,6 +22,7 @@ mod produce;
 mod record_schemas;
 mod run;
 mod schema;
+mod sql;
 mod state;
 mod storage;
 mod tap;
@@ -77,6 +78,8 @@ enum Command {
     Produce(produce::ProduceArgs),
     /// Print the records of topics
     Consume(consume::ConsumeArgs),
+    /// Answer a SQL query over topics, or over CSV and JSON files without a node
+    Sql(Box<sql::SqlArgs>),
     /// List, get, register, check, delete and import the schemas of the schema registry
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
@@ -145,8 +148,8 @@ impl Command {
     /// line, which librdkafka's log messages would bury.
     fn default_log_filter(&self) -> &'static str {
         match self {
-            // The test reports a plugin that fails, and a case may even expect it.
-            Self::Plugin(plugin::PluginCommand::Test(_)) | Self::Test(_) => "off",
+            // The command reports a plugin that fails, and a case may even expect it.
+            Self::Plugin(plugin::PluginCommand::Test(_)) | Self::Test(_) | Self::Sql(_) => "off",
             // The command reports a stage that has failed.
             Self::Run(_) => "error,plugin=warn,millstream_runtime::stage::status=off,openraft=off",
             Self::Up(_) => "info,openraft=off",
@@ -182,6 +185,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Topic(command) => topic::run(command, output),
         Command::Produce(args) => produce::run(&args, output),
         Command::Consume(args) => consume::run(&args, output),
+        Command::Sql(args) => sql::run(&args, output),
         Command::Schema(command) => schema::run(command, output),
         Command::Group(command) => group::run(command, output),
         Command::Txn(command) => txn::run(command, output),

@@ -45,6 +45,7 @@ mod registry;
 mod route;
 mod server;
 mod session;
+mod sql;
 mod stage_names;
 mod state;
 mod survey;
@@ -96,6 +97,7 @@ pub(crate) use self::own_names::OwnNames;
 pub use self::owner::Owner;
 pub use self::parts::AdminParts;
 pub(crate) use self::parts::Host;
+pub(crate) use self::sql::columns_for_kafka_client;
 
 type Answer<T> = Result<Json<T>, Refused>;
 

@@ -21,7 +21,7 @@ use millstream_shared::codecs::query::Query;
 use serde::Serialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use super::admin::{AdminParts, CallerSchemas, replay_for_kafka_client};
+use super::admin::{AdminParts, CallerSchemas, columns_for_kafka_client, replay_for_kafka_client};
 use super::broker_backend::snapshot_of;
 use super::fetch_url::fetch_url;
 use super::inline_hooks::{ingest_hook, view_hook};
@@ -125,6 +125,12 @@ impl ClientQueries for NodeHooks {
                 Query::Rule(subject) => json(&schemas.subject_rule(&subject).await),
                 Query::Id(id) => json(&schemas.schema(SchemaId::Number(id)).await),
                 Query::Guid(guid) => json(&schemas.schema(SchemaId::Guid(guid)).await),
+                Query::Columns(topic) => match self.node.get().and_then(Weak::upgrade) {
+                    Some(node) => {
+                        json(&columns_for_kafka_client(&node, client, host, &topic).await.map(Some))
+                    }
+                    None => json::<()>(&Err(STARTING.to_owned())),
+                },
                 Query::Refusal { topic, partition, timestamp } => {
                     json(&Ok(self.refusals.find(&client, &topic, partition, timestamp)))
                 }

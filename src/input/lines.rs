@@ -127,6 +127,16 @@ pub(crate) fn read_lines(
         None => ("stdin".into(), Box::new(io::stdin())),
         Some(path) => (path.into(), Box::new(File::open(path).map_err(Failure::reading(path))?)),
     };
+    Ok(lines_of(path, source, key_separator, format))
+}
+
+/// Does the same with an open input, which errors call `path`.
+pub(crate) fn lines_of(
+    path: PathBuf,
+    source: Box<dyn Read + Send>,
+    key_separator: Option<Vec<u8>>,
+    format: Format,
+) -> LineSource {
     let (sender, chunks) = mpsc::sync_channel(CHUNKS_WAITING_MAX);
     // The thread is not joined, because a read from a terminal ends only with the process.
     thread::spawn(move || {
@@ -139,7 +149,7 @@ pub(crate) fn read_lines(
             let _ = sender.send(Err(Failure::Input { path, source }));
         }
     });
-    Ok(chunks)
+    chunks
 }
 
 /// Calls `deliver` with whole lines until the source ends or `deliver` returns false.

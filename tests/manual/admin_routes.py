@@ -19,7 +19,7 @@ Bodies and responses are JSON, unless a route names another format. A `?` marks 
 
 # A route belongs to the first section whose pattern matches the start of its path.
 SECTIONS = {
-    "Topics and records": r"/v1/topic",
+    "Topics and records": r"/v1/(topic|sql)",
     "Consumer groups": r"/v1/group",
     "Dead letters": r"/v1/dead-letters",
     "Plugins and versions": r"/v1/(plugins|versions|limits|pipelines/.*/plugins/)",

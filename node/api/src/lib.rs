@@ -27,6 +27,7 @@ pub mod records;
 pub mod request;
 pub mod route;
 pub mod session;
+pub mod sql;
 pub mod stage;
 pub mod state;
 pub mod status;

@@ -41,6 +41,7 @@ use crate::records::{
 pub use crate::request::Method;
 use crate::request::{Component, Empty, Lines, Request, Text, path_segment};
 use crate::session::Session;
+use crate::sql::{SqlColumns, SqlPipeline, SqlPipelineRequest, SqlRequest, SqlResult};
 use crate::state::{StateParameters, StatePlaces, StorePage, StoreParameters};
 use crate::status::{ReadyParameters, Status};
 use crate::tap::{TapLine, TapParameters};
@@ -307,6 +308,18 @@ routes! {
     "Passes records through a stage of a pipeline's file, and stores nothing"
     TryStage(): Post "/v1/trials",
         Empty, TrialRequest => TrialOutcome, [200];
+
+    "Answers a SQL query over topics that the client may read, and stores nothing"
+    AskSql(): Post "/v1/sql",
+        Empty, SqlRequest => SqlResult, [200];
+
+    "Returns the file of a pipeline that would keep the result of a SQL query"
+    DraftSqlPipeline(): Post "/v1/sql/pipeline",
+        Empty, SqlPipelineRequest => SqlPipeline, [200];
+
+    "Returns the columns of a topic for SQL: the known ones, or else those of its records"
+    GetTopicColumns(name): Get "/v1/topics/{name}/columns",
+        Empty, Empty => SqlColumns, [200];
 
     "Deletes a pipeline"
     DeletePipeline(pipeline): Delete "/v1/pipelines/{pipeline}",

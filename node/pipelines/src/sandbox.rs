@@ -7,6 +7,7 @@ use std::time::Duration;
 use millstream_builtin as builtin;
 use millstream_runtime::batch::Position;
 use millstream_runtime::limits::PluginLimits;
+use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::own_plugins::JQ;
 use millstream_runtime::plugin::{
     Capabilities, InstanceConfig, LogLevel, Plugin, PluginLog, StageNames, StartError,
@@ -15,6 +16,7 @@ use millstream_runtime::trial::{Trial, TrialBatch, TrialError, TrialRecord};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use crate::dependencies::Dependencies;
 
@@ -60,6 +62,11 @@ pub struct Sandbox {
 impl Sandbox {
     pub(crate) fn new(node: &Arc<Dependencies>) -> Self {
         Self { node: Arc::clone(node), starting: Arc::new(Semaphore::new(1)), plugin: Mutex::default() }
+    }
+
+    /// Returns the engine for other work outside pipelines, and the token that fires when the node stops.
+    pub fn engine(&self) -> (&PluginEngine, &CancellationToken) {
+        (&self.node.engine, &self.node.stop)
     }
 
     /// Starts an instance of a program. It gets null for a tombstone.

@@ -13,8 +13,10 @@ use std::time::Duration;
 use millstream_api::record_json::Decoded;
 use millstream_api::tap::TapRecord;
 use millstream_formats::{Frame, KEY_SCHEMA_HEADER, Schema, SchemaId, VALUE_SCHEMA_HEADER, write_prefix};
+use millstream_pipelines::columns::of_schema;
 use millstream_registry::{Guid, SchemaType, State};
 use millstream_runtime::schemas::rule_refusal;
+use millstream_sql::Columns;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -173,6 +175,17 @@ impl Codecs {
     /// Returns the id of the latest schema of a topic's keys or values.
     pub fn latest(&mut self, topic: &str, part: Part) -> Result<Option<u32>, String> {
         self.lookup.latest(&part.subject(topic))
+    }
+
+    /// Returns the columns of a topic's latest schemas; none if they can't be read, or describe no rows.
+    pub fn columns(&mut self, topic: &str) -> Option<Columns> {
+        let mut latest = |part| {
+            let id = self.latest(topic, part).ok()??;
+            self.codec(SchemaId::Number(id)).ok()?
+        };
+        let value = latest(Part::Value)?;
+        let key = latest(Part::Key);
+        of_schema(value.schema.as_ref().ok()?, key.as_ref().and_then(|key| key.schema.as_ref().ok())).ok()
     }
 
     /// Returns the encoder of a schema, or the reason why there is none. `message` is for Protobuf. `subject` is that

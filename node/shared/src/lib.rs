@@ -6,6 +6,8 @@
 pub mod codecs;
 pub mod compile_plugin;
 pub mod dead_letters;
+pub mod no_topics;
 pub mod records;
 pub mod refusal;
 pub mod registry_client;
+pub mod sql;

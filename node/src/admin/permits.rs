@@ -9,6 +9,8 @@ use tokio_util::task::TaskTracker;
 const REPLAYS_MAX: usize = 16;
 /// The limit for searches and exports at a time.
 pub(super) const SCANS_MAX: usize = 4;
+/// Each SQL query occupies a core, and has its state in memory.
+const SQL_QUERIES_MAX: usize = 2;
 /// The limit for topics that are followed. Each occupies one of the requests that the listener answers at a time.
 pub(super) const FOLLOWS_MAX: usize = 16;
 /// The limit for requests that wait for lines. Each occupies one of the requests that the listener answers at a time.
@@ -24,12 +26,13 @@ pub(super) struct Permits {
     pub(super) state_reads: Semaphore,
     pub(super) taps: Arc<Semaphore>,
     pub(super) scans: Arc<Semaphore>,
+    pub(super) sql_queries: Arc<Semaphore>,
     pub(super) follows: Arc<Semaphore>,
     /// All searches and exports together decode on one thread at a time.
     pub(super) scan_threads: Arc<Semaphore>,
     /// All other requests decode on two.
     pub(super) page_threads: Arc<Semaphore>,
-    /// The tasks of scans and replays.
+    /// The tasks of scans, replays and SQL queries.
     pub(super) tasks: TaskTracker,
 }
 
@@ -41,6 +44,7 @@ impl Default for Permits {
             state_reads: Semaphore::new(READS_MAX),
             taps: Semaphore::new(TAPS_MAX).into(),
             scans: Semaphore::new(SCANS_MAX).into(),
+            sql_queries: Semaphore::new(SQL_QUERIES_MAX).into(),
             follows: Semaphore::new(FOLLOWS_MAX).into(),
             scan_threads: Semaphore::new(1).into(),
             page_threads: Semaphore::new(2).into(),

@@ -118,7 +118,7 @@ fn refuse_conditions(parameters: &ReadParameters) -> Result<(), Refused> {
 
 /// Returns the result of the next step of a stream, unless the node stops or the caller's login has ended. The brokers
 /// check the caller's permissions with each fetch.
-async fn next_step<T>(
+pub(super) async fn next_step<T>(
     node: &AdminParts,
     caller: &Caller,
     step: impl Future<Output = Result<T, Refused>>,

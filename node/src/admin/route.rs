@@ -22,7 +22,8 @@ use super::parts::AdminParts;
 use super::typed::Handles;
 use super::{
     acls, body, cluster, dead_letters, demo, diff, graph, groups, health, history, limits, login, logs,
-    metrics, pauses, pipeline_file, plan, records, session, state, tap, topics, uploads, users, versions,
+    metrics, pauses, pipeline_file, plan, records, session, sql, state, tap, topics, uploads, users,
+    versions,
 };
 
 pub(super) fn routes() -> Routes {
@@ -61,6 +62,10 @@ pub(super) fn pipeline_routes() -> Routes {
         .serve(api::FollowTopic, CONSUME, records::follow::follow)
         .serve(api::SearchTopic, CONSUME, records::search::search)
         .serve(api::ExportTopic, CONSUME, records::search::export)
+        .serve(api::GetTopicColumns, CONSUME, sql::columns)
+        // The handlers require READ on the topics of the query.
+        .serve(api::AskSql, Needs::Login, sql::ask)
+        .serve(api::DraftSqlPipeline, AUTHOR, sql::pipeline)
         .serve_large(api::SendRecords, PRODUCE, Body::Records, records::send_records)
         // The handler leaves out the topics that the client may not read.
         .serve(api::ListLetterTopics, Needs::Login, dead_letters::list_topics)
@@ -380,6 +385,7 @@ mod tests {
             "/v1/login",
             "/v1/login",
             "/v1/pipelines/{pipeline}",
+            "/v1/sql",
             "/v1/tokens/{id}",
             "/v1/topics",
         ];

@@ -132,6 +132,19 @@ impl<'a> Requests<'a> {
         Ok(serde_json::from_str(&self.runtime.block_on(call)?).ok())
     }
 
+    /// Returns none if the user may not read the topic's settings.
+    pub(crate) fn topic_setting(&self, topic: &str, name: &str) -> Option<String> {
+        let resource = DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: topic.into(),
+            configuration_keys: Some(vec![name.into()]),
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        self.call_any(&request, QUERY_VERSION, |response| {
+            response.results.first()?.configs.first()?.value.as_deref().map(str::to_owned)
+        })
+    }
+
     /// Runs work that opens connections of its own.
     pub(crate) fn with_connector<F: Future>(&self, work: impl FnOnce(Arc<dyn Connector>) -> F) -> F::Output {
         self.runtime.block_on(work(Arc::new(self.connector.clone())))

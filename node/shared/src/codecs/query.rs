@@ -15,6 +15,8 @@ pub enum Query {
     Id(u32),
     /// The same for a GUID.
     Guid([u8; 16]),
+    /// The columns and the kind of a topic, for SQL.
+    Columns(String),
     /// The [`Refusal`] of the client's batch that began with this timestamp. Only the partition's leader has it.
     Refusal { topic: String, partition: i32, timestamp: i64 },
     /// Replays the dead letters of a topic, as the admin listener does. It writes, so a client never repeats it by itself.
