@@ -26,6 +26,7 @@ test('an administrator adds a user, who sees only what the entries allow', async
     'Overview',
     'Pipelines',
     'Topics',
+    'SQL',
     'Schemas',
     'Dead letters',
     'Groups',
@@ -67,7 +68,7 @@ test('an administrator adds a user, who sees only what the entries allow', async
   await screenshots(hers, 'login');
   await logIn(hers, ALICE.user, ALICE.password);
   await hers.getByRole('link', { name: 'shop.orders' }).waitFor();
-  assert.deepEqual(await sections(hers), ['Topics', 'Schemas', 'Groups']);
+  assert.deepEqual(await sections(hers), ['Topics', 'SQL', 'Schemas', 'Groups']);
   assert.equal(await hers.getByText('payments').count(), 0);
   await hers.show('#/cluster/users');
   await hers.getByText('User:alice needs DESCRIBE on the cluster').waitFor();

@@ -32,6 +32,8 @@ export const ROUTES = [
   { path: 'dead-letters', view: 'dead-letters/list.js', styles: ['records'] },
   { path: 'dead-letters/:topic', view: 'dead-letters/topic.js', styles: ['records'] },
 
+  { path: 'sql', view: 'sql/query.js', styles: ['editor', 'sql'] },
+
   { path: 'schemas', view: 'schemas/list.js', styles: ['schemas'] },
   { path: 'schemas/:subject', view: 'schemas/subject.js', styles: ['schemas'] },
   { path: 'schemas/ids/:id', view: 'schemas/schema.js', styles: ['schemas'] },

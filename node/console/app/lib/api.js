@@ -7,7 +7,15 @@ import { Store } from './store.js';
 /** After this time without an answer, a probe finds out whether the request is slow or the node hangs. */
 const PATIENCE_MS = 4000;
 /** A POST to these routes can be repeated without harm. */
-const REPEATABLE = ['/v1/login', '/v1/pipelines/validate', '/v1/plans', '/v1/plugins', '/v1/trials'];
+const REPEATABLE = [
+  '/v1/login',
+  '/v1/pipelines/validate',
+  '/v1/plans',
+  '/v1/plugins',
+  '/v1/sql',
+  '/v1/sql/pipeline',
+  '/v1/trials',
+];
 const NO_ANSWER = 'the node does not answer';
 const NO_OUTCOME = `${NO_ANSWER}, but the request may have taken effect: check that before you repeat it`;
 

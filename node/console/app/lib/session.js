@@ -42,6 +42,9 @@ export async function logIn(user, password) {
 /** The name under which the user's unsaved text of a pipeline is stored. It is empty for a new pipeline. */
 export const draftName = (pipeline = '') => `draft:${JSON.stringify(session.value?.user ?? null)}:${pipeline}`;
 
+/** The same for the text of the SQL editor. */
+export const queryName = () => `sql:${JSON.stringify(session.value?.user ?? null)}`;
+
 /** Returns the pipelines of which the user has unsaved text. */
 export const draftedPipelines = () => storedNames(draftName()).map((name) => name.slice(draftName().length));
 
@@ -50,6 +53,7 @@ export async function logOut() {
   // If the node can't revoke the token, this browser still forgets it.
   await del('/v1/login').catch(() => {});
   draftedPipelines().forEach((pipeline) => store(draftName(pipeline), null));
+  store(queryName(), null);
   setToken(null);
   logouts.postMessage(null);
   forget();

@@ -14,6 +14,7 @@ export function sectionsOf({ may, worker }) {
     { id: '', label: 'Overview', icon: 'overview', shown: may.describe_pipelines },
     { id: 'pipelines', label: 'Pipelines', icon: 'pipeline', shown: may.describe_pipelines },
     { id: 'topics', label: 'Topics', icon: 'topic', shown: true },
+    { id: 'sql', label: 'SQL', icon: 'table', shown: true },
     { id: 'schemas', label: 'Schemas', icon: 'code', shown: !worker },
     { id: 'dead-letters', label: 'Dead letters', icon: 'dead-letter', shown: may.describe_pipelines },
     { id: 'groups', label: 'Groups', icon: 'group', shown: true },

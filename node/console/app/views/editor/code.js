@@ -1,4 +1,5 @@
-// The text area of the editor: CodeMirror with YAML, completion, and problems in place.
+// The text area of the editor: CodeMirror with YAML or a query, completion, and problems in place.
+import { Icon, Prose } from '../../ui.js';
 import * as cm from '../../vendor/codemirror.js';
 import { html, useEffect, useLayoutEffect, useRef } from '../../vendor/preact.js';
 import { isError, problemText } from './problems.js';
@@ -6,12 +7,14 @@ import { isError, problemText } from './problems.js';
 /**
  * @typedef {object} Props
  * @property {string} text
+ * @property {boolean} [isQuery] SQL in place of YAML
  * @property {Api<'FileProblem'>[] | undefined} problems those of `text`; none while it is being checked
  * @property {(text: string) => void} onChange
- * @property {(cursor: number) => void} onCursor
+ * @property {(cursor: number) => void} [onCursor]
  * @property {() => void} onSubmit
  * @property {(text: string, cursor: number) => ReturnType<typeof import('./completion.js').complete>} complete
  * @property {{current: ((problem: Api<'FileProblem'>) => void) | null}} reveal gets a function that goes to a problem
+ * @property {{current: ((text: string) => void) | null}} [insert] gets a function that types at the cursor
  */
 
 const COLOURS = cm.HighlightStyle.define([
@@ -59,9 +62,11 @@ function extensions(latest) {
     { key: 'Mod-Enter', run: submit },
     { key: 'Mod-s', run: submit },
   ];
+  const { isQuery } = latest.current;
   return [
     [cm.lintGutter(), cm.lineNumbers(), cm.highlightActiveLine(), cm.highlightActiveLineGutter()],
-    [cm.yaml(), cm.syntaxHighlighting(COLOURS), cm.bracketMatching(), cm.closeBrackets(), cm.indentOnInput()],
+    isQuery ? cm.placeholder('SELECT … FROM topic') : [cm.yaml(), cm.syntaxHighlighting(COLOURS)],
+    [cm.bracketMatching(), cm.closeBrackets(), cm.indentOnInput()],
     [cm.history(), cm.EditorView.lineWrapping],
     cm.autocompletion({
       override: [source],
@@ -72,17 +77,17 @@ function extensions(latest) {
     }),
     cm.keymap.of([...keys, ...cm.closeBracketsKeymap, ...cm.defaultKeymap, ...cm.historyKeymap]),
     cm.EditorView.domEventHandlers({ beforeinput: replaceSelection }),
-    cm.EditorView.contentAttributes.of({ 'aria-label': 'Pipeline file', tabindex: '0' }),
+    cm.EditorView.contentAttributes.of({ 'aria-label': isQuery ? 'Query' : 'Pipeline file', tabindex: '0' }),
     cm.EditorView.updateListener.of(({ state, docChanged, selectionSet }) => {
       if (docChanged) latest.current.onChange(state.doc.toString());
-      if (docChanged || selectionSet) latest.current.onCursor(state.selection.main.head);
+      if (docChanged || selectionSet) latest.current.onCursor?.(state.selection.main.head);
     }),
   ];
 }
 
 /** @param {Props} props */
 export function Code(props) {
-  const { text, problems, reveal } = props;
+  const { text, problems, reveal, insert } = props;
   const parent = useRef(/** @type {HTMLElement | null} */ (null));
   const editor = useRef(/** @type {cm.EditorView | null} */ (null));
   const latest = useRef(props);
@@ -98,8 +103,14 @@ export function Code(props) {
       view.dispatch({ selection: { anchor: rangeOf(view, problem).from }, scrollIntoView: true });
       view.focus();
     };
+    if (insert) {
+      insert.current = (typed) => {
+        view.dispatch(view.state.replaceSelection(typed), { scrollIntoView: true });
+        view.focus();
+      };
+    }
     return () => view.destroy();
-  }, [reveal]);
+  }, [reveal, insert]);
   useLayoutEffect(() => {
     const view = editor.current;
     if (view && view.state.doc.toString() !== text)
@@ -117,4 +128,23 @@ export function Code(props) {
     view.dispatch(cm.setDiagnostics(view.state, problems.filter(({ line }) => line > 0).map(diagnostic)));
   }, [problems]);
   return html`<div class="code" ref=${parent} />`;
+}
+
+/** @param {{problems?: Api<'FileProblem'>[], error?: Error, reveal: Props['reveal']}} props */
+export function ProblemList({ problems = [], error, reveal }) {
+  const shown = error
+    ? [{ severity: /** @type {const} */ ('error'), file: '', line: 0, column: 0, message: error.message, remedy: null }]
+    : problems;
+  if (shown.length === 0) return null;
+  return html`<ul class="editor-problems" aria-label="Problems">
+    ${shown.map(
+      (problem) => html`<li>
+        <button type="button" onClick=${() => reveal.current?.(problem)}>
+          <span class=${isError(problem) ? 'text-danger' : 'text-warning'}><${Icon} name=${isError(problem) ? 'error' : 'warning'} /></span>
+          <span class="grow"><${Prose} text=${problemText(problem)} /></span>
+          ${problem.line > 0 && html`<span class="muted nowrap">Line ${problem.line}</span>`}
+        </button>
+      </li>`,
+    )}
+  </ul>`;
 }

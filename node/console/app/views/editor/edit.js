@@ -4,13 +4,13 @@ import { count, sentence } from '../../lib/format.js';
 import { useAction, useAwaited, useGet, useLoad, useTimeout } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
 import { useSession } from '../../lib/session.js';
-import { Async, Badge, Button, Confirm, Empty, Icon, Notice, Page, PipelinePage, Prose, toast } from '../../ui.js';
+import { Async, Badge, Button, Confirm, Empty, Notice, Page, PipelinePage, Prose, toast } from '../../ui.js';
 import { html, useEffect, useMemo, useRef, useState } from '../../vendor/preact.js';
-import { Code } from './code.js';
+import { Code, ProblemList } from './code.js';
 import { complete } from './completion.js';
 import { downloadText, pluginsOf, useDraft, withNewlines } from './draft.js';
 import { entriesOf, valueAt } from './outline.js';
-import { isError, problemText } from './problems.js';
+import { isError } from './problems.js';
 import { ReviewDialog } from './review.js';
 import { SAMPLES, TEMPLATE } from './template.js';
 import { Trial } from './trial.js';
@@ -171,23 +171,4 @@ function CheckState({ problems, failed }) {
     ${errors > 0 && html`<${Badge} dot tone="danger">${count(errors, 'error')}<//>`}
     ${warnings > 0 && html`<${Badge} dot tone="warning">${count(warnings, 'warning')}<//>`}
   </p>`;
-}
-
-/** @param {{problems?: Api<'FileProblem'>[], error?: Error, reveal: import('./code.js').Props['reveal']}} props */
-function ProblemList({ problems = [], error, reveal }) {
-  const shown = error
-    ? [{ severity: /** @type {const} */ ('error'), file: '', line: 0, column: 0, message: error.message, remedy: null }]
-    : problems;
-  if (shown.length === 0) return null;
-  return html`<ul class="editor-problems" aria-label="Problems">
-    ${shown.map(
-      (problem) => html`<li>
-        <button type="button" onClick=${() => reveal.current?.(problem)}>
-          <span class=${isError(problem) ? 'text-danger' : 'text-warning'}><${Icon} name=${isError(problem) ? 'error' : 'warning'} /></span>
-          <span class="grow"><${Prose} text=${problemText(problem)} /></span>
-          ${problem.line > 0 && html`<span class="muted nowrap">Line ${problem.line}</span>`}
-        </button>
-      </li>`,
-    )}
-  </ul>`;
 }
