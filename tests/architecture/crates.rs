@@ -40,7 +40,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "node/pipelines",
         "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record sdk/units sdk/value \
-         node/stores",
+         node/stores sql/planner",
         "openssl redb tokio wasmtime",
     ),
     ("node/stores", "broker/base runtime sdk/record", "openssl redb tokio wasmtime"),
