@@ -44,6 +44,9 @@ pub struct TimeNote {
     /// True if the partition has had a batch outside of transactions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) plain: bool,
+    /// True if each time that a plugin has reported was its record's timestamp, so that the clocks upstream hold for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) agrees: Option<bool>,
 }
 
 impl TimeNote {

@@ -346,6 +346,7 @@ fn roles(flow: &Flow, readings: &Readings) -> Vec<Role> {
         let timing = match flow.stages[at].timing {
             Timing::Unknown if has(Basis::Set) => Timing::Sets,
             Timing::Unknown if has(Basis::Kept) => Timing::Keeps,
+            Timing::Sets if notes(inputs).filter_map(|note| note.agrees).min() == Some(true) => Timing::Keeps,
             timing => timing,
         };
         Role { timing, counts: at + 1 == readings.len(), is_awaited: false }

@@ -18,6 +18,8 @@ pub(in crate::stage) struct Stamps {
     passed: Vec<(u32, i64)>,
     /// The times that a plugin has reported.
     ticks: Vec<i64>,
+    /// True if all of them are the timestamps of their records. None without ticks.
+    pub(in crate::stage) ticks_agree: Option<bool>,
 }
 
 impl Stamps {
@@ -30,6 +32,7 @@ impl Stamps {
     ) -> Option<InputBatch> {
         self.passed.clear();
         self.ticks.clear();
+        self.ticks_agree = None;
         self.entered.clear();
         let Some(field) = field else {
             self.entered.extend(input.records.iter().map(|record| Some(record.timestamp)));
@@ -88,7 +91,10 @@ impl Stamps {
             let is_tick =
                 matches!(RecordBody::trusted(body).fields(), (None, None, headers) if headers.len() == 0);
             if is_tick {
-                self.ticks.push(output.timestamp.unwrap_or(record.timestamp));
+                let time = output.timestamp.unwrap_or(record.timestamp);
+                let entered = self.entered[lineage(batch, output.index).origin as usize];
+                self.ticks_agree = Some(self.ticks_agree != Some(false) && entered == Some(time));
+                self.ticks.push(time);
             }
             !is_tick
         });

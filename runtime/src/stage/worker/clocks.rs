@@ -70,6 +70,8 @@ impl BatchProcessor {
         } else if of.note.basis == Basis::Input && stamps.passed().next().is_some() {
             of.note.basis = Basis::Kept;
         }
+        let agrees = of.note.agrees.into_iter().chain(stamps.ticks_agree).min();
+        of.note.agrees = agrees.filter(|_| self.shared.spec.time.field.is_none());
         // Records that a plugin drops advance the partition's clock, too.
         match of.follows_outputs {
             _ if self.shared.spec.keys.ticks != 0 => of.clock.observe(stamps.ticks(), now_ms),
