@@ -209,13 +209,16 @@ impl Program {
             return Description { state_is_optional: true, ..description };
         };
         let has_one_row = matches!(operator, Operator::Aggregate(aggregate) if aggregate.is_global);
+        let as_of_ms =
+            if let Operator::AsOf(join) = operator { Some(join.times[1].lag_ms.max(0)) } else { None };
         Description {
             has_state: true,
             groups: Some(Groups::Key),
             starts: has_one_row || self.results_id != 0,
-            waits: if operator.waits() { Waits::ForTime } else { Waits::ForOrder },
+            waits: if operator.waits() && as_of_ms.is_none() { Waits::ForTime } else { Waits::ForOrder },
             delay_ms: self.delay_ms.unsigned_abs(),
-            wait_ms: self.patience_ms.map(i64::unsigned_abs),
+            joins: as_of_ms.is_some(),
+            wait_ms: as_of_ms.or(self.patience_ms).map(i64::unsigned_abs),
             ..description
         }
     }

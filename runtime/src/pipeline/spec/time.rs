@@ -33,10 +33,11 @@ pub(super) fn stage_time(
     StageTime { field, idle, waits_only_for_order }
 }
 
-/// A piece of a query waits for order only to report the rows that fail, so its wait does not raise the default.
+/// Unless it joins, a piece of a query waits for order only to report the rows that fail. That does not raise the default.
 pub(super) fn of_piece(chain: &[PluginUse], idle: Option<Duration>) -> StageTime {
     let waits_only_for_order = waits_only_for_order(chain);
-    let idle = idle.unwrap_or(if waits_only_for_order { GATE_IDLE } else { IDLE });
+    let joins = chain.iter().any(|used| used.step.description.joins);
+    let idle = idle.unwrap_or(if waits_only_for_order && !joins { GATE_IDLE } else { IDLE });
     StageTime { field: None, idle, waits_only_for_order }
 }
 
