@@ -22,16 +22,11 @@ impl Operator for Answers {
         row.truncate(row.len().saturating_sub(2));
         let mut member = Vec::new();
         row.iter().for_each(|value| value.write(&mut member));
-        let new = Entry { member: &member, payload: &bytes[member.len()..], count: 0, mark: 0 };
+        let new = Entry { member: &member, payload: &bytes[member.len()..], count: weight, mark: 0 };
         let known = self.0.get(task.key(), &member)?.unwrap_or(new);
-        // A row at which the function has crashed was never added.
-        let count = weight.max(-known.count);
-        if count != 0 {
-            row.extend(decoded(known.payload)?);
-            self.0.add(task.key(), Entry { count, ..new })?;
-            ctx.emit(&mut row, count)?;
-        }
-        Ok(true)
+        row.extend(decoded(known.payload)?);
+        self.0.add(task.key(), new)?;
+        ctx.emit(&mut row, weight).map(|()| true)
     }
 
     fn end_call(&mut self, _: &mut Context<'_, '_>) -> Result<i64> {
