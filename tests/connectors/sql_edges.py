@@ -259,6 +259,43 @@ def test_a_join_within_a_time_forgets_its_rows(node: Node) -> None:
     job.delete()
 
 
+def test_a_window_waits_for_the_rows_of_a_join_in_an_earlier_stage(node: Node) -> None:
+    on = "e.g = f.g AND f.at BETWEEN e.at AND e.at + interval '45 s'"
+    job = Job(node, f"SELECT e.at FROM $e e LEFT JOIN $f f ON {on} AND f.at - e.at <= '1 s'::interval * e.g", time="at")
+    job.file["topics"]["$counts"] = {}
+    sql = "SELECT count(*) AS n FROM tumble($out, at, '10 s') GROUP BY window_end"
+    job.file["stages"]["count"] = {"sql": sql, "to": "$counts"}
+    job.apply()
+    # The row of second 52 has no partner, so it leaves the join after those of the next window.
+    job.send_events("e", 1, 51, 52, 65, 66)
+    job.send_events("f", 1, 51, 66)
+    eventually(lambda: job.rows("counts", is_table=False), "the event time closes a window")
+    job.expect((1,), (2,), (2,), topic="counts", is_table=False)
+    job.delete()
+
+
+def test_a_window_follows_the_clocks_of_an_earlier_stage(node: Node) -> None:
+    job = Job(node, "SELECT count(*) AS n FROM tumble($mixed, at, '10 s') GROUP BY window_end")
+    job.file["topics"] |= {"$e": EVENTS, "$f": EVENTS, "$mixed": EVENTS}
+    job.file["stages"]["mix"] = {"from": ["$e", "$f"], "time": "at", "to": "$mixed"}
+    job.apply()
+    job.send_events("f", 1, 11)
+    job.send_events("e", 2, 12, 22, 32)
+    eventually(lambda: job.rows(is_table=False), "the event time closes a window")
+    job.send_events("f", 13)
+    job.expect((2,), (3,), (1,), (1,), is_table=False)
+    job.delete()
+
+
+def test_an_idle_join_as_of_a_time_releases_its_last_event(node: Node) -> None:
+    sql = "SELECT e.at - f.at AS age FROM $e e JOIN $f FOR SYSTEM_TIME AS OF e.at AS f USING (g)"
+    job = Job(node, sql, time="at", grace="5s", idle="1s").apply()
+    job.send_events("f", 0, 3)
+    job.send_events("e", 2, 9)
+    eventually(lambda: sorted(job.rows(is_table=False)) == [("PT2S",), ("PT6S",)], "both events are written")
+    job.delete()
+
+
 def test_changes_pass_through_yaml_and_sql_stages(node: Node) -> None:
     job = Job(node, "SELECT g, sum(x) AS x FROM $positive GROUP BY g")
     job.file["topics"] |= {"$t": TABLE, "$positive": {"columns": TABLE["columns"]}, "$sum": {}, "$sizes": {}}

@@ -9,6 +9,7 @@
 
 mod edge;
 mod facts;
+mod lags;
 mod lost_order;
 mod optional_state;
 mod outdated;

@@ -20,7 +20,12 @@ pub struct Input {
     pub kind: InputKind,
     /// The column that has the event time, if the user has named one.
     pub time: Option<String>,
+    /// Set if earlier stages decide the event time. Unless `time` says otherwise, only these columns and the timestamp follow it.
+    pub lags: Option<Lags>,
 }
+
+/// For some columns, the most milliseconds by which they lie before the event time.
+pub type Lags = BTreeMap<String, i64>;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum InputKind {

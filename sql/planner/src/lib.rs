@@ -17,7 +17,7 @@ mod rewrite;
 mod syntax;
 mod tree;
 
-pub use catalog::{Catalog, Column, Columns, Input, InputKind, Options, Purpose, Signature};
+pub use catalog::{Catalog, Column, Columns, Input, InputKind, Lags, Options, Purpose, Signature};
 pub use declaration::{parse_columns, parse_type};
 pub use inputs::inputs;
 pub use millstream_sql_program::wire::shown;

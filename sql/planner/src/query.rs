@@ -3,7 +3,7 @@
 use millstream_description::Description;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Columns;
+use crate::catalog::{Columns, Lags};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -14,6 +14,8 @@ pub struct Query {
     pub columns: Columns,
     /// True if results replace each other by their keys. Otherwise they are events.
     pub is_table: bool,
+    /// [`Input::lags`](crate::Input::lags) for the queries that read the result.
+    pub lags: Option<Lags>,
     /// Two queries with the same id can continue each other's states, offsets and shuffles. It is 0 without state and shuffles.
     pub state_id: u32,
     /// The work that is left to the caller, unless the query is for a stage.

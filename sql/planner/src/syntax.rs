@@ -20,6 +20,25 @@ const RECURSION_MAX: usize = 200;
 /// A chain like `1 + 1 + …` nests without brackets, and the syntax tree is walked by recursion. Only used pages take memory.
 const STACK_BYTES: usize = 256 << 20;
 
+/// Texts of Flink's and ksqlDB's dialects, with the remedy for an error in their line.
+const DIALECTS: [(&[&str], &str); 4] = [
+    (
+        &[
+            "descriptor(",
+            "(table ",
+            "tumble_start",
+            "tumble_end",
+            "window tumbling",
+            "window hopping",
+            "window session",
+        ],
+        "write a window like FROM tumble(topic, time, '1 minute') GROUP BY window_start",
+    ),
+    (&["emit changes", "emit final"], "delete EMIT"),
+    (&["_by_offset"], "write SELECT DISTINCT ON (key) … ORDER BY key, _offset DESC"),
+    (&["`"], "put names in double quotes"),
+];
+
 pub(crate) fn unsupported(place: Place, what: &str) -> SqlError {
     SqlError::new(place, format!("{what} is not supported"))
 }
@@ -85,7 +104,12 @@ pub(crate) fn with_query<T: Send>(
         while parser.consume_token(&Token::SemiColon) {}
         Ok(query)
     };
-    with_parsed(text, parse, |query| work(&query))
+    with_parsed(text, parse, |query| work(&query)).map_err(|error| {
+        let line =
+            text.lines().nth(error.place.line.saturating_sub(1) as usize).unwrap_or_default().to_lowercase();
+        let hint = DIALECTS.iter().find(|(marks, _)| marks.iter().any(|mark| line.contains(mark)));
+        SqlError { remedy: error.remedy.or(hint.map(|(_, hint)| (*hint).to_owned())), ..error }
+    })
 }
 
 /// Parses a whole text, and uses the result on a thread with a large stack.

@@ -9,7 +9,7 @@ fn planned(text: &str) -> Result<Query, SqlError> {
         let columns =
             parse_columns("id int primary key, k int, total numeric(10,2), createdAt timestamptz").unwrap();
         let kind = if name.starts_with('e') { InputKind::Events } else { InputKind::Table };
-        (name, Input { columns, kind, time: None })
+        (name, Input { columns, kind, time: None, lags: None })
     };
     let risk = Signature { takes: parse_columns("x numeric").unwrap().columns, returns: Type::Int4 };
     let catalog = Catalog {
@@ -64,6 +64,7 @@ fn a_refusal_has_its_place() {
         ("SELECT (SELECT k FROM b) FROM a", "1:9: this subquery can have several rows"),
         ("SELECT (SELECT max(k) FROM b WHERE b.k = a.k) FROM a", "1:42: column \"a.k\" of an outer query"),
         ("SELECT k FROM session(a, createdAt, '1 s')", "1:15: sessions need rows that never change"),
+        ("SELECT k FROM a x EMIT CHANGES", "1:19: syntax error at EMIT; delete EMIT"),
         ("SELECT k FROM a WHERE", "1:22: syntax error"),
         ("SELECT k FROM a; SELECT 1", "1:18: syntax error at SELECT"),
     ] {

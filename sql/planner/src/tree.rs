@@ -1,7 +1,7 @@
 //! The logical plan. Each column has an id that is unique in the query, and `Expr::Column` holds that id. So an expression can move
 //! in the tree unchanged, and no node has to remove columns.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_sql_program::{Field, Fold, Formula, Hop, JoinKind, Named, ReadMode, Sort};
 use millstream_sql_scalar::{Place, SqlError};
@@ -30,8 +30,8 @@ pub(crate) struct Tree {
 pub(crate) struct Ids {
     /// For messages.
     pub(crate) names: Vec<String>,
-    /// The columns that have the event time of their topic.
-    pub(crate) event_times: IdSet,
+    /// The columns that have the event time of their topic, each with the lag that earlier stages have given it.
+    pub(crate) event_times: BTreeMap<Id, i64>,
 }
 
 #[derive(Default)]
@@ -74,6 +74,8 @@ pub(crate) struct Scan {
     /// Those of a table.
     pub(crate) keys: Vec<IdSet>,
     pub(crate) time: Option<Expr>,
+    /// True if the event time is that of the stages before it.
+    pub(crate) follows_stages: bool,
     /// True if a join reads it as of a time.
     pub(crate) has_versions: bool,
 }
@@ -131,6 +133,12 @@ pub(crate) struct Top {
     pub(crate) limit: Option<u64>,
     pub(crate) number: Id,
     pub(crate) place: Place,
+}
+
+impl Scan {
+    pub(crate) fn is_timestamp(&self, time: &Expr) -> bool {
+        matches!(time, Expr::Column(id) if self.fields.contains(&(*id, Field::Timestamp)))
+    }
 }
 
 impl Ids {

@@ -71,7 +71,12 @@ pub(super) fn open(
     Ok(OpenInput {
         name: name.to_owned(),
         source: Box::new(FileSource { columns: columns.clone(), ..start()? }),
-        input: Input { columns, kind: stated_kind(stated).unwrap_or_default(), time: stated.time.clone() },
+        input: Input {
+            columns,
+            kind: stated_kind(stated).unwrap_or_default(),
+            time: stated.time.clone(),
+            lags: None,
+        },
         is_inferred,
         notes: notes.iter().map(|note| format!("{}: {note}", path.display())).collect(),
     })

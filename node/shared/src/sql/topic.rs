@@ -141,7 +141,7 @@ impl TopicSource {
         if !self.is_table {
             columns.key.clear();
         }
-        let input = Input { columns, kind, time: stated.time.clone() };
+        let input = Input { columns, kind, time: stated.time.clone(), lags: None };
         Ok(OpenInput { name, input, is_inferred, notes, source: Box::new(self) })
     }
 

@@ -33,7 +33,7 @@ fn planned(text: &str) -> Query {
     let input = |name: &str| {
         let columns = parse_columns("id int primary key, k int, n int, pad text, t timestamp").unwrap();
         let kind = if name < "e" { InputKind::Table } else { InputKind::Events };
-        (name.to_owned(), millstream_sql::Input { columns, kind, time: Some("t".to_owned()) })
+        (name.to_owned(), millstream_sql::Input { columns, kind, time: Some("t".to_owned()), lags: None })
     };
     let catalog = Catalog { inputs: ["a", "b", "e", "f"].map(input).into(), ..Catalog::default() };
     plan(text, &catalog, &Options { grace_ms: GRACE_MS, ..Options::default() }).unwrap().0

@@ -13,6 +13,7 @@ use super::super::spec::{PipelineSpec, SqlStage, StageDefinition};
 use super::Facts;
 use super::edge::Edge;
 use super::facts::outputs_in;
+use super::lags::lags_of;
 use super::planner::{query_input, writes};
 
 /// A query, and the facts about its inputs for which it was planned.
@@ -144,11 +145,21 @@ impl<'a> Queries<'a> {
         for (topic, place) in &part.from {
             match (self.columns(topic), query_input(self.spec, self.facts, sql, topic)) {
                 (Ok(mut columns), Some(kind)) => {
+                    if kind == InputKind::Events
+                        && !self.spec.kinds.contains_key(topic)
+                        && self.spec.columns.get(topic).is_some_and(|declared| !declared.key.is_empty())
+                    {
+                        let message =
+                            format!("{topic} has a primary key, but each of its records counts as a new row");
+                        let remedy = "give the topic \"kind: table\", or \"kind: events\"".to_owned();
+                        self.problems.warning(*place, message, Some(remedy));
+                    }
                     // The versions of a row have the same key.
                     if kind != InputKind::Table {
                         columns.key.clear();
                     }
-                    catalog.inputs.insert(topic.clone(), Input { columns, kind, time: None });
+                    let lags = lags_of(topic, self.spec, self.facts, self.others);
+                    catalog.inputs.insert(topic.clone(), Input { columns, kind, time: None, lags });
                 }
                 // The planner reports an input that is neither events nor a table.
                 (Ok(_), None) => {}
@@ -160,7 +171,8 @@ impl<'a> Queries<'a> {
                         self.spec.stages.iter().filter(|of| of.sql.is_some() && of.name != part.name);
                     let known =
                         outputs.flat_map(|of| &of.to).map(|(to, _)| to).chain(self.spec.columns.keys());
-                    let guess = did_you_mean(topic, known.map(String::as_str).filter(|known| known != topic));
+                    let guess = did_you_mean(topic, known.map(String::as_str).filter(|known| known != topic))
+                        .filter(|_| !self.spec.stages.iter().any(|part| writes(part, topic)));
                     let declare = format!(
                         "declare them under \"topics\": {topic}: {{columns: \"id bigint, name text\"}}"
                     );

@@ -51,7 +51,7 @@ impl Binder<'_> {
             return Err(SqlError::new(join.place, format!("{name} has no time"))
                 .remedy("name its column in \"time\""));
         };
-        self.ids.event_times.insert(version);
+        self.ids.event_times.entry(version).or_default();
         join.role = Role::AsOf { times: [self.time_column(left, time)?.0, version], is_strict: false };
         Ok(right)
     }

@@ -112,12 +112,14 @@ impl Binder<'_> {
             InputKind::StatedEvents => ReadMode::Changes,
             InputKind::Table => ReadMode::Table,
         };
+        let lags = input.lags.as_ref().filter(|lags| input.time.iter().all(|time| lags.contains_key(time)));
         let mut scan = Scan {
             topic: topic.to_owned(),
             fields: Vec::new(),
             mode,
             keys: Vec::new(),
             time: None,
+            follows_stages: lags.is_some(),
             has_versions: false,
         };
         let mut items = Vec::new();
@@ -128,6 +130,7 @@ impl Binder<'_> {
             items.push(Item { table: topic.to_owned(), visibility, ..Item::new(name, id, ty) });
             scan.keys.extend((mode == ReadMode::Table && field == Field::Key).then(|| IdSet::from([id])));
             scan.fields.push((id, field));
+            self.ids.event_times.extend(lags.and_then(|lags| lags.get(name)).map(|lag_ms| (id, *lag_ms)));
         }
         let id_of = |name: &String| items.iter().find(|item| item.name == *name).map(|item| item.id);
         let key: Option<IdSet> = input.columns.key.iter().map(id_of).collect();
@@ -147,7 +150,7 @@ impl Binder<'_> {
             };
             let id = item.ok_or_else(error)?.id;
             scan.time = Some(Expr::Column(id));
-            self.ids.event_times.insert(id);
+            self.ids.event_times.entry(id).or_default();
         }
         Ok(Relation { node: Node { op: Op::Scan(scan), inputs: Vec::new() }, items })
     }

@@ -92,13 +92,14 @@ impl Binder<'_> {
         loop {
             match &mut node.op {
                 Op::Filter(_) => {}
+                Op::Scan(scan) if scan.follows_stages && !scan.is_timestamp(&time) => return,
                 Op::Compute(computed, formula) if inline(&mut time, *computed, &formula.expr) => {}
                 Op::Scan(scan)
                     if scan.mode != ReadMode::Table
                         && scan.time.as_ref().is_none_or(|known| *known == time) =>
                 {
                     scan.time = Some(time);
-                    self.ids.event_times.insert(id);
+                    self.ids.event_times.entry(id).or_default();
                     return;
                 }
                 Op::Union(columns) => {

@@ -139,7 +139,7 @@ impl Cutter<'_> {
         let input = self.stream(input, &with(&needed, key.iter().copied()))?;
         let Some(time) = input.time(*id) else {
             let error = SqlError::new(*place, "sessions need rows that never change, and their event time");
-            return Err(error.remedy("read events, and join or group them afterwards"));
+            return Err(error.remedy("join or group afterwards, or name an ordered column in \"time\""));
         };
         let mut columns = input.carried(&needed);
         let plan = program::Sessions { time: Layout::of(&columns).deadline((*id, time))?, gap_us: *gap_us };

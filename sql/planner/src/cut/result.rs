@@ -9,7 +9,7 @@ use millstream_sql_value::{Type, Value};
 use super::Cutter;
 use super::pieces::Shuffled;
 use super::stream::{Open, Stream, Title};
-use crate::catalog::{Column, Columns, Purpose};
+use crate::catalog::{Column, Columns, Lags, Purpose};
 use crate::query::{Finish, Query};
 use crate::syntax::Result;
 use crate::tree::{Id, IdSet, Node, Op, Tree};
@@ -23,7 +23,14 @@ impl Cutter<'_> {
             && let Some(rows) = self.constant_rows(tree)
         {
             let finish = Finish { rows: rows?, is_sorted: false, ..tree.finish };
-            return Ok(Query { pieces: Vec::new(), columns, is_table: false, state_id: 0, finish });
+            return Ok(Query {
+                pieces: Vec::new(),
+                columns,
+                is_table: false,
+                lags: None,
+                state_id: 0,
+                finish,
+            });
         }
         let needed = tree
             .columns
@@ -34,6 +41,8 @@ impl Cutter<'_> {
         let stream = self.stream(&tree.root, &needed)?;
         let is_table = stream.changes();
         let has_input_keys = stream.has_input_keys;
+        let lag = |named: &Named| Some((named.name.clone(), stream.time(named.column)?.lag_ms));
+        let lags: Lags = tree.columns.iter().filter_map(lag).collect();
         let mut key = self.key(&tree.columns, &stream)?;
         columns.key.extend(key.iter().flatten().map(|named| named.name.clone()));
         let key_ids: Option<IdSet> = key.as_ref().map(|key| key.iter().map(|named| named.column).collect());
@@ -64,7 +73,17 @@ impl Cutter<'_> {
             is_table && is_by_group && matches!(open.source, Source::Operator(Operator::Aggregate(_)));
         self.close(open, Sink::Results(results))?;
         let (pieces, state_id) = self.pieces(rewrites);
-        Ok(Query { pieces, columns, is_table, state_id, finish: tree.finish.clone() })
+        let decides_time = pieces.len() > 1
+            || !lags.is_empty()
+            || self.catalog.inputs.values().any(|input| input.lags.is_some());
+        Ok(Query {
+            pieces,
+            columns,
+            is_table,
+            lags: decides_time.then_some(lags),
+            state_id,
+            finish: tree.finish.clone(),
+        })
     }
 
     /// Returns the columns that the user has chosen, or else some that are unique.

@@ -20,12 +20,8 @@ const CALLS_OF_PIECE_MAX: usize = 7;
 impl Cutter<'_> {
     pub(super) fn scan(&mut self, scan: &Scan, needed: &IdSet) -> Result<Stream> {
         let is_table = scan.mode == ReadMode::Table;
-        let is_timestamp =
-            |time: &Expr| matches!(time, Expr::Column(id) if scan.fields.contains(&(*id, Field::Timestamp)));
-        let time = scan
-            .time
-            .as_ref()
-            .filter(|time| !is_timestamp(time) && !self.is_once() && (!is_table || scan.has_versions));
+        let may_tick = !scan.follows_stages && !self.is_once() && (!is_table || scan.has_versions);
+        let time = scan.time.as_ref().filter(|time| may_tick && !scan.is_timestamp(time));
         let needed = with(needed, time.into_iter().flat_map(used));
         let (columns, fields): (Vec<Id>, Vec<Field>) =
             scan.fields.iter().filter(|(id, _)| needed.contains(id)).cloned().unzip();
@@ -49,7 +45,10 @@ impl Cutter<'_> {
     }
 
     fn event_time(&self, id: Id) -> Option<(Id, Time)> {
-        self.ids.event_times.contains(&id).then(|| (id, Time { lag_ms: self.grace_ms(), window: None }))
+        self.ids
+            .event_times
+            .get(&id)
+            .map(|lag_ms| (id, Time { lag_ms: self.grace_ms().max(*lag_ms), window: None }))
     }
 
     /// Handles a run of filters and computed columns.
@@ -109,7 +108,13 @@ impl Cutter<'_> {
             stream.owned_keys.clear();
             stream.has_input_keys &= !stream.changes();
         }
-        if let Some(time) = stream.time(hop.time).filter(|_| self.options.purpose == Purpose::Stage) {
+        let may_close = self.options.purpose == Purpose::Stage && !stream.changes();
+        if may_close && stream.time(hop.time).is_none() {
+            let warning =
+                SqlError::new(place, "these windows never close, because their time is not the event time");
+            self.warnings.push(warning.remedy("their totals are a table that keeps all windows"));
+        }
+        if let Some(time) = stream.time(hop.time).filter(|_| may_close) {
             for (id, to_last_ms) in [(start, hop.size_us / 1000 - 1), (end, -1)] {
                 stream
                     .times

@@ -173,7 +173,7 @@ fn refusal(expr: &Expr, place: Place) -> SqlError {
     let (what, remedy) = match expr {
         Expr::AnyOp { .. } | Expr::AllOp { .. } => ("ANY or ALL", "use IN or EXISTS"),
         Expr::Array(_) => ("an array", "use `jsonb_build_array`"),
-        Expr::Tuple(_) => ("a row value", "compare each column by itself"),
+        Expr::Tuple(_) => ("a row value", "use EXISTS, or SELECT DISTINCT in a subquery"),
         Expr::SimilarTo { .. } | Expr::RLike { .. } => ("this kind of pattern", "use LIKE or `~`"),
         Expr::Cast { .. } | Expr::Convert { .. } => ("this kind of cast", "write `CAST(VALUE AS TYPE)`"),
         Expr::Ceil { .. } | Expr::Floor { .. } => {
