@@ -12,12 +12,14 @@ pub mod wire;
 
 mod operator;
 mod program;
+mod terms;
 
 pub use operator::{Aggregate, AsOf, Deadline, Fold, Join, JoinKind, Operator, Sessions, Top, Total, Within};
 pub use program::{
-    Answer, Ask, Combine, Field, Formula, Hop, Late, Named, Program, Read, ReadMode, ResultKey, Results,
-    Shuffle, Sink, Sort, Source, Step,
+    Ask, Combine, Field, Hop, Late, Named, Program, Read, ReadMode, ResultKey, Results, Shuffle, Sink,
+    Source, Step,
 };
+pub use terms::{Answer, Formula, Sort};
 
 /// Has the bytes by which the caller of a one-off query sorts its results.
 pub const SORT_HEADER: &str = "sql.sort";

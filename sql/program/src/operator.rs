@@ -3,7 +3,7 @@
 use millstream_sql_value::{Type, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::program::{Answer, Formula, Sort};
+use crate::terms::{Answer, Formula, Sort};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

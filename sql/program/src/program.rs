@@ -1,10 +1,11 @@
 //! A program, and its parts without state. Numbers of type `usize` are the indexes of columns.
 
 use millstream_description::{Description, Groups, Keys, Kind, Reads, Waits};
-use millstream_sql_value::{Expr, Type, Value};
+use millstream_sql_value::{Expr, Type};
 use serde::{Deserialize, Serialize};
 
 use crate::operator::{Operator, Total};
+use crate::terms::{Answer, Formula, Sort};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -72,20 +73,6 @@ pub enum ReadMode {
     Changes,
     /// Each record has one output, with or without a row, for [`Operator::Rows`].
     Table,
-}
-
-/// Continues behind a user's function. It appends the result, and the reason why there is none.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Answer {
-    pub function: String,
-    pub returns: Type,
-}
-
-/// An expression, with its text for messages.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Formula {
-    pub expr: Expr,
-    pub label: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -163,27 +150,6 @@ pub struct Named {
     pub name: String,
     pub ty: Type,
     pub column: usize,
-}
-
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Sort {
-    pub column: usize,
-    pub is_descending: bool,
-    pub has_nulls_first: bool,
-}
-
-impl Sort {
-    /// Appends bytes that have this order.
-    pub fn write(&self, row: &[Value], out: &mut Vec<u8>) {
-        let start = out.len();
-        match &row[self.column] {
-            Value::Null => return out.push(if self.has_nulls_first { 0 } else { u8::MAX }),
-            value => value.write_key(out),
-        }
-        if self.is_descending {
-            out[start..].iter_mut().for_each(|byte| *byte = !*byte);
-        }
-    }
 }
 
 impl Program {
