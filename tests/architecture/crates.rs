@@ -55,7 +55,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The runtime knows no Kafka protocol and no storage.
     (
         "runtime",
-        "node/api broker/auth broker/base runtime/port sdk/description sdk/record sdk/units sdk/value",
+        "node/api broker/auth broker/base runtime/port sdk/description sdk/record sdk/units sdk/value sql/planner",
         "openssl tokio wasmtime",
     ),
     ("broker/auth", "node/api broker/base", "openssl tokio"),

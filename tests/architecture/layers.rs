@@ -70,8 +70,8 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants http inline limits loader outputs own_plugins passwords plugin printable \
-         runner schemas stage state time",
+        "batch clock engine environment grants http inline limits loader outputs own_plugins partitioner passwords plugin \
+         printable runner schemas stage state time",
     ),
     // Runs a plugin without a cluster, for its developer.
     (
