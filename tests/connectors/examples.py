@@ -17,6 +17,7 @@ from object_store import Store
 from plugin_files import PluginFiles
 from postgres_example import check_example
 from servers import Postgres
+from sql_example import check_revenue
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 LOG = EXAMPLES / "access-log/access.log"
@@ -55,7 +56,7 @@ def written_lines(directory: Path) -> list[str]:
 
 def test_no_example_is_left_out(_: Copies) -> None:
     found = {path.parent.name for path in pipelines(EXAMPLES)}
-    equal({"access-log", "calls", "earthquakes", "jobs", "postgres"}, found)
+    equal({"access-log", "calls", "earthquakes", "jobs", "postgres", "sql"}, found)
 
 
 def test_jobs_print_post_and_write_the_same(copies: Copies) -> None:
@@ -137,6 +138,11 @@ def test_the_copies_of_a_postgres_table_are_equal_to_it(copies: Copies) -> None:
         check_example(node, server, store, copies.renamed / "postgres/pipeline.yaml", kills=1)
 
 
+def test_the_revenue_equals_its_query(copies: Copies) -> None:
+    with Postgres() as server, Node() as node:
+        check_revenue(node, server, copies.renamed / "sql/pipeline.yaml", kills=1)
+
+
 def main() -> None:
     tests = [
         test_no_example_is_left_out,
@@ -148,6 +154,7 @@ def main() -> None:
         test_jobs_pass_their_test_cases,
         test_the_earthquakes_reach_the_same_topics_and_files,
         test_the_copies_of_a_postgres_table_are_equal_to_it,
+        test_the_revenue_equals_its_query,
     ]
     with Node() as node:
         run_tests(tests if IS_GATE else slow + tests, Copies(node))

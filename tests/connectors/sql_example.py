@@ -104,6 +104,10 @@ def reader(name: str, sql: str) -> Row:
 
 
 def test_the_example_equals_its_query_after_kills(node: Node, server: Postgres) -> None:
+    check_revenue(node, server, EXAMPLE / "pipeline.yaml", KILLS)
+
+
+def check_revenue(node: Node, server: Postgres, file: Path, kills: int) -> None:
     def wait_for_results(count: int) -> None:
         seen: set[str] = set()
 
@@ -119,11 +123,11 @@ def test_the_example_equals_its_query_after_kills(node: Node, server: Postgres) 
     node.secret("shop-password", server.PASSWORD)
     server.sql((EXAMPLE / "schema.sql").read_text())
     variables = [f"--set=PORT={server.port}", "--set=DATABASE=postgres", "--set=DATABASE_USER=postgres"]
-    node.run("apply", str(EXAMPLE / "pipeline.yaml"), *variables)
+    node.run("apply", str(file), *variables)
     options = ["-n", "-f", str(EXAMPLE / "load.sql"), "-c", "2", "-R", "200", "-T", "1800", "postgres"]
     with subprocess.Popen([*server.client("pgbench"), *options], stdout=subprocess.DEVNULL) as load:
         try:
-            for _ in range(KILLS):
+            for _ in range(kills):
                 wait_for_results(random.randint(2, 5))
                 node.kill()
                 node.start()
