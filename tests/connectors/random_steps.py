@@ -70,7 +70,7 @@ class Draft:
         return self.topic(name, config=COMPACTED) if self.happens(0.5) else self.topic(name, kind=kind, config=KEPT)
 
     def begin_stage(self) -> Row:
-        if not self.stages or self.stages[-1]["plugins"]:
+        if not self.stages or self.stages[-1].get("plugins") != []:
             self.stages.append({"from": self.output, "plugins": [], "to": self.topic(str(len(self.stages)))})
             self.output = self.stages[-1]["to"]
             self.stage_has_state = False
@@ -146,6 +146,22 @@ def filter_rows(draft: Draft) -> None:
 def compute(draft: Draft) -> None:
     draft.add(jq("{g: .h, h: .g, x: ((.x // 1) * 2)}", numbers=draft.chance.choice(["float", "exact"])))
     draft.select(g="h", h="g", x="coalesce(x, 1) * 2")
+
+
+def sql_stage(draft: Draft) -> None:
+    """A query is a whole stage, so plugins come before and behind it."""
+    draft.add(jq("{g, h, x}"))
+    stage = draft.begin_stage()
+    topic = stage.pop("from")
+    del stage["plugins"]
+    draft.topics[topic]["columns"] = "g bigint, h bigint, x bigint"
+    stage["sql"] = f'SELECT h AS g, g AS h, x + 1 AS x FROM "{topic}" WHERE h IS DISTINCT FROM 2'
+    draft.transforms.add("builtin:sql")
+    draft.begin_stage()
+    draft.add(jq("."))
+    draft.select("rows WHERE h IS NOT 2", g="h", h="g", x="x + 1")
+    if draft.kind == "table":
+        draft.writes_table()
 
 
 def split(draft: Draft) -> None:
@@ -385,7 +401,7 @@ def join_as_of(draft: Draft) -> None:
 Step = Callable[[Draft], None]
 
 FOR_BOTH: list[Step] = [filter_rows, compute, mask, pseudonymize, sample, csv_lines, parse, avro, enrich, ask]
-FOR_BOTH += [filter_rows, top, top, totals, totals, totals]
+FOR_BOTH += [filter_rows, top, top, totals, totals, totals, sql_stage]
 BY_TIME: list[Step] = [windows, windows, dedupe, throttle, join_events, join_as_of]
 RIGHT: dict[str, list[Step]] = {
     "events": [*FOR_BOTH, *BY_TIME, *BY_TIME, rekey, rekey, rekey, split, access_log],
