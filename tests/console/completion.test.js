@@ -15,7 +15,9 @@ const split = (marked) => ({ text: marked.replace(CURSOR, ''), cursor: marked.in
 test('the options fit the place of the cursor', async () => {
   for (const [marked, word, offered, missing] of [
     ['pipeline: p\nst‸', 'st', 'stages', 'pipeline variables'],
-    ['stages:\n  s:\n    from: a\n    ‸\n    to: b', '', 'plugin on_error', 'from to stages'],
+    ['stages:\n  s:\n    from: a\n    ‸\n    to: b', '', 'plugin on_error', 'from to stages sql'],
+    ['stages:\n  s:\n    to: b\n    ‸', '', 'from sql', 'to'],
+    ['stages:\n  s:\n    sql: SELECT a FROM t\n    ‸', '', 'to grace', 'from plugin sql'],
     ['stages: {s: {from: a, plu‸}}', 'plu', 'plugin plugins', 'from'],
     ['stages:\n  s:\n    plugin: builtin:‸', 'builtin:', 'builtin:jq', 'builtin:generate'],
     ['sources:\n  s: {plugin: "b‸"}', 'b', 'builtin:generate', 'builtin:jq'],

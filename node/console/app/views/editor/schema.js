@@ -1,6 +1,6 @@
 // Looks up the part of the JSON Schema of pipeline files that describes a place in a file.
 
-import { fileOf, valueAt } from './outline.js';
+import { fileOf, keysAt, valueAt } from './outline.js';
 
 /**
  * @typedef {object} Schema
@@ -15,6 +15,9 @@ import { fileOf, valueAt } from './outline.js';
  * @property {Schema[]} [anyOf]
  * @property {Schema[]} [oneOf]
  * @property {Schema[]} [allOf]
+ * @property {Schema} [if]
+ * @property {Schema} [then]
+ * @property {Schema} [else]
  * @property {unknown[]} [enum]
  * @property {unknown} [const]
  * @property {string[]} [examples]
@@ -45,6 +48,19 @@ function expand(schemas, root) {
 }
 
 /**
+ * Returns the branch that the keys of a map choose, as `sql` does in a stage. An unfinished map may still get these keys.
+ * @param {Schema} schema
+ * @param {string[]} keys
+ * @param {Schema} root
+ */
+function branches(schema, keys, root) {
+  if (!schema.if || !schema.else) return [];
+  const isMet = (/** @type {Schema} */ { required }) => [required ?? []].flat().every((key) => keys.includes(key));
+  if (isMet(schema.if)) return [schema.then];
+  return expand([schema.else], root).every(isMet) ? [schema.else] : [schema.else, schema.then];
+}
+
+/**
  * Returns the schema of a component's `config`.
  * @param {Schemas} schemas
  * @param {string} file
@@ -72,6 +88,8 @@ export function schemasAt(schemas, entries, path) {
       const child = (/** @type {Schema} */ schema) =>
         typeof step === 'number' ? schema.items : (schema.properties?.[step] ?? schema.additionalProperties);
       found = expand(found.map(child), root);
+      const keys = keysAt(entries, path.slice(0, at + 1));
+      found = expand([...found, ...found.flatMap((schema) => branches(schema, keys, root))], root);
     }
   }
   return found;
