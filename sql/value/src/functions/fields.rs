@@ -54,7 +54,7 @@ impl Field {
         if let Self::Fraction(.., float) = self { Some(float) } else { Some(self.exact()?.approximate()) }
     }
 
-    /// Of an infinite time, the fields that only grow are infinite, and the others are NULL.
+    /// Returns infinity for the epoch and for units of a year or more, and NULL for other fields.
     fn of_infinity(name: &str, sign: i64) -> Self {
         let grows = matches!(name, "epoch" | "isoyear") || Unit::named(name) >= Some(Unit::Year);
         if grows { Self::Infinite(sign) } else { Self::Null }
