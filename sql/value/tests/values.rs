@@ -172,7 +172,8 @@ fn fields_of_records_have_several_forms() {
         ("1700000000500000", Type::Timestamptz, instant),
         ("1700000000500000000", Type::Timestamptz, instant),
         (r#""2023-11-14T23:13:20.500000000+01:00""#, Type::Timestamptz, instant),
-        ("1000", Type::Timestamp, Some(r#""1970-01-01T00:00:01""#)),
+        // Debezium's unit depends on the column.
+        ("1000", Type::Timestamp, None),
         ("1", Type::Date, Some(r#""1970-01-02""#)),
         (r#""+010000-01-01""#, Type::Date, Some(r#""10000-01-01""#)),
         (r#""P14M3DT4.500S""#, Type::Interval, Some(r#""P1Y2M3DT4.5S""#)),
@@ -185,6 +186,7 @@ fn fields_of_records_have_several_forms() {
             "{given}"
         );
     }
+    assert_eq!(Value::from_json("1000", Type::Timestamp, false), Ok(Value::Timestamp(1_000_000)));
 }
 
 #[test]
