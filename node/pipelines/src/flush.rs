@@ -110,11 +110,14 @@ impl Pipelines {
         let mut caught_up = None;
         loop {
             let before = self.origin_ends(flows, until).await?;
+            let quiet_at = Instant::now() + QUIET;
             for flow in flows {
                 self.drain(flow, until).await?;
             }
             let caught_up = *caught_up.get_or_insert_with(Instant::now);
-            tokio::time::sleep(if of_sources.is_empty() { QUIET } else { SOURCES_QUIET }).await;
+            // A source may read what a sink has just written.
+            let quiet_at = if of_sources.is_empty() { quiet_at } else { Instant::now() + SOURCES_QUIET };
+            tokio::time::sleep_until(quiet_at).await;
             let mut growing = self.origin_ends(flows, until).await?;
             growing.retain(|ends| !before.contains(ends));
             let of_source = growing.iter().find(|(topic, _)| of_sources.contains(&&**topic));
