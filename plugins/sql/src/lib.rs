@@ -40,7 +40,22 @@ use crate::rows::{Target, decoded, message};
 struct Config(Program);
 
 impl ConfigSchema for Config {
-    const SCHEMA: Schema = Schema::Text(r#""type":"object""#);
+    const SCHEMA: Schema = Schema::Text(
+        r#""type": "object",
+        "additionalProperties": false,
+        "required": ["id", "results_id", "source", "names", "steps", "sink", "delay_ms"],
+        "properties": {
+            "id": {"type": "integer", "description": "Identifies the query's states and shuffles. The planner writes all these options for a stage with `sql`."},
+            "results_id": {"type": "integer", "description": "If this changes, the results of all groups are written again."},
+            "source": {"description": "The origin of the rows: a topic's records, a shuffle, a function or an operator."},
+            "names": {"type": "array", "items": {"type": "string"}, "description": "The columns of those rows, for messages."},
+            "steps": {"type": "array", "items": {"type": "object"}, "description": "The filters, computed columns and windows."},
+            "sink": {"type": "object", "description": "The destination of the rows: a shuffle, a function or the result."},
+            "patience_ms": {"anyOf": [{"type": "integer"}, {"type": "null"}], "description": "The event time for which a changing row may fail before that is reported."},
+            "delay_ms": {"type": "integer", "description": "The event time from the timestamp of a result that has waited to its deadline."},
+            "late": {"anyOf": [{"enum": ["drop", "reject"]}, {"type": "null"}], "description": "The handling of late rows."}
+        }"#,
+    );
 }
 
 struct Sql {
