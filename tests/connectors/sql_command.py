@@ -11,7 +11,8 @@ from collections import Counter
 from decimal import Decimal
 from typing import Any
 
-from confluent_kafka import Producer
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 from checks import IS_GATE, equal, eventually, run_tests
 from node import Node, RequestError
@@ -180,6 +181,27 @@ def test_follow_prints_changes_until_it_is_interrupted(node: Node) -> None:
         finally:
             process.send_signal(signal.SIGINT)
     equal((0, []), (process.returncode, os.listdir(node.variables["TMPDIR"])))
+
+
+def test_a_query_stops_at_records_that_were_deleted_before_it_read_them(node: Node) -> None:
+    topic(node, "brief", [{"n": 1}])
+    command = [node.program, "sql", "--json", "--follow", "-b", node.bootstrap, "SELECT n FROM brief"]
+    environment = os.environ | node.variables
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment) as process:
+        try:
+            assert process.stdout
+            equal(1, json.loads(process.stdout.readline())["n"])
+            process.send_signal(signal.SIGSTOP)
+            node.run("produce", "-t", "brief", stdin='{"n":2}\n{"n":3}\n')
+            for deleted in admin.delete_records([TopicPartition("brief", 0, 2)]).values():
+                deleted.result()
+            process.send_signal(signal.SIGCONT)
+            _, errors = process.communicate(timeout=60)
+        finally:
+            process.kill()
+    equal(1, process.returncode)
+    assert b"offset 1 was deleted during the query" in errors, errors
 
 
 def test_a_limit_ends_early_and_a_long_join_ends(node: Node) -> None:

@@ -197,6 +197,19 @@ impl TopicSource {
         Ok(chunk)
     }
 
+    /// A fetch skips the records that retention has deleted. Markers and compaction leave gaps, too.
+    fn check_gap(&self, from: i64, chunk: &Chunk) -> Result<(), QueryError> {
+        if chunk.records.first().is_some_and(|(offset, _)| *offset == from) {
+            return Ok(());
+        }
+        let present = self.kafka.wait(whole_lanes(&self.reader.topic, Some(chunk.partition)))?;
+        if present.iter().all(|lane| lane.held.start <= from) {
+            return Ok(());
+        }
+        let place = self.place(chunk.partition, from);
+        Err(QueryError::failed(format!("{place} was deleted during the query: run the query again")))
+    }
+
     /// Partitions are read in any order, so an older version of a row could replace a newer one of another partition.
     fn check_order(&mut self, chunk: &Chunk) -> Result<(), QueryError> {
         if !self.is_table || self.partitions() == 1 {
@@ -249,9 +262,12 @@ impl Source for TopicSource {
     fn read(&mut self) -> Result<Option<Chunk>, QueryError> {
         let next = self.lanes.iter().position(|lane| lane.offsets_left() > 0);
         let Some(mut lane) = next.and_then(|at| self.lanes.remove(at)) else { return Ok(None) };
+        let from = lane.unread.start;
         let chunk = self.step(&mut lane, Direction::Newer, CHUNK);
         self.lanes.push_back(lane);
-        chunk.and_then(|chunk| self.check_order(&chunk).map(|()| Some(chunk)))
+        let chunk = chunk?;
+        self.check_gap(from, &chunk)?;
+        self.check_order(&chunk).map(|()| Some(chunk))
     }
 
     fn extend(&mut self) -> Result<(), QueryError> {
