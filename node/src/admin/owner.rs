@@ -63,7 +63,8 @@ impl Owner {
             ["v1", "pipelines", _, "file"] => false,
             _ if method == Method::GET || method == Method::HEAD => true,
             // The Kafka listener of the node's own broker has no login, and allows the same.
-            ["v1", "topics" | "group"]
+            ["v1", "topics" | "group" | "sql"]
+            | ["v1", "sql", "pipeline"]
             | ["v1", "topics", _]
             | ["v1", "topics", _, "records" | "settings" | "partitions"]
             | ["v1", "group", "reset"]
@@ -85,7 +86,7 @@ impl Owner {
 fn topic_of_records(path: &str) -> Option<&str> {
     let segments: Vec<&str> = path.split('/').skip(1).collect();
     match segments[..] {
-        ["v1", "topics", name, "records" | "follow" | "search" | "export", ..]
+        ["v1", "topics", name, "records" | "follow" | "search" | "export" | "columns", ..]
         | ["v1", "dead-letters", name, ..] => Some(name),
         _ => None,
     }
@@ -131,7 +132,9 @@ mod tests {
     #[test]
     fn only_a_node_with_a_broker_takes_records_without_the_token() {
         let owner = Owner::new("secret");
-        for path in ["/v1/topics", "/v1/topics/t/records", "/v1/group/reset", "/v1/dead-letters/t/replay"] {
+        for path in
+            ["/v1/topics", "/v1/topics/t/records", "/v1/group/reset", "/v1/dead-letters/t/replay", "/v1/sql"]
+        {
             assert!(owner.is_open(&Method::POST, path, true), "{path}");
             assert!(!owner.is_open(&Method::POST, path, false), "{path}");
         }
@@ -141,7 +144,7 @@ mod tests {
 
     #[test]
     fn each_path_to_records_names_its_topic() {
-        for rest in ["records", "records/0/0", "follow", "search", "export"] {
+        for rest in ["records", "records/0/0", "follow", "search", "export", "columns"] {
             assert_eq!(topic_of_records(&format!("/v1/topics/t/{rest}")), Some("t"));
         }
         assert_eq!(topic_of_records("/v1/dead-letters/t"), Some("t"));

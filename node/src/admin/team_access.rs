@@ -50,6 +50,8 @@ pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpe
     caller.require_named(&needed)?;
     caller.require_named(&subjects_declared_by(spec))?;
     permit_subjects(node, caller, subjects_read_by(spec))?;
+    // A query gets its decoders only when it is planned, and the planner's errors name the fields of a schema.
+    permit_subjects(node, caller, spec.sql_inputs().into_iter().map(|topic| format!("{topic}-value")))?;
     let mut grants = spec.plugins.iter().map(|plugin| &plugin.grants);
     grants.try_for_each(|grants| permit_grants(node, caller, grants))?;
 
