@@ -157,6 +157,8 @@ pub enum ResetError {
     PieceOfQuery(String),
     #[error("stage {0:?} is being rebuilt: `millstream status` shows what it waits for")]
     Rebuilding(String),
+    #[error("a reset of stage {0:?} was interrupted: repeat it, or reset the stage to `beginning`")]
+    Interrupted(String),
     #[error("this reset would give wrong results: {0}")]
     Grown(String),
     #[error("this reset can give wrong results: {0}; to reset anyway, add `--force`")]

@@ -128,7 +128,7 @@ impl Pipelines {
         stages.retain(|stage| !replay.keeps(stage));
         let mut planned = self.plan_stages(&spec, &stages, request, begins_anew).await?;
         replay.skip_rewritten(&mut planned, request.to).await?;
-        let emptied = queries::begin_together(&mut planned, request)?;
+        let emptied = queries::begin_together(&self.node.snapshot(), &spec, &mut planned, request)?;
         let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
         if let Some(writer) = writer.filter(|writer| writer.reading.is_regrouped) {
             return Err(ResetError::HalfOfTable(format!("{pipeline}/{}", writer.name)).into());

@@ -82,6 +82,7 @@ pub(super) fn reset_failed(error: &ResetError) -> StatusCode {
         ResetError::NotPaused { .. }
         | ResetError::PausesChanged(_)
         | ResetError::GroupInUse(_)
+        | ResetError::Interrupted(_)
         | ResetError::Rebuilding(_) => StatusCode::CONFLICT,
         ResetError::NeedsStage(_)
         | ResetError::Source(_)

@@ -10,7 +10,7 @@ use millstream_client::{high_watermarks, retry};
 use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, StageDefinition, TopicSpec};
 use millstream_runtime::stage::PortError;
 
-use crate::backend::TopicError;
+use crate::backend::{Snapshot, TopicError};
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::error::ResetError;
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of};
@@ -21,6 +21,8 @@ use crate::stored::old_letters::note_old_letters;
 
 /// Lets all pieces of a query begin anew if one of them does. Returns the names of these queries.
 pub(super) fn begin_together(
+    snapshot: &Snapshot,
+    spec: &PipelineSpec,
     planned: &mut [Planned],
     request: &ResetRequest,
 ) -> Result<Vec<String>, ResetError> {
@@ -32,8 +34,16 @@ pub(super) fn begin_together(
         if loses_state && !request.is_for_all() {
             return Err(ResetError::PartOfState(name));
         }
+        // An interrupted reset may have moved the offsets already.
+        let was_interrupted = spec
+            .pieces_of(&name)
+            .filter_map(StageDefinition::shuffle_input)
+            .any(|shuffle| snapshot.topic(shuffle).is_none());
+        if was_interrupted && (!request.is_for_all() || request.to == Position::End) {
+            return Err(ResetError::Interrupted(name));
+        }
         let reads_all = request.is_for_all() && request.to == Position::Beginning;
-        if (loses_state || reads_all || reset.begins_anew) && !names.contains(&name) {
+        if (loses_state || was_interrupted || reads_all || reset.begins_anew) && !names.contains(&name) {
             names.push(name);
         }
     }
