@@ -150,6 +150,37 @@ def test_a_query_is_paused_and_reset_as_one_unit(node: Node) -> None:
     shop.check()
 
 
+def test_an_interrupted_reset_can_be_repeated(node: Node) -> None:
+    shop = Shop(node, "again")
+    reset = ["pipeline", "reset", "again/s", "--to"]
+    node.run("pipeline", "pause", "again/s")
+    node.run(*reset, "2020-01-01T00:00:00Z")
+    # A crash before its last step leaves the same.
+    node.run("topic", "delete", *shop.topics("__by"))
+    refused(node, "was interrupted", *reset, "end")
+    node.run(*reset, "2020-01-01T00:00:00Z")
+    node.run("pipeline", "resume", "again/s")
+    shop.sell()
+    shop.check()
+
+
+def test_a_later_rebuild_skips_the_rows_of_an_earlier_query(node: Node) -> None:
+    def apply(column: str, total: str) -> None:
+        queries = {
+            "first": {"sql": f"SELECT max({column}) AS x FROM later.a", "to": "later.b"},
+            "second": {"sql": f"SELECT {total}(x) AS x FROM later.b", "to": "later.c"},
+        }
+        node.apply({"pipeline": "later", "topics": {"later.a": {"columns": "s text, n int"}}, "stages": queries})
+
+    apply("s", "max")
+    produce(node, "later.a", [(0, {"s": "no number", "n": 3})])
+    expect(node, "later.c", [{"x": "no number"}])
+    apply("n", "max")
+    expect(node, "later.c", [{"x": 3}])
+    apply("n", "count")
+    expect(node, "later.c", [{"x": 1}])
+
+
 def test_a_query_continues_after_a_delete_a_rename_and_more_partitions(node: Node) -> None:
     shop = Shop(node, "gone")
     assert shop.topics("__by")
@@ -235,7 +266,8 @@ def test_a_rebuild_that_misreads_or_misleads_another_stage_needs_force(node: Nod
         queries = {
             "copy": {"sql": f"SELECT n AS {column} FROM c.a", "to": "c.b"},
             "total": {"sql": f"SELECT {total}({column}) AS n FROM c.b", "to": "c.c"},
-            "versions": {"sql": "SELECT n FROM c.c WHERE n > 0", "read": "events", "to": "c.d"},
+            "positive": {"sql": "SELECT n FROM c.c WHERE n > 0", "to": "c.e"},
+            "versions": {"sql": "SELECT n FROM c.e", "read": "events", "to": "c.d"},
         }
         return node.write({"pipeline": "c", "topics": {"c.a": {"columns": "n int"}, "c.d": {}}, "stages": queries})
 
@@ -313,6 +345,8 @@ def main() -> None:
     tests = [
         test_an_edit_rebuilds_the_result_and_the_totals_behind_it,
         test_a_query_is_paused_and_reset_as_one_unit,
+        test_an_interrupted_reset_can_be_repeated,
+        test_a_later_rebuild_skips_the_rows_of_an_earlier_query,
     ]
     slow = [
         test_a_query_continues_after_a_delete_a_rename_and_more_partitions,

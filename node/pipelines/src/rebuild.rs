@@ -29,7 +29,7 @@ use crate::reset::results::{KEYS_BYTES_MAX, Keys, OldResults, tombstones};
 use crate::stage_topics::{self, growth, repartition};
 use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PIPELINE, Rebuilding};
-use crate::stored::history::change_history;
+use crate::stored::history::{History, change_history};
 use crate::stored::parts::Part;
 use crate::stored::{applied_specs, effective_pauses, read_document, rebuilding_of};
 
@@ -151,7 +151,7 @@ impl Pipelines {
         for stage in &spec.stages {
             if document.rebuilds(stage.name_in_file()) {
                 self.require_newest(name, basis.replaces).await?;
-                self.rewind(&spec, stage, &rebuilding).await?;
+                self.rewind(&spec, stage).await?;
             }
         }
         stage_topics::create(&self.node, &pipeline).await?;
@@ -202,9 +202,12 @@ impl Pipelines {
 
     async fn delete_rows(&self, part: &Part, topic: &str, version: u64) -> Result<(), RebuildError> {
         let cluster = self.node.cluster(RESET_CLIENT_ID);
-        for partition in partitions_of(&self.node.snapshot(), [topic]) {
+        let snapshot = self.node.snapshot();
+        let Some(id) = snapshot.topic(topic).map(|topic| topic.id.to_string()) else { return Ok(()) };
+        let partitions = partitions_of(&snapshot, [topic]);
+        for partition in &partitions {
             let mut room = KEYS_BYTES_MAX;
-            let found = tombstones(&cluster, vec![partition], Keys::Live, &mut room).await?;
+            let found = tombstones(&cluster, vec![partition.clone()], Keys::Live, &mut room).await?;
             let tombstones = found.ok_or_else(|| RebuildError::TooManyRows(topic.to_owned()))?;
             if !tombstones.is_empty() {
                 self.require_newest(&part.pipeline, version).await?;
@@ -212,7 +215,12 @@ impl Pipelines {
                 self.delete_results(OldResults { stage: part.name.clone(), stored_as, tombstones }).await?;
             }
         }
-        Ok(())
+        let ends = retry(RETRY_TIME_MAX, || high_watermarks(&cluster, &partitions)).await?;
+        let ends: Vec<_> = ends.into_iter().map(|(of, end)| (of.partition, end)).collect();
+        // Otherwise the ends may lie behind new rows.
+        self.require_newest(&part.pipeline, version).await?;
+        Ok(change_history(&*self.node.documents, &part.pipeline, |history| history.note_cleared(&id, ends))
+            .await?)
     }
 
     /// Waits for the readers through which a topic updates rows in sinks. A row with a key of another form is in
@@ -242,14 +250,9 @@ impl Pipelines {
         Ok(())
     }
 
-    /// Moves a stage or a piece to the beginning of its inputs. It skips those whose rows were just deleted, because
-    /// these may have had other columns.
-    async fn rewind(
-        &self,
-        spec: &PipelineSpec,
-        stage: &StageDefinition,
-        rebuilding: &Rebuilding,
-    ) -> Result<(), RebuildError> {
+    /// Moves a stage or a piece to the beginning of its inputs. It skips the rows that a rebuild has deleted,
+    /// because these may have had other columns.
+    async fn rewind(&self, spec: &PipelineSpec, stage: &StageDefinition) -> Result<(), RebuildError> {
         self.outdate_letters(spec, stage).await?;
         if stage.shuffle_input().is_some() {
             return Ok(());
@@ -262,12 +265,12 @@ impl Pipelines {
             force: false,
         };
         let mut offsets = self.plan_offsets(&group, stage, &request).await?;
-        let cleared = partitions_of(&self.node.snapshot(), &rebuilding.cleared);
-        let ends = retry(RETRY_TIME_MAX, || high_watermarks(&group.cluster, &cleared)).await?;
+        let snapshot = self.node.snapshot();
+        let history = History::of_all(&snapshot);
         for offset in &mut offsets {
-            let end =
-                ends.iter().find(|(of, _)| *of.topic == *offset.topic && of.partition == offset.partition);
-            offset.to = end.map_or(offset.to, |(_, end)| *end);
+            if let Some(topic) = snapshot.topic(&offset.topic) {
+                offset.to = offset.to.max(history.new_rows_start(&topic.id.to_string(), offset.partition));
+            }
         }
         commit(&group, &offsets).await.map_err(|error| ResetError::of(stage, error.to_port_error()).into())
     }

@@ -15,7 +15,7 @@ use crate::problems::{error_of, warning_at};
 use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PipelineDocument, Rebuilding};
 use crate::stored::history::History;
-use crate::stored::parts::Part;
+use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, find_spec};
 use crate::writers::{SEARCH_TIME_MAX, Writers, find_writers};
 
@@ -152,7 +152,8 @@ impl Review<'_> {
         let mut own = self.spec.clone();
         own.stages.retain(|stage| !rebuilding.stages.contains_key(stage.name_in_file()));
         specs.push(own);
-        for topic in new.tables.iter().filter(|_| has_results) {
+        let parts: Vec<Part> = specs.iter().flat_map(Part::all_of).collect();
+        for topic in Flow::of(&parts).downstream(&new.tables).into_iter().filter(|_| has_results) {
             if specs.iter().any(|spec| spec.stages.iter().any(|stage| counts_events(spec, stage, topic))) {
                 let flaw = format!("a stage reads topic {topic} as events, and gets its rows a second time");
                 self.harm(&new.part, &flaw, "let it write to an empty topic");

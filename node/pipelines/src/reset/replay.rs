@@ -231,7 +231,12 @@ pub(crate) async fn note_duplicates(
 ) -> Result<(), PipelineError> {
     let (snapshot, pipeline) = (documents.snapshot(), replay.pipeline.clone());
     let id_of = |topic: &String| Some(snapshot.topic(topic)?.id.to_string());
-    let earlier = History::of_all(&snapshot).rewritten;
+    let history = History::of_all(&snapshot);
+    let meets_both = |offset: &ResetOffset| {
+        id_of(&offset.topic).is_some_and(|id| {
+            history.rewritten.contains(&id) || offset.to < history.new_rows_start(&id, offset.partition)
+        })
+    };
     let specs = applied_specs(&snapshot);
     let has_own_state = |part: &Part| has_own_state(&snapshot, &specs, part);
     let takes_rows = |part: &Part| takes_rows(&snapshot, &specs, part);
@@ -241,13 +246,12 @@ pub(crate) async fn note_duplicates(
         if is_table_of_query || replay.part_of(&reset.stage).is_some_and(takes_rows) {
             continue;
         }
-        let read_again = reset.offsets.iter().filter(|offset| offset.goes_back()).map(|offset| &offset.topic);
-        let twice = read_again.filter(|topic| id_of(topic).is_some_and(|id| earlier.contains(&id)));
-        for topic in twice.collect::<BTreeSet<_>>() {
+        let twice = reset.offsets.iter().filter(|offset| offset.goes_back() && meets_both(offset));
+        for topic in twice.map(|offset| &offset.topic).collect::<BTreeSet<_>>() {
             let name = reset.stage.name_in_file();
             replay.refuse(
                 format!(
-                    "an earlier reset has written records of topic {topic} twice, and {name:?} may read both"
+                    "a rebuild or an earlier reset has written records of topic {topic} twice, and {name:?} may read both"
                 ),
                 "to count each record once, reset the whole pipeline that writes the topic".to_owned(),
             )?;

@@ -1,7 +1,7 @@
 //! The parts that a pipeline has had. Their offsets, state and outputs stay when they are removed, and so does this
 //! document: a later file may continue their work, or repeat it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
@@ -31,6 +31,9 @@ pub(crate) struct History {
     /// The ids of the changelogs that may have groups which the present plugins would not make.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_other_groups: BTreeSet<String>,
+    /// By the id of a topic whose rows a rebuild has deleted, the offsets at which the new rows of its partitions begin.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) cleared: BTreeMap<String, BTreeMap<i32, i64>>,
 }
 
 impl History {
@@ -38,14 +41,27 @@ impl History {
     pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
         for (_, document) in snapshot.documents(HISTORY) {
-            let Self { parts, rewritten, of_events, of_other_groups } =
+            let Self { parts, rewritten, of_events, of_other_groups, cleared } =
                 serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
             all.of_events.extend(of_events);
             all.of_other_groups.extend(of_other_groups);
+            cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
         }
         all
+    }
+
+    /// Returns the offset behind the rows that a rebuild has deleted, or 0.
+    pub(crate) fn new_rows_start(&self, id: &str, partition: i32) -> i64 {
+        self.cleared.get(id).and_then(|ends| ends.get(&partition)).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn note_cleared(&mut self, id: &str, ends: impl IntoIterator<Item = (i32, i64)>) {
+        for (partition, end) in ends.into_iter().filter(|(_, end)| *end > 0) {
+            let noted = self.cleared.entry(id.to_owned()).or_default().entry(partition).or_default();
+            *noted = end.max(*noted);
+        }
     }
 }
 
@@ -95,6 +111,7 @@ pub(crate) async fn change_history(
     for ids in [&mut history.rewritten, &mut history.of_events, &mut history.of_other_groups] {
         ids.retain(|id| exists.contains(id));
     }
+    history.cleared.retain(|id, _| exists.contains(id));
     let bytes = loop {
         let bytes = serde_json::to_vec(&history).expect("names are JSON");
         if bytes.len() <= HISTORY_BYTES_MAX || history.parts.pop().is_none() {
