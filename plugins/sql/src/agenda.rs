@@ -1,12 +1,17 @@
 //! The deadlines of a partition, in the order of event time. They share pages of the state, and two timers.
 
 use millstream_sdk::prelude::*;
+use millstream_value::search::is_equal;
 use serde::{Deserialize, Serialize};
 
 use crate::bags::{Bags, Entry};
 use crate::rows::{ONLY_KEY, first_number, ordered};
 
 const TIMER: &[u8] = b"\0due";
+/// Deadlines of one time are sorted by name only within runs of this length. Otherwise each new one would change another page.
+const RUN_LENGTH: i64 = if cfg!(test) { 4 } else { 256 };
+/// A member has a time and the number of its run before its name.
+const NAME_START: usize = size_of::<i64>() + size_of::<u32>();
 
 /// The stored summary of an agenda.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -16,6 +21,8 @@ pub(crate) struct Span {
     last: Option<i64>,
     /// The latest deadline that was handled.
     pub(crate) passed: i64,
+    /// The number of deadlines that were added.
+    added: i64,
 }
 
 pub(crate) struct Agenda {
@@ -25,14 +32,13 @@ pub(crate) struct Agenda {
 
 pub(crate) struct Due {
     pub(crate) at: i64,
-    /// The time, and then the name.
     member: Vec<u8>,
     pub(crate) payload: Vec<u8>,
 }
 
 impl Due {
     pub(crate) fn name(&self) -> &[u8] {
-        &self.member[size_of::<i64>()..]
+        &self.member[NAME_START..]
     }
 }
 
@@ -41,11 +47,33 @@ impl Agenda {
         Ok(Self { entries: Bags::open("deadlines")?, span: Span::default() })
     }
 
-    /// Adds a deadline, unless it exists with this time and name.
+    /// Adds a deadline. If it exists with this time and name, it may be due once more.
     pub(crate) fn add(&mut self, at: i64, name: &[u8], payload: &[u8]) -> Result<()> {
+        self.add_to_run(at, (self.span.added / RUN_LENGTH) as u32 % u32::MAX, name, payload)
+    }
+
+    /// Adds a deadline behind all others of its time.
+    pub(crate) fn add_last(&mut self, at: i64, name: &[u8]) -> Result<()> {
+        self.add_to_run(at, u32::MAX, name, &[])
+    }
+
+    fn add_to_run(&mut self, at: i64, run: u32, name: &[u8], payload: &[u8]) -> Result<()> {
         self.span.first = Some(self.span.first.map_or(at, |first| first.min(at)));
         self.expect(at);
-        self.entries.add(ONLY_KEY, Entry::once(&[&ordered(at), name].concat(), payload)).map(drop)
+        let member = [&ordered(at)[..], &run.to_be_bytes(), name].concat();
+        self.span.added += i64::from(self.entries.add(ONLY_KEY, Entry::once(&member, payload))? == 0);
+        Ok(())
+    }
+
+    /// Returns the names of some deadlines that are due, from this one on.
+    pub(crate) fn upcoming(&mut self, from: &Due, time_ms: i64, most: usize) -> Result<Vec<Vec<u8>>> {
+        let mut names = Vec::new();
+        self.entries.walk(ONLY_KEY, &from.member, |entry| {
+            let is_due = first_number(entry.member)? <= time_ms;
+            names.extend(is_due.then(|| entry.member[NAME_START..].to_vec()));
+            Ok(is_due && names.len() < most)
+        })?;
+        Ok(names)
     }
 
     /// Notes that a deadline will be moved to this time.
@@ -58,7 +86,7 @@ impl Agenda {
         let from = done.map_or(&[][..], |done| &done.member);
         let mut next = None;
         self.entries.walk(ONLY_KEY, from, |entry| {
-            if entry.member == from {
+            if is_equal(entry.member, from) {
                 entry.count = 0;
             } else {
                 let at = first_number(entry.member)?;

@@ -7,15 +7,12 @@
 
 mod page;
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
-
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 
 pub(crate) use self::page::Entry;
 use self::page::Page;
-use crate::rows::{Map, entry, malformed};
+use crate::rows::{Map, compare, entry, malformed};
 use crate::totals::too_many;
 
 pub(crate) struct Bags {
@@ -27,14 +24,20 @@ pub(crate) struct Bags {
 
 struct Bag {
     last: Page,
-    /// By their upper bounds, which are exclusive.
-    earlier: BTreeMap<Vec<u8>, Page>,
+    /// Sorted by their upper bounds, which are exclusive.
+    #[expect(clippy::vec_box, reason = "an insertion moves all later ones")]
+    earlier: Vec<Box<(Vec<u8>, Page)>>,
 }
 
 impl Bag {
     fn load(lasts: &State<Bytes>, key: &[u8]) -> Result<Self> {
         let last = lasts.get(key)?.map_or_else(|| Some(Page::default()), |bytes| Page::read(bytes.0));
-        Ok(Self { last: last.ok_or_else(malformed)?, earlier: BTreeMap::new() })
+        Ok(Self { last: last.ok_or_else(malformed)?, earlier: Vec::new() })
+    }
+
+    /// Returns the index of the first cached page that ends behind a member.
+    fn index_behind(&self, member: &[u8]) -> usize {
+        self.earlier.partition_point(|cached| compare(&cached.0, member).is_le())
     }
 
     /// Returns the page to which a member belongs, with its upper bound.
@@ -44,16 +47,17 @@ impl Bag {
         key: &[u8],
         member: &[u8],
     ) -> Result<(Option<&Vec<u8>>, &mut Page)> {
-        if *self.last.lower <= *member {
+        if compare(&self.last.lower, member).is_le() {
             return Ok((None, &mut self.last));
         }
-        let behind = (Excluded(member), Unbounded);
-        if self.earlier.range::<[u8], _>(behind).next().is_none_or(|(_, page)| *page.lower > *member) {
+        let index = self.index_behind(member);
+        if self.earlier.get(index).is_none_or(|cached| compare(&cached.1.lower, member).is_gt()) {
             let stored = pages.range([key, member, &[0]].concat(), [key, &self.last.lower, &[0]].concat())?;
             let (name, bytes) = stored.expecting(1).next().ok_or_else(malformed)??;
-            self.earlier.insert(name[key.len()..].to_vec(), Page::read(bytes.0).ok_or_else(malformed)?);
+            let page = Page::read(bytes.0).ok_or_else(malformed)?;
+            self.earlier.insert(index, Box::new((name[key.len()..].to_vec(), page)));
         }
-        let (upper, page) = self.earlier.range_mut::<[u8], _>(behind).next().ok_or_else(malformed)?;
+        let (upper, page) = &mut *self.earlier[index];
         Ok((Some(upper), page))
     }
 }
@@ -62,6 +66,10 @@ impl Bags {
     pub(crate) fn open(name: &str) -> Result<Self> {
         let pages = State::open(&format!("{name}.pages"))?;
         Ok(Self { lasts: State::open(name)?, pages, cached: Map::default(), scratch: Vec::new() })
+    }
+
+    pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<()> {
+        self.lasts.prefetch_keys(keys)
     }
 
     /// Returns the first entry from a member on.
@@ -100,7 +108,9 @@ impl Bags {
         page.set(found, &self.scratch);
         if let Err(index) = found {
             let parts = page.cuts(index).map(|cut| page.split(cut).map(|part| (page.lower.clone(), part)));
-            bag.earlier.extend(parts.into_iter().flatten());
+            for part in parts.into_iter().flatten() {
+                bag.earlier.insert(bag.index_behind(&part.0), Box::new(part));
+            }
         }
         Ok(before)
     }
@@ -141,7 +151,11 @@ impl Bags {
         let mut removed = Vec::new();
         // All scans come before the writes, which would slow them down.
         for (key, bag) in &mut self.cached {
-            let empty = bag.earlier.extract_if(.., |_, page| page.is_empty()).collect::<Vec<_>>();
+            let empty = bag
+                .earlier
+                .extract_if(.., |cached| cached.1.is_empty())
+                .map(|cached| *cached)
+                .collect::<Vec<_>>();
             for (upper, page) in empty.into_iter().rev() {
                 let (_, next) = bag.page(&self.pages, key, &upper)?;
                 next.lower = page.lower;
@@ -152,7 +166,7 @@ impl Bags {
         removed.into_iter().try_for_each(|name| self.pages.delete(name))?;
         let mut added = 0;
         for (key, Bag { last, earlier }) in self.cached.drain(..) {
-            for (upper, page) in earlier.iter().filter(|(_, page)| page.is_changed) {
+            for (upper, page) in earlier.iter().map(Box::as_ref).filter(|(_, page)| page.is_changed) {
                 self.pages.put([&key[..], upper].concat(), Bytes(page.to_bytes()))?;
             }
             let exists = !last.is_empty() || !last.lower.is_empty();

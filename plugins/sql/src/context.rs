@@ -40,6 +40,11 @@ pub(crate) trait Operator {
         Ok(true)
     }
 
+    /// Reads the state of the deadlines with these names, in one call of the host.
+    fn prefetch(&self, _names: &[Vec<u8>]) -> Result<()> {
+        Ok(())
+    }
+
     /// Handles another timer.
     fn timer(&mut self, _key: &[u8], _ctx: &mut Context<'_, '_>) -> Result<()> {
         Ok(())

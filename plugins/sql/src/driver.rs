@@ -24,6 +24,7 @@ use crate::{functions, operators};
 /// The rows that a call may read or write, and those in addition for each of its records.
 const ROOM_OF_CALL: usize = if cfg!(test) { 20 } else { 20_000 };
 const ROOM_OF_RECORD: usize = if cfg!(test) { 1 } else { 16 };
+const PREFETCHED_DEADLINES: usize = 32;
 /// The name of a store, and its only key.
 const META: &str = "meta";
 
@@ -243,7 +244,16 @@ impl Work {
     fn meet_deadlines(&mut self, ctx: &mut Context<'_, '_>) -> Result<()> {
         let time_ms = self.event_time(ctx)?;
         let mut done = None;
+        let mut count = 0;
         while let Some(due) = ctx.shared.agenda.next(done.as_ref())?.filter(|due| due.at <= time_ms) {
+            if count % PREFETCHED_DEADLINES == 0 {
+                self.operator.prefetch(&ctx.shared.agenda.upcoming(
+                    &due,
+                    time_ms,
+                    PREFETCHED_DEADLINES,
+                )?)?;
+            }
+            count += 1;
             ctx.target.at = due.at - self.delay_ms;
             if !ctx.has_room() || !self.operator.due(&due, ctx)? {
                 break;

@@ -5,6 +5,7 @@ mod answers;
 mod as_of;
 mod copies;
 mod join;
+mod panes;
 mod sessions;
 mod table;
 mod top;
@@ -20,6 +21,7 @@ pub(crate) fn open(plan: Plan) -> Result<Box<dyn Operator>> {
         Plan::Rows { has_versions } => Box::new(table::Table::open(has_versions)?),
         Plan::Answers(_) => Box::new(answers::Answers(Bags::open("answers")?)),
         Plan::Aggregate(plan) => Box::new(aggregate::Groups::open(plan)?),
+        Plan::Panes(plan) => Box::new(panes::OpenPanes { plan, panes: Bags::open("panes")? }),
         Plan::Join(plan) => Box::new(join::Sides::open(plan)?),
         Plan::AsOf(plan) => Box::new(as_of::Versions { plan, versions: Bags::open("versions")? }),
         Plan::Top(plan) => Box::new(top::Ranking::open(plan)?),

@@ -4,12 +4,13 @@ use std::mem::take;
 
 use millstream_sdk::prelude::*;
 use millstream_sql_program::wire::{Message, NULL_KEY, RIGHT};
-use millstream_sql_program::{Ask, ERROR_HEADER, Shuffle, Sink};
+use millstream_sql_program::{Ask, ERROR_HEADER, Shortlist, Shuffle, Sink};
 use millstream_sql_value::{Failure, Value};
 
 use crate::functions::{self, ROW_HEADER};
 use crate::results::ResultWriter;
 use crate::rows::{Map, Target, encode, encode_key, entry};
+use crate::shortlists::Shortlists;
 use crate::totals::Partial;
 
 /// An entry of the state has 1 MB, and can hold a row twice.
@@ -24,6 +25,7 @@ pub(crate) struct Writer {
     stored: Vec<usize>,
     netted: Map<Netted>,
     partials: Map<Partial>,
+    shortlists: Shortlists,
     pub(crate) results: Option<ResultWriter>,
     /// The latest timestamp of the rows that wait.
     latest: i64,
@@ -41,7 +43,9 @@ struct Netted {
 impl Writer {
     pub(crate) fn new(id: u32, sink: Sink) -> Self {
         let stored = match &sink {
-            Sink::Upserts(columns) | Sink::Shuffle(Shuffle { columns, .. }) => columns.clone(),
+            Sink::Upserts(columns)
+            | Sink::Shuffle(Shuffle { columns, .. })
+            | Sink::Shortlist(Shortlist { columns, .. }) => columns.clone(),
             Sink::Combine(combine) => {
                 combine.totals.iter().map(|(_, column)| column).chain(&combine.key).copied().collect()
             }
@@ -54,6 +58,7 @@ impl Writer {
             stored,
             netted: Map::default(),
             partials: Map::default(),
+            shortlists: Shortlists::default(),
             latest: 0,
             key: Vec::new(),
             row: Vec::new(),
@@ -100,8 +105,12 @@ impl Writer {
                     return Ok(());
                 }
                 partial.write(self.id, &mut self.row, &mut self.value);
-                self.partials.swap_remove(&self.key);
-                target.output().key(&self.key[..]).value(&self.value[..]).emit()
+                let key = self.partials.swap_remove(&self.key).and_then(|partial| partial.shuffle_key);
+                target.output().key(key.as_deref().unwrap_or(&self.key)).value(&self.value[..]).emit()
+            }
+            (Sink::Shortlist(plan), _) => {
+                encode_key(row, &plan.key, &mut self.key);
+                self.shortlists.add(plan, &self.key, row)
             }
             _ => self.write_alone(target.record.key(), &[], Some((row, weight)), target),
         }
@@ -138,7 +147,7 @@ impl Writer {
     }
 
     pub(crate) fn holds_rows(&self) -> bool {
-        !self.netted.is_empty() || !self.partials.is_empty()
+        !self.netted.is_empty() || !self.partials.is_empty() || !self.shortlists.groups.is_empty()
     }
 
     pub(crate) fn flush(&mut self, target: &mut Target<'_, '_>) -> Result<()> {
@@ -146,7 +155,7 @@ impl Writer {
         target.at = target.at.max(take(&mut self.latest));
         for (key, partial) in self.partials.drain(..) {
             partial.write(self.id, &mut self.row, &mut self.value);
-            target.output().key(key).value(&self.value[..]).emit()?;
+            target.output().key(partial.shuffle_key.unwrap_or(key)).value(&self.value[..]).emit()?;
         }
         for (key, Netted { flags, mut rows }) in self.netted.drain(..) {
             rows.sort_unstable();
@@ -156,16 +165,33 @@ impl Writer {
                 is_equal
             });
             // New rows come first, so that an update leaves no partner alone in between.
-            let mut rest =
-                rows.iter().filter(|row| row.1 > 0).chain(rows.iter().filter(|row| row.1 < 0)).peekable();
-            while rest.peek().is_some() {
-                Message::begin(&mut self.value, self.id, flags, &[]);
-                while let Some((row, weight)) = rest.next_if(|_| self.value.len() < RECORD_BYTES) {
-                    Message::add_row(&mut self.value, row, *weight);
-                }
-                target.output().key(&key[..]).value(&self.value[..]).emit()?;
-            }
+            let rows = rows.iter().map(|(row, weight)| (&row[..], *weight));
+            let rows = rows.clone().filter(|row| row.1 > 0).chain(rows.filter(|row| row.1 < 0));
+            write_together((self.id, flags), &key, rows, &mut self.value, target)?;
+        }
+        for (key, list) in self.shortlists.groups.drain(..) {
+            let rows = list.iter().map(|candidate| (candidate.row(), 1));
+            write_together((self.id, 0), &key, rows, &mut self.value, target)?;
         }
         self.results.as_mut().map_or(Ok(()), |results| results.flush(target))
     }
+}
+
+/// Writes the rows of a key in as few records as possible.
+fn write_together<'r>(
+    (id, flags): (u32, u8),
+    key: &[u8],
+    rows: impl Iterator<Item = (&'r [u8], i64)>,
+    value: &mut Vec<u8>,
+    target: &mut Target<'_, '_>,
+) -> Result<()> {
+    let mut rows = rows.peekable();
+    while rows.peek().is_some() {
+        Message::begin(value, id, flags, &[]);
+        while let Some((row, weight)) = rows.next_if(|_| value.len() < RECORD_BYTES) {
+            Message::add_row(value, row, weight);
+        }
+        target.output().key(key).value(&value[..]).emit()?;
+    }
+    Ok(())
 }

@@ -1,14 +1,13 @@
 //! The running totals of a group, before and behind its shuffle.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 
 use millstream_sdk::prelude::*;
 use millstream_sql_program::wire::Message;
 use millstream_sql_program::{Combine, Fold};
 use millstream_sql_value::{Failure, Sum, Type, Value, read_int, write_int};
 
-use crate::rows::encode;
+use crate::rows::{Map, encode, encode_key, entry};
 
 pub(crate) enum Running {
     Count(i64),
@@ -78,10 +77,11 @@ impl Running {
 /// The changes of one group in one call.
 pub(crate) struct Partial {
     group: Vec<u8>,
+    pub(crate) shuffle_key: Option<Vec<u8>>,
     rows: i64,
     totals: Vec<Running>,
     /// For the totals that keep their values: weights by the total's index and the value.
-    values: BTreeMap<Vec<u8>, i64>,
+    values: Map<i64>,
     pub(crate) bytes: usize,
 }
 
@@ -90,7 +90,12 @@ impl Partial {
         let mut group = Vec::with_capacity(32);
         encode(row, &combine.key, &mut group);
         let totals = combine.totals.iter().map(|(total, _)| Running::new(total.fold)).collect();
-        Self { group, rows: 0, totals, values: BTreeMap::new(), bytes: 0 }
+        let shuffle_key = combine.shuffle_key.as_ref().map(|columns| {
+            let mut key = Vec::with_capacity(32);
+            encode_key(row, columns, &mut key);
+            key
+        });
+        Self { group, shuffle_key, rows: 0, totals, values: Map::default(), bytes: 0 }
     }
 
     pub(crate) fn add(
@@ -109,12 +114,10 @@ impl Partial {
                 scratch.clear();
                 write_int(scratch, index as i64);
                 value.write(scratch);
-                if let Some(sum) = self.values.get_mut(scratch) {
-                    *sum += weight;
-                } else {
+                *entry(&mut self.values, scratch, || {
                     self.bytes += scratch.len();
-                    self.values.insert(scratch.clone(), weight);
-                }
+                    Ok(0)
+                })? += weight;
             }
         }
         Ok(())

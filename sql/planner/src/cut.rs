@@ -5,6 +5,7 @@
 
 mod groups;
 mod joins;
+mod panes;
 mod pieces;
 mod result;
 mod steps;

@@ -14,10 +14,12 @@ mod operator;
 mod program;
 mod terms;
 
-pub use operator::{Aggregate, AsOf, Deadline, Fold, Join, JoinKind, Operator, Sessions, Top, Total, Within};
+pub use operator::{
+    Aggregate, AsOf, Deadline, Fold, Join, JoinKind, Operator, Panes, Sessions, Top, Total, Within,
+};
 pub use program::{
-    Ask, Combine, Field, Hop, Late, Named, Program, Read, ReadMode, ResultKey, Results, Shuffle, Sink,
-    Source, Step,
+    Ask, Combine, Field, Hop, Late, Named, Program, Read, ReadMode, ResultKey, Results, Shortlist, Shuffle,
+    Sink, Source, Step,
 };
 pub use terms::{Answer, Formula, Sort};
 

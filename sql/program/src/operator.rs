@@ -15,6 +15,7 @@ pub enum Operator {
     /// Keeps the answer of a user's function for each changing row.
     Answers(Answer),
     Aggregate(Aggregate),
+    Panes(Panes),
     Join(Join),
     AsOf(AsOf),
     Top(Top),
@@ -29,7 +30,7 @@ impl Operator {
         match self {
             Self::Aggregate(Aggregate { closes, .. }) | Self::Top(Top { closes, .. }) => closes.is_some(),
             Self::Join(join) => join.within.is_some(),
-            Self::AsOf(_) | Self::Sessions(_) => true,
+            Self::Panes(_) | Self::AsOf(_) | Self::Sessions(_) => true,
             Self::Rows { .. } | Self::Answers(_) | Self::Copies => false,
         }
     }
@@ -62,6 +63,18 @@ pub struct Aggregate {
     pub is_global: bool,
     /// The window of a group that is written only once.
     pub closes: Option<Deadline>,
+}
+
+/// Makes the totals of hopping windows of those of panes, which are as long as the slide.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Panes {
+    pub totals: Vec<Total>,
+    pub closes: Deadline,
+    /// The group's columns that have the bounds of a pane, and then get those of a window.
+    pub starts: Vec<usize>,
+    pub ends: Vec<usize>,
+    pub slide_us: i64,
+    pub size_us: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -117,6 +130,8 @@ pub struct Within {
     pub times: [Deadline; 2],
     pub least_us: i64,
     pub most_us: i64,
+    /// The input whose rows need no index: each has at most one partner, which comes only when their window closes.
+    pub waiting: Option<usize>,
 }
 
 /// Pairs each left row with the last right one of its key that is not later.

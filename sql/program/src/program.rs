@@ -98,6 +98,7 @@ pub enum Sink {
     Upserts(Vec<usize>),
     Shuffle(Shuffle),
     Combine(Combine),
+    Shortlist(Shortlist),
     Ask(Ask),
     Results(Results),
 }
@@ -117,7 +118,18 @@ pub struct Shuffle {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Combine {
     pub key: Vec<usize>,
+    /// The key of its records, if that is only a part of `key`.
+    pub shuffle_key: Option<Vec<usize>>,
     pub totals: Vec<(Total, usize)>,
+}
+
+/// Shuffles only the first events of each group in a call, because no other one can enter a top list.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Shortlist {
+    pub key: Vec<usize>,
+    pub columns: Vec<usize>,
+    pub order: Vec<Sort>,
+    pub limit: usize,
 }
 
 /// Writes the arguments of a user's function. The row travels in a header.

@@ -78,8 +78,7 @@ Each query of [examples/nexmark](examples/nexmark) runs alone over {EVENTS:,} ev
 in each second of event time. It runs from topics to a topic, exactly once, until its last output is committed. The rate
 counts all events, even if the query does not read the bids. The memory is the peak of all queries.
 
-- **{OURS}** has a new node for each query. Its time begins before `apply`. `pipeline flush` closes the last windows,
-  after it has waited 0.3 s for producers.
+- **{OURS}** has a new node for each query. Its time begins before `apply`. `pipeline flush` closes the last windows.
 - **{FLINK_SQL}** runs all queries in one JVM, each after a full run of the same query as a warm-up. Its time begins
   when it fetches its first record, and the end of the input closes its last windows. It has object reuse,
   mini-batches, two-phase and split distinct aggregation, buffered upserts, and a checkpoint every 30 s and at the end.

@@ -5,6 +5,8 @@ use std::ops::Range;
 use millstream_sql_program::wire::{read_bytes, write_bytes};
 use millstream_sql_value::{read_int, write_int};
 
+use crate::rows;
+
 /// A larger page is split. Each change writes a whole page to the changelog.
 const PAGE_BYTES: usize = 2048;
 
@@ -92,7 +94,7 @@ impl Page {
     /// Returns the index of a member, or else the one that it would get.
     pub(super) fn search(&self, member: &[u8]) -> Result<usize, usize> {
         let compare = |place: &Range<usize>| {
-            read_bytes(&mut &self.bytes[place.clone()]).unwrap_or_default().cmp(member)
+            rows::compare(read_bytes(&mut &self.bytes[place.clone()]).unwrap_or_default(), member)
         };
         // Most members are times or sequence numbers.
         if self.places.last().is_none_or(|last| compare(last).is_lt()) {

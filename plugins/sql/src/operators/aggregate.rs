@@ -3,64 +3,23 @@
 use millstream_sdk::description::START_TIMER;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sql_program::wire::{read_bytes, write_bytes};
 use millstream_sql_program::{Aggregate, Sort};
-use millstream_sql_value::{Value, read_int, write_int};
+use millstream_sql_value::{Value, read_int};
 
 use crate::agenda::Due;
 use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
+use crate::group::Group;
 use crate::rows::{Map, ONLY_KEY, decoded, entry, malformed};
-use crate::totals::{Running, too_many};
+use crate::totals::Running;
 
 pub(super) struct Groups {
     plan: Aggregate,
     stored: State<Bytes>,
-    /// By the group's key and the total's index.
+    /// A group has one bag for all of its totals.
     values: Bags,
     /// The groups that this call has used.
     open: Map<Group>,
-}
-
-struct Group {
-    /// Its stored form before this call.
-    before: Option<Bytes>,
-    columns: Vec<u8>,
-    rows: i64,
-    totals: Vec<Running>,
-}
-
-impl Group {
-    fn read(plan: &Aggregate, stored: Option<Bytes>) -> Result<Self> {
-        let totals = plan.totals.iter().map(|total| Running::new(total.fold)).collect();
-        let mut group = Self { before: None, columns: Vec::new(), rows: 0, totals };
-        if let Some(mut rest) = stored.as_deref() {
-            group.columns = read_bytes(&mut rest).ok_or_else(malformed)?.to_vec();
-            group.rows = read_int(&mut rest).ok_or_else(malformed)?;
-            group.merge(&mut rest)?;
-        }
-        Ok(Self { before: stored, ..group })
-    }
-
-    fn merge(&mut self, rest: &mut &[u8]) -> Result<()> {
-        self.totals.iter_mut().try_for_each(|total| total.merge(rest)).ok_or_else(malformed)
-    }
-
-    fn to_bytes(&self) -> Bytes {
-        let mut bytes = Vec::with_capacity(self.columns.len() + 16 * self.totals.len() + 8);
-        write_bytes(&mut bytes, &self.columns);
-        write_int(&mut bytes, self.rows);
-        self.totals.iter().for_each(|total| total.write(&mut bytes));
-        Bytes(bytes)
-    }
-
-    fn emit(&self, weight: i64, ctx: &mut Context<'_, '_>) -> Result<()> {
-        let mut row = decoded(&self.columns)?;
-        match self.totals.iter().try_for_each(|total| total.value().map(|value| row.push(value))) {
-            Ok(()) => ctx.emit(&mut row, weight),
-            Err(failure) => ctx.fail(failure, &row, weight),
-        }
-    }
 }
 
 impl Groups {
@@ -69,27 +28,38 @@ impl Groups {
     }
 }
 
-fn bag_of(key: &[u8], total: usize) -> Vec<u8> {
-    [key, &(total as u16).to_be_bytes()].concat()
-}
-
 /// Adds a value to a total that keeps its values, or takes it back.
-fn change_value(values: &mut Bags, bag: &[u8], total: &mut Running, value: Value, count: i64) -> Result<()> {
+///
+/// The members of an extreme begin with the total's index. Those of a distinct value end with it, so that totals of the same
+/// column change the same page.
+fn change_value(
+    values: &mut Bags,
+    bag: &[u8],
+    (index, total): (u16, &mut Running),
+    value: Value,
+    count: i64,
+) -> Result<()> {
     let mut member = Vec::with_capacity(32);
     if let Running::Extreme(best, better) = total {
+        let prefix = index.to_be_bytes();
+        member.extend(prefix);
         let order = Sort { column: 0, is_descending: better.is_gt(), has_nulls_first: false };
         order.write(std::slice::from_ref(&value), &mut member);
         let mark = member.len() as i64;
         value.write(&mut member);
         values.add(bag, Entry { member: &member, payload: &[], count, mark })?;
         if best.is_null() || value.compare(best) != better.reverse() {
-            let first =
-                values.first(bag, &[], |entry| Value::read(&mut entry.member.get(entry.mark as usize..)?))?;
+            let first = values.first(bag, &prefix, |entry| match entry.member.starts_with(&prefix) {
+                true => Value::read(&mut entry.member.get(entry.mark as usize..)?),
+                false => Some(Value::Null),
+            })?;
             *best = first.unwrap_or(Some(Value::Null)).ok_or_else(malformed)?;
         }
         return Ok(());
     }
+    member.push(u8::MAX);
     value.write_key(&mut member);
+    member.extend(index.to_be_bytes());
     // A sum must take back the spelling that it has added: 1.0 is not 1.00.
     let mut payload = Vec::new();
     let mut added = None;
@@ -113,31 +83,30 @@ impl Operator for Groups {
         ctx: &mut Context<'_, '_>,
     ) -> Result<bool> {
         let key = task.key();
-        let group = entry(&mut self.open, key, || Group::read(&self.plan, self.stored.get(key)?))?;
+        let group = entry(&mut self.open, key, || Group::read(&self.plan.totals, self.stored.get(key)?))?;
         if let Some(window) = &self.plan.closes {
             let Some(due_ms) = ctx.closing(window, task, &decoded(columns)?, rows)? else { return Ok(true) };
             if group.rows == 0 {
                 ctx.shared.agenda.add(due_ms, key, &[])?;
             }
         }
-        if group.rows == 0 {
-            group.columns = columns.to_vec();
-        }
-        group.rows = group.rows.checked_add(rows).ok_or_else(too_many)?;
-        let mut rest = task.message.extra;
-        group.merge(&mut rest)?;
+        let mut rest = group.add((columns, rows), task.message.extra)?;
         while let Some(index) = read_int(&mut rest) {
             let (value, count) = Value::read(&mut rest).zip(read_int(&mut rest)).ok_or_else(malformed)?;
             let total = group.totals.get_mut(index as usize).ok_or_else(malformed)?;
-            change_value(&mut self.values, &bag_of(key, index as usize), total, value, count)?;
+            change_value(&mut self.values, key, (index as u16, total), value, count)?;
         }
         Ok(true)
     }
 
+    fn prefetch(&self, names: &[Vec<u8>]) -> Result<()> {
+        self.stored.prefetch_keys(names.iter().map(Vec::as_slice))
+    }
+
     fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let key = due.name();
-        for (index, _) in self.plan.totals.iter().enumerate().filter(|(_, total)| total.keeps_values) {
-            let is_empty = self.values.walk(&bag_of(key, index), &[], |entry| {
+        if self.plan.totals.iter().any(|total| total.keeps_values) {
+            let is_empty = self.values.walk(key, &[], |entry| {
                 entry.count = 0;
                 ctx.spend(entry.member.len());
                 Ok(ctx.has_room())
@@ -146,14 +115,14 @@ impl Operator for Groups {
                 return Ok(false);
             }
         }
-        let group = entry(&mut self.open, key, || Group::read(&self.plan, self.stored.get(key)?))?;
+        let group = entry(&mut self.open, key, || Group::read(&self.plan.totals, self.stored.get(key)?))?;
         group.rows = 0;
         group.emit(1, ctx).map(|()| true)
     }
 
     fn timer(&mut self, key: &[u8], _: &mut Context<'_, '_>) -> Result<()> {
         if self.plan.is_global && key == START_TIMER {
-            entry(&mut self.open, ONLY_KEY, || Group::read(&self.plan, self.stored.get(ONLY_KEY)?))?;
+            entry(&mut self.open, ONLY_KEY, || Group::read(&self.plan.totals, self.stored.get(ONLY_KEY)?))?;
         }
         Ok(())
     }
@@ -165,7 +134,7 @@ impl Operator for Groups {
                 *next = key;
                 return Ok(false);
             }
-            let group = Group::read(&self.plan, Some(bytes))?;
+            let group = Group::read(&self.plan.totals, Some(bytes))?;
             if let Some(results) = &mut ctx.emitter.sink.results {
                 results.erase(&decoded(&group.columns)?);
             }
@@ -186,7 +155,7 @@ impl Operator for Groups {
                 group.emit(1, ctx)?;
             }
             if self.plan.closes.is_none() && group.before.is_some() {
-                Group::read(&self.plan, group.before.take())?.emit(-1, ctx)?;
+                Group::read(&self.plan.totals, group.before.take())?.emit(-1, ctx)?;
             }
             match now {
                 Some(bytes) => self.stored.put(key, bytes)?,

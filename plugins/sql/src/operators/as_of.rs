@@ -74,6 +74,10 @@ impl Operator for Versions {
         Ok(true)
     }
 
+    fn prefetch(&self, names: &[Vec<u8>]) -> Result<()> {
+        self.versions.prefetch(names.iter().map(|name| &name[8..]))
+    }
+
     fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let row = decoded(&due.payload)?;
         let time_us = self.plan.times[0].time_of(&row).ok_or_else(malformed)?;

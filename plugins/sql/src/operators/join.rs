@@ -1,7 +1,7 @@
 //! All joins on equal keys. Each side keeps its rows, and an entry's mark counts the entries that it matches.
 //!
 //! Within a time, rows are sorted by their times and forgotten when no partner can come any more. Only then is a row written alone,
-//! so that no result changes.
+//! so that no result changes. Rows that wait for the totals of their window lie in the agenda until it closes.
 
 use std::iter::repeat_n;
 
@@ -17,6 +17,8 @@ use crate::rows::{Row, all_hold, decoded, first_number, malformed, ordered};
 use crate::totals::too_many;
 
 const LEFT: usize = 0;
+/// The deadline of a waiting row is named by its sequence number and its key.
+const SEQUENCE_BYTES: usize = 8;
 
 pub(super) struct Sides {
     plan: Join,
@@ -157,6 +159,10 @@ impl Operator for Sides {
             if within.times[side].due_ms(time_us) <= task.time_ms {
                 return ctx.late(&decoded(row)?, 1).map(|()| true);
             }
+            if within.waiting == Some(side) {
+                let name = [&ctx.member(time_us)[SEQUENCE_BYTES..], key].concat();
+                return ctx.shared.agenda.add(expiry_ms(within, side, time_us), &name, row).map(|()| true);
+            }
             let [earliest_us, latest_us] = reach(within, side, time_us);
             change.until_us = Some(latest_us);
             if cursor.next.is_empty() {
@@ -182,15 +188,34 @@ impl Operator for Sides {
             self.sides[side].add(key, Entry { member, payload: row, count: weight, mark })?;
         }
         match &self.plan.within {
+            Some(within @ Within { waiting: Some(_), .. }) => {
+                ctx.shared.agenda.add_last(expiry_ms(within, side, time_us), key)?;
+            }
             Some(within) => ctx.shared.agenda.add(expiry_ms(within, side, time_us), key, &[])?,
             None => emit_alone(&self.plan, side, (row, weight), mark > 0, ctx)?,
         }
         Ok(true)
     }
 
+    fn prefetch(&self, names: &[Vec<u8>]) -> Result<()> {
+        if let Some(Within { waiting: Some(side), .. }) = self.plan.within {
+            return self.sides[1 - side].prefetch(names.iter().filter_map(|name| name.get(SEQUENCE_BYTES..)));
+        }
+        self.sides.iter().try_for_each(|rows| rows.prefetch(names.iter().map(Vec::as_slice)))
+    }
+
     fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let within = self.plan.within.as_ref().ok_or_else(malformed)?;
-        for (side, rows) in self.sides.iter_mut().enumerate() {
+        if let Some(side) = within.waiting.filter(|_| !due.payload.is_empty()) {
+            let change = Change { side, row: &due.payload, weight: 1, entries: 1, until_us: None };
+            let mut cursor = Cursor::default();
+            // There is room for one partner.
+            self.meet(&due.name()[SEQUENCE_BYTES..], &change, &mut cursor, ctx)?;
+            return emit_alone(&self.plan, side, (change.row, 1), cursor.count > 0, ctx).map(|()| true);
+        }
+        for (side, rows) in
+            self.sides.iter_mut().enumerate().filter(|(side, _)| within.waiting != Some(*side))
+        {
             rows.walk(due.name(), &[], |entry| {
                 if !ctx.has_room() || expiry_ms(within, side, first_number(entry.member)?) > due.at {
                     return Ok(false);

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::Sql;
 
 pub(super) const GRACE_MS: i64 = 20;
-const STORES: &str = "meta queue failures deadlines rows groups values left right sessions";
+const STORES: &str = "meta queue failures deadlines rows groups values panes left right sessions";
 
 pub(super) struct Cluster {
     query: Query,

@@ -58,6 +58,43 @@ fn a_top_list_of_hopping_windows_is_written_once() {
 }
 
 #[test]
+fn rows_wait_for_the_totals_of_their_hopping_windows() {
+    let rows = "hop(f, t, '10 ms', '30 ms') f";
+    let totals = "(SELECT window_end, k, sum(id) s FROM hop(e, t, '10 ms', '30 ms') GROUP BY 1, 2) w";
+    for (join, is_outer) in
+        [(format!("{rows} LEFT JOIN {totals}"), true), (format!("{totals} JOIN {rows}"), false)]
+    {
+        check(
+            &format!("SELECT id, s FROM {join} ON w.window_end = f.window_end AND w.k = f.k"),
+            &[],
+            |e, f| {
+                let mut results = Vec::new();
+                for window in (0..2000).step_by(10).map(|start| start..start + 30) {
+                    for f in f.iter().filter(|f| window.contains(&f.t)) {
+                        let ids = e.iter().filter(|e| e.k == f.k && window.contains(&e.t)).map(|e| e.id);
+                        let sum = ids.reduce(|sum, id| sum + id);
+                        results.extend((is_outer || sum.is_some()).then(|| json!({"id": f.id, "s": sum})));
+                    }
+                }
+                results
+            },
+        );
+    }
+}
+
+#[test]
+fn a_late_row_counts_in_its_open_windows() {
+    let query = "SELECT (extract(epoch FROM window_start) * 1000)::int ms, sum(n) s FROM hop(e, t, '10 ms', '30 ms') GROUP BY window_start";
+    let mut cluster = Cluster::new(query, 1);
+    for (n, passed_ms) in [(1, 1010), (10, 1020), (100, 1030), (1000, 5000)] {
+        cluster.write("e", 0, Some(json!({"n": n, "t": 1005})));
+        cluster.advance(passed_ms + GRACE_MS);
+    }
+    let sums = [(980, 1), (990, 11), (1000, 111)].map(|(ms, s)| json!({"ms": ms, "s": s}));
+    assert_eq!((cluster.result(), cluster.late()), (sorted(sums.into()), 1 + 2 + 3));
+}
+
+#[test]
 fn sessions_merge_in_any_order() {
     check(
         "SELECT k, count(*) c FROM session(e, t, '15 ms', k) GROUP BY k, window_start, window_end",

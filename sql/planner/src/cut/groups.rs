@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use millstream_sql_program::{self as program, Combine, Deadline, Fold, Operator, Sink, Source};
+use millstream_sql_program::{self as program, Combine, Deadline, Fold, Operator, Shortlist, Sink, Source};
 use millstream_sql_scalar::SqlError;
 
 use super::Cutter;
+use super::panes::cut_into_panes;
 use super::pieces::Shuffled;
 use super::stream::{Layout, Open, Stream, Time, Title, with};
 use crate::syntax::Result;
@@ -49,7 +50,7 @@ impl Cutter<'_> {
         let Aggregate { groups, key, totals } = aggregate;
         let totals: Vec<_> = totals.iter().filter(|total| needed.contains(&total.id)).collect();
         let read = groups.iter().copied().chain(totals.iter().map(|total| total.of)).collect();
-        let input = self.stream(input, &read)?;
+        let mut input = self.stream(input, &read)?;
         let closing = Closing::of(&input, groups, &Layout::of(groups))?;
         let folds = Vec::from_iter(totals.iter().map(|total| program::Total {
             fold: total.fold,
@@ -57,10 +58,6 @@ impl Cutter<'_> {
                 || (input.changes() && matches!(total.fold, Fold::Min | Fold::Max)),
         }));
         let arguments: Vec<Id> = totals.iter().map(|total| total.of).collect();
-        let writers = self.close_all(input.open, &read, |layout| {
-            let totals = folds.iter().copied().zip(layout.all(&arguments)?).collect();
-            Ok(Sink::Combine(Combine { key: layout.all(groups)?, totals }))
-        })?;
         let grows_with = match closing.deadline {
             Some(_) => "open windows",
             None if folds.iter().any(|total| total.keeps_values) => "groups and their distinct values",
@@ -69,11 +66,22 @@ impl Cutter<'_> {
         let title = Title::new("group", format!("adds up{}", self.by(groups)), Some(grows_with));
         let plan =
             program::Aggregate { totals: folds, is_global: groups.is_empty(), closes: closing.deadline };
+        let panes = cut_into_panes(&mut input, &plan, groups, &arguments);
+        let writers = self.close_all(input.open, &read, |layout| {
+            let key = layout.all(groups)?;
+            let shuffle_key = panes.as_ref().map(|panes| {
+                let others =
+                    (0..key.len()).filter(|at| !panes.starts.contains(at) && !panes.ends.contains(at));
+                others.map(|at| key[at]).collect()
+            });
+            let totals = plan.totals.iter().copied().zip(layout.all(&arguments)?).collect();
+            Ok(Sink::Combine(Combine { key, shuffle_key, totals }))
+        })?;
         let columns = groups.iter().copied().chain(totals.iter().map(|total| total.id)).collect();
         let open = Open::new(
             title,
             writers,
-            Source::Operator(Operator::Aggregate(plan)),
+            Source::Operator(panes.map_or(Operator::Aggregate(plan), Operator::Panes)),
             columns,
             closing.deadline.is_none(),
         );
@@ -106,9 +114,21 @@ impl Cutter<'_> {
         let layout = Layout::of(&columns);
         let closing = Closing::of(&input, groups, &layout)?;
         let keeps_all = input.changes();
-        let shuffled =
-            Shuffled { key: Some(groups), columns: &columns, is_right: false, is_netted: keeps_all };
-        let writers = self.shuffle(input.open, shuffled)?;
+        // A window must see each late row, to report it.
+        let writers = if keeps_all || closing.deadline.is_some() {
+            let shuffled =
+                Shuffled { key: Some(groups), columns: &columns, is_right: false, is_netted: keeps_all };
+            self.shuffle(input.open, shuffled)?
+        } else {
+            self.close_all(input.open, &needed, |layout| {
+                Ok(Sink::Shortlist(Shortlist {
+                    key: layout.all(groups)?,
+                    columns: layout.all(&columns)?,
+                    order: layout.order(order)?,
+                    limit,
+                }))
+            })?
+        };
         let plan = program::Top {
             order: layout.order(order)?,
             limit,

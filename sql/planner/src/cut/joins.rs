@@ -180,6 +180,15 @@ impl Joining<'_> {
         Ok([of(0)?, of(1)?])
     }
 
+    /// True if the other input has the totals of closed windows, one row for each key, and no result of its own.
+    fn may_wait(&self, side: usize) -> bool {
+        let other = &self.sides[1 - side];
+        let compared: IdSet = self.join.keys.iter().flatten().copied().collect();
+        (self.join.kind == JoinKind::Inner || (side == 0 && self.join.kind != JoinKind::Full))
+            && matches!(other.open[0].source, Source::Operator(Operator::Aggregate(_) | Operator::Panes(_)))
+            && other.owned_keys.iter().any(|key| key.is_subset(&compared))
+    }
+
     fn of_rows(&mut self, bounds: Option<Bounds>) -> Result<Choice> {
         let kind = self.join.kind;
         let [left, right] = &self.sides;
@@ -194,7 +203,9 @@ impl Joining<'_> {
             if kind == JoinKind::Inner {
                 times.extend(right.held(ids[1], deadlines[0].lag_ms + ceiling_ms(most_us)));
             }
-            within = Some(Within { times: deadlines, least_us, most_us });
+            let close_together = (least_us, most_us) == (0, 0) && deadlines[0].lag_ms == deadlines[1].lag_ms;
+            let waiting = (0..2).find(|side| close_together && self.may_wait(*side));
+            within = Some(Within { times: deadlines, least_us, most_us, waiting });
         }
         let only_adds = within.is_some() || matches!(kind, JoinKind::Inner | JoinKind::Semi);
         let merges = [left.changes(), right.changes() || (!kind.has_pairs() && within.is_none())];
