@@ -276,7 +276,8 @@ class Query(Expressions):
         return self.grouped(source, *map(source.column, keys), *source.terms[-2:])
 
     def timed_join(self) -> Relation:
-        return self.plain(self.choice([self.within, self.within, self.as_of, self.as_of, self.in_one_window])())
+        joins = [self.within, self.as_of, self.with_totals] * 2 + [self.in_one_window]
+        return self.plain(self.choice(joins)())
 
     def within(self, kinds: list[str] | None = None) -> Relation:
         left = self.aliased(self.events(), INPUT_COLUMNS)
@@ -299,6 +300,23 @@ class Query(Expressions):
         left = self.window(self.events(), shape)
         right = self.window(self.events(), shape)
         on = f"{self.on(left, right)} AND {self.choice(left.terms[-2:]).text} = {self.choice(right.terms[-2:]).text}"
+        return Relation(f"{left.text}\n{self.choice(JOINS)} {right.text} ON {on}", left.terms + right.terms)
+
+    def with_totals(self) -> Relation:
+        """Joins rows with the totals of their windows."""
+        shape = self.choice([(5, 5), (2, 4), (2, 6)])
+        rows = self.window(self.events(), shape)
+        source = self.window(self.events(), shape)
+        names = self.sample(texts(WINDOW_COLUMNS), self.randint(1, 2)) + self.sample(["k", "b"], self.randint(0, 1))
+        groups = [source.column(name) for name in names]
+        terms = merged([*groups, self.aggregate(source.terms)])
+        query = self.select(terms, f"{self.clauses(source)} GROUP BY {', '.join(texts(groups))}")
+        totals = self.aliased(self.nested(query), query.terms)
+        on = " AND ".join(f"{rows.column(name).text} = {totals.terms[at].text}" for at, name in enumerate(names))
+        if self.happens(0.2):
+            exists = f"{self.choice(['', 'NOT '])}EXISTS (SELECT 1 FROM {totals.text} WHERE {on})"
+            return rows._replace(conditions=(exists,))
+        left, right = self.sample([rows, totals], 2)
         return Relation(f"{left.text}\n{self.choice(JOINS)} {right.text} ON {on}", left.terms + right.terms)
 
     def as_of(self) -> Relation:
