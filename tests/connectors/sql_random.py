@@ -25,7 +25,7 @@ from sql_inputs import GRACE_MS, TABLES, Inputs
 from sql_queries import Query
 
 # These share their inputs. With more, each query costs more CPU time; with fewer, starting the node does.
-QUERIES_OF_A_NODE = 5
+QUERIES_OF_A_NODE = 10
 ROWS_MAX = 300
 NODE_SETTINGS = SETTINGS | {"log.retention.ms": "-1"}
 # The refusals that are right, each with a pattern of the queries that may get it. The seed then draws another query.
@@ -241,7 +241,8 @@ def run_on_a_node(server: Postgres, seeds: list[int]) -> list[Case]:
 
 def test_each_query_gives_the_rows_of_postgres(server: Postgres) -> None:
     first = int(os.environ.get("FIRST_SEED", "0"))
-    seeds = range(first, first + int(os.environ.get("SEEDS", "10" if IS_GATE else "45")))
+    # The gate takes some queries of each number of partitions.
+    seeds = range(first, first + int(os.environ.get("SEEDS", "30" if IS_GATE else "60")), 3 if IS_GATE else 1)
     batches = [list(batch) for _, batch in itertools.groupby(seeds, lambda seed: seed // QUERIES_OF_A_NODE)]
     cases: list[Case] = []
     with ThreadPoolExecutor(int(os.environ.get("NODES", "2"))) as nodes:
