@@ -193,7 +193,7 @@ def test_a_query_stops_at_records_that_were_deleted_before_it_read_them(node: No
             assert process.stdout
             equal(1, json.loads(process.stdout.readline())["n"])
             process.send_signal(signal.SIGSTOP)
-            node.run("produce", "-t", "brief", stdin='{"n":2}\n{"n":3}\n')
+            node.run("produce", "-t", "brief", stdin='{"n":2}\n')
             for deleted in admin.delete_records([TopicPartition("brief", 0, 2)]).values():
                 deleted.result()
             process.send_signal(signal.SIGCONT)

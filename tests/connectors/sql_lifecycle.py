@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 
 from confluent_kafka import Consumer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from captured import Captured, Row
 from checks import IS_GATE, equal, eventually, run_tests
@@ -151,14 +151,21 @@ def test_a_query_is_paused_and_reset_as_one_unit(node: Node) -> None:
 
 
 def test_an_interrupted_reset_can_be_repeated(node: Node) -> None:
+    def limit_results(size: int) -> None:
+        admin = AdminClient({"bootstrap.servers": node.bootstrap})
+        entry = ConfigEntry("max.message.bytes", str(size), incremental_operation=AlterConfigOpType.SET)
+        topic = ConfigResource("topic", "again.lands", incremental_configs=[entry])
+        admin.incremental_alter_configs([topic])[topic].result()
+
     shop = Shop(node, "again")
     reset = ["pipeline", "reset", "again/s", "--to"]
     node.run("pipeline", "pause", "again/s")
-    node.run(*reset, "2020-01-01T00:00:00Z")
-    # A crash before its last step leaves the same.
-    node.run("topic", "delete", *shop.topics("__by"))
+    # No tombstone fits, so it stops after it has moved the offsets.
+    limit_results(62)
+    refused(node, "reset it again", *reset, "@2020-01-01T00:00:00Z")
+    limit_results(100_000)
     refused(node, "was interrupted", *reset, "end")
-    node.run(*reset, "2020-01-01T00:00:00Z")
+    node.run(*reset, "@2020-01-01T00:00:00Z")
     node.run("pipeline", "resume", "again/s")
     shop.sell()
     shop.check()
@@ -170,7 +177,8 @@ def test_a_later_rebuild_skips_the_rows_of_an_earlier_query(node: Node) -> None:
             "first": {"sql": f"SELECT max({column}) AS x FROM later.a", "to": "later.b"},
             "second": {"sql": f"SELECT {total}(x) AS x FROM later.b", "to": "later.c"},
         }
-        node.apply({"pipeline": "later", "topics": {"later.a": {"columns": "s text, n int"}}, "stages": queries})
+        topics = {"later.a": {"columns": "s text, n int"}, "later.b": {}, "later.c": {}}
+        node.apply({"pipeline": "later", "topics": topics, "stages": queries})
 
     apply("s", "max")
     produce(node, "later.a", [(0, {"s": "no number", "n": 3})])
