@@ -115,7 +115,13 @@ class Case:
         """Prefers a query that has results."""
         for attempt in self.attempts:
             self.query = Query(f"{self.seed}.{attempt}")
-            rows = len(self.expected())
+            try:
+                rows = len(self.expected())
+            except AssertionError as error:
+                # PostgreSQL flattens `(a OR b) OR c`, and then misses the group `a OR b`.
+                if "must appear in the GROUP BY clause" in str(error):
+                    continue
+                raise
             if rows <= ROWS_MAX and (rows or attempt):
                 break
 
