@@ -90,10 +90,12 @@ test('a word that was typed before the schema has loaded is completed', async (t
   const typed = new Promise((resolve) => (release = resolve));
   await page.route('**/v1/pipeline-schema', (route) => typed.then(() => route.continue()));
   await page.show('#/pipelines/+');
+  // The editor asks for completions sooner than it has the text checked: here for no word, and then for this one.
+  const problems = page.getByRole('list', { name: 'Problems' });
   await write(page, 'pipeline: early\nstages:\n  copy:\n    ');
+  await problems.waitFor();
   await page.keyboard.type('fr');
-  // The editor asks for completions sooner than it has the text checked.
-  await page.getByRole('list', { name: 'Problems' }).getByText('Line 4').first().waitFor();
+  await problems.getByText('Line 4').first().waitFor();
   assert.equal(await page.locator('.cm-tooltip-autocomplete').count(), 0);
   release();
   await complete(page, '', 'from');

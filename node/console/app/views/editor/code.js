@@ -45,8 +45,11 @@ function replaceSelection({ inputType, data }, view) {
 
 /** Tab is not bound to indentation, so that it leaves the editor. @param {{current: Props}} latest */
 function extensions(latest) {
-  /** @param {{state: cm.EditorState, pos: number, explicit: boolean}} context */
-  async function source({ state, pos, explicit }) {
+  /** @param {import('@codemirror/autocomplete').CompletionContext} context */
+  async function source(context) {
+    const { state, pos, explicit } = context;
+    // Otherwise CodeMirror waits for this answer while the user types on, and does not ask again if it is null.
+    context.addEventListener('abort', () => {}, { onDocChange: true });
     const found = await latest.current.complete(state.doc.toString(), pos);
     const isWanted = explicit || found.from < pos || state.sliceDoc(pos - 2, pos) === ': ';
     // With a whole word and nothing else to offer, Enter begins a new line.
