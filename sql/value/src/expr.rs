@@ -1,6 +1,7 @@
 //! Expressions whose types are resolved, and their evaluation.
 
 use std::cmp::Ordering;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +59,19 @@ pub enum Function {
 }
 
 impl Function {
+    /// Returns the orders of its operands for which a comparison is true.
+    #[inline(always)]
+    fn orders(&self) -> Option<RangeInclusive<Ordering>> {
+        Some(match self {
+            Self::Less => Ordering::Less..=Ordering::Less,
+            Self::LessOrEqual => Ordering::Less..=Ordering::Equal,
+            Self::Equal => Ordering::Equal..=Ordering::Equal,
+            Self::GreaterOrEqual => Ordering::Equal..=Ordering::Greater,
+            Self::Greater => Ordering::Greater..=Ordering::Greater,
+            _ => return None,
+        })
+    }
+
     /// Returns true if it can have so many operands.
     pub fn takes(&self, count: usize) -> bool {
         match self {
@@ -82,6 +96,25 @@ impl Expr {
         match self {
             Self::Call(function, operands) => call(function, operands, row),
             _ => self.lend(row, &mut None).cloned(),
+        }
+    }
+
+    /// Evaluates a condition. `None` is NULL.
+    #[inline]
+    pub fn truth(&self, row: &[Value]) -> Result<Option<bool>> {
+        match self {
+            Self::Call(function, operands) => truth_of_call(function, operands, row),
+            _ => self.lend(row, &mut None).map(truth_of),
+        }
+    }
+
+    /// Returns a column or a literal.
+    #[inline(always)]
+    fn known<'a>(&'a self, row: &'a [Value]) -> Option<&'a Value> {
+        match self {
+            Self::Column(index) => row.get(*index),
+            Self::Literal(value) => Some(value),
+            Self::Call(..) => None,
         }
     }
 
@@ -121,10 +154,35 @@ impl Expr {
     }
 }
 
-fn call(function: &Function, operands: &[Expr], row: &[Value]) -> Result<Value> {
+fn truth_of(value: &Value) -> Option<bool> {
+    if let Value::Bool(truth) = value { Some(*truth) } else { None }
+}
+
+/// Most conditions compare columns and literals. That needs no value in between.
+fn truth_of_call(function: &Function, operands: &[Expr], row: &[Value]) -> Result<Option<bool>> {
     match (function, operands) {
         (Function::And, _) => until(false, operands, row),
         (Function::Or, _) => until(true, operands, row),
+        (_, [a, b])
+            if let Some(orders) = function.orders()
+                && let Some((a, b)) = a.known(row).zip(b.known(row)) =>
+        {
+            Ok(compare(orders, a, b))
+        }
+        _ => call(function, operands, row).map(|value| truth_of(&value)),
+    }
+}
+
+#[inline(always)]
+fn compare(orders: RangeInclusive<Ordering>, a: &Value, b: &Value) -> Option<bool> {
+    (!a.is_null() && !b.is_null()).then(|| orders.contains(&a.compare(b)))
+}
+
+fn call(function: &Function, operands: &[Expr], row: &[Value]) -> Result<Value> {
+    match (function, operands) {
+        (Function::And | Function::Or, _) => {
+            Ok(truth_of_call(function, operands, row)?.map_or(Value::Null, Value::Bool))
+        }
         (Function::Case, _) => case(operands, row),
         (Function::Coalesce, _) => {
             let mut values = operands.iter().map(|operand| operand.eval(row));
@@ -153,21 +211,21 @@ fn call_with_many(function: &Function, operands: &[Expr], row: &[Value]) -> Resu
     apply(function, &values.iter().collect::<Vec<_>>())
 }
 
-fn until(decisive: bool, operands: &[Expr], row: &[Value]) -> Result<Value> {
+fn until(decisive: bool, operands: &[Expr], row: &[Value]) -> Result<Option<bool>> {
     let mut is_known = true;
     for operand in operands {
-        match operand.eval(row)? {
-            Value::Bool(truth) if truth == decisive => return Ok(Value::Bool(decisive)),
-            other => is_known &= !other.is_null(),
+        match operand.truth(row)? {
+            Some(truth) if truth == decisive => return Ok(Some(decisive)),
+            other => is_known &= other.is_some(),
         }
     }
-    Ok(if is_known { Value::Bool(!decisive) } else { Value::Null })
+    Ok(is_known.then_some(!decisive))
 }
 
 fn case(operands: &[Expr], row: &[Value]) -> Result<Value> {
     let (branches, default) = operands.as_chunks();
     for [condition, result] in branches {
-        if let Value::Bool(true) = condition.eval(row)? {
+        if condition.truth(row)? == Some(true) {
             return result.eval(row);
         }
     }
@@ -187,12 +245,10 @@ fn apply(function: &Function, values: &[&Value]) -> Result<Value> {
     match (function, values) {
         (Function::Builtin(_), _) if has_null => Ok(Value::Null),
         (Function::Builtin(builtin), _) => (builtin.run)(values),
-        (Function::Equal, [a, b]) => unless_null(a.compare(b).is_eq()),
+        (_, [a, b]) if let Some(orders) = function.orders() => {
+            Ok(compare(orders, a, b).map_or(Value::Null, Value::Bool))
+        }
         (Function::NotEqual, [a, b]) => unless_null(a.compare(b).is_ne()),
-        (Function::Less, [a, b]) => unless_null(a.compare(b).is_lt()),
-        (Function::LessOrEqual, [a, b]) => unless_null(a.compare(b).is_le()),
-        (Function::Greater, [a, b]) => unless_null(a.compare(b).is_gt()),
-        (Function::GreaterOrEqual, [a, b]) => unless_null(a.compare(b).is_ge()),
         (Function::Not, [a]) => unless_null(matches!(a, Value::Bool(false))),
         (Function::IsNull, _) => Ok(Value::Bool(has_null)),
         (Function::Cast(ty), [a]) => a.cast(*ty),

@@ -1,5 +1,6 @@
 //! Writes and reads times by a template such as `YYYY-MM-DD`: `to_char`, `to_timestamp` and `to_date`.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::times::make_date;
@@ -59,10 +60,38 @@ fn eat_word(rest: &mut &str, word: &str) -> Option<Case> {
     Some(case)
 }
 
-fn tokens(template: &str) -> Result<Rc<[Token]>> {
-    thread_local!(static TEMPLATES: Cache<Rc<[Token]>> = const { Cache::new() });
-    require(template.len() <= 1000, "the template is longer than 1000 bytes")?;
-    TEMPLATES.with(|templates| templates.get(template, || Ok(tokenize(template).into())))
+struct Template {
+    tokens: Vec<Token>,
+    is_empty: bool,
+    /// All local times in a period of this length have the same text. `None` if it shows fractions or zones.
+    period_us: Option<i64>,
+    /// The number of the period that was written last, and its text.
+    last: RefCell<Option<(i64, String)>>,
+}
+
+impl Template {
+    fn of(text: &str) -> Result<Rc<Self>> {
+        thread_local!(static TEMPLATES: Cache<Rc<Template>> = const { Cache::new() });
+        require(text.len() <= 1000, "the template is longer than 1000 bytes")?;
+        TEMPLATES.with(|templates| templates.get(text, || Ok(Rc::new(Self::new(text)))))
+    }
+
+    fn new(text: &str) -> Self {
+        let tokens = tokenize(text);
+        let period_us = |token: &Token| match *token {
+            Token::Pattern { name: "HH24" | "HH12" | "HH" | "AM" | "PM", .. } => Some(HOUR),
+            Token::Pattern { name: "MI", .. } => Some(MINUTE),
+            Token::Pattern { name: "SS", .. } => Some(SECOND),
+            Token::Pattern { name, .. } => date_piece(name, 0).map(|_| DAY),
+            Token::Plain(_) => Some(DAY),
+        };
+        Self {
+            period_us: tokens.iter().map(period_us).min().flatten(),
+            tokens,
+            is_empty: text.is_empty(),
+            last: RefCell::default(),
+        }
+    }
 }
 
 fn tokenize(mut rest: &str) -> Vec<Token> {
@@ -153,27 +182,34 @@ fn write_timestamp(at: i64, zone: Option<&Zone>, template: &str) -> Result<Optio
     }
     let offset = zone.map_or(0, |zone| zone.offset(at));
     let local = at + offset;
+    let template = Template::of(template)?;
+    let period = template.period_us.map(|period_us| local.div_euclid(period_us));
+    if let Some((_, text)) = template.last.borrow().as_ref().filter(|last| Some(last.0) == period) {
+        return Ok(Some(text.clone()));
+    }
     let offset_text = |needs_minutes| written(|out| write_offset(out, offset, needs_minutes));
-    write(template, &|name, is_padded| match name {
+    let text = write(&template, &|name, is_padded| match name {
         "TZ" => Some(Piece::Zone(zone.map(|zone| zone.abbreviation(at)).unwrap_or_default())),
         "OF" if is_padded => Some(Piece::Zone(offset_text(false).chars().take(6).collect())),
         "TZH" => Some(Piece::Zone(offset_text(true)[..3].to_owned())),
         "TZM" => Some(Piece::Zone(offset_text(true)[4..6].to_owned())),
         _ => time_piece(name, local.rem_euclid(DAY)).or_else(|| date_piece(name, local.div_euclid(DAY))),
-    })
+    })?;
+    template.last.replace(period.and_then(|period| Some(period).zip(text.clone())));
+    Ok(text)
 }
 
 fn write_interval(interval: Interval, template: &str) -> Result<Option<String>> {
     require(interval.micros >= 0 && interval.days >= 0, "to_char of a negative interval is not supported")?;
-    write(template, &|name, _| match name {
+    write(&*Template::of(template)?, &|name, _| match name {
         "DD" => Some(Piece::Number(interval.days.into(), 2)),
         _ => time_piece(name, interval.micros),
     })
 }
 
-fn write(template: &str, piece_of: &dyn Fn(&str, bool) -> Option<Piece>) -> Result<Option<String>> {
-    let mut out = String::with_capacity(template.len() + 8);
-    for token in tokens(template)?.iter() {
+fn write(template: &Template, piece_of: &dyn Fn(&str, bool) -> Option<Piece>) -> Result<Option<String>> {
+    let mut out = String::with_capacity(4 * template.tokens.len());
+    for token in &template.tokens {
         match *token {
             Token::Plain(c) => out.push(c),
             Token::Pattern { name, case, is_padded, ordinal } => {
@@ -189,7 +225,7 @@ fn write(template: &str, piece_of: &dyn Fn(&str, bool) -> Option<Piece>) -> Resu
             }
         }
     }
-    Ok((!template.is_empty()).then_some(out))
+    Ok((!template.is_empty).then_some(out))
 }
 
 fn push_number(out: &mut String, number: i64, width: usize, ordinal: Option<Case>) {
@@ -269,7 +305,8 @@ fn read_field(rest: &mut &str, name: &str, width: usize, is_packed: bool) -> Opt
 fn read(text: &str, template: &str) -> Result<(i32, i64, Option<i64>)> {
     let mismatch = || quoting(&format!("the text does not match the template {template:?}"), text);
     let is_separator = |c: char| c == ' ' || c.is_ascii_punctuation();
-    let tokens = tokens(template)?;
+    let template = Template::of(template)?;
+    let tokens = &template.tokens;
     let mut rest = text;
     let mut slots = [None; Slot::OffsetMinutes as usize + 1];
     let mut has_12_hours = false;
