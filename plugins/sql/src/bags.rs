@@ -27,12 +27,14 @@ struct Bag {
     /// Sorted by their upper bounds, which are exclusive.
     #[expect(clippy::vec_box, reason = "an insertion moves all later ones")]
     earlier: Vec<Box<(Vec<u8>, Page)>>,
+    /// The index of the earlier page that was used last.
+    recent: usize,
 }
 
 impl Bag {
     fn load(lasts: &State<Bytes>, key: &[u8]) -> Result<Self> {
         let last = lasts.get(key)?.map_or_else(|| Some(Page::default()), |bytes| Page::read(bytes.0));
-        Ok(Self { last: last.ok_or_else(malformed)?, earlier: Vec::new() })
+        Ok(Self { last: last.ok_or_else(malformed)?, earlier: Vec::new(), recent: 0 })
     }
 
     /// Returns the index of the first cached page that ends behind a member.
@@ -50,14 +52,20 @@ impl Bag {
         if compare(&self.last.lower, member).is_le() {
             return Ok((None, &mut self.last));
         }
-        let index = self.index_behind(member);
-        if self.earlier.get(index).is_none_or(|cached| compare(&cached.1.lower, member).is_gt()) {
-            let stored = pages.range([key, member, &[0]].concat(), [key, &self.last.lower, &[0]].concat())?;
-            let (name, bytes) = stored.expecting(1).next().ok_or_else(malformed)??;
-            let page = Page::read(bytes.0).ok_or_else(malformed)?;
-            self.earlier.insert(index, Box::new((name[key.len()..].to_vec(), page)));
+        let has_member = |(upper, page): &(Vec<u8>, Page)| {
+            compare(&page.lower, member).is_le() && compare(upper, member).is_gt()
+        };
+        if !self.earlier.get(self.recent).is_some_and(|cached| has_member(cached)) {
+            self.recent = self.index_behind(member);
+            if !self.earlier.get(self.recent).is_some_and(|cached| has_member(cached)) {
+                let stored =
+                    pages.range([key, member, &[0]].concat(), [key, &self.last.lower, &[0]].concat())?;
+                let (name, bytes) = stored.expecting(1).next().ok_or_else(malformed)??;
+                let page = Page::read(bytes.0).ok_or_else(malformed)?;
+                self.earlier.insert(self.recent, Box::new((name[key.len()..].to_vec(), page)));
+            }
         }
-        let (upper, page) = &mut *self.earlier[index];
+        let (upper, page) = &mut *self.earlier[self.recent];
         Ok((Some(upper), page))
     }
 }
@@ -106,7 +114,9 @@ impl Bags {
         }
         Entry { count, ..old }.write(&mut self.scratch);
         page.set(found, &self.scratch);
-        if let Err(index) = found {
+        if let Err(index) = found
+            && page.is_too_large()
+        {
             let parts = page.cuts(index).map(|cut| page.split(cut).map(|part| (page.lower.clone(), part)));
             for part in parts.into_iter().flatten() {
                 bag.earlier.insert(bag.index_behind(&part.0), Box::new(part));
@@ -127,19 +137,10 @@ impl Bags {
         let mut next: Option<Vec<u8>> = None;
         loop {
             let (upper, page) = bag.page(&self.pages, key, next.as_deref().unwrap_or(from))?;
-            let (Ok(mut index) | Err(mut index)) = if from.is_empty() { Ok(0) } else { page.search(from) };
-            while let Some(mut entry) = page.get(index) {
-                let before = (entry.count, entry.mark);
-                let continues = visit(&mut entry)?;
-                let stays = entry.count > 0;
-                if before != (entry.count, entry.mark) {
-                    entry.write(&mut self.scratch);
-                    page.set(Ok(index), &self.scratch);
-                }
-                if !continues {
-                    return Ok(false);
-                }
-                index += usize::from(stays);
+            let is_whole = from.is_empty() || next.is_some();
+            let (Ok(first) | Err(first)) = if is_whole { Ok(0) } else { page.search(from) };
+            if !page.walk(first, &mut self.scratch, &mut visit)? {
+                return Ok(false);
             }
             let Some(upper) = upper else { return Ok(true) };
             next = Some(upper.clone());
@@ -165,7 +166,7 @@ impl Bags {
         }
         removed.into_iter().try_for_each(|name| self.pages.delete(name))?;
         let mut added = 0;
-        for (key, Bag { last, earlier }) in self.cached.drain(..) {
+        for (key, Bag { last, earlier, .. }) in self.cached.drain(..) {
             for (upper, page) in earlier.iter().map(Box::as_ref).filter(|(_, page)| page.is_changed) {
                 self.pages.put([&key[..], upper].concat(), Bytes(page.to_bytes()))?;
             }

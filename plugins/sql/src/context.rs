@@ -36,12 +36,12 @@ pub(crate) trait Operator {
     ) -> Result<bool>;
 
     /// Handles a deadline of the agenda. Unlike with other methods, records can come in between.
-    fn due(&mut self, _due: &Due, _ctx: &mut Context<'_, '_>) -> Result<bool> {
+    fn due(&mut self, _due: &Due<'_>, _ctx: &mut Context<'_, '_>) -> Result<bool> {
         Ok(true)
     }
 
     /// Reads the state of the deadlines with these names, in one call of the host.
-    fn prefetch(&self, _names: &[Vec<u8>]) -> Result<()> {
+    fn prefetch(&self, _names: &[&[u8]]) -> Result<()> {
         Ok(())
     }
 
@@ -90,6 +90,8 @@ pub(crate) struct Shared {
     pub(crate) timers: Timers,
     pub(crate) late: Option<Late>,
     pub(crate) sequence: i64,
+    /// The event time up to which deadlines are being handled.
+    pub(crate) time_ms: i64,
     /// The rows that this call may still read or write.
     pub(crate) room: usize,
 }

@@ -8,13 +8,13 @@ use std::ops::Range;
 use millstream_sdk::description::WAITING_STORE;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sql_program::wire::{read_bytes, write_bytes};
 use millstream_sql_program::{self as program, Answer, Program};
-use millstream_sql_value::{read_int, write_int};
+use millstream_sql_value::{read_bytes, read_int, write_bytes, write_int};
 use serde::{Deserialize, Serialize};
 use table_rows::{WORK, begin_work, continue_at_once};
 
-use crate::agenda::{Agenda, Span};
+use crate::agenda::{Agenda, DueGroup, Span};
+use crate::bundles::BUNDLE_ROWS;
 use crate::context::{Context, Cursor, Operator, Shared, Task};
 use crate::emitter::Emitter;
 use crate::failures::Failures;
@@ -24,7 +24,6 @@ use crate::{functions, operators};
 /// The rows that a call may read or write, and those in addition for each of its records.
 const ROOM_OF_CALL: usize = if cfg!(test) { 20 } else { 20_000 };
 const ROOM_OF_RECORD: usize = if cfg!(test) { 1 } else { 16 };
-const PREFETCHED_DEADLINES: usize = 32;
 /// The name of a store, and its only key.
 const META: &str = "meta";
 
@@ -84,6 +83,7 @@ impl Driver {
                 timers: Timers::open()?,
                 late: program.late,
                 sequence: 0,
+                time_ms: 0,
                 room: 0,
             },
             work: Work {
@@ -187,7 +187,7 @@ impl Work {
             Task { key: record.key(), message: message(value, self.id)?, time_ms: self.event_time(ctx)? };
         self.meta.latest = self.meta.latest.max(record.timestamp());
         if !self.meta.is_busy() && ctx.has_room() {
-            ctx.shared.room += ROOM_OF_RECORD;
+            ctx.shared.room += ROOM_OF_RECORD * task.message.rows().take(BUNDLE_ROWS).count().max(1);
             if self.take(&task, ctx)? {
                 return Ok(());
             }
@@ -243,23 +243,25 @@ impl Work {
 
     fn meet_deadlines(&mut self, ctx: &mut Context<'_, '_>) -> Result<()> {
         let time_ms = self.event_time(ctx)?;
-        let mut done = None;
-        let mut count = 0;
-        while let Some(due) = ctx.shared.agenda.next(done.as_ref())?.filter(|due| due.at <= time_ms) {
-            if count % PREFETCHED_DEADLINES == 0 {
-                self.operator.prefetch(&ctx.shared.agenda.upcoming(
-                    &due,
-                    time_ms,
-                    PREFETCHED_DEADLINES,
-                )?)?;
+        ctx.shared.time_ms = time_ms;
+        let mut group = ctx.shared.agenda.next(&DueGroup::default(), 0, time_ms)?;
+        let mut continues = true;
+        while continues && !group.is_empty() {
+            self.operator.prefetch(&Vec::from_iter(group.iter().map(|due| due.name())))?;
+            let mut handled = 0;
+            for due in group.iter() {
+                if ctx.shared.agenda.is_overtaken(&due) {
+                    break;
+                }
+                ctx.target.at = due.at - self.delay_ms;
+                continues = ctx.has_room() && self.operator.due(&due, ctx)?;
+                if !continues {
+                    break;
+                }
+                ctx.spend(due.payload.len());
+                handled += 1;
             }
-            count += 1;
-            ctx.target.at = due.at - self.delay_ms;
-            if !ctx.has_room() || !self.operator.due(&due, ctx)? {
-                break;
-            }
-            ctx.spend(due.payload.len());
-            done = Some(due);
+            group = ctx.shared.agenda.next(&group, handled, time_ms)?;
         }
         Ok(())
     }

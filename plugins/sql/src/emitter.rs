@@ -4,7 +4,7 @@ use millstream_sdk::prelude::*;
 use millstream_sql_program::{Hop, Program, Step};
 use millstream_sql_value::{Failure, Value};
 
-use crate::rows::{Row, Target, evaluate};
+use crate::rows::{Row, Target, evaluate, holds};
 use crate::sinks::Writer;
 
 pub(crate) struct Emitter {
@@ -61,7 +61,7 @@ fn run(steps: &[Step], sink: &Writer, row: &mut Row, copies: &mut Vec<Row>) -> R
     for (index, step) in steps.iter().enumerate() {
         match step {
             Step::Filter(condition) => {
-                if !matches!(evaluate(condition, row)?, Value::Bool(true)) {
+                if !holds(condition, row)? {
                     return Ok(false);
                 }
             }

@@ -3,8 +3,7 @@
 use millstream_sdk::Result;
 use millstream_sdk::state::Bytes;
 use millstream_sql_program::Total;
-use millstream_sql_program::wire::{read_bytes, write_bytes};
-use millstream_sql_value::{read_int, write_int};
+use millstream_sql_value::{read_bytes, read_int, write_bytes, write_int};
 
 use crate::context::Context;
 use crate::rows::{Row, decoded, malformed};

@@ -10,10 +10,12 @@
 
 mod agenda;
 mod bags;
+mod bundles;
 mod context;
 mod driver;
 mod emitter;
 mod failures;
+mod finder;
 mod functions;
 mod group;
 mod operators;

@@ -1,19 +1,17 @@
 //! Makes rows of a user's records: JSON objects, or Debezium's envelopes.
 
-use std::ops::Range;
-
 use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::Expected;
 use millstream_sdk::description::{CHANGE_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
 use millstream_sql_program::{Field, Read, ReadMode};
-use millstream_sql_value::Value;
+use millstream_sql_value::{Type, Value};
 use millstream_value::scan;
-use millstream_value::search::is_equal;
 use record_identity::{canonical, hex, sha256};
 use table_rows::shuffle::{self, Change};
 
 use crate::emitter::Emitter;
+use crate::finder::{Finder, Wrapping};
 use crate::rows::{Row, Target};
 use crate::upsert::Upsert;
 
@@ -21,38 +19,23 @@ const AS_TABLE: &str = "if its topic is a table, give it `kind: table`; or add `
 
 pub(crate) struct Reader {
     read: Read,
-    members: Vec<Member>,
+    finder: Finder,
+    /// One for each field of the JSON value that is a column.
+    expected: Vec<Expected>,
     envelopes: Envelopes,
     row: Row,
 }
 
-/// A field of the JSON value that is a column.
-struct Member {
-    name: Vec<u8>,
-    expected: Expected,
-    /// Its place in the last value. Empty if it is missing.
-    place: Range<usize>,
-}
-
-/// The fields of the last value that may wrap its row.
-#[derive(Default)]
-struct Wrapping {
-    has_op: bool,
-    has_schema: bool,
-    payload: Option<Range<usize>>,
-    fields: usize,
-}
-
 impl Reader {
     pub(crate) fn new(read: Read) -> Result<Self> {
-        let member = |field: &Field| match field {
-            Field::Json(name, _) => {
-                Some(Member { name: name.clone().into_bytes(), expected: Expected::field(name), place: 0..0 })
-            }
-            _ => None,
+        let names = || {
+            read.fields
+                .iter()
+                .filter_map(|field| if let Field::Json(name, _) = field { Some(&name[..]) } else { None })
         };
-        let members = read.fields.iter().filter_map(member).collect();
-        Ok(Self { read, members, envelopes: Envelopes::new()?, row: Row::new() })
+        let finder = Finder::new(names());
+        let expected = names().map(Expected::field).collect();
+        Ok(Self { read, finder, expected, envelopes: Envelopes::new()?, row: Row::new() })
     }
 
     pub(crate) fn read(&mut self, emitter: &mut Emitter, target: &mut Target<'_, '_>) -> Result<()> {
@@ -61,7 +44,7 @@ impl Reader {
         }
         let record = target.record;
         if let Some(json) = record.value().filter(|_| record.header(CHANGE_HEADER).is_none())
-            && self.find(json).is_some_and(|found| !found.has_op && !found.has_schema)
+            && self.finder.find(json).is_some_and(|found| !found.has_op && !found.has_schema)
         {
             self.convert(json, false, target)?;
             return emitter.emit(&mut self.row, 1, target);
@@ -125,53 +108,20 @@ impl Reader {
             None => target.record.bytes()?,
         };
         json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
-        let mut found = self.find(json);
+        let mut found = self.finder.find(json);
         if let Some(Wrapping { has_schema: true, payload: Some(payload), fields: 2, .. }) = &found
-            && self.members.iter().all(|member| member.place.is_empty())
+            && self.finder.places().all(|place| place.is_empty())
         {
             json = &json[payload.clone()];
-            found = self.find(json);
+            found = self.finder.find(json);
         }
-        if found.is_none() && !self.members.is_empty() {
+        if found.is_none() && !self.expected.is_empty() {
             return Err(match scan::whole(json, |at| scan::value_end(json, at, 0)) {
                 Some(_) => Error::reject("the value is not a JSON object"),
                 None => Error::reject(scan::mistake(json)),
             });
         }
         self.convert(json, change.envelope.is_some() || change.mark.is_some(), target)
-    }
-
-    /// Notes the places of the columns. Returns `None` unless the value is a JSON object.
-    #[cfg_attr(target_family = "wasm", target_feature(enable = "simd128"))]
-    fn find(&mut self, json: &[u8]) -> Option<Wrapping> {
-        self.members.iter_mut().for_each(|member| member.place = 0..0);
-        let mut found = Wrapping::default();
-        let start = scan::after_blanks(json, 0);
-        if *json.get(start)? != b'{' {
-            return None;
-        }
-        let end = scan::object_end(json, start, |name, at| {
-            let end = scan::value_end(json, at, 1)?;
-            let unescaped;
-            let name = if name.is_plain {
-                json.get(name.place.start + 1..name.place.end - 1)?
-            } else {
-                unescaped = name.text(json)?;
-                unescaped.as_bytes()
-            };
-            if let Some(member) = self.members.iter_mut().find(|member| is_equal(&member.name, name)) {
-                member.place = at..end;
-            }
-            match name {
-                b"op" => found.has_op = true,
-                b"schema" => found.has_schema = true,
-                b"payload" => found.payload = Some(at..end),
-                _ => {}
-            }
-            found.fields += 1;
-            Some(end)
-        })?;
-        (scan::after_blanks(json, end) == json.len()).then_some(found)
     }
 
     /// Makes a row of the places that were found, and tells the host its time.
@@ -182,19 +132,17 @@ impl Reader {
             Some(Ok(text)) => Ok(Value::Text(text.into())),
             Some(Err(_)) => Err(not_text(name)),
         };
-        let mut members = self.members.iter();
+        let mut members = self.expected.iter().zip(self.finder.places());
         self.row.clear();
         for field in &self.read.fields {
             self.row.push(match field {
                 Field::Json(name, ty) => {
-                    let member = members.next().expect("each such field has a member");
-                    member.expected.note(!member.place.is_empty());
-                    let json = str::from_utf8(&json[member.place.clone()]).map_err(|_| not_text(name))?;
-                    if json == UNCHANGED {
-                        table_rows::check_whole(json)?;
+                    let (expected, place) = members.next().expect("each such field has a place");
+                    expected.note(!place.is_empty());
+                    match Value::from_plain_json(&json[place.clone()], *ty) {
+                        Some(value) => value,
+                        None => column(name, &json[place], *ty, is_captured)?,
                     }
-                    Value::from_json(if json.is_empty() { "null" } else { json }, *ty, is_captured)
-                        .map_err(|failure| Error::reject(format!("column {name:?}: {failure}")))?
                 }
                 Field::Key => text("_key", record.key())?,
                 Field::Value => text("_value", record.value())?,
@@ -213,6 +161,17 @@ impl Reader {
         }
         Ok(())
     }
+}
+
+/// Reads a JSON value. Without bytes, the field is missing.
+#[inline]
+fn column(name: &str, json: &[u8], ty: Type, is_captured: bool) -> Result<Value> {
+    let json = str::from_utf8(json).map_err(|_| not_text(name))?;
+    if json == UNCHANGED {
+        table_rows::check_whole(json)?;
+    }
+    Value::from_json(if json.is_empty() { "null" } else { json }, ty, is_captured)
+        .map_err(|failure| Error::reject(format!("column {name:?}: {failure}")))
 }
 
 fn not_text(column: &str) -> Error {

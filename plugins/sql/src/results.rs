@@ -2,7 +2,7 @@
 
 use millstream_sdk::prelude::*;
 use millstream_sql_program::{Named, ResultKey, Results, SORT_HEADER, Sort};
-use millstream_sql_value::{Type, Value};
+use millstream_sql_value::{Type, Value, append};
 
 use crate::rows::{Map, Target, entry};
 
@@ -44,7 +44,7 @@ impl Object {
         out.clear();
         out.push(b'{');
         for (start, named) in &self.0 {
-            out.extend_from_slice(start);
+            append(out, start);
             let first = out.len();
             match &row[named.column] {
                 Value::Jsonb(json) if is_key => Value::Text(json.clone()).write_json(Type::Text, out),

@@ -42,7 +42,7 @@ impl<'a, 'o> Target<'a, 'o> {
 }
 
 /// Compares words. In WebAssembly, the standard library compares byte by byte.
-#[inline]
+#[inline(always)]
 pub(crate) fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
     while let Some((first, second)) = one.split_first_chunk().zip(other.split_first_chunk()) {
         let difference = u64::from_le_bytes(*first.0) ^ u64::from_le_bytes(*second.0);
@@ -91,7 +91,7 @@ pub(crate) fn message(value: Option<&[u8]>, id: u32) -> Result<Message<'_>> {
 }
 
 pub(crate) fn decoded(bytes: &[u8]) -> Result<Row> {
-    let mut row = Vec::with_capacity(8);
+    let mut row = Vec::with_capacity(16);
     read_row(bytes, &mut row).ok_or_else(malformed)?;
     Ok(row)
 }
@@ -125,12 +125,26 @@ pub(crate) fn first_number(bytes: &[u8]) -> Result<i64> {
 
 #[inline]
 pub(crate) fn evaluate(formula: &Formula, row: &[Value]) -> Result<Value, Failure> {
-    formula.expr.eval(row).map_err(|failure| Failure(format!("{failure}, in {}", formula.label)))
+    formula.expr.eval(row).map_err(|failure| labelled(formula, &failure))
+}
+
+#[inline]
+pub(crate) fn holds(condition: &Formula, row: &[Value]) -> Result<bool, Failure> {
+    condition
+        .expr
+        .truth(row)
+        .map(|truth| truth == Some(true))
+        .map_err(|failure| labelled(condition, &failure))
+}
+
+#[cold]
+fn labelled(formula: &Formula, failure: &Failure) -> Failure {
+    Failure(format!("{failure}, in {}", formula.label))
 }
 
 pub(crate) fn all_hold(conditions: &[Formula], row: &[Value]) -> Result<bool, Failure> {
     for condition in conditions {
-        if !matches!(evaluate(condition, row)?, Value::Bool(true)) {
+        if !holds(condition, row)? {
             return Ok(false);
         }
     }

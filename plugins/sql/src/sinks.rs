@@ -7,6 +7,7 @@ use millstream_sql_program::wire::{Message, NULL_KEY, RIGHT};
 use millstream_sql_program::{Ask, ERROR_HEADER, Shortlist, Shuffle, Sink};
 use millstream_sql_value::{Failure, Value};
 
+use crate::bundles::Bundles;
 use crate::functions::{self, ROW_HEADER};
 use crate::results::ResultWriter;
 use crate::rows::{Map, Target, encode, encode_key, entry};
@@ -24,6 +25,7 @@ pub(crate) struct Writer {
     /// The columns that reach a state.
     stored: Vec<usize>,
     netted: Map<Netted>,
+    bundles: Bundles,
     partials: Map<Partial>,
     shortlists: Shortlists,
     pub(crate) results: Option<ResultWriter>,
@@ -57,6 +59,7 @@ impl Writer {
             sink,
             stored,
             netted: Map::default(),
+            bundles: Bundles::default(),
             partials: Map::default(),
             shortlists: Shortlists::default(),
             latest: 0,
@@ -92,6 +95,9 @@ impl Writer {
                         entry(&mut self.netted, &self.key, || Ok(Netted { flags, rows: Vec::new() }))?;
                     netted.rows.push((self.row.clone(), weight));
                     return Ok(());
+                }
+                if shuffle.is_bundled && !has_null {
+                    return self.bundles.add((self.id, flags), &self.key, (&self.row, weight), target);
                 }
                 Message::begin(&mut self.value, self.id, flags, &[]);
                 Message::add_row(&mut self.value, &self.row, weight);
@@ -147,12 +153,16 @@ impl Writer {
     }
 
     pub(crate) fn holds_rows(&self) -> bool {
-        !self.netted.is_empty() || !self.partials.is_empty() || !self.shortlists.groups.is_empty()
+        !(self.netted.is_empty()
+            && self.bundles.is_empty()
+            && self.partials.is_empty()
+            && self.shortlists.groups.is_empty())
     }
 
     pub(crate) fn flush(&mut self, target: &mut Target<'_, '_>) -> Result<()> {
         // The host would take an earlier timestamp than the record's for a delay, and hold event time back by it.
         target.at = target.at.max(take(&mut self.latest));
+        self.bundles.flush(target)?;
         for (key, partial) in self.partials.drain(..) {
             partial.write(self.id, &mut self.row, &mut self.value);
             target.output().key(partial.shuffle_key.unwrap_or(key)).value(&self.value[..]).emit()?;

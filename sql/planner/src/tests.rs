@@ -1,7 +1,7 @@
 //! Checks plans and refusals. plugins/sql runs the plans.
 
 use crate::{
-    Catalog, Input, InputKind, Options, Query, Signature, SqlError, Type, inputs, parse_columns, plan,
+    Catalog, Input, InputKind, Link, Options, Query, Signature, SqlError, Type, inputs, parse_columns, plan,
 };
 
 fn planned(text: &str) -> Result<Query, SqlError> {
@@ -49,6 +49,20 @@ fn a_query_is_cut_where_its_key_changes() {
         let names: Vec<&str> = query.pieces.iter().map(|piece| piece.name.as_str()).collect();
         let kind = if query.is_table { "table" } else { "events" };
         assert_eq!(format!("{}{kind} ({})", names.join(" "), query.columns.key.join(" ")), expect, "{text}");
+    }
+}
+
+#[test]
+fn events_share_a_record_only_if_no_result_has_their_timestamps() {
+    for (text, expect) in [
+        ("SELECT e.id FROM e JOIN e2 USING (k)", 0),
+        ("SELECT k, count(*) FROM e JOIN e2 USING (k) GROUP BY k", 2),
+        ("SELECT id FROM session(e, createdAt, '1 s', k)", 1),
+        ("SELECT e.id, v.total FROM e JOIN a FOR SYSTEM_TIME AS OF e.createdAt AS v ON v.id = e.k", 1),
+    ] {
+        let links = planned(text).unwrap().pieces.into_iter().flat_map(|piece| piece.links);
+        let is_bundled = |link: &Link| matches!(link, Link::Program { config, .. } if config["sink"]["shuffle"]["is_bundled"] == true);
+        assert_eq!(links.filter(is_bundled).count(), expect, "{text}");
     }
 }
 

@@ -112,6 +112,9 @@ pub struct Shuffle {
     pub is_right: bool,
     /// True if the changes of a key are added up in each call, and share a record.
     pub is_netted: bool,
+    /// True if the events of a key may share a record, and so lose their own timestamps.
+    #[serde(default)]
+    pub is_bundled: bool,
 }
 
 /// Adds up the rows of each group before they are shuffled.

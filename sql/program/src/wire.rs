@@ -1,6 +1,6 @@
 //! The values of a shuffle's records. docs/internals/format.md has their layout.
 
-use millstream_sql_value::{Type, Value, read_int, write_int};
+use millstream_sql_value::{Type, Value, read_bytes, read_int, write_bytes, write_int};
 
 /// No text begins with this byte.
 const FORMAT: u8 = 0xF5;
@@ -45,18 +45,6 @@ impl<'a> Message<'a> {
             Some((read_bytes(&mut self.rows)?, weight))
         })
     }
-}
-
-#[inline]
-pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    write_int(out, bytes.len() as i64);
-    out.extend_from_slice(bytes);
-}
-
-#[inline]
-pub fn read_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = usize::try_from(read_int(rest)?).ok()?;
-    rest.split_off(..length)
 }
 
 /// Appends the values of a row.

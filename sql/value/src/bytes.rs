@@ -1,9 +1,36 @@
 //! Integers and strings as bytes: compact, sortable, or as text.
 
-/// Appends a zigzag varint.
+/// Appends bytes. In WebAssembly, a copy of a variable length calls the host, which takes longer than a few fixed ones.
 #[inline]
+pub fn append(out: &mut Vec<u8>, bytes: &[u8]) {
+    match bytes.len() {
+        0..4 => bytes.iter().for_each(|byte| out.push(*byte)),
+        4..8 => append_ends::<4>(out, bytes),
+        8..16 => append_ends::<8>(out, bytes),
+        16..=32 => append_ends::<16>(out, bytes),
+        _ => out.extend_from_slice(bytes),
+    }
+}
+
+/// Appends `N` to `2 * N` bytes, as two parts that overlap.
+#[inline(always)]
+fn append_ends<const N: usize>(out: &mut Vec<u8>, bytes: &[u8]) {
+    let last_start = bytes.len() - N;
+    out.extend_from_slice(&bytes[..N]);
+    out.truncate(out.len() - N + last_start);
+    out.extend_from_slice(&bytes[last_start..][..N]);
+}
+
+/// Appends a zigzag varint.
+#[inline(always)]
 pub fn write_int(out: &mut Vec<u8>, number: i64) {
-    let mut rest = ((number << 1) ^ (number >> 63)) as u64;
+    match ((number << 1) ^ (number >> 63)) as u64 {
+        small @ ..0x80 => out.push(small as u8),
+        large => write_long(out, large),
+    }
+}
+
+fn write_long(out: &mut Vec<u8>, mut rest: u64) {
     while rest >= 0x80 {
         out.push(rest as u8 | 0x80);
         rest >>= 7;
@@ -12,8 +39,18 @@ pub fn write_int(out: &mut Vec<u8>, number: i64) {
 }
 
 /// Reads a zigzag varint, and moves behind it.
-#[inline]
+#[inline(always)]
 pub fn read_int(input: &mut &[u8]) -> Option<i64> {
+    let (bits, rest) = match **input {
+        [low @ ..0x80, ref rest @ ..] => (i64::from(low), rest),
+        [low, high @ ..0x80, ref rest @ ..] => (i64::from(low & 0x7f) | i64::from(high) << 7, rest),
+        _ => return read_long(input),
+    };
+    *input = rest;
+    Some((bits >> 1) ^ -(bits & 1))
+}
+
+fn read_long(input: &mut &[u8]) -> Option<i64> {
     let mut bits = 0;
     for (at, &byte) in input.iter().take(10).enumerate() {
         bits |= u64::from(byte & 0x7f) << (7 * at);
@@ -29,13 +66,16 @@ pub(crate) fn read_as<T: TryFrom<i64>>(input: &mut &[u8]) -> Option<T> {
     read_int(input)?.try_into().ok()
 }
 
-pub(crate) fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+/// Appends bytes behind their length.
+#[inline]
+pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     write_int(out, bytes.len() as i64);
-    out.extend_from_slice(bytes);
+    append(out, bytes);
 }
 
-pub(crate) fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length: usize = read_as(input)?;
+#[inline(always)]
+pub fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(read_int(input)?).ok()?;
     input.split_off(..length)
 }
 
@@ -51,13 +91,17 @@ pub(crate) fn write_int_key(out: &mut Vec<u8>, number: i64) {
 
 /// UTF-8 has no byte above 0xf4, so adding 2 makes room for the end mark without escapes.
 pub(crate) fn write_text_key(out: &mut Vec<u8>, text: &str) {
-    out.extend(text.bytes().map(|byte| byte + 2));
+    let (words, rest) = text.as_bytes().as_chunks();
+    for word in words {
+        out.extend_from_slice(&(u64::from_le_bytes(*word) + u64::from_le_bytes([2; 8])).to_le_bytes());
+    }
+    out.extend(rest.iter().map(|byte| byte + 2));
     out.push(1);
 }
 
 #[inline]
 pub(crate) fn write_decimal(out: &mut Vec<u8>, number: i64) {
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    append(out, itoa::Buffer::new().format(number).as_bytes());
 }
 
 /// Returns the UTF-8 that `write` appends.

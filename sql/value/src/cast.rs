@@ -103,10 +103,12 @@ impl Value {
             Type::Float8 => Self::Float(float::parse(text)?),
             Type::Date => Self::Date(time_text::parse_date(text)?),
             Type::Time => Self::Time(time_text::parse_time(text)?),
-            Type::Timestamp | Type::Timestamptz => Self::Timestamp(match time_text::parse_plain(text) {
-                Some(at) => at,
-                None => time_text::parse_timestamp(text, (ty == Type::Timestamptz).then_some(&UTC))?,
-            }),
+            Type::Timestamp | Type::Timestamptz => {
+                Self::Timestamp(match time_text::parse_plain(text.as_bytes()) {
+                    Some(at) => at,
+                    None => time_text::parse_timestamp(text, (ty == Type::Timestamptz).then_some(&UTC))?,
+                })
+            }
             Type::Interval => Self::Interval(Interval::parse(text)?),
             Type::Jsonb => Self::Jsonb(jsonb::parse(text)?.into()),
             Type::Uuid => Self::Uuid(parse_uuid(text).ok_or_else(invalid)?),

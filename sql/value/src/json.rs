@@ -10,7 +10,7 @@ use crate::failure::{Result, failure, invalid};
 use crate::float::Float;
 use crate::jsonb::{self, Shape};
 use crate::numeric::Numeric;
-use crate::time_text::write_timestamp;
+use crate::time_text::{parse_plain, write_timestamp};
 use crate::types::Type;
 use crate::value::Value;
 use crate::zone::UTC;
@@ -53,6 +53,22 @@ fn write_float(out: &mut Vec<u8>, number: impl Float) {
 }
 
 impl Value {
+    /// Does the same as [`Self::from_json`] for the usual forms of integers and timestamps, which need no check of UTF-8.
+    #[inline(always)]
+    pub fn from_plain_json(json: &[u8], ty: Type) -> Option<Self> {
+        match (ty, json) {
+            (Type::Int2 | Type::Int4 | Type::Int8, _) if (1..=18).contains(&json.len()) => {
+                let add =
+                    |sum: i64, byte: &u8| byte.is_ascii_digit().then(|| sum * 10 + i64::from(byte - b'0'));
+                integer(Some(json.iter().try_fold(0, add)?), ty).ok()
+            }
+            (Type::Timestamp | Type::Timestamptz, [b'"', text @ .., b'"']) => {
+                parse_plain(text).map(Self::Timestamp)
+            }
+            _ => None,
+        }
+    }
+
     /// Reads one valid JSON value without blanks around it. In a captured row, a string holds the text of a `jsonb`.
     pub fn from_json(json: &str, ty: Type, is_captured: bool) -> Result<Self> {
         match (Shape::of(json), ty) {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use millstream_value::search::{CONTROL, first};
 use millstream_value::{scan, unescape};
 
-use crate::bytes::{write_int_key, write_text_key};
+use crate::bytes::{append, write_int_key, write_text_key};
 use crate::failure::{Result, check_size, invalid};
 use crate::numeric::Numeric;
 
@@ -58,7 +58,7 @@ pub(crate) fn write_string(out: &mut Vec<u8>, text: &str) {
         return;
     }
     out.push(b'"');
-    out.extend_from_slice(text.as_bytes());
+    append(out, text.as_bytes());
     out.push(b'"');
 }
 

@@ -28,7 +28,7 @@ mod whole;
 mod zone;
 
 pub use builtin::Builtin;
-pub use bytes::{read_int, write_int};
+pub use bytes::{append, read_bytes, read_int, write_bytes, write_int};
 pub use expr::{Expr, Function};
 pub use failure::Failure;
 pub use functions::builtins;

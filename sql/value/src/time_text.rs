@@ -7,8 +7,8 @@ use crate::zone::Zone;
 
 /// Reads `2024-01-02T03:04:05[.678][Z]` quickly. Returns `None` for any other form.
 #[inline]
-pub(crate) fn parse_plain(text: &str) -> Option<i64> {
-    let (start, rest) = text.as_bytes().split_first_chunk::<19>()?;
+pub(crate) fn parse_plain(text: &[u8]) -> Option<i64> {
+    let (start, rest) = text.split_first_chunk::<19>()?;
     if !matches!([start[4], start[7], start[10], start[13], start[16]], [b'-', b'-', b'T' | b' ', b':', b':'])
     {
         return None;

@@ -1,6 +1,8 @@
 //! Checks the binary, key and JSON forms of values, and sums, with seeded random values.
 
-use millstream_sql_value::{Expr, Function, Interval, Sum, Type, Value, builtins};
+use millstream_sql_value::{
+    Expr, Function, Interval, Sum, Type, Value, builtins, read_bytes, read_int, write_bytes, write_int,
+};
 
 const NUMERIC: Type = Type::Numeric(None);
 #[rustfmt::skip]
@@ -199,5 +201,57 @@ fn stored_expressions_keep_their_form_and_are_checked() {
     let deep = format!(r#"[{{"column":0}}{}]"#, r#",{"call":["not",1]}"#.repeat(Expr::DEPTH_MAX));
     for wrong in ["[]", r#"[{"call":["not",1]}]"#, r#"[{"column":0},{"call":["equal",1]}]"#, &deep] {
         assert!(serde_json::from_str::<Expr>(wrong).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn bytes_and_integers_of_each_length_are_read_back() {
+    let text = Vec::from_iter(0..70);
+    for length in 0..text.len() {
+        let edge = i64::MAX >> length.min(63);
+        let numbers = [edge, edge.wrapping_add(1), -edge, -edge - 1];
+        let written = bytes(|out| {
+            write_bytes(out, &text[..length]);
+            numbers.iter().for_each(|number| write_int(out, *number));
+        });
+        let rest = &mut &written[..];
+        assert_eq!(read_bytes(rest), Some(&text[..length]));
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| read_int(rest))), numbers);
+    }
+}
+
+#[test]
+fn plain_json_is_read_like_all_json() {
+    let texts = r#"0 7 -7 32768 2147483648 999999999999999999 9999999999999999999 1.0 1e2 null "7" "2026-02-30T00:00:00"
+        "2026-01-02T03:04:05.678Z" "2026-01-02T03:04:05+02:00" "2026-01-02T24:00:00""#;
+    let mut plain = 0;
+    for json in texts.split_whitespace() {
+        for ty in TYPES.into_iter().chain([Type::Int2, Type::Int4]) {
+            if let Some(value) = Value::from_plain_json(json.as_bytes(), ty) {
+                assert_eq!(Value::from_json(json, ty, false), Ok(value), "{json} as {ty}");
+                plain += 1;
+            }
+        }
+    }
+    assert_eq!(plain, 14);
+}
+
+#[test]
+fn to_char_does_not_depend_on_the_time_before() {
+    let to_char = builtins().find(|builtin| builtin.name == "to_char" && builtin.takes[0] == Type::Timestamp);
+    let text = |at: i64, template: &str| {
+        let operands = [Value::Timestamp(at), Value::Text(template.into())].map(Expr::Literal);
+        Expr::Call(Function::Builtin(to_char.expect("it is built in")), operands.into()).eval(&[])
+    };
+    let mut random = Random(5);
+    for template in ["YYYY-MM-DD", "Dy IW", "HH12 AM", "HH24:MI", "MI:SS", "SSSS", "DD MS"] {
+        let mut at = -100_000_000_000;
+        for _ in 0..300 {
+            at += 1 << random.below(37);
+            // Microseconds make the text new for each time.
+            let whole = text(at, &format!("{template} US")).expect("the patterns are supported");
+            let expected = whole.text().rsplit_once(' ').map(|(start, _)| Value::Text(start.into()));
+            assert_eq!(text(at, template).ok(), expected, "{at} as {template}");
+        }
     }
 }

@@ -1,9 +1,10 @@
 //! Sorted entries in one value of the state. They are read and changed in their stored form.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
-use millstream_sql_program::wire::{read_bytes, write_bytes};
-use millstream_sql_value::{read_int, write_int};
+use millstream_sdk::Result;
+use millstream_sql_value::{append, read_bytes, read_int, write_bytes, write_int};
 
 use crate::rows;
 
@@ -26,6 +27,7 @@ impl<'a> Entry<'a> {
         Self { member, payload, count: 1, mark: 0 }
     }
 
+    #[inline(always)]
     fn read(rest: &mut &'a [u8]) -> Option<Self> {
         Some(Self {
             member: read_bytes(rest)?,
@@ -87,43 +89,86 @@ impl Page {
         self.places.is_empty()
     }
 
+    #[inline(always)]
     pub(super) fn get(&self, index: usize) -> Option<Entry<'_>> {
         Entry::read(&mut &self.bytes[self.places.get(index)?.clone()])
     }
 
     /// Returns the index of a member, or else the one that it would get.
     pub(super) fn search(&self, member: &[u8]) -> Result<usize, usize> {
-        let compare = |place: &Range<usize>| {
-            rows::compare(read_bytes(&mut &self.bytes[place.clone()]).unwrap_or_default(), member)
-        };
-        // Most members are times or sequence numbers.
-        if self.places.last().is_none_or(|last| compare(last).is_lt()) {
-            return Err(self.places.len());
+        let mut candidates = 0..self.places.len();
+        // Most members are times or sequence numbers, so the last entry is tried first.
+        let mut index = candidates.end.saturating_sub(1);
+        while !candidates.is_empty() {
+            let known = read_bytes(&mut &self.bytes[self.places[index].start..]).unwrap_or_default();
+            match rows::compare(known, member) {
+                Ordering::Less => candidates.start = index + 1,
+                Ordering::Equal => return Ok(index),
+                Ordering::Greater => candidates.end = index,
+            }
+            index = candidates.start.midpoint(candidates.end);
         }
-        self.places.binary_search_by(compare)
+        Err(candidates.start)
+    }
+
+    /// Visits the entries from an index on, as `Bags::walk` does.
+    pub(super) fn walk(
+        &mut self,
+        first: usize,
+        scratch: &mut Vec<u8>,
+        visit: &mut impl FnMut(&mut Entry<'_>) -> Result<bool>,
+    ) -> Result<bool> {
+        // The places of removed entries are gathered here, so that the later ones move only once.
+        let mut removed = first..first;
+        let mut continues = Ok(true);
+        while let Ok(true) = continues
+            && let Some(mut entry) = self.get(removed.end)
+        {
+            let before = (entry.count, entry.mark);
+            continues = visit(&mut entry);
+            if entry.count <= 0 {
+                self.size -= self.places[removed.end].len();
+            } else {
+                if before != (entry.count, entry.mark) {
+                    entry.write(scratch);
+                    self.set(Ok(removed.end), scratch);
+                }
+                self.places.swap(removed.start, removed.end);
+                removed.start += 1;
+            }
+            removed.end += 1;
+        }
+        if !removed.is_empty() {
+            self.is_changed = true;
+            self.places.drain(removed);
+        }
+        continues
     }
 
     /// Replaces or inserts an entry, at a result of [`Self::search`]. Empty bytes remove it.
     pub(super) fn set(&mut self, found: Result<usize, usize>, entry: &[u8]) {
         self.is_changed = true;
-        let (Ok(index) | Err(index)) = found;
-        if found.is_ok() {
-            let old = self.places[index].clone();
-            if old.len() == entry.len() {
-                return self.bytes[old].copy_from_slice(entry);
+        let new = self.bytes.len()..self.bytes.len() + entry.len();
+        match found {
+            Ok(index) if self.places[index].len() == entry.len() => {
+                return self.bytes[self.places[index].clone()].copy_from_slice(entry);
             }
-            self.size -= self.places.remove(index).len();
+            Ok(index) if entry.is_empty() => self.size -= self.places.remove(index).len(),
+            Ok(index) => self.size -= std::mem::replace(&mut self.places[index], new).len(),
+            Err(_) if entry.is_empty() => {}
+            Err(index) => self.places.insert(index, new),
         }
-        if !entry.is_empty() {
-            self.places.insert(index, self.bytes.len()..self.bytes.len() + entry.len());
-            self.bytes.extend_from_slice(entry);
-            self.size += entry.len();
-        }
+        append(&mut self.bytes, entry);
+        self.size += entry.len();
+    }
+
+    pub(super) fn is_too_large(&self) -> bool {
+        self.size > PAGE_BYTES
     }
 
     /// If the page is too large, moves the entries before `index` to a new one. That ends at the new `lower` of this one.
     pub(super) fn split(&mut self, index: usize) -> Option<Self> {
-        if self.size <= PAGE_BYTES {
+        if !self.is_too_large() {
             return None;
         }
         let before = self.get(index.checked_sub(1)?)?.member;

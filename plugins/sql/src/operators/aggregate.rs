@@ -99,11 +99,11 @@ impl Operator for Groups {
         Ok(true)
     }
 
-    fn prefetch(&self, names: &[Vec<u8>]) -> Result<()> {
-        self.stored.prefetch_keys(names.iter().map(Vec::as_slice))
+    fn prefetch(&self, names: &[&[u8]]) -> Result<()> {
+        self.stored.prefetch_keys(names.iter().copied())
     }
 
-    fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
+    fn due(&mut self, due: &Due<'_>, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let key = due.name();
         if self.plan.totals.iter().any(|total| total.keeps_values) {
             let is_empty = self.values.walk(key, &[], |entry| {

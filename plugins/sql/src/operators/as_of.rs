@@ -74,12 +74,12 @@ impl Operator for Versions {
         Ok(true)
     }
 
-    fn prefetch(&self, names: &[Vec<u8>]) -> Result<()> {
+    fn prefetch(&self, names: &[&[u8]]) -> Result<()> {
         self.versions.prefetch(names.iter().map(|name| &name[8..]))
     }
 
-    fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
-        let row = decoded(&due.payload)?;
+    fn due(&mut self, due: &Due<'_>, ctx: &mut Context<'_, '_>) -> Result<bool> {
+        let row = decoded(due.payload)?;
         let time_us = self.plan.times[0].time_of(&row).ok_or_else(malformed)?;
         let from = ordered(time_us.saturating_sub(self.plan.is_strict.into())).map(|byte| !byte);
         let read = |version: Entry<'_>| (version.mark > 0).then(|| decoded(version.payload));

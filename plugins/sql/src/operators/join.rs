@@ -197,17 +197,17 @@ impl Operator for Sides {
         Ok(true)
     }
 
-    fn prefetch(&self, names: &[Vec<u8>]) -> Result<()> {
+    fn prefetch(&self, names: &[&[u8]]) -> Result<()> {
         if let Some(Within { waiting: Some(side), .. }) = self.plan.within {
             return self.sides[1 - side].prefetch(names.iter().filter_map(|name| name.get(SEQUENCE_BYTES..)));
         }
-        self.sides.iter().try_for_each(|rows| rows.prefetch(names.iter().map(Vec::as_slice)))
+        self.sides.iter().try_for_each(|rows| rows.prefetch(names.iter().copied()))
     }
 
-    fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
+    fn due(&mut self, due: &Due<'_>, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let within = self.plan.within.as_ref().ok_or_else(malformed)?;
         if let Some(side) = within.waiting.filter(|_| !due.payload.is_empty()) {
-            let change = Change { side, row: &due.payload, weight: 1, entries: 1, until_us: None };
+            let change = Change { side, row: due.payload, weight: 1, entries: 1, until_us: None };
             let mut cursor = Cursor::default();
             // There is room for one partner.
             self.meet(&due.name()[SEQUENCE_BYTES..], &change, &mut cursor, ctx)?;

@@ -104,15 +104,18 @@ impl Operator for OpenPanes {
             .map(|_| true)
     }
 
-    fn prefetch(&self, names: &[Vec<u8>]) -> Result<()> {
-        self.panes.prefetch(names.iter().map(Vec::as_slice))
+    fn prefetch(&self, names: &[&[u8]]) -> Result<()> {
+        self.panes.prefetch(names.iter().copied())
     }
 
-    fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
+    fn due(&mut self, due: &Due<'_>, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let key = due.name();
+        // Only the result has an order. For a shuffle, all windows that have ended are closed while the panes are at hand.
+        let until_ms = if ctx.emitter.sink.results.is_some() { due.at } else { ctx.shared.time_ms };
+        let timestamp = ctx.target.at;
         let mut has_closed = false;
         while let Some(window) = self.next_window(key, ctx)? {
-            if self.due_ms(window) > due.at {
+            if self.due_ms(window) > until_ms {
                 // Otherwise an equal deadline has done this.
                 if has_closed {
                     ctx.shared.agenda.add(self.due_ms(window), key, &[])?;
@@ -122,6 +125,7 @@ impl Operator for OpenPanes {
             if has_closed && !ctx.has_room() {
                 return Ok(false);
             }
+            ctx.target.at = timestamp + (self.due_ms(window) - due.at).max(0);
             self.close(key, window, ctx)?;
             has_closed = true;
         }

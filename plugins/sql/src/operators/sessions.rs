@@ -76,7 +76,7 @@ impl Operator for OpenSessions {
         Ok(true)
     }
 
-    fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
+    fn due(&mut self, due: &Due<'_>, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let key = due.name();
         while let Some((start_us, end_us)) = self.session_after(key, i64::MIN)? {
             if self.due_ms(end_us) > due.at {

@@ -3,7 +3,7 @@
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Value as Stored;
-use millstream_sql_program::wire::{read_bytes, write_bytes};
+use millstream_sql_value::{read_bytes, write_bytes};
 use table_rows::{Truncates, WORK, check_same_partition, check_same_table};
 
 use crate::context::{Context, Cursor, Operator, Task};

@@ -115,7 +115,7 @@ impl Operator for Ranking {
         Ok(true)
     }
 
-    fn due(&mut self, due: &Due, ctx: &mut Context<'_, '_>) -> Result<bool> {
+    fn due(&mut self, due: &Due<'_>, ctx: &mut Context<'_, '_>) -> Result<bool> {
         self.first_rows(due.name())?.iter().enumerate().try_for_each(|row| self.emit(row, 1, ctx))?;
         self.rows.walk(due.name(), &[], |entry| {
             entry.count = 0;

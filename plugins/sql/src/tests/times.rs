@@ -83,6 +83,22 @@ fn rows_wait_for_the_totals_of_their_hopping_windows() {
 }
 
 #[test]
+fn a_later_group_gets_all_windows_of_panes_that_close_together() {
+    let query = "WITH w AS (SELECT window_end s, k, sum(id) c FROM hop(e, t, '10 ms', '50 ms') GROUP BY 1, 2) \
+                 SELECT (extract(epoch FROM s) * 1000)::int ms, max(c) c, count(*) n FROM w GROUP BY s";
+    check(query, &[], |e, _| {
+        let totals = |end: u64| {
+            let mut sums: BTreeMap<u64, u64> = BTreeMap::new();
+            for event in e.iter().filter(|event| (end - 50..end).contains(&event.t)) {
+                *sums.entry(event.k).or_default() += event.id;
+            }
+            sums.values().max().map(|most| json!({"ms": end, "c": most, "n": sums.len()}))
+        };
+        (50..2000).step_by(10).filter_map(totals).collect()
+    });
+}
+
+#[test]
 fn a_late_row_counts_in_its_open_windows() {
     let query = "SELECT (extract(epoch FROM window_start) * 1000)::int ms, sum(n) s FROM hop(e, t, '10 ms', '30 ms') GROUP BY window_start";
     let mut cluster = Cluster::new(query, 1);

@@ -96,7 +96,13 @@ impl Cutter<'_> {
     ) -> Result<Vec<usize>> {
         self.close_all(all, &key.into_iter().flatten().chain(columns).copied().collect(), |layout| {
             let key = key.map(|key| layout.all(key)).transpose()?;
-            Ok(Sink::Shuffle(Shuffle { key, columns: layout.all(columns)?, is_right, is_netted }))
+            Ok(Sink::Shuffle(Shuffle {
+                key,
+                columns: layout.all(columns)?,
+                is_right,
+                is_netted,
+                is_bundled: false,
+            }))
         })
     }
 
@@ -120,6 +126,7 @@ impl Cutter<'_> {
     /// the last state can make all results again.
     pub(super) fn pieces(&mut self, rewrites: bool) -> (Vec<Piece>, u32) {
         let mut drafts = take(&mut self.drafts);
+        bundle(&mut drafts);
         let mut meanings: Vec<Json> = drafts
             .iter()
             .map(|Draft { open, program }| json!([open.reads, open.writers, open.calls, program]))
@@ -161,6 +168,27 @@ impl Cutter<'_> {
     }
 }
 
+/// Lets events share records wherever no result depends on their own timestamps.
+fn bundle(drafts: &mut [Draft]) {
+    for reader in 0..drafts.len() {
+        let Draft { open, program } = &drafts[reader];
+        let merges = matches!(program.sink, Sink::Combine(_) | Sink::Shortlist(_));
+        let [of_left, of_right] = match &program.source {
+            _ if !open.calls.is_empty() => continue,
+            Source::Operator(Operator::Sessions(_)) => [true; 2],
+            // A version may be a delete, whose time is its timestamp.
+            Source::Operator(Operator::AsOf(_)) => [true, false],
+            Source::Operator(Operator::Join(_)) => [merges; 2],
+            _ => continue,
+        };
+        for writer in open.writers.clone() {
+            if let Sink::Shuffle(shuffle) = &mut drafts[writer].program.sink {
+                shuffle.is_bundled = if shuffle.is_right { of_right } else { of_left };
+            }
+        }
+    }
+}
+
 fn free_name(wanted: &str, pieces: &[Piece]) -> String {
     let plain = wanted.replace(|next: char| !next.is_ascii_alphanumeric() && next != '_', "-");
     let plain = &plain[plain.len().saturating_sub(NAME_CHARS_MAX)..];
@@ -169,14 +197,14 @@ fn free_name(wanted: &str, pieces: &[Piece]) -> String {
     names.find(|name| name != "by" && pieces.iter().all(|piece| piece.name != *name)).unwrap_or_default()
 }
 
-/// Ignores the fields that only messages depend on. It is never 0.
+/// Ignores the fields on which no state depends. It is never 0.
 fn hash(mut meaning: Json) -> u32 {
     let mut rest = vec![&mut meaning];
     while let Some(next) = rest.pop() {
         match next {
             Json::Array(all) => rest.extend(all),
             Json::Object(fields) => {
-                fields.retain(|name, _| !["label", "names", "late"].contains(&name.as_str()));
+                fields.retain(|name, _| !["label", "names", "late", "is_bundled"].contains(&name.as_str()));
                 rest.extend(fields.values_mut());
             }
             _ => {}
