@@ -71,10 +71,10 @@ def digest(hashes: Iterable[int]) -> tuple[int, int]:
 class Backlog:
     """The events in files, and the digests of PostgreSQL's answers. The server has stopped before any run."""
 
-    def __init__(self, lab: Lab, directory: Path, queries: Iterable[Query], times: int) -> None:
+    def __init__(self, lab: Lab, directory: Path, queries: Iterable[Query], events: int) -> None:
         self.lab = lab
         self.directory = directory
-        self.events = times * lab.size(EVENTS, 2000)
+        self.events = lab.size(events, 2000)
         self.answers: dict[str, tuple[int, int]] = {}
         answer = directory / "answer"
         with new_server() as server:
@@ -142,13 +142,13 @@ class Backlog:
         return {RATE: self.events / (ended - started)} | figures
 
 
-def shared_backlog(lab: Lab, queries: Iterable[Query], times: int = 1) -> Backlog:
+def shared_backlog(lab: Lab, queries: Iterable[Query], events: int = EVENTS) -> Backlog:
     @contextlib.contextmanager
     def make() -> Iterator[Backlog]:
         with lab.directory() as directory:
-            yield Backlog(lab, directory, queries, times)
+            yield Backlog(lab, directory, queries, events)
 
-    return lab.inputs.get(f"{times} × Nexmark", make)
+    return lab.inputs.get(f"{events} events of Nexmark", make)
 
 
 def pipeline(query: Query) -> str:

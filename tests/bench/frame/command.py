@@ -18,8 +18,6 @@ from frame.model import Benchmark, Quantity, Samples
 from frame.process import call
 from frame.tables import difference, figures_table, quantities_table
 
-ROUNDS_MIN = 3
-
 
 def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespace:
     groups = {each.group: [other.name for other in benchmarks if other.group == each.group] for each in benchmarks}
@@ -34,7 +32,7 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
     add("--only", nargs="+", action="extend", choices=choices, metavar="NAME", help="benchmarks, groups, or all")
     add("--page", action="store_true", help="measure nothing: write the page from the results that are there")
     add("--smoke", action="store_true", help="try it out: tiny sizes, one round, and --out target/bench-smoke")
-    add("--rounds", type=int, help=f"the number of runs of each side [default: {ROUNDS_MIN}]")
+    add("--rounds", type=int, help="the number of runs of each side [default: 3 for most benchmarks]")
     add("--access-log", type=Path, metavar="FILE", help="a log in the combined format, in place of the generated one")
     add("--no-peers", action="store_true", help="leave out the sides that need Java; needs --out or --smoke")
     add("--side", nargs="+", action="extend", metavar="NAME", help="run only these sides; needs --out or --smoke")
@@ -43,7 +41,10 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
     add("--out", type=Path, metavar="DIR", help="write results, page and chart below DIR, and not into this checkout")
     options = parser.parse_args()
     options.out = options.out or (ROOT / "target/bench-smoke" if options.smoke else ROOT)
-    options.rounds = (1 if options.smoke else ROUNDS_MIN) if options.rounds is None else options.rounds
+    options.rounds = 1 if options.smoke and options.rounds is None else options.rounds
+    wanted = set(options.only or ["goals"])
+    options.benchmarks = [each for each in benchmarks if not wanted.isdisjoint({"all", each.group, each.name})]
+    rounds_min = max(each.rounds for each in options.benchmarks)
     options.binary = measured_binary()
     options.other = None
     if options.peer_binary:
@@ -51,13 +52,13 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
         if not label.replace("-", "").replace(".", "").isalnum() or not os.access(path, os.X_OK):
             parser.error("--peer-binary needs a label and a program, like 8a406a6=old/target/release/millstream")
         options.other = (label, os.path.abspath(path))
-    if options.rounds < 1:
+    if options.rounds is not None and options.rounds < 1:
         parser.error("--rounds must be at least 1")
     if unknown := set(options.side or ()) - {side.name for benchmark in benchmarks for side in benchmark.sides}:
         parser.error(f"no benchmark has the side {min(unknown)!r}")
-    is_partial = options.rounds < ROUNDS_MIN or options.no_peers or options.side or options.smoke
+    is_partial = (options.rounds or rounds_min) < rounds_min or options.no_peers or options.side or options.smoke
     if options.out.resolve() == ROOT and is_partial:
-        parser.error(f"BENCHMARKS.md needs the full sizes, the peers and {ROUNDS_MIN} rounds: add --out DIR")
+        parser.error(f"BENCHMARKS.md needs the full sizes, the peers and {rounds_min} rounds: add --out DIR")
     if not options.page and not os.access(options.binary, os.X_OK):
         parser.error(f"there is no {options.binary}: run `cargo build --release`, or set MILLSTREAM")
     if options.access_log and not options.access_log.is_file():
@@ -93,7 +94,7 @@ def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directo
         # Even an idle Kafka takes CPU time.
         lab.servers.close()
     with lab.inputs:
-        samples = rounds.alternate(sides, options.rounds)
+        samples = rounds.alternate(sides, options.rounds or benchmark.rounds)
     log_name = f"`{lab.access_log.name}`" if lab.access_log else "generated"
     result = results.Result(
         commit=options.commit,
@@ -112,14 +113,12 @@ def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directo
         print(beside_binary(benchmark, options.other[0], samples))
 
 
-def measure_all(benchmarks: Sequence[Benchmark], options: argparse.Namespace, directory: Path) -> list[str]:
+def measure_all(options: argparse.Namespace, directory: Path) -> list[str]:
     """Returns the names of the benchmarks that have failed. Their earlier results stay."""
-    wanted, failed = set(options.only or ["goals"]), []
+    failed = []
     options.commit = options.commit or checkout_commit()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-") as scratch, Shared() as servers:
-        for benchmark in benchmarks:
-            if wanted.isdisjoint({"all", benchmark.group, benchmark.name}):
-                continue
+        for benchmark in options.benchmarks:
             print(f"{benchmark.name}:", flush=True)
             started = time.monotonic()
             lab = Lab(options.binary, options.binary, Path(scratch), options.smoke, options.access_log, servers)
@@ -139,7 +138,7 @@ def main(description: str, benchmarks: Sequence[Benchmark]) -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     directory = options.out / BENCH.relative_to(ROOT) / "results"
     started = time.monotonic()
-    failed = [] if options.page else measure_all(benchmarks, options, directory)
+    failed = [] if options.page else measure_all(options, directory)
     written = page.write(benchmarks, results.load(directory), options.out)
     print(f"all took {time.monotonic() - started:.0f} s; wrote {written}")
     if failed:

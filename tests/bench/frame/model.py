@@ -91,3 +91,5 @@ class Benchmark:
     # `goals` runs by default. The others are `sql`, `tenfold` and `more`.
     group: str = "goals"
     reads_access_log: bool = False
+    # The default, and the fewest for BENCHMARKS.md. One round suffices only if it consists of many runs.
+    rounds: int = 3

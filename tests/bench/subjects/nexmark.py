@@ -38,14 +38,14 @@ def column(runs: Runs, heading: str) -> Figures:
 
 
 def on_node(
-    name: str, queries: Queries, summary: Callable[[Runs], Figures], times: int = 1, has_budget: bool = False
+    name: str, queries: Queries, summary: Callable[[Runs], Figures], events: int = EVENTS, has_budget: bool = False
 ) -> Side:
     @contextlib.contextmanager
     def prepare(lab: Lab) -> Iterator[Run]:
         for query in {query.stage.get("plugin"): query for query in queries.values()}.values():
             compile_plugins(lab, query)
         env = {"MILLSTREAM_CONFIG_STATE_MEMORY_BYTES_MAX": str(BUDGET_BYTES)} if has_budget else {}
-        with node_runner(lab, shared_backlog(lab, queries.values(), times), env) as run:
+        with node_runner(lab, shared_backlog(lab, queries.values(), events), env) as run:
             yield lambda: summary(run_each(queries, run))
 
     return Side(name, prepare)
@@ -76,7 +76,8 @@ BESIDE_FLINK = Benchmark(
     f"""
 Each query of [examples/nexmark](examples/nexmark) runs alone over {EVENTS:,} events in JSON, with {EVENTS_A_SECOND:,}
 in each second of event time. It runs from topics to a topic, exactly once, until its last output is committed. The rate
-counts all events, even if the query does not read the bids. The memory is the peak of all queries.
+counts all events, even if the query does not read the bids. The memory is the peak of all queries. A round takes half
+an hour, so there is only one, and the ratio of a single query can be off by a third.
 
 - **{OURS}** has a new node for each query. Its time begins before `apply`. `pipeline flush` closes the last windows.
 - **{FLINK_SQL}** runs all queries in one JVM, each after a full run of the same query as a warm-up. Its time begins
@@ -93,6 +94,7 @@ counts all events, even if the query does not read the bids. The memory is the p
         *(Quantity(name, (OURS, f"{name}, {RATE}"), (FLINK_SQL, f"{name}, {RATE}"), at_least=1) for name in QUERIES),
     ),
     GROUP,
+    rounds=1,
 )
 
 TOTALS = "SELECT auction, count(*) AS bids, sum(price) AS total, max(price) AS highest FROM bid GROUP BY auction"
@@ -146,6 +148,7 @@ time is that of the whole node. **Check:** the number and a checksum of the live
     GROUP,
 )
 
+FEWER_EVENTS = 300_000
 GROWING = {name: QUERIES[name] for name in ("q0", "q9", "q16", "q18", "q19", "q20")}
 
 
@@ -158,13 +161,14 @@ TENFOLD = Benchmark(
     "sql-memory",
     "Memory of SQL at ten times the input",
     f"""
-Five queries of Nexmark whose state grows with the input run over {EVENTS:,} events, and over ten times as many.
+Five queries of Nexmark whose state grows with the input run over {FEWER_EVENTS:,} events, and over ten times as many.
 `state.memory.bytes.max` is {BUDGET_BYTES >> 20} MiB. q0 has no state, so it shows the memory that a node needs outside
 that budget. **Check:** the number and a checksum of the live rows equal PostgreSQL's.
 """,
-    tuple(on_node(f"{times} ×", GROWING, memory, times, has_budget=True) for times in (1, 10)),
+    tuple(on_node(f"{times} ×", GROWING, memory, times * FEWER_EVENTS, has_budget=True) for times in (1, 10)),
     (Quantity("memory above q0 vs the budget, at ten times the input", ("10 ×", ADDED), ("10 ×", BUDGET), at_most=1),),
     GROUP,
+    rounds=1,
 )
 
 BENCHMARKS = (BESIDE_FLINK, BESIDE_YAML, TENFOLD)
