@@ -246,6 +246,19 @@ def test_a_late_record_changes_no_closed_window(node: Node) -> None:
         list(threads.map(lambda case: check(*case), cases[1:3] if IS_GATE else cases))
 
 
+def test_a_flush_leaves_later_windows_of_old_records_open(node: Node) -> None:
+    def check(window: str) -> None:
+        job = Job(node, f"SELECT count(*) AS n FROM {window} GROUP BY window_start, window_end").apply()
+        job.send_events("e", 1, 2)
+        job.expect((2,), is_table=False)
+        job.send_events("e", 61, 62, 63)
+        job.expect((2,), (3,), is_table=False)
+        job.delete()
+
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(check, ["tumble($e, at, '10 s')", "session($e, at, '10 s')"]))
+
+
 def test_a_join_within_a_time_forgets_its_rows(node: Node) -> None:
     on = "e.g = f.g AND f.at BETWEEN e.at AND e.at + interval '2 s'"
     job = Job(node, f"SELECT f.at - e.at AS wait FROM $e e LEFT JOIN $f f ON {on}", time="at", late="drop").apply()

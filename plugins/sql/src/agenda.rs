@@ -108,7 +108,7 @@ impl Agenda {
         self.span.last = self.span.last.max(Some(at));
     }
 
-    /// Removes so many deadlines of the last group, and returns the next ones that are due.
+    /// Removes the first `handled` deadlines of the last group, and returns the next ones that are due.
     pub(crate) fn next(&mut self, last: &DueGroup, handled: usize, time_ms: i64) -> Result<DueGroup> {
         let from = last.iter().next().map_or(&[][..], |first| first.member);
         let mut handled = last.iter().take(handled).peekable();

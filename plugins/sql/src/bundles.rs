@@ -5,7 +5,7 @@ use millstream_sql_program::wire::Message;
 
 use crate::rows::{Map, Target, entry};
 
-/// A record takes no more rows than this. Each of them adds to the work that a call of its reader may do.
+/// The most rows of a bundle. In any record, only so many rows add to the work that a call of its reader may do.
 pub(crate) const BUNDLE_ROWS: usize = if cfg!(test) { 3 } else { 64 };
 const BUNDLE_BYTES: usize = 16 << 10;
 
@@ -16,6 +16,8 @@ pub(crate) struct Bundles(Map<Bundle>);
 struct Bundle {
     message: Vec<u8>,
     rows: usize,
+    /// The latest timestamp of its rows.
+    latest: i64,
 }
 
 impl Bundle {
@@ -23,7 +25,11 @@ impl Bundle {
         if std::mem::take(&mut self.rows) == 0 {
             return Ok(());
         }
-        target.output().key(key).value(&self.message[..]).emit()
+        let at = target.at;
+        target.at = at.max(self.latest);
+        target.output().key(key).value(&self.message[..]).emit()?;
+        target.at = at;
+        Ok(())
     }
 }
 
@@ -42,6 +48,7 @@ impl Bundles {
         }
         Message::add_row(&mut bundle.message, row, weight);
         bundle.rows += 1;
+        bundle.latest = bundle.latest.max(target.at);
         if bundle.rows < BUNDLE_ROWS && bundle.message.len() < BUNDLE_BYTES {
             return Ok(());
         }

@@ -132,7 +132,8 @@ impl Context<'_, '_> {
         if self.shared.late != Some(Late::Reject) {
             return Ok(());
         }
-        self.fail(Failure("late: event time has passed the row; raise `grace`".to_owned()), row, rows)
+        let passed = if rows > 1 { format!("{rows} rows of this group") } else { "the row".to_owned() };
+        self.fail(Failure(format!("late: event time has passed {passed}; raise `grace`")), row, rows)
     }
 
     /// Returns the time of a row, or reports that it has none.

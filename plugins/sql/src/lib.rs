@@ -90,7 +90,7 @@ impl Transform for Sql {
 
     fn new(Config(program): Config) -> Result<Self> {
         let input = match &program.source {
-            Source::Read(read) => Input::Read(Box::new(Reader::new(read.clone())?)),
+            Source::Read(read) => Input::Read(Box::new(Reader::new(read.clone(), &program.sink)?)),
             Source::Pass => Input::Pass,
             Source::Answer(answer) => Input::Answer(answer.clone()),
             Source::Operator(operator) => Input::Operator(Box::new(Driver::open(&program, operator)?)),
@@ -137,10 +137,16 @@ impl Transform for Sql {
         else {
             return Ok(());
         };
+        // A flush moves event time to the timestamps in a shuffle, so they must be times of rows. Only behind an operator would
+        // the host take a timestamp before the record's for a delay, and hold event time back by it.
+        let mut earliest = 0;
         if let Input::Operator(driver) = &mut self.input {
             driver.end_call(&mut self.emitter, Target::new(&record, out))?;
+            earliest = record.timestamp();
         }
-        self.emitter.sink.flush(&mut Target::new(&record, out))
+        let mut target = Target::new(&record, out);
+        target.at = earliest;
+        self.emitter.sink.flush(&mut target)
     }
 }
 

@@ -4,7 +4,7 @@ use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::Expected;
 use millstream_sdk::description::{CHANGE_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
-use millstream_sql_program::{Field, Read, ReadMode};
+use millstream_sql_program::{Field, Read, ReadMode, Sink};
 use millstream_sql_value::{Type, Value};
 use millstream_value::scan;
 use record_identity::{canonical, hex, sha256};
@@ -24,10 +24,12 @@ pub(crate) struct Reader {
     expected: Vec<Expected>,
     envelopes: Envelopes,
     row: Row,
+    /// The last event time, if rows have one and are shuffled. A row without a time gets it as its timestamp.
+    last_time_ms: Option<i64>,
 }
 
 impl Reader {
-    pub(crate) fn new(read: Read) -> Result<Self> {
+    pub(crate) fn new(read: Read, sink: &Sink) -> Result<Self> {
         let names = || {
             read.fields
                 .iter()
@@ -35,7 +37,9 @@ impl Reader {
         };
         let finder = Finder::new(names());
         let expected = names().map(Expected::field).collect();
-        Ok(Self { read, finder, expected, envelopes: Envelopes::new()?, row: Row::new() })
+        let shuffles = matches!(sink, Sink::Shuffle(_) | Sink::Combine(_) | Sink::Shortlist(_));
+        let last_time_ms = (shuffles && read.time.is_some()).then_some(0);
+        Ok(Self { read, last_time_ms, finder, expected, envelopes: Envelopes::new()?, row: Row::new() })
     }
 
     pub(crate) fn read(&mut self, emitter: &mut Emitter, target: &mut Target<'_, '_>) -> Result<()> {
@@ -157,8 +161,10 @@ impl Reader {
             && (0..i64::MAX).contains(&time_us)
         {
             target.at = time_us / 1000;
+            self.last_time_ms = self.last_time_ms.and(Some(target.at));
             target.output().null_key().null_value().emit()?;
         }
+        target.at = self.last_time_ms.unwrap_or(target.at);
         Ok(())
     }
 }

@@ -152,6 +152,14 @@ impl Writer {
         }
     }
 
+    /// True if an operator reads the rows next, and groups them by a key.
+    pub(crate) fn regroups(&self) -> bool {
+        matches!(
+            self.sink,
+            Sink::Shuffle(Shuffle { key: Some(_), .. }) | Sink::Combine(_) | Sink::Shortlist(_)
+        )
+    }
+
     pub(crate) fn holds_rows(&self) -> bool {
         !(self.netted.is_empty()
             && self.bundles.is_empty()
@@ -159,8 +167,8 @@ impl Writer {
             && self.shortlists.groups.is_empty())
     }
 
+    /// Writes the rows that wait, with their latest timestamp or that of the target, whichever is later.
     pub(crate) fn flush(&mut self, target: &mut Target<'_, '_>) -> Result<()> {
-        // The host would take an earlier timestamp than the record's for a delay, and hold event time back by it.
         target.at = target.at.max(take(&mut self.latest));
         self.bundles.flush(target)?;
         for (key, partial) in self.partials.drain(..) {

@@ -110,8 +110,8 @@ impl Operator for OpenPanes {
 
     fn due(&mut self, due: &Due<'_>, ctx: &mut Context<'_, '_>) -> Result<bool> {
         let key = due.name();
-        // Only the result has an order. For a shuffle, all windows that have ended are closed while the panes are at hand.
-        let until_ms = if ctx.emitter.sink.results.is_some() { due.at } else { ctx.shared.time_ms };
+        // Results are written in the order of their windows. For another operator, all windows that have ended close at once.
+        let until_ms = if ctx.emitter.sink.regroups() { ctx.shared.time_ms } else { due.at };
         let timestamp = ctx.target.at;
         let mut has_closed = false;
         while let Some(window) = self.next_window(key, ctx)? {

@@ -126,6 +126,12 @@ impl Cluster {
         }
     }
 
+    /// Returns the timestamps of the records that the first piece writes to its shuffle in one call.
+    pub(super) fn shuffled_timestamps(&mut self, records: impl IntoIterator<Item = Input>) -> Vec<i64> {
+        let outputs = self.pieces[0].run(records).unwrap().outputs;
+        outputs.iter().filter(|output| output.value.is_some()).map(|output| output.timestamp).collect()
+    }
+
     pub(super) fn advance(&mut self, time_ms: i64) {
         for place in self.places() {
             self.settle();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_sdk::testing::Input;
 use serde_json::{Value as Json, json};
 
 use super::cluster::{Cluster, GRACE_MS, sorted};
@@ -108,6 +109,23 @@ fn a_late_row_counts_in_its_open_windows() {
     }
     let sums = [(980, 1), (990, 11), (1000, 111)].map(|(ms, s)| json!({"ms": ms, "s": s}));
     assert_eq!((cluster.result(), cluster.late()), (sorted(sums.into()), 1 + 2 + 3));
+}
+
+/// A flush moves event time to the latest of these timestamps.
+#[test]
+fn a_shuffle_has_the_times_of_its_rows_and_not_those_of_their_records() {
+    for query in [
+        "SELECT count(*) FROM tumble(e, t, '1 s') GROUP BY window_end",
+        "SELECT count(*) FROM session(e, t, '1 s', k) GROUP BY k, window_end",
+        "SELECT e.id FROM e JOIN f ON e.k = f.k AND e.t = f.t",
+    ] {
+        let record = |t| Input::value(json!({"k": 1, "t": t}).to_string()).timestamp(9_000_000);
+        for times in [&[Some(300), Some(700), Some(500)][..], &[None, Some(700), Some(100), Some(200), None]]
+        {
+            let timestamps = Cluster::new(query, 1).shuffled_timestamps(times.iter().map(record));
+            assert_eq!(timestamps.iter().max(), Some(&700), "{query}");
+        }
+    }
 }
 
 #[test]
