@@ -163,7 +163,8 @@ TENFOLD = Benchmark(
     f"""
 Five queries of Nexmark whose state grows with the input run over {FEWER_EVENTS:,} events, and over ten times as many.
 `state.memory.bytes.max` is {BUDGET_BYTES >> 20} MiB. q0 has no state, so it shows the memory that a node needs outside
-that budget. **Check:** the number and a checksum of the live rows equal PostgreSQL's.
+that budget. A query with several pieces needs more there: each has its own plugin instances and buffers.
+**Check:** the number and a checksum of the live rows equal PostgreSQL's.
 """,
     tuple(on_node(f"{times} ×", GROWING, memory, times * FEWER_EVENTS, has_budget=True) for times in (1, 10)),
     (Quantity("memory above q0 vs the budget, at ten times the input", ("10 ×", ADDED), ("10 ×", BUDGET), at_most=1),),
