@@ -230,6 +230,23 @@ def test_an_empty_topic_has_a_count(node: Node) -> None:
         job.delete()
 
 
+def test_events_are_not_written_to_a_topic_that_is_still_compacted(node: Node) -> None:
+    job = Job(node, "SELECT g, count(*) AS n FROM $e GROUP BY g")
+    job.file["topics"]["$out"] = {"config": {"cleanup.policy": "compact"}}
+    job.apply()
+    job.stage["sql"] = "SELECT g FROM $e"
+    file = node.directory / "compacted.yaml"
+    for policy, remedy in [("compact", "not compacted"), ("delete", "--update-topics")]:
+        job.file["topics"]["$out"] = {"config": {"cleanup.policy": policy}}
+        file.write_text(json.dumps(job.file).replace("$", f"{job.name}."))
+        done = node.attempt("apply", str(file))
+        assert done.returncode and "would lose events" in done.stderr and remedy in done.stderr, done
+    node.run("apply", "--update-topics", str(file))
+    job.send_events("e", 1, 2)
+    job.expect((1,), (1,), is_table=False)
+    job.delete()
+
+
 def test_a_late_record_changes_no_closed_window(node: Node) -> None:
     def check(window: str, late: str) -> None:
         sql = f"SELECT count(*) AS n FROM {window}($e, at, interval '10 s') GROUP BY window_start, window_end"

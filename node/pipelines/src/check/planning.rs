@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_base::gather::Gather as _;
 use millstream_runtime::pipeline::{
-    PipelineSpec, Planned, Problem, Repartition, Severity, Shuffle, StageDefinition, World, make_plan,
+    PipelineSpec, Planned, Problem, Repartition, Severity, Shuffle, StageDefinition, TopicSpec, World,
+    make_plan,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -52,6 +53,11 @@ impl Checker {
             if others.iter().all(|other| other.name != earlier.name) {
                 others.push(earlier.clone());
             }
+        }
+        if *update_topics || preview.is_some() {
+            // The plan is made for the partitions that exist.
+            let settings = spec.topics.iter().map(|topic| TopicSpec { partitions: None, ..topic.clone() });
+            topics.assume_updated(&Vec::from_iter(settings));
         }
         let formats = |_: &str, _: &str| Default::default();
         let Dependencies { environment, engine, clock, .. } = &*self.node;

@@ -17,7 +17,7 @@ use super::lost_order::check_lost_order;
 use super::optional_state::remove_impossible_state;
 use super::outdated::{missing_deletes, outdated_stages};
 use super::planner::{decide, kinds, writes};
-use super::queries::plan_queries;
+use super::queries::{check_compacted_results, plan_queries};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::{Facts, Plan, VERSION};
 use crate::clock::SharedClock;
@@ -26,6 +26,8 @@ use crate::loader::PluginEngine;
 use crate::plugin::{Capabilities, Plugin};
 use crate::runner;
 use crate::stage::{Deletes, StagePlugin, StageSpec};
+
+pub(super) const POLICY: &str = "cleanup.policy";
 
 /// Returns a setting of a topic.
 pub(super) type TopicConfig<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
@@ -52,7 +54,8 @@ pub fn make_plan(
 ) -> Planned {
     let mut ignored = Problems::new(&spec.file);
     let loaded = load_plugins(spec, &Loader { engine, source, stop }, &mut ignored);
-    let mut facts = of_cluster(spec, &|topic, key| world.topics.config_of(topic, key), world.others);
+    let config_of: TopicConfig<'_> = &|topic, key| world.topics.config_of(topic, key);
+    let mut facts = of_cluster(spec, config_of, world.others);
     let plugins = loaded.values().map(|loaded| Arc::clone(&loaded.active.plugin)).collect();
     let mut problems = Problems::new(&spec.file);
     for part in &spec.stages {
@@ -73,6 +76,7 @@ pub fn make_plan(
     let found = spec.found.iter().filter_map(|(topic, of)| Some((topic.clone(), of.columns.clone().ok()?)));
     facts.found.extend(found);
     plan_queries(spec, world.others, &mut facts, &mut problems);
+    check_compacted_results(spec, &facts, config_of, &mut problems);
     hash_new_keys(spec, world.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);
     // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
@@ -137,19 +141,22 @@ async fn describe(
     Ok(Description { has_state, groups, ..description })
 }
 
+/// True if a topic is compacted according to the file, or else according to the cluster.
+pub(super) fn is_compacted(spec: &PipelineSpec, config_of: TopicConfig<'_>, topic: &str) -> bool {
+    let declared = spec.topics.iter().find(|declared| declared.name == topic);
+    let policy = declared.and_then(|of| of.config.get(POLICY).cloned()).or_else(|| config_of(topic, POLICY));
+    policy.is_some_and(|policy| policy.contains("compact"))
+}
+
 pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &[PipelineSpec]) -> Facts {
-    const POLICY: &str = "cleanup.policy";
     let mut facts = Facts::default();
     for (topic, _) in spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to)) {
-        let declared = spec.topics.iter().find(|declared| declared.name == *topic);
-        let policy =
-            declared.and_then(|of| of.config.get(POLICY).cloned()).or_else(|| config_of(topic, POLICY));
         // The topic of a table is created as a compacted one.
         let is_implied = || {
             spec.implied_topics().iter().any(|(name, _)| name == topic)
                 && (spec.config_for(topic).contains_key(POLICY) || spec.query_writing(topic).is_some())
         };
-        if policy.is_some_and(|policy| policy.contains("compact")) && !is_implied() {
+        if is_compacted(spec, config_of, topic) && !is_implied() {
             facts.compacted.insert(topic.clone());
         }
         let others = all.iter().filter(|other| other.name != spec.name);

@@ -12,7 +12,7 @@ use super::super::problem::{Problems, did_you_mean};
 use super::super::spec::{PipelineSpec, SqlStage, StageDefinition};
 use super::Facts;
 use super::edge::Edge;
-use super::facts::outputs_in;
+use super::facts::{POLICY, TopicConfig, is_compacted, outputs_in};
 use super::lags::lags_of;
 use super::planner::{query_input, writes};
 
@@ -80,6 +80,40 @@ pub(super) fn plan_queries(
     let mut queries = Queries { spec, others, facts, seen: BTreeSet::new(), problems };
     for part in spec.stages.iter().filter(|part| part.sql.is_some()) {
         queries.visit(part);
+    }
+}
+
+/// Refuses to write events whose keys may be equal or null to a compacted topic.
+pub(super) fn check_compacted_results(
+    spec: &PipelineSpec,
+    facts: &Facts,
+    config_of: TopicConfig<'_>,
+    problems: &mut Problems,
+) {
+    for part in &spec.stages {
+        let Some(PlannedQuery { query, .. }) = facts.queries.get(&part.name) else { continue };
+        let keeps_keys = query.pieces.len() == 1;
+        for (topic, place) in part.to.iter().filter(|_| !query.is_table && query.columns.key.is_empty()) {
+            let remedy = if keeps_keys && spec.kinds.get(topic) == Some(&Kind::Table) {
+                continue;
+            } else if is_compacted(spec, config_of, topic) {
+                let of_input =
+                    if keeps_keys { ", or give the topic \"kind: table\" for the input's keys" } else { "" };
+                format!(
+                    "write to a topic that is not compacted; or, to keep only the last row of each key, name its \
+                     columns in the stage's \"key\"{of_input}"
+                )
+            } else if config_of(topic, POLICY).is_some_and(|policy| policy.contains("compact")) {
+                "pass --update-topics, to give it the file's cleanup.policy".to_owned()
+            } else {
+                continue;
+            };
+            let message = format!(
+                "topic {topic} is compacted, so it would lose events of stage {:?}, which have no unique key",
+                part.name
+            );
+            problems.error(*place, message, Some(remedy));
+        }
     }
 }
 

@@ -87,3 +87,26 @@ fn a_query_is_outdated_when_its_input_becomes_a_table() {
         assert_eq!(outdated.values().flatten().count(), count, "{read}");
     }
 }
+
+#[test]
+fn events_without_a_unique_key_are_not_written_to_a_compacted_topic() {
+    let windows = "SELECT window_end, count(*) FROM tumble(seen, at, '1 s') GROUP BY 1";
+    for (sql, of_stage, of_topic, is_refused) in [
+        ("SELECT n FROM seen", "", "", true),
+        ("SELECT n FROM seen JOIN seen AS other USING (n)", "", ", kind: table", true),
+        ("SELECT n FROM seen", ", key: n", "", false),
+        ("SELECT n FROM seen", "", ", kind: table", false),
+        ("SELECT n FROM rows", "", "", false),
+        (windows, "", "", false),
+    ] {
+        let topics = format!(
+            "topics: {{seen: {{columns: 'n int, at timestamptz'}}, last: {{config: {{cleanup.policy: compact}}{of_topic}}}, "
+        );
+        let text =
+            TOPICS.replace("topics: {", &topics) + &format!("  s: {{sql: {sql:?}, to: last{of_stage}}}");
+        let mut errors = planned(&text, &[]).1;
+        errors.retain(|problem| problem.severity == Severity::Error);
+        assert_eq!(errors.len(), usize::from(is_refused), "{text}: {errors:?}");
+        assert!(errors.iter().all(|error| error.message.contains("last is compacted")), "{errors:?}");
+    }
+}
