@@ -67,6 +67,27 @@ fn events_share_a_record_only_if_no_result_has_their_timestamps() {
 }
 
 #[test]
+fn versions_with_a_column_of_time_need_a_choice() {
+    for (columns, time, warns) in [
+        ("k int, at timestamptz", None, true),
+        ("k int, at timestamptz", Some("at"), false),
+        ("k int, at timestamptz", Some("_timestamp"), false),
+        ("k int", None, false),
+    ] {
+        let input = Input {
+            columns: parse_columns(columns).unwrap(),
+            time: time.map(str::to_owned),
+            ..Input::default()
+        };
+        let catalog = Catalog { inputs: [("e".to_owned(), input)].into(), ..Catalog::default() };
+        let text = "SELECT k FROM (SELECT k, _timestamp AS t FROM e) l JOIN e FOR SYSTEM_TIME AS OF l.t AS v USING (k)";
+        let text = if time == Some("at") { text.replace("_timestamp", "at") } else { text.to_owned() };
+        let (_, warnings) = plan(&text, &catalog, &Options::default()).unwrap();
+        assert_eq!(warnings.len(), usize::from(warns), "{columns} {time:?}: {warnings:?}");
+    }
+}
+
+#[test]
 fn a_refusal_has_its_place() {
     for (text, expect) in [
         ("SELECT id,\n  totl FROM a", "2:3: column \"totl\" does not exist; did you mean \"total\"?"),

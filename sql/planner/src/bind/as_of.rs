@@ -45,6 +45,20 @@ impl Binder<'_> {
             return Err(SqlError::new(join.place, "FOR SYSTEM_TIME AS OF needs a topic"));
         };
         let timestamp = scan.fields.iter().find(|(_, field)| *field == Field::Timestamp);
+        let is_time = |ty| matches!(ty, Type::Timestamp | Type::Timestamptz);
+        let unnamed = scan.fields.iter().find_map(|(_, field)| match field {
+            Field::Json(column, ty) if is_time(*ty) && scan.time.is_none() => Some(column),
+            _ => None,
+        });
+        self.warnings.extend(unnamed.map(|column| {
+            let topic = &scan.topic;
+            let message = format!(
+                "the versions of {topic} take effect at their records' timestamps, not at {column:?}, so an event \
+                 before such a timestamp does not find its version"
+            );
+            SqlError::new(join.place, message)
+                .remedy(format!("choose in \"time\": {{{topic}: {column}}} or {{{topic}: _timestamp}}"))
+        }));
         scan.time = scan.time.take().or(timestamp.map(|(id, _)| Expr::Column(*id)));
         scan.has_versions = true;
         let Some(Expr::Column(version)) = scan.time else {
