@@ -154,6 +154,23 @@ def test_a_schema_gives_the_columns(node: Node) -> None:
     equal("n integer", json.loads(node.request("GET", "topics/typed/columns"))["declaration"])
 
 
+def test_a_query_has_the_types_of_the_pipelines_that_read_its_topic(node: Node) -> None:
+    def reader(name: str, columns: str) -> None:
+        stage = {"sql": "SELECT amount FROM paid", "to": name}
+        node.apply({"pipeline": name, "topics": {"paid": {"columns": columns}, name: {}}, "stages": {"s": stage}})
+
+    topic(node, "paid", [{"note": "a", "amount": 7}])
+    query = "SELECT (amount / 2)::float8, note FROM paid"
+    equal([[3, "a"]], rows(node, query))
+    reader("exact", "amount numeric")
+    equal([[3.5, "a"]], rows(node, query))
+    assert "columns: amount numeric, note text" in node.run("sql", "--describe", "paid")
+    reader("whole", "amount int")
+    assert "but pipeline whole reads it as integer" in str(ask(node, query)["warnings"])
+    for name in ["exact", "whole"]:
+        node.request("DELETE", f"pipelines/{name}")
+
+
 def test_a_query_has_the_rights_of_its_user(node: Node) -> None:
     topic(node, "salaries", [{"bonus": 1}])
     node.run("acl", "add", "--allow-principal", "User:ANONYMOUS", "--operation", "Describe", "--topic", "salaries")

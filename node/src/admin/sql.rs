@@ -113,7 +113,10 @@ async fn known(node: &AdminParts, caller: &Caller, topic: &str) -> Result<KnownT
     // This reason may name the server of a source.
     let explain =
         |why| if caller.is_administrator() { why } else { "the node can't find its own".to_owned() };
+    let declared =
+        found.declared.into_iter().filter(|(name, _)| caller.may(Operation::Read, Resource::Pipeline(name)));
     Ok(KnownTopic {
+        declared: declared.collect(),
         columns: found.columns.map(|columns| columns.map_err(explain)),
         is_table: found.kind.map(|kind| kind == InputKind::Table).map_err(hide),
     })
@@ -228,7 +231,12 @@ impl Asker {
             !result.is_cut
         });
         if !result.is_cut {
-            outcome?;
+            outcome.map_err(|error| match error {
+                QueryError::Row(what) if !notes.is_empty() => {
+                    QueryError::Row(format!("{what} ({})", notes.join("; ")))
+                }
+                error => error,
+            })?;
         }
         let severity = Severity::Warning;
         let note =

@@ -165,7 +165,11 @@ impl<'a> Opener<'a> {
             let is_table =
                 requests.topic_setting(name, "cleanup.policy").map(|policy| policy.contains("compact"));
             let why = "its cleanup.policy can't be read: pass --read events or --read table";
-            KnownTopic { columns: None, is_table: is_table.ok_or_else(|| why.to_owned()) }
+            KnownTopic {
+                columns: None,
+                declared: Vec::new(),
+                is_table: is_table.ok_or_else(|| why.to_owned()),
+            }
         });
         source.into_input(stated, known)
     }

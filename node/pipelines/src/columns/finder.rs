@@ -30,6 +30,8 @@ pub struct TopicColumns {
     /// The error is the reason why SQL can't read its updates.
     pub kind: Result<InputKind, String>,
     pub is_encoded: bool,
+    /// The declarations of all pipelines, with their names. Those of mere readers bind no other pipeline.
+    pub declared: Vec<(String, Columns)>,
 }
 
 /// The topics that the queries of a file read.
@@ -67,7 +69,14 @@ impl ColumnFinder {
         let is_compacted =
             self.node.topics.config(topic, "cleanup.policy").is_some_and(|of| of.contains("compact"));
         let kind = input_kind(topic, is_compacted, &applied);
-        TopicColumns { columns: origin.columns, kind, is_encoded: origin.is_encoded }
+        let declared =
+            applied.iter().filter_map(|spec| Some((spec.name.clone(), spec.columns.get(topic)?.clone())));
+        TopicColumns {
+            columns: origin.columns,
+            kind,
+            is_encoded: origin.is_encoded,
+            declared: declared.collect(),
+        }
     }
 
     /// Adds the columns for an unsplit file. `registry` includes the schemas that it declares.

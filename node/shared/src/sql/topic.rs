@@ -13,7 +13,7 @@ use millstream_client::{Cluster, TopicClient};
 use millstream_pipelines::columns::Inference;
 use millstream_record::Header;
 use millstream_runtime::trial::TrialRecord;
-use millstream_sql::{Columns, Input, InputKind};
+use millstream_sql::{Column, Columns, Input, InputKind};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -38,6 +38,9 @@ const QUOTA_WAIT_MAX: Duration = Duration::from_secs(600);
 pub struct KnownTopic {
     /// An error is the reason why they are not available.
     pub columns: Option<Result<Columns, String>>,
+    /// The declarations of the pipelines whose files the user may read, with their names.
+    #[serde(default)]
+    pub declared: Vec<(String, Columns)>,
     /// An error is the reason why the user must choose.
     pub is_table: Result<bool, String>,
 }
@@ -131,7 +134,7 @@ impl TopicSource {
                 } else if is_inferred && !is_whole {
                     notes.push(format!("the columns of {name} are inferred from its first and last records"));
                 }
-                of_schema.unwrap_or_else(|| inference.columns())
+                of_schema.unwrap_or_else(|| as_declared(&name, &inference, known.declared, &mut notes))
             }
         };
         if columns.columns.is_empty() {
@@ -252,6 +255,42 @@ impl TopicSource {
         }
         Ok(None)
     }
+}
+
+/// Gives inferred columns the types and the key with which pipelines read them, so that a query has their answers.
+fn as_declared(
+    topic: &str,
+    inference: &Inference,
+    mut declared: Vec<(String, Columns)>,
+    notes: &mut Vec<String>,
+) -> Columns {
+    // Inferred columns are those within an envelope, and don't mix with its own fields.
+    let of_envelope = |column: &Column| ["before", "after"].contains(&column.name.as_str());
+    declared.retain(|(_, of)| !(inference.has_changes() && of.columns.iter().any(of_envelope)));
+    let inferred = inference.columns();
+    let mut found: Vec<(&str, &Column)> = Vec::new();
+    let mut key = None;
+    for (pipeline, of) in &declared {
+        let known = found.len();
+        for column in &of.columns {
+            match found[..known].iter().find(|(_, first)| first.name == column.name) {
+                Some((other, first)) if first.ty != column.ty => notes.push(format!(
+                    "column {} of {topic} has the type {} as in pipeline {other}, but pipeline {pipeline} reads it as {}",
+                    column.name, first.ty, column.ty
+                )),
+                Some(_) => {}
+                None => found.push((pipeline, column)),
+            }
+        }
+        let has_key = key.is_none() && !of.key.is_empty();
+        key = key.or(has_key.then_some(&of.key));
+        if found.len() > known || has_key {
+            notes.push(format!("{topic} has the columns that pipeline {pipeline} declares"));
+        }
+    }
+    let others = inferred.columns.iter().filter(|column| found.iter().all(|(_, of)| of.name != column.name));
+    let key = key.unwrap_or(&inferred.key);
+    Columns { columns: found.iter().map(|(_, of)| *of).chain(others).cloned().collect(), key: key.clone() }
 }
 
 impl Source for TopicSource {
