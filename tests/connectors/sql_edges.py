@@ -263,6 +263,28 @@ def test_a_late_record_changes_no_closed_window(node: Node) -> None:
         list(threads.map(lambda case: check(*case), cases[1:3] if IS_GATE else cases))
 
 
+def test_each_row_that_misses_its_window_has_a_letter_that_finds_it(node: Node) -> None:
+    def check(window: str) -> None:
+        sql = f"SELECT sum(g) AS n FROM {window} GROUP BY window_end"
+        job = Job(node, sql, late="reject", on_error={"dead_letter": "$dead"}).apply()
+        job.send_events("e", 1, 32)
+        eventually(lambda: job.rows(is_table=False), "the event time closes a window")
+        before = job.total("records_late")
+        job.send_events("e", 2, 3, 4)
+        job.send("e", {7: {"g": 77}})
+        job.flush()
+        letters = export(node, f"{job.name}.dead")
+        late = [json.loads(letter["key"])["row"] for letter in letters if letter["key"] != "7"]
+        places = {re.sub("at = .*;", "at;", row) for row in late}
+        equal({f"g = 1, at; from {job.name}.e, partition 0, offset {offset}" for offset in (2, 3, 4)}, places)
+        equal(job.total("records_late") - before, len(late))
+        equal([77], [json.loads(letter["value"])["g"] for letter in letters if letter["key"] == "7"])
+        job.delete()
+
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(check, ["tumble($e, at, '10 s')", "hop($e, at, '10 s', '20 s')"]))
+
+
 def test_a_flush_leaves_later_windows_of_old_records_open(node: Node) -> None:
     def check(window: str) -> None:
         job = Job(node, f"SELECT count(*) AS n FROM {window} GROUP BY window_start, window_end").apply()

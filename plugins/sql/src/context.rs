@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agenda::{Agenda, Due};
 use crate::emitter::Emitter;
-use crate::failures::Failures;
+use crate::failures::{Failures, NO_TIME, shown};
 use crate::rows::{Row, Target, ordered};
 
 /// So many bytes count as the work for one row.
@@ -120,27 +120,41 @@ impl Context<'_, '_> {
     }
 
     pub(crate) fn fail(&mut self, failure: Failure, row: &[Value], weight: i64) -> Result<()> {
+        self.report(failure, (row, weight), None)
+    }
+
+    fn report(&mut self, failure: Failure, row: (&[Value], i64), description: Option<&str>) -> Result<()> {
         self.spend(16 * BYTES_OF_WORK);
         self.shared.sequence += 1;
         let Shared { failures, timers, sequence, .. } = self.shared;
         let number = sequence.wrapping_add(self.target.record.offset() << 20);
-        failures.add(failure, (row, weight), (self.target.at, number), timers)
+        failures.add(failure, row, description, (self.target.at, number), timers)
     }
 
-    pub(crate) fn late(&mut self, row: &[Value], rows: i64) -> Result<()> {
+    pub(crate) fn late(&mut self, task: &Task<'_>, row: &[Value], rows: i64) -> Result<()> {
         millstream_sdk::metrics::counter("late_records", rows.unsigned_abs())?;
         if self.shared.late != Some(Late::Reject) {
             return Ok(());
         }
-        let passed = if rows > 1 { format!("{rows} rows of this group") } else { "the row".to_owned() };
-        self.fail(Failure(format!("late: event time has passed {passed}; raise `grace`")), row, rows)
+        let description = str::from_utf8(task.message.description).ok().filter(|text| !text.is_empty());
+        let passed = match description {
+            Some(_) => format!("the group ({})", shown(&[], row)),
+            // An earlier plan has added them up.
+            None if rows > 1 => format!("{rows} rows of this group"),
+            None => "the row".to_owned(),
+        };
+        self.report(
+            Failure(format!("late: event time has passed {passed}; raise `grace`")),
+            (row, rows),
+            description,
+        )
     }
 
     /// Returns the time of a row, or reports that it has none.
     pub(crate) fn time_of(&mut self, time: &Deadline, row: &[Value]) -> Result<Option<i64>> {
         let found = time.time_of(row).filter(|time_us| ![i64::MIN, i64::MAX].contains(time_us));
         if found.is_none() {
-            self.fail(Failure("the time of a window is null or infinite".to_owned()), row, 1)?;
+            self.fail(Failure(NO_TIME.to_owned()), row, 1)?;
         }
         Ok(found)
     }
@@ -154,7 +168,7 @@ impl Context<'_, '_> {
         rows: i64,
     ) -> Result<Option<i64>> {
         match self.time_of(window, row)?.map(|time_us| window.due_ms(time_us)) {
-            Some(due_ms) if due_ms <= task.time_ms => self.late(row, rows).map(|()| None),
+            Some(due_ms) if due_ms <= task.time_ms => self.late(task, row, rows).map(|()| None),
             open => Ok(open),
         }
     }

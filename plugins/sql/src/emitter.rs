@@ -15,8 +15,8 @@ pub(crate) struct Emitter {
 }
 
 impl Emitter {
-    pub(crate) fn new(program: Program) -> Self {
-        Self { steps: program.steps, sink: Writer::new(program.id, program.sink), copies: Vec::new() }
+    pub(crate) fn new(mut program: Program) -> Self {
+        Self { steps: std::mem::take(&mut program.steps), sink: Writer::new(program), copies: Vec::new() }
     }
 
     /// Rejects the record if the row fails.
@@ -87,5 +87,5 @@ fn run(steps: &[Step], sink: &Writer, row: &mut Row, copies: &mut Vec<Row>) -> R
             }
         }
     }
-    sink.check_size(row).map(|()| true)
+    sink.check(row).map(|()| true)
 }

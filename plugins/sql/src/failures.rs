@@ -10,10 +10,12 @@ use record_identity::{hex, sha256};
 use serde::{Deserialize, Serialize};
 use table_rows::STEP_ROWS;
 
+pub(crate) const NO_TIME: &str = "the time of a window is null or infinite";
 const VALUE_BYTES_MAX: usize = 200;
 const COLUMNS_MAX: usize = 30;
 
 pub(crate) struct Failures {
+    /// Those of the operator's outputs.
     names: Vec<String>,
     patience_ms: Option<i64>,
     /// By the hash of a changing row.
@@ -53,16 +55,19 @@ impl Failures {
         })
     }
 
-    /// `number` tells equal events apart.
+    /// `number` tells equal events apart. A `description` is shown in place of the row.
     pub(crate) fn add(
         &mut self,
         failure: Failure,
         (row, weight): (&[Value], i64),
+        description: Option<&str>,
         (at, number): (i64, i64),
         timers: &mut Timers,
     ) -> Result<()> {
-        let timer =
-            |id: String| serde_json::to_string(&Report { error: failure.0, row: self.shown(row), id });
+        let timer = |id: String| {
+            let row = description.map_or_else(|| shown(&self.names, row), str::to_owned);
+            serde_json::to_string(&Report { error: failure.0, row, id })
+        };
         let Some(patience_ms) = self.patience_ms else {
             return timers.set(Clock::Event, timer(format!("{at}.{number}"))?, 1);
         };
@@ -98,19 +103,19 @@ impl Failures {
         }
         Ok(some.len() < STEP_ROWS)
     }
+}
 
-    fn shown(&self, row: &[Value]) -> String {
-        let column = |(index, value): (usize, &Value)| {
-            let mut json = Vec::new();
-            value.write_json(Type::Unknown, &mut json);
-            json.truncate(VALUE_BYTES_MAX);
-            let json = String::from_utf8_lossy(&json);
-            // The names are those of the operator's outputs.
-            match self.names.get(index).filter(|_| self.names.len() == row.len()) {
-                Some(name) => format!("{name} = {json}"),
-                None => json.into_owned(),
-            }
-        };
-        row.iter().enumerate().take(COLUMNS_MAX).map(column).collect::<Vec<_>>().join(", ")
-    }
+/// Returns the first columns of a row, with their names if it has one for each.
+pub(crate) fn shown(names: &[String], row: &[Value]) -> String {
+    let column = |(index, value): (usize, &Value)| {
+        let mut json = Vec::new();
+        value.write_json(Type::Unknown, &mut json);
+        json.truncate(VALUE_BYTES_MAX);
+        let json = String::from_utf8_lossy(&json);
+        match names.get(index).filter(|_| names.len() == row.len()) {
+            Some(name) => format!("{name} = {json}"),
+            None => json.into_owned(),
+        }
+    };
+    row.iter().enumerate().take(COLUMNS_MAX).map(column).collect::<Vec<_>>().join(", ")
 }

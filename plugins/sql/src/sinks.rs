@@ -4,10 +4,11 @@ use std::mem::take;
 
 use millstream_sdk::prelude::*;
 use millstream_sql_program::wire::{Message, NULL_KEY, RIGHT};
-use millstream_sql_program::{Ask, ERROR_HEADER, Shortlist, Shuffle, Sink};
+use millstream_sql_program::{Ask, Combine, ERROR_HEADER, Late, Program, Shortlist, Shuffle, Sink, Source};
 use millstream_sql_value::{Failure, Value};
 
 use crate::bundles::Bundles;
+use crate::failures::{NO_TIME, shown};
 use crate::functions::{self, ROW_HEADER};
 use crate::results::ResultWriter;
 use crate::rows::{Map, Target, encode, encode_key, entry};
@@ -24,6 +25,8 @@ pub(crate) struct Writer {
     sink: Sink,
     /// The columns that reach a state.
     stored: Vec<usize>,
+    /// Set if a late row needs a dead letter of its own, so that rows are not added up.
+    letters: Option<Letters>,
     netted: Map<Netted>,
     bundles: Bundles,
     partials: Map<Partial>,
@@ -36,6 +39,27 @@ pub(crate) struct Writer {
     value: Vec<u8>,
 }
 
+struct Letters {
+    /// The columns of the program's source.
+    names: Vec<String>,
+    reads_topic: bool,
+}
+
+impl Letters {
+    fn describe(&self, row: &[Value], record: &Record<'_>) -> String {
+        let columns = shown(&self.names, &row[..self.names.len()]);
+        if !self.reads_topic {
+            return columns;
+        }
+        format!(
+            "{columns}; from {}, partition {}, offset {}",
+            record.topic(),
+            record.partition(),
+            record.offset()
+        )
+    }
+}
+
 /// The changes of one key.
 struct Netted {
     flags: u8,
@@ -43,7 +67,9 @@ struct Netted {
 }
 
 impl Writer {
-    pub(crate) fn new(id: u32, sink: Sink) -> Self {
+    pub(crate) fn new(Program { id, sink, source, names, late, .. }: Program) -> Self {
+        let can_be_late = matches!(sink, Sink::Combine(Combine { closed_by: Some(_), .. }));
+        let letters = Letters { names, reads_topic: matches!(source, Source::Read(_)) };
         let stored = match &sink {
             Sink::Upserts(columns)
             | Sink::Shuffle(Shuffle { columns, .. })
@@ -58,6 +84,7 @@ impl Writer {
             results: if let Sink::Results(results) = &sink { Some(ResultWriter::new(results)) } else { None },
             sink,
             stored,
+            letters: (can_be_late && late == Some(Late::Reject)).then_some(letters),
             netted: Map::default(),
             bundles: Bundles::default(),
             partials: Map::default(),
@@ -69,7 +96,12 @@ impl Writer {
         }
     }
 
-    pub(crate) fn check_size(&self, row: &[Value]) -> Result<(), Failure> {
+    /// Fails a row that its reader can't take.
+    pub(crate) fn check(&self, row: &[Value]) -> Result<(), Failure> {
+        if matches!(self.sink, Sink::Combine(Combine { closed_by: Some(window), .. }) if row[window].is_null())
+        {
+            return Err(Failure(NO_TIME.to_owned()));
+        }
         match self.stored.iter().map(|column| row[*column].size()).sum() {
             ..=ROW_BYTES_MAX => Ok(()),
             bytes => Err(Failure(format!(
@@ -107,10 +139,11 @@ impl Writer {
                 encode_key(row, &combine.key, &mut self.key);
                 let partial = entry(&mut self.partials, &self.key, || Ok(Partial::new(combine, row)))?;
                 partial.add(combine, row, weight, &mut self.row)?;
-                if partial.bytes < RECORD_BYTES {
+                if partial.bytes < RECORD_BYTES && self.letters.is_none() {
                     return Ok(());
                 }
-                partial.write(self.id, &mut self.row, &mut self.value);
+                let description = self.letters.as_ref().map(|letters| letters.describe(row, target.record));
+                partial.write(self.id, description.as_deref(), &mut self.row, &mut self.value);
                 let key = self.partials.swap_remove(&self.key).and_then(|partial| partial.shuffle_key);
                 target.output().key(key.as_deref().unwrap_or(&self.key)).value(&self.value[..]).emit()
             }
@@ -172,7 +205,7 @@ impl Writer {
         target.at = target.at.max(take(&mut self.latest));
         self.bundles.flush(target)?;
         for (key, partial) in self.partials.drain(..) {
-            partial.write(self.id, &mut self.row, &mut self.value);
+            partial.write(self.id, None, &mut self.row, &mut self.value);
             target.output().key(partial.shuffle_key.unwrap_or(key)).value(&self.value[..]).emit()?;
         }
         for (key, Netted { flags, mut rows }) in self.netted.drain(..) {

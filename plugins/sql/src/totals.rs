@@ -3,9 +3,9 @@
 use std::cmp::Ordering;
 
 use millstream_sdk::prelude::*;
-use millstream_sql_program::wire::Message;
+use millstream_sql_program::wire::{DESCRIBED, Message};
 use millstream_sql_program::{Combine, Fold};
-use millstream_sql_value::{Failure, Sum, Type, Value, read_int, write_int};
+use millstream_sql_value::{Failure, Sum, Type, Value, read_int, write_bytes, write_int};
 
 use crate::rows::{Map, encode, encode_key, entry};
 
@@ -124,14 +124,15 @@ impl Partial {
     }
 
     /// Replaces `out` by a message whose row is the group.
-    pub(crate) fn write(&self, id: u32, extra: &mut Vec<u8>, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, id: u32, description: Option<&str>, extra: &mut Vec<u8>, out: &mut Vec<u8>) {
         extra.clear();
         self.totals.iter().for_each(|total| total.write(extra));
         for (value, weight) in self.values.iter().filter(|(_, weight)| **weight != 0) {
             extra.extend_from_slice(value);
             write_int(extra, *weight);
         }
-        Message::begin(out, id, 0, extra);
+        Message::begin(out, id, description.map_or(0, |_| DESCRIBED), extra);
+        description.into_iter().for_each(|text| write_bytes(out, text.as_bytes()));
         Message::add_row(out, &self.group, self.rows);
     }
 }

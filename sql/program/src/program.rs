@@ -124,6 +124,9 @@ pub struct Combine {
     /// The key of its records, if that is only a part of `key`.
     pub shuffle_key: Option<Vec<usize>>,
     pub totals: Vec<(Total, usize)>,
+    /// The column of the window that closes a group, if there is one.
+    #[serde(default)]
+    pub closed_by: Option<usize>,
 }
 
 /// Shuffles only the first events of each group in a call, because no other one can enter a top list.

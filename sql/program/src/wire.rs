@@ -8,6 +8,8 @@ const FORMAT: u8 = 0xF5;
 pub const RIGHT: u8 = 1;
 /// A part of the key is null.
 pub const NULL_KEY: u8 = 2;
+/// The totals are those of one row, and the message has its description.
+pub const DESCRIBED: u8 = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Message<'a> {
@@ -15,6 +17,8 @@ pub struct Message<'a> {
     pub flags: u8,
     /// The origin of a table's row, or the totals of a group.
     pub extra: &'a [u8],
+    /// The text for the dead letter of a late row. It is empty without [`DESCRIBED`].
+    pub description: &'a [u8],
     rows: &'a [u8],
 }
 
@@ -35,7 +39,8 @@ impl<'a> Message<'a> {
     pub fn read(bytes: &'a [u8]) -> Option<Self> {
         let (&[FORMAT, id @ .., flags], mut rows) = bytes.split_first_chunk::<6>()? else { return None };
         let extra = read_bytes(&mut rows)?;
-        Some(Self { id: u32::from_le_bytes(id), flags, extra, rows })
+        let description = if flags & DESCRIBED == 0 { &[][..] } else { read_bytes(&mut rows)? };
+        Some(Self { id: u32::from_le_bytes(id), flags, extra, description, rows })
     }
 
     /// Returns each row with its weight.

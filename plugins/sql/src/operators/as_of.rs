@@ -60,7 +60,7 @@ impl Operator for Versions {
         }
         // Later events still need it.
         if due_ms <= ctx.shared.agenda.span.passed {
-            ctx.late(&row, 1)?;
+            ctx.late(task, &row, 1)?;
         }
         let member = member.map(|byte| !byte);
         // A delete has its record's timestamp, which can be later than the time of the row that is inserted next.

@@ -157,7 +157,7 @@ impl Operator for Sides {
         let mut change = Change { side, row, weight, entries: 1, until_us: None };
         if let Some(within) = &self.plan.within {
             if within.times[side].due_ms(time_us) <= task.time_ms {
-                return ctx.late(&decoded(row)?, 1).map(|()| true);
+                return ctx.late(task, &decoded(row)?, 1).map(|()| true);
             }
             if within.waiting == Some(side) {
                 let name = [&ctx.member(time_us)[SEQUENCE_BYTES..], key].concat();

@@ -77,7 +77,7 @@ impl Operator for OpenPanes {
         let mut window = pane + self.plan.slide_us - self.plan.size_us;
         while self.due_ms(window) <= task.time_ms {
             self.set_window(&mut row, window);
-            ctx.late(&row, rows)?;
+            ctx.late(task, &row, rows)?;
             ctx.spend(0);
             if window == pane {
                 return Ok(true);

@@ -51,7 +51,7 @@ impl Operator for OpenSessions {
             if around
                 .is_none_or(|(start_us, end_us)| start_us > time_us || self.due_ms(end_us) <= task.time_ms)
             {
-                return ctx.late(&row, 1).map(|()| true);
+                return ctx.late(task, &row, 1).map(|()| true);
             }
         }
         let mut start_us = time_us;

@@ -75,7 +75,8 @@ impl Cutter<'_> {
                 others.map(|at| key[at]).collect()
             });
             let totals = plan.totals.iter().copied().zip(layout.all(&arguments)?).collect();
-            Ok(Sink::Combine(Combine { key, shuffle_key, totals }))
+            let closed_by = plan.closes.as_ref().map(|window| key[window.column]);
+            Ok(Sink::Combine(Combine { key, shuffle_key, totals, closed_by }))
         })?;
         let columns = groups.iter().copied().chain(totals.iter().map(|total| total.id)).collect();
         let open = Open::new(

@@ -204,7 +204,9 @@ fn hash(mut meaning: Json) -> u32 {
         match next {
             Json::Array(all) => rest.extend(all),
             Json::Object(fields) => {
-                fields.retain(|name, _| !["label", "names", "late", "is_bundled"].contains(&name.as_str()));
+                fields.retain(|name, _| {
+                    !["label", "names", "late", "is_bundled", "closed_by"].contains(&name.as_str())
+                });
                 rest.extend(fields.values_mut());
             }
             _ => {}
