@@ -15,7 +15,8 @@ use crate::finder::{Finder, Wrapping};
 use crate::rows::{Row, Target};
 use crate::upsert::Upsert;
 
-const AS_TABLE: &str = "if its topic is a table, give it `kind: table`; or add `read: events` to the stage";
+const AS_TABLE: &str = "if its topic is a table, give it `kind: table`; or add `read: events` to the stage, or pass \
+                        `--read table` or `--read events` to `millstream sql`";
 
 pub(crate) struct Reader {
     read: Read,
@@ -100,7 +101,8 @@ impl Reader {
                 send(Some(format!("{} {}", record.partition(), record.offset()).as_bytes()), true, 0)
             }
             (None, ..) => Err(Error::stop(
-                "a row of the table has no key: write its records with keys, or add `read: events` to the stage",
+                "a row of the table has no key: write its records with keys; or add `read: events` to the stage, or pass \
+                 `--read events` to `millstream sql`",
             )),
         }
     }

@@ -203,6 +203,7 @@ fn unknown_function(name: &str, types: &[Type], place: Place) -> SqlError {
         "regexp_match" | "regexp_matches" | "regexp_extract" => {
             Some("write `(regexp_match(TEXT, PATTERN))[1]`")
         }
+        "user" => Some("for a column with this name, write \"user\" in double quotes"),
         "ifnull" | "nvl" => Some("use `coalesce`"),
         "date_format" | "strftime" => Some("use `to_char`"),
         "year" | "month" | "day" | "hour" | "minute" => Some("use `extract(FIELD FROM TIME)`"),
