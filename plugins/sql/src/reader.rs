@@ -25,7 +25,7 @@ pub(crate) struct Reader {
     expected: Vec<Expected>,
     envelopes: Envelopes,
     row: Row,
-    /// The last event time, if rows have one and are shuffled. A row without a time gets it as its timestamp.
+    /// The last event time, if rows have one and may be shuffled. A row without a time gets it as its timestamp.
     last_time_ms: Option<i64>,
 }
 
@@ -38,7 +38,7 @@ impl Reader {
         };
         let finder = Finder::new(names());
         let expected = names().map(Expected::field).collect();
-        let shuffles = matches!(sink, Sink::Shuffle(_) | Sink::Combine(_) | Sink::Shortlist(_));
+        let shuffles = !matches!(sink, Sink::Upserts(_) | Sink::Results(_));
         let last_time_ms = (shuffles && read.time.is_some()).then_some(0);
         Ok(Self { read, last_time_ms, finder, expected, envelopes: Envelopes::new()?, row: Row::new() })
     }
