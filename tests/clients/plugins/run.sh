@@ -16,11 +16,10 @@ work=$(mktemp -d)
 export PIPELINE=compat-$run_id CHECKED=compat-$run_id-checked MASKED=compat-$run_id-masked
 export COUNTED=compat-$run_id-counted COUNTS_TOPIC=compat-$run_id-counts COUNTERS=compat-$run_id-counters
 trap '"$millstream" pipeline delete "$PIPELINE" --admin "$MILLSTREAM_ADMIN" > /dev/null 2>&1; rm -rf "$work"' EXIT
-# The tests' plugins are compiled into the same directory. With the features that the last two packages turn on, cargo
-# finds these plugins there.
+# A build of the tests leaves these plugins in the same directory. $GUESTS_ARE_BUILT says that it has just run.
 guests=$target/guests
-(cd "$root" && cargo build --quiet --locked --profile guest-dev --target wasm32-wasip2 --target-dir "$guests" \
-  --package filter --package mask --package counter --package access-log-parser --package aggregate) || exit 1
+[ -n "${GUESTS_ARE_BUILT:-}" ] || (cd "$root" && cargo build --quiet --locked --profile guest-dev --target wasm32-wasip2 \
+  --target-dir "$guests" --package filter --package mask --package counter) || exit 1
 cp "$guests/wasm32-wasip2/guest-dev/"{filter,mask,counter}.wasm "$work"
 sed "s/RUN/$run_id/g" "$here/pipeline.yaml" > "$work/pipeline.yaml"
 "$millstream" apply "$work/pipeline.yaml" --admin "$MILLSTREAM_ADMIN" || exit 1
