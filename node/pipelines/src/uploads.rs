@@ -55,8 +55,9 @@ impl Uploads {
         for plugin in &spec.plugins {
             let Some(builtin) = plugin.file.strip_prefix(BUILTIN).and_then(builtin::find) else { continue };
             let sha256 = builtin.sha256.to_owned();
+            let is_needed = stores && !self.node.plugins.store.renew(&sha256, self.node.clock.wall_ms());
             let stored =
-                if stores { self.node.plugins.put(&sha256, &builtin.component(), None) } else { Ok(()) };
+                if is_needed { self.node.plugins.put(&sha256, &builtin.component(), None) } else { Ok(()) };
             stored.map_err(|error| {
                 let message = format!("cannot keep {:?}: {error}", plugin.file);
                 error_at(&spec.file, plugin.file_place, message, None)

@@ -5,8 +5,6 @@
 
 mod dictionary;
 
-use std::io::Read as _;
-
 use serde::{Serialize, Serializer};
 
 /// The prefix of a built-in plugin's name in a pipeline.
@@ -33,11 +31,10 @@ impl Builtin {
     /// Returns the component. Each call decompresses it.
     pub fn component(&self) -> Vec<u8> {
         let dictionary = dictionary::of(self.name).and_then(find).map(Self::component).unwrap_or_default();
-        let mut component = Vec::new();
-        zstd::Decoder::with_dictionary(self.compressed, &dictionary)
-            .and_then(|mut decoder| decoder.read_to_end(&mut component))
-            .expect("the build script has compressed it");
-        component
+        let bytes = zstd::zstd_safe::get_frame_content_size(self.compressed).ok().flatten().unwrap_or(0);
+        zstd::bulk::Decompressor::with_dictionary(&dictionary)
+            .and_then(|mut decompressor| decompressor.decompress(self.compressed, bytes as usize))
+            .expect("the build script has compressed it")
     }
 
     /// Returns the name as a pipeline writes it, with the prefix `builtin:`.

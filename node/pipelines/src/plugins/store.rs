@@ -86,17 +86,21 @@ impl PluginStore {
         let path = self.path(sha256)?;
         check_hash(bytes, sha256)?;
         PluginEngine::check(bytes)?;
-        let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now_ms.unsigned_abs());
-        let fail = failed("write plugin", &path);
-        let kept = self.get(sha256).ok().and_then(|_| fs::File::open(&path).ok());
-        match kept {
-            Some(file) => file.set_modified(now).map_err(fail)?,
-            None => self.write(&path, bytes, now).map_err(fail)?,
+        let now = system_time(now_ms);
+        if !self.renew(sha256, now_ms) {
+            self.write(&path, bytes, now).map_err(failed("write plugin", &path))?;
         }
         let Some(signature) = signature else { return Ok(()) };
         // Written after the plugin, so that there is never a signature without a plugin.
         let path = signature_path(&path);
         self.write(&path, signature.to_text().as_bytes(), now).map_err(failed("write signature", &path))
+    }
+
+    /// Marks a plugin as just uploaded, which keeps it from the next sweep. Returns false if it is missing or damaged.
+    pub(crate) fn renew(&self, sha256: &str, now_ms: i64) -> bool {
+        let file =
+            self.get(sha256).and_then(|_| self.path(sha256)).ok().and_then(|path| fs::File::open(path).ok());
+        file.is_some_and(|file| file.set_modified(system_time(now_ms)).is_ok())
     }
 
     /// Returns the stored signature of a plugin.
@@ -198,6 +202,10 @@ impl PluginStore {
             false => Err(PluginStoreError::NotAHash(sha256.to_owned())),
         }
     }
+}
+
+fn system_time(ms: i64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(ms.unsigned_abs())
 }
 
 fn check_hash(bytes: &[u8], expected: &str) -> Result<(), PluginStoreError> {
