@@ -10,7 +10,7 @@ import changing_rows
 import joins
 from captured import Row
 from changing_rows import builtin
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from joins import kept, produce, values
 from node import Node
 from platforms import Cluster, Workers
@@ -51,6 +51,7 @@ def test_totals_of_a_compacted_topic_are_those_of_its_present_rows(node: Node, _
     equal({"[]": {"n": 9, "max": 7}}, last_results(node, pipeline, changes))
 
 
+@not_in_gate
 def test_a_file_counts_all_records_of_a_new_key_together(node: Node, _: Postgres) -> None:
     pipeline = pipeline_of("rekeyed", [builtin("rekey", by="shop"), builtin("aggregate", values={"n": "count"})])
     orders = [(key, {"shop": "kyoto"}) for key in range(12)]
@@ -105,6 +106,7 @@ def test_equal_timestamps_keep_their_order_if_a_plugin_removes_headers(node: Nod
     check_ends(node, pipeline_of("stripped", [away], [back], [bare, ends]))
 
 
+@not_in_gate
 def test_equal_timestamps_keep_their_order_behind_a_join_that_spreads_them(node: Node, _: Postgres) -> None:
     spread = builtin("jq", program="emit({value: .order, key: .order.id})")
     for name, mode in [("versions", {"as_of": "shop"}), ("pairs", {"within": "1h"}), ("warned", {"within": "1h"})]:

@@ -8,7 +8,7 @@ from confluent_kafka import Producer
 
 from captured import Captured, Row
 from changing_rows import builtin
-from checks import eventually, run_tests
+from checks import eventually, not_in_gate, run_tests
 from node import Node
 from servers import Postgres
 
@@ -164,6 +164,7 @@ def test_an_inner_join_does_not_delay_the_windows_behind_it(node: Node, _: Postg
     assert "joins tables, but topic a has events" in refused.stderr, refused
 
 
+@not_in_gate
 def test_large_results_and_a_rejected_one_cost_no_other_result(node: Node, _: Postgres) -> None:
     join = builtin("join", topics=["small", "large"], by={"small": "of"})
     top = builtin("top", order=["small.id"], limit=300)

@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from captured import Captured, Row, parse
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from node import Node
 from servers import Postgres
 
@@ -148,6 +148,7 @@ def all_cases() -> list[tuple[str, str, int]]:
     return plain + [(PARTITIONED, *case) for case in PARTITIONED_CASES.items()]
 
 
+@not_in_gate
 def test_rows_are_read_again_after_a_pause(node: Node, server: Postgres) -> None:
     alter(node, server, all_cases(), is_paused=True)
 

@@ -2,6 +2,7 @@
 # Checks the console's code, and drives Chromium through it, against nodes of the binary $MILLSTREAM.
 #
 #   tests/console/run.sh                  # the checks and all tests
+#   tests/console/run.sh --gate           # the checks, and the tests that .ci/run has time for
 #   tests/console/run.sh topics groups    # only these tests
 #
 # It needs Node.js 20.19 or later, and installs Chromium and kcat with apt-get, and the npm packages, if they are missing.
@@ -21,6 +22,9 @@ node/console/install.sh
 if [ $# = 0 ]; then
     node/console/check.sh
     files=(tests/console/*.test.js)
+elif [ "$1" = --gate ]; then
+    node/console/check.sh
+    mapfile -t files < <(printf '%s\n' tests/console/*.test.js | grep -vE '/(graph|groups|history|register|sorting)\.')
 else
     files=()
     for name; do files+=("tests/console/$name.test.js"); done
