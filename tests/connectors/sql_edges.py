@@ -298,6 +298,28 @@ def test_a_flush_leaves_later_windows_of_old_records_open(node: Node) -> None:
         list(threads.map(check, ["tumble($e, at, '10 s')", "session($e, at, '10 s')"]))
 
 
+def test_a_row_without_a_time_passes_a_function(node: Node) -> None:
+    def start(sql: str) -> Job:
+        job = Job(node, sql, time="at")
+        same = {"plugin": "builtin:jq", "config": {"program": ".g"}, "takes": "g int", "returns": "int"}
+        job.file["functions"] = {"same": same}
+        job.apply().send("e", {0: {"g": 2}})
+        return job
+
+    mapped = start("SELECT same(g) FROM $e")
+    mapped.expect((2,), is_table=False)
+    equal(*(export(node, f"{mapped.name}.{topic}")[0]["timestamp"] for topic in ["e", "out"]))
+    mapped.delete()
+
+    joined = start("SELECT f.g FROM (SELECT same(1 + g - g) AS g, at FROM $e) e JOIN $f f USING (g, at)")
+    for count in (1, 2):
+        for topic in "ef":
+            joined.send_events(topic, 60 * count)
+        joined.expect(*[(1,)] * count, is_table=False)
+    equal(0, joined.total("records_late"))
+    joined.delete()
+
+
 def test_a_join_within_a_time_forgets_its_rows(node: Node) -> None:
     on = "e.g = f.g AND f.at BETWEEN e.at AND e.at + interval '2 s'"
     job = Job(node, f"SELECT f.at - e.at AS wait FROM $e e LEFT JOIN $f f ON {on}", time="at", late="drop").apply()

@@ -90,7 +90,7 @@ impl Transform for Sql {
 
     fn new(Config(program): Config) -> Result<Self> {
         let input = match &program.source {
-            Source::Read(read) => Input::Read(Box::new(Reader::new(read.clone(), &program.sink)?)),
+            Source::Read(read) => Input::Read(Box::new(Reader::new(read.clone())?)),
             Source::Pass => Input::Pass,
             Source::Answer(answer) => Input::Answer(answer.clone()),
             Source::Operator(operator) => Input::Operator(Box::new(Driver::open(&program, operator)?)),

@@ -4,7 +4,7 @@ use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::Expected;
 use millstream_sdk::description::{CHANGE_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
-use millstream_sql_program::{Field, Read, ReadMode, Sink};
+use millstream_sql_program::{Field, Read, ReadMode};
 use millstream_sql_value::{Type, Value};
 use millstream_value::scan;
 use record_identity::{canonical, hex, sha256};
@@ -25,12 +25,12 @@ pub(crate) struct Reader {
     expected: Vec<Expected>,
     envelopes: Envelopes,
     row: Row,
-    /// The last event time, if rows have one and may be shuffled. A row without a time gets it as its timestamp.
+    /// The last event time, if rows have one and are shuffled. A row without a time gets it as its timestamp.
     last_time_ms: Option<i64>,
 }
 
 impl Reader {
-    pub(crate) fn new(read: Read, sink: &Sink) -> Result<Self> {
+    pub(crate) fn new(read: Read) -> Result<Self> {
         let names = || {
             read.fields
                 .iter()
@@ -38,8 +38,7 @@ impl Reader {
         };
         let finder = Finder::new(names());
         let expected = names().map(Expected::field).collect();
-        let shuffles = !matches!(sink, Sink::Upserts(_) | Sink::Results(_));
-        let last_time_ms = (shuffles && read.time.is_some()).then_some(0);
+        let last_time_ms = (read.time.is_some() && !read.is_last_piece).then_some(0);
         Ok(Self { read, last_time_ms, finder, expected, envelopes: Envelopes::new()?, row: Row::new() })
     }
 

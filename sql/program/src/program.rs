@@ -52,6 +52,9 @@ pub struct Read {
     pub keeps_envelope: bool,
     /// The event time of a row.
     pub time: Option<Expr>,
+    /// True if no shuffle lies between these rows and the result.
+    #[serde(default)]
+    pub is_last_piece: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -52,6 +52,10 @@ impl Cutter<'_> {
             let error = SqlError::new(self.place, format!("the query needs more than {PIECES_MAX} stages"));
             return Err(error.remedy("split it into several queries"));
         }
+        let first = open.calls.first_mut().map_or(&mut open.source, |(program, _)| &mut program.source);
+        if let Source::Read(read) = first {
+            read.is_last_piece = matches!(sink, Sink::Results(_));
+        }
         let program = self.program(&mut open, sink);
         self.drafts.push(Draft { open, program });
         Ok(self.drafts.len() - 1)
@@ -205,7 +209,8 @@ fn hash(mut meaning: Json) -> u32 {
             Json::Array(all) => rest.extend(all),
             Json::Object(fields) => {
                 fields.retain(|name, _| {
-                    !["label", "names", "late", "is_bundled", "closed_by"].contains(&name.as_str())
+                    !["label", "names", "late", "is_bundled", "closed_by", "is_last_piece"]
+                        .contains(&name.as_str())
                 });
                 rest.extend(fields.values_mut());
             }

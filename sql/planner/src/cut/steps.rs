@@ -33,6 +33,7 @@ impl Cutter<'_> {
             mode: scan.mode,
             keeps_envelope: has("op") && (has("before") || has("after")),
             time: time.map(|time| Layout::of(&columns).expr(time)).transpose()?,
+            is_last_piece: false,
         };
         let title = Title::new(&scan.topic, format!("reads {}", scan.topic), None);
         let times = columns.iter().filter_map(|id| self.event_time(*id)).collect();
