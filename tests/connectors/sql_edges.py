@@ -370,6 +370,23 @@ def test_an_idle_join_as_of_a_time_releases_its_last_event(node: Node) -> None:
     job.delete()
 
 
+def test_events_wait_for_their_versions_after_a_delete_and_a_flush(node: Node) -> None:
+    sql = "SELECT e.at - t.at AS age FROM $e e JOIN $t FOR SYSTEM_TIME AS OF e.at AS t ON t.id = e.g - 1"
+    job = Job(node, sql, time="at", idle="never")
+    job.file["topics"]["$t"] = {"partitions": 1, "kind": "table", "columns": "id int primary key, at timestamptz"}
+    job.apply()
+    job.send_events("t", 0)
+    job.send("t", {0: None})
+    job.send_events("e", 2)
+    job.expect(("PT2S",), is_table=False)
+    before = job.total("records_in")
+    job.send_events("e", 63)
+    eventually(lambda: job.total("records_in") >= before + 2, "the join has read the event")
+    job.send_events("t", 60)
+    job.expect(("PT2S",), ("PT3S",), is_table=False)
+    job.delete()
+
+
 def test_changes_pass_through_yaml_and_sql_stages(node: Node) -> None:
     job = Job(node, "SELECT g, sum(x) AS x FROM $positive GROUP BY g")
     job.file["topics"] |= {"$t": TABLE, "$positive": {"columns": TABLE["columns"]}, "$sum": {}, "$sizes": {}}

@@ -25,7 +25,7 @@ pub(crate) struct Reader {
     expected: Vec<Expected>,
     envelopes: Envelopes,
     row: Row,
-    /// The last event time, if rows have one and are shuffled. A row without a time gets it as its timestamp.
+    /// The last event time, if rows have one and are shuffled. It is the timestamp of a delete, and of a row without a time.
     last_time_ms: Option<i64>,
 }
 
@@ -74,6 +74,8 @@ impl Reader {
         let mut send = |key: Option<&[u8]>, exists: bool, copies: i64| {
             if exists {
                 self.parse(&change, target)?;
+            } else {
+                target.at = self.last_time_ms.unwrap_or(target.at);
             }
             emitter.upsert(
                 key,

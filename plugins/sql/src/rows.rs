@@ -27,11 +27,13 @@ pub(crate) struct Target<'a, 'o> {
     pub(crate) at: i64,
     /// The key of the table's row that changes, if it is not the record's.
     pub(crate) row_key: Option<Vec<u8>>,
+    /// The time at which a version is deleted. As a timestamp, it would let a flush move event time beyond all rows.
+    pub(crate) deleted_ms: Option<i64>,
 }
 
 impl<'a, 'o> Target<'a, 'o> {
     pub(crate) fn new(record: &'a Record<'a>, out: &'a mut Output<'o>) -> Self {
-        Self { record, out, at: record.timestamp(), row_key: None }
+        Self { record, out, at: record.timestamp(), row_key: None, deleted_ms: None }
     }
 
     /// Begins an output with the record's key, and without headers.

@@ -5,7 +5,7 @@ use std::mem::take;
 use millstream_sdk::prelude::*;
 use millstream_sql_program::wire::{Message, NULL_KEY, RIGHT};
 use millstream_sql_program::{Ask, Combine, ERROR_HEADER, Late, Program, Shortlist, Shuffle, Sink, Source};
-use millstream_sql_value::{Failure, Value};
+use millstream_sql_value::{Failure, Value, write_int};
 
 use crate::bundles::Bundles;
 use crate::failures::{NO_TIME, shown};
@@ -131,7 +131,11 @@ impl Writer {
                 if shuffle.is_bundled && !has_null {
                     return self.bundles.add((self.id, flags), &self.key, (&self.row, weight), target);
                 }
-                Message::begin(&mut self.value, self.id, flags, &[]);
+                let mut extra = Vec::new();
+                if let Some(deleted_ms) = target.deleted_ms {
+                    write_int(&mut extra, deleted_ms);
+                }
+                Message::begin(&mut self.value, self.id, flags, &extra);
                 Message::add_row(&mut self.value, &self.row, weight);
                 target.output().key(&self.key[..]).value(&self.value[..]).emit()
             }

@@ -15,7 +15,7 @@ pub const DESCRIBED: u8 = 4;
 pub struct Message<'a> {
     pub id: u32,
     pub flags: u8,
-    /// The origin of a table's row, or the totals of a group.
+    /// The origin of a table's row, the totals of a group, or the time at which a version is deleted.
     pub extra: &'a [u8],
     /// The text for the dead letter of a late row. It is empty without [`DESCRIBED`].
     pub description: &'a [u8],

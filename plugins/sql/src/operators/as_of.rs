@@ -3,7 +3,7 @@
 use millstream_sdk::Result;
 use millstream_sql_program::AsOf;
 use millstream_sql_program::wire::{NULL_KEY, RIGHT};
-use millstream_sql_value::Value;
+use millstream_sql_value::{Value, read_int};
 
 use crate::agenda::Due;
 use crate::bags::{Bags, Entry};
@@ -45,13 +45,14 @@ impl Operator for Versions {
     ) -> Result<bool> {
         let is_version = task.message.flags & RIGHT != 0;
         let row = decoded(bytes)?;
-        let time_us = self.plan.times[usize::from(is_version)].time_of(&row);
-        let Some(mut time_us) = time_us.filter(|_| task.message.flags & NULL_KEY == 0) else {
+        let mut time_us = self.plan.times[usize::from(is_version)].time_of(&row);
+        if weight < 0 {
+            let deleted_ms = read_int(&mut { task.message.extra }).unwrap_or(ctx.target.at);
+            time_us = time_us.max(Some(deleted_ms.saturating_mul(1000)));
+        }
+        let Some(time_us) = time_us.filter(|_| task.message.flags & NULL_KEY == 0) else {
             return if is_version { Ok(true) } else { self.emit(row, None, ctx) };
         };
-        if weight < 0 {
-            time_us = time_us.max(ctx.target.at.saturating_mul(1000));
-        }
         let due_ms = self.plan.times[1].due_ms(time_us);
         let member = ctx.member(time_us);
         if !is_version {
@@ -68,7 +69,7 @@ impl Operator for Versions {
             if latest.mark < 0 && weight > 0 && *latest.member < member[..] {
                 latest.count = 0;
             }
-            Ok(false)
+            Ok(latest.count == 0)
         })?;
         self.versions.add(task.key(), Entry { member: &member, payload: bytes, count: 1, mark: weight })?;
         Ok(true)

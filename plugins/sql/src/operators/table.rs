@@ -66,6 +66,7 @@ impl Table {
     fn replace(&mut self, task: &Task<'_>, row: Option<&[u8]>, ctx: &mut Context<'_, '_>) -> Result<()> {
         let upsert = Upsert::read(&mut { task.message.extra }).ok_or_else(malformed)?;
         let Some(key) = task.key else { return self.truncates.add(upsert.origin, &mut ctx.shared.timers) };
+        ctx.target.deleted_ms = (self.has_versions && row.is_none()).then_some(upsert.origin.at);
         let mut old = self.rows.get(key)?;
         if let Some(kept) = &old {
             check_same_table(&kept.upsert.origin, &upsert.origin)?;

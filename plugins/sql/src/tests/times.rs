@@ -175,10 +175,28 @@ fn an_event_gets_the_version_of_its_time() {
 fn a_row_that_is_inserted_again_ends_its_delete() {
     let mut cluster =
         Cluster::new("SELECT v.n FROM e JOIN a FOR SYSTEM_TIME AS OF e.t AS v ON v.id = e.k", 1);
-    for row in [Some(json!({"id": 1, "n": 5, "t": 100})), None, Some(json!({"id": 1, "n": 6, "t": 100}))] {
+    let version = |n, t| Some(json!({"id": 1, "n": n, "t": t}));
+    for row in [version(4, Some(100)), None, version(5, None), None, version(6, Some(100))] {
         cluster.write("a", 1, row);
     }
     cluster.write("e", 0, Some(json!({"k": 1, "t": 900})));
     cluster.advance(10_000);
     assert_eq!(cluster.result(), [json!({"n": 6})]);
+}
+
+/// All records have the timestamp 500.
+#[test]
+fn a_delete_takes_effect_at_the_timestamp_of_its_record() {
+    for last_time in [Some(200), None] {
+        let mut cluster =
+            Cluster::new("SELECT e.id FROM e JOIN a FOR SYSTEM_TIME AS OF e.t AS v ON v.id = e.k", 1);
+        for row in [Some(json!({"id": 1, "t": 100})), Some(json!({"id": 1, "t": last_time})), None] {
+            cluster.write("a", 1, row);
+        }
+        for t in [499, 500] {
+            cluster.write("e", 0, Some(json!({"id": t, "k": 1, "t": t})));
+        }
+        cluster.advance(10_000);
+        assert_eq!(cluster.result(), [json!({"id": 499})], "{last_time:?}");
+    }
 }

@@ -180,7 +180,7 @@ fn bundle(drafts: &mut [Draft]) {
         let [of_left, of_right] = match &program.source {
             _ if !open.calls.is_empty() => continue,
             Source::Operator(Operator::Sessions(_)) => [true; 2],
-            // A version may be a delete, whose time is its timestamp.
+            // A version may be a delete, whose time belongs to its record.
             Source::Operator(Operator::AsOf(_)) => [true, false],
             Source::Operator(Operator::Join(_)) => [merges; 2],
             _ => continue,
