@@ -139,9 +139,9 @@ class Case:
         query = self.query
         stage: Row = {"sql": query.text, "to": self.name, "zone": query.zone}
         if query.has_time:
-            # Without `time`, the versions of a table have the timestamps of their records.
-            timed = query.inputs - set(TABLES) - ({"rates"} if self.seed % 2 else set())
-            stage |= {"time": dict.fromkeys(sorted(timed), "at"), "grace": f"{GRACE_MS}ms"} if timed else {}
+            timed = sorted(query.inputs - set(TABLES))
+            times = {name: "_timestamp" if name == "rates" and self.seed % 2 else "at" for name in timed}
+            stage |= {"time": times, "grace": f"{GRACE_MS}ms"} if timed else {}
         topics = {name: topic for name, topic in self.inputs.topics.items() if name in query.inputs}
         return {"pipeline": self.name, "topics": topics | {self.name: {"partitions": 2}}, "stages": {"s": stage}}
 

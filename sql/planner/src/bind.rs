@@ -28,6 +28,7 @@ const STEPS_OF_QUERY: usize = 200;
 
 struct Binder<'a> {
     catalog: &'a Catalog,
+    purpose: Purpose,
     session: Session,
     ids: Ids,
     /// The WITH queries that can be used. Each can use those before it.
@@ -72,6 +73,7 @@ pub(crate) fn bind(query: &ast::Query, catalog: &Catalog, options: &Options) -> 
     let now_ms = if let Purpose::Once { now_ms } = options.purpose { Some(now_ms) } else { None };
     let mut binder = Binder {
         catalog,
+        purpose: options.purpose,
         session: Session::new(options.zone.as_deref(), now_ms)
             .map_err(|reason| SqlError::new(START, reason))?,
         ids: Ids::default(),

@@ -1,7 +1,8 @@
 //! Checks plans and refusals. plugins/sql runs the plans.
 
 use crate::{
-    Catalog, Input, InputKind, Link, Options, Query, Signature, SqlError, Type, inputs, parse_columns, plan,
+    Catalog, Input, InputKind, Link, Options, Purpose, Query, Signature, SqlError, Type, inputs,
+    parse_columns, plan,
 };
 
 fn planned(text: &str) -> Result<Query, SqlError> {
@@ -9,7 +10,8 @@ fn planned(text: &str) -> Result<Query, SqlError> {
         let columns =
             parse_columns("id int primary key, k int, total numeric(10,2), createdAt timestamptz").unwrap();
         let kind = if name.starts_with('e') { InputKind::Events } else { InputKind::Table };
-        (name, Input { columns, kind, time: None, lags: None })
+        let time = (name == "versions").then(|| "createdAt".to_owned());
+        (name, Input { columns, kind, time, lags: None })
     };
     let risk = Signature { takes: parse_columns("x numeric").unwrap().columns, returns: Type::Int4 };
     let catalog = Catalog {
@@ -58,7 +60,7 @@ fn events_share_a_record_only_if_no_result_has_their_timestamps() {
         ("SELECT e.id FROM e JOIN e2 USING (k)", 0),
         ("SELECT k, count(*) FROM e JOIN e2 USING (k) GROUP BY k", 2),
         ("SELECT id FROM session(e, createdAt, '1 s', k)", 1),
-        ("SELECT e.id, v.total FROM e JOIN a FOR SYSTEM_TIME AS OF e.createdAt AS v ON v.id = e.k", 1),
+        ("SELECT e.id, v.total FROM e JOIN versions FOR SYSTEM_TIME AS OF e.createdAt AS v ON v.id = e.k", 1),
     ] {
         let links = planned(text).unwrap().pieces.into_iter().flat_map(|piece| piece.links);
         let is_bundled = |link: &Link| matches!(link, Link::Program { config, .. } if config["sink"]["shuffle"]["is_bundled"] == true);
@@ -68,7 +70,7 @@ fn events_share_a_record_only_if_no_result_has_their_timestamps() {
 
 #[test]
 fn versions_with_a_column_of_time_need_a_choice() {
-    for (columns, time, warns) in [
+    for (columns, time, is_unclear) in [
         ("k int, at timestamptz", None, true),
         ("k int, at timestamptz", Some("at"), false),
         ("k int, at timestamptz", Some("_timestamp"), false),
@@ -82,8 +84,10 @@ fn versions_with_a_column_of_time_need_a_choice() {
         let catalog = Catalog { inputs: [("e".to_owned(), input)].into(), ..Catalog::default() };
         let text = "SELECT k FROM (SELECT k, _timestamp AS t FROM e) l JOIN e FOR SYSTEM_TIME AS OF l.t AS v USING (k)";
         let text = if time == Some("at") { text.replace("_timestamp", "at") } else { text.to_owned() };
-        let (_, warnings) = plan(&text, &catalog, &Options::default()).unwrap();
-        assert_eq!(warnings.len(), usize::from(warns), "{columns} {time:?}: {warnings:?}");
+        assert_eq!(plan(&text, &catalog, &Options::default()).is_err(), is_unclear, "{columns} {time:?}");
+        let once = Options { purpose: Purpose::Once { now_ms: 0 }, ..Options::default() };
+        let (_, warnings) = plan(&text, &catalog, &once).unwrap();
+        assert_eq!(warnings.len(), usize::from(is_unclear), "{columns} {time:?}: {warnings:?}");
     }
 }
 

@@ -7,6 +7,7 @@ use sqlparser::ast::{self, TableFactor};
 
 use super::names::rename;
 use super::{Binder, Relation, Selection};
+use crate::catalog::Purpose;
 use crate::syntax::{Result, as_of, object_name, unsupported};
 use crate::tree::{IdSet, Join, Node, Op, Role, comparison};
 
@@ -50,15 +51,24 @@ impl Binder<'_> {
             Field::Json(column, ty) if is_time(*ty) && scan.time.is_none() => Some(column),
             _ => None,
         });
-        self.warnings.extend(unnamed.map(|column| {
+        if let Some(column) = unnamed {
             let topic = &scan.topic;
+            if self.purpose == Purpose::Stage {
+                let message = format!(
+                    "the versions of {topic} can take effect at {column:?} or at their records' timestamps"
+                );
+                let remedy = format!("choose in \"time\": {{{topic}: {column}}} or {{{topic}: _timestamp}}");
+                return Err(SqlError::new(join.place, message).remedy(remedy));
+            }
+            // The console has no setting for the time, and shows this beside the result.
             let message = format!(
                 "the versions of {topic} take effect at their records' timestamps, not at {column:?}, so an event \
                  before such a timestamp does not find its version"
             );
-            SqlError::new(join.place, message)
-                .remedy(format!("choose in \"time\": {{{topic}: {column}}} or {{{topic}: _timestamp}}"))
-        }));
+            let remedy =
+                format!("pass --time {topic}={column} or --time {topic}=_timestamp to `millstream sql`");
+            self.warnings.push(SqlError::new(join.place, message).remedy(remedy));
+        }
         scan.time = scan.time.take().or(timestamp.map(|(id, _)| Expr::Column(*id)));
         scan.has_versions = true;
         let Some(Expr::Column(version)) = scan.time else {
