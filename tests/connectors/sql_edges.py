@@ -285,6 +285,20 @@ def test_each_row_that_misses_its_window_has_a_letter_that_finds_it(node: Node) 
         list(threads.map(check, ["tumble($e, at, '10 s')", "hop($e, at, '10 s', '20 s')"]))
 
 
+def test_a_null_fails_its_row_if_the_column_is_declared_not_null(node: Node) -> None:
+    def check(columns: str | Row) -> None:
+        job = Job(node, "SELECT count(*), sum(x) FROM $t", on_error={"dead_letter": "$dead"})
+        job.file["topics"]["$t"] = TABLE | {"columns": columns}
+        job.apply().send("t", {1: {"x": 1}, 2: {"x": 2}, 3: {"g": 1}})
+        job.send("t", {1: {"x": None}})
+        job.expect((1, 2))
+        equal([True, True], ["not null" in letter for letter in job.letters()])
+        job.delete()
+
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(check, ["id int, x int NOT NULL", {"id": "int", "x": "int not null"}]))
+
+
 def test_a_flush_leaves_later_windows_of_old_records_open(node: Node) -> None:
     def check(window: str) -> None:
         job = Job(node, f"SELECT count(*) AS n FROM {window} GROUP BY window_start, window_end").apply()

@@ -159,6 +159,13 @@ impl Reader {
                 Field::Offset => Value::Int(record.offset()),
             });
         }
+        if let Some(index) = self.read.not_null.iter().find(|index| self.row[**index].is_null())
+            && let Field::Json(name, _) = &self.read.fields[*index]
+        {
+            return Err(Error::reject(format!(
+                "column {name:?} is null or missing, but is declared `not null`"
+            )));
+        }
         // A row without a time fails only if it reaches an operator that needs one.
         if let Some(Ok(Value::Timestamp(time_us))) = self.read.time.as_ref().map(|time| time.eval(&self.row))
             && (0..i64::MAX).contains(&time_us)

@@ -16,6 +16,7 @@ use crate::syntax::{Result, START, with_parsed};
 struct Written {
     columns: Vec<(Ident, Place, DataType)>,
     key: Vec<Ident>,
+    not_null: Vec<String>,
 }
 
 pub fn parse_type(text: &str) -> Result<Type> {
@@ -42,12 +43,14 @@ pub fn parse_columns(text: &str) -> Result<Columns> {
                 format!("column {:?} of the key is not declared", name.value),
             ));
         }
-        Ok(Columns { columns, key: written.key.into_iter().map(|name| name.value).collect() })
+        let key = written.key.into_iter().map(|name| name.value).collect();
+        Ok(Columns { columns, key, not_null: written.not_null })
     })
 }
 
 fn parse(parser: &mut Parser<'_>) -> Result<Written, ParserError> {
     const KEY: &[Keyword] = &[Keyword::PRIMARY, Keyword::KEY];
+    const NOT_NULL: &[Keyword] = &[Keyword::NOT, Keyword::NULL];
     let mut written = Written::default();
     while parser.peek_token().token != Token::EOF {
         if parser.parse_keywords(KEY) {
@@ -57,9 +60,10 @@ fn parse(parser: &mut Parser<'_>) -> Result<Written, ParserError> {
         } else {
             let name = parser.parse_identifier()?;
             written.columns.push((name.clone(), parser.peek_token().span.into(), parser.parse_data_type()?));
-            let options = [KEY, &[Keyword::NOT, Keyword::NULL], &[Keyword::NULL]];
+            let options = [KEY, NOT_NULL, &[Keyword::NULL]];
             while let Some(option) = options.iter().find(|words| parser.parse_keywords(words)) {
                 written.key.extend((*option == KEY).then(|| name.clone()));
+                written.not_null.extend((*option == NOT_NULL).then(|| name.value.clone()));
             }
         }
         if !parser.consume_token(&Token::Comma) {
@@ -78,7 +82,9 @@ fn quoted(name: &str) -> String {
 impl fmt::Display for Columns {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let column = |Column { name, ty }: &Column| {
-            format!("{} {ty}{}", quoted(name), if self.key == [name.as_str()] { " primary key" } else { "" })
+            let not_null = if self.not_null.contains(name) { " not null" } else { "" };
+            let key = if self.key == [name.as_str()] { " primary key" } else { "" };
+            format!("{} {ty}{not_null}{key}", quoted(name))
         };
         let mut parts: Vec<String> = self.columns.iter().map(column).collect();
         if self.key.len() > 1 {

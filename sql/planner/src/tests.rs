@@ -165,5 +165,6 @@ fn a_declaration_can_be_read_again() {
         parse_columns(r#"aB int not null, "x ""y" numeric(10,2), order text, primary key (aB, order),"#)
             .unwrap();
     assert_eq!(columns.key, ["aB", "order"]);
+    assert_eq!(columns.not_null, ["aB"]);
     assert_eq!(parse_columns(&columns.to_string()), Ok(columns));
 }

@@ -47,6 +47,9 @@ pub enum Source {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Read {
     pub fields: Vec<Field>,
+    /// A row fails if one of these columns is null.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_null: Vec<usize>,
     pub mode: ReadMode,
     /// True if the columns are the fields of the envelope itself.
     pub keeps_envelope: bool,

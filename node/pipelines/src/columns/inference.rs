@@ -69,6 +69,7 @@ impl Inference {
         Columns {
             columns: self.types.iter().map(column).collect(),
             key: self.key.clone().unwrap_or_default(),
+            not_null: Vec::new(),
         }
     }
 

@@ -27,7 +27,11 @@ pub fn of_schema(value: &Parsed, key: Option<&Parsed>) -> Result<Columns, String
             parse_type(&ty).map_err(|error| format!("field {name:?} of its schema: {}", error.message))?;
         columns.push(Column { name, ty });
     }
-    Ok(Columns { columns, key: key.into_iter().flatten().map(|(name, _)| name).collect() })
+    Ok(Columns {
+        columns,
+        key: key.into_iter().flatten().map(|(name, _)| name).collect(),
+        not_null: Vec::new(),
+    })
 }
 
 /// Returns the columns of a topic's latest schemas, or `None` if its values have none.

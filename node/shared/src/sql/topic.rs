@@ -140,6 +140,10 @@ impl TopicSource {
         if columns.columns.is_empty() {
             notes.push(format!("{name} has no JSON objects, so it has only columns like _key and _value"));
         }
+        if stated.columns.is_none() {
+            // A query may look for the rows that a pipeline rejects.
+            columns.not_null.clear();
+        }
         self.is_table = kind == InputKind::Table;
         if !self.is_table {
             columns.key.clear();
@@ -290,7 +294,8 @@ fn as_declared(
     }
     let others = inferred.columns.iter().filter(|column| found.iter().all(|(_, of)| of.name != column.name));
     let key = key.unwrap_or(&inferred.key);
-    Columns { columns: found.iter().map(|(_, of)| *of).chain(others).cloned().collect(), key: key.clone() }
+    let columns = found.iter().map(|(_, of)| *of).chain(others).cloned().collect();
+    Columns { columns, key: key.clone(), not_null: Vec::new() }
 }
 
 impl Source for TopicSource {

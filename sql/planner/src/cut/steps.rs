@@ -28,7 +28,10 @@ impl Cutter<'_> {
         let has = |wanted: &str| {
             scan.fields.iter().any(|(_, field)| matches!(field, Field::Json(name, _) if name == wanted))
         };
+        let declared = &self.catalog.inputs[&scan.topic].columns;
+        let is_not_null = |index: &usize| matches!(&fields[*index], Field::Json(name, _) if declared.not_null.contains(name));
         let read = Read {
+            not_null: (0..fields.len()).filter(is_not_null).collect(),
             fields,
             mode: scan.mode,
             keeps_envelope: has("op") && (has("before") || has("after")),
