@@ -4,10 +4,12 @@ import json
 import random
 import select
 import socket
+import ssl
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 from captured import Captured, Row, parse
 from checks import IS_GATE, equal, eventually, run_tests
@@ -234,6 +236,23 @@ def test_columns_need_the_rights_of_the_user(_: Node, server: Postgres) -> None:
             assert "price" not in check(node, command, reader("own", "SELECT prize FROM hidden"), False, "ada")
             check(node, command, capturing(server, listener.getsockname()[1]), False, "ada")
         assert not select.select([listener], [], [], 0)[0], "the source has connected"
+
+        log_in("admin")
+        declaring = reader("other", 'SELECT bonus FROM "own.plain"')
+        declaring["topics"]["own.plain"] = {"columns": "bonus numeric"}
+        node.apply(declaring)
+        tls = ssl.create_default_context(cafile=node.variables["MILLSTREAM_ADMIN_CA"])
+
+        def call(route: str, body: bytes | None = None) -> bytes:
+            token = node.variables["MILLSTREAM_TOKEN"]
+            headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+            with urlopen(Request(f"{node.admin}/v1/topics/own.plain/{route}", body, headers), context=tls) as answer:
+                return bytes(answer.read())
+
+        call("records?format=records", b'[{"value": {"note": "a"}}]')
+        equal("bonus numeric, note text", json.loads(call("columns"))["declaration"])
+        log_in("ada")
+        equal("note text", json.loads(call("columns"))["declaration"])
 
 
 def test_a_server_that_hangs_delays_no_other_change(node: Node, server: Postgres) -> None:
