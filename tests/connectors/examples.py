@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from node import Node
 from object_store import Store
 from plugin_files import PluginFiles
@@ -86,11 +86,13 @@ def test_jobs_print_post_and_write_the_same(copies: Copies) -> None:
         server.shutdown()
 
 
+@not_in_gate
 def test_jobs_pass_their_test_cases(copies: Copies) -> None:
     copies.node.run("test", str(copies.renamed / "jobs"))
     copies.node.run("test", str(copies.renamed / "calls"))
 
 
+@not_in_gate
 def test_the_access_log_has_the_same_counts(copies: Copies) -> None:
     def answer(copy: Path) -> list[object]:
         with Node() as node:
@@ -107,6 +109,7 @@ def test_the_access_log_has_the_same_counts(copies: Copies) -> None:
     copies.compare(answer)
 
 
+@not_in_gate
 def test_the_earthquakes_reach_the_same_topics_and_files(copies: Copies) -> None:
     def answer(copy: Path) -> list[object]:
         home = copy / "earthquakes"
@@ -133,11 +136,13 @@ def test_a_run_until_the_end_refuses_a_source_that_never_ends(copies: Copies) ->
         assert done.returncode == 1 and "catalogue" in done.stderr and "--until-end" in done.stderr, done.stderr
 
 
+@not_in_gate
 def test_the_copies_of_a_postgres_table_are_equal_to_it(copies: Copies) -> None:
     with Postgres() as server, Store() as store, Node() as node:
         check_example(node, server, store, copies.renamed / "postgres/pipeline.yaml", kills=1)
 
 
+@not_in_gate
 def test_the_revenue_equals_its_query(copies: Copies) -> None:
     with Postgres() as server, Node() as node:
         check_revenue(node, server, copies.renamed / "sql/pipeline.yaml", kills=1)
@@ -145,19 +150,17 @@ def test_the_revenue_equals_its_query(copies: Copies) -> None:
 
 def main() -> None:
     tests = [
-        test_no_example_is_left_out,
-        test_jobs_print_post_and_write_the_same,
-        test_a_run_until_the_end_refuses_a_source_that_never_ends,
-    ]
-    slow = [
         test_the_access_log_has_the_same_counts,
         test_jobs_pass_their_test_cases,
         test_the_earthquakes_reach_the_same_topics_and_files,
         test_the_copies_of_a_postgres_table_are_equal_to_it,
         test_the_revenue_equals_its_query,
+        test_no_example_is_left_out,
+        test_jobs_print_post_and_write_the_same,
+        test_a_run_until_the_end_refuses_a_source_that_never_ends,
     ]
     with Node() as node:
-        run_tests(tests if IS_GATE else slow + tests, Copies(node))
+        run_tests(tests, Copies(node))
 
 
 if __name__ == "__main__":

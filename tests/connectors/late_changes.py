@@ -6,7 +6,7 @@ from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
 from stage_edges import send
 
 from captured import Captured, Row
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from joins import PAST, builtin, kept, produce, values
 from node import Node
 from platforms import Cluster, Workers
@@ -48,6 +48,7 @@ def test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table(node: Node) ->
     expect(node, "f.copy", {"2": {"g": 2, "n": 1}})
 
 
+@not_in_gate
 def test_totals_on_captured_events_stop_at_a_dropped_change(node: Node) -> None:
     rows = "CREATE TABLE t (id int PRIMARY KEY, x int); INSERT INTO t VALUES (1, 1), (2, 0)"
     with Postgres() as server, Captured(node, server, rows) as shop:
@@ -67,6 +68,7 @@ def test_totals_on_captured_events_stop_at_a_dropped_change(node: Node) -> None:
         expect(node, "e", {"[]": {"n": 1}})
 
 
+@not_in_gate
 def test_a_copy_stops_at_a_row_that_was_overtaken(node: Node) -> None:
     def write(n: int) -> None:
         produce(node, "o.in", [(key, {"id": key, "n": n}) for key in range(20)])
@@ -96,6 +98,7 @@ def test_a_copy_stops_at_a_row_that_was_overtaken(node: Node) -> None:
         node.run("pipeline", "delete", "o")
 
 
+@not_in_gate
 def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) -> None:
     def ask(partition: int) -> None:
         producer = Producer({"bootstrap.servers": node.bootstrap})
@@ -118,6 +121,7 @@ def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) ->
         equal(3, len(node.records("t")))
 
 
+@not_in_gate
 def test_the_state_shows_chosen_partitions_and_the_keys_of_versions(_: Node) -> None:
     def place(topic: str, shift: int) -> None:
         producer = Producer({"bootstrap.servers": node.bootstrap})
@@ -151,6 +155,7 @@ def test_the_state_shows_chosen_partitions_and_the_keys_of_versions(_: Node) -> 
         expect_failure(node, "join", "of the state")
 
 
+@not_in_gate
 def test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group(_: Node) -> None:
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     group = "millstream-dlq-replay.dead"
@@ -171,8 +176,6 @@ def main() -> None:
     tests = [
         test_a_view_stops_only_the_parts_that_ask_for_it,
         test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table,
-    ]
-    slow = [
         test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group,
         test_totals_on_captured_events_stop_at_a_dropped_change,
         test_a_copy_stops_at_a_row_that_was_overtaken,
@@ -180,7 +183,7 @@ def main() -> None:
         test_the_state_shows_chosen_partitions_and_the_keys_of_versions,
     ]
     with Node() as node:
-        run_tests(tests if IS_GATE else tests + slow, node)
+        run_tests(tests, node)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 import json
 
 from captured import Row
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from joins import builtin, produce, values
 from node import Node
 from table_edges import expect
@@ -51,6 +51,7 @@ def test_totals_stop_behind_a_topic_that_becomes_a_table(node: Node) -> None:
     expect(node, "a.total", {"[]": {"n": 1}})
 
 
+@not_in_gate
 def test_totals_from_before_plans_stop_until_they_are_reset_or_chosen(_: Node) -> None:
     with Node({"cluster.level.max": "3"}) as node:
         node.apply(pipeline("rows", "in", BY_GROUP))
@@ -74,6 +75,7 @@ def test_totals_from_before_plans_stop_until_they_are_reset_or_chosen(_: Node) -
         expect(node, "chosen", {"[]": {"n": 4}})
 
 
+@not_in_gate
 def test_readers_follow_the_kind_of_a_deployed_version(node: Node) -> None:
     config = BY_GROUP["config"] | {"window": "1h"}
     plugins = {"count": {"file": "builtin:aggregate", "config": config}}
@@ -92,6 +94,7 @@ def test_readers_follow_the_kind_of_a_deployed_version(node: Node) -> None:
     expect(node, "d.total", {"[]": {"n": 2}})
 
 
+@not_in_gate
 def test_old_totals_of_events_stay_only_by_force(node: Node) -> None:
     def apply(least: int, name: str) -> None:
         plugins = [builtin("filter", field="g", gte=least), builtin("aggregate", by="g", values={name: "count"})]
@@ -133,6 +136,7 @@ def test_a_view_skips_for_consumers_and_stops_other_pipelines(node: Node) -> Non
     expect(node, "v.strict", {"2": {"g": 7}})
 
 
+@not_in_gate
 def test_open_windows_outlast_the_deletion_of_their_pipeline(node: Node) -> None:
     file = pipeline("w", "w.in", builtin("aggregate", window="1h", values={"n": "count"}) | {"idle": "never"})
     node.apply(file)
@@ -149,15 +153,13 @@ def main() -> None:
     tests = [
         test_totals_stop_behind_a_topic_that_becomes_a_table,
         test_a_view_skips_for_consumers_and_stops_other_pipelines,
-    ]
-    slow = [
         test_totals_from_before_plans_stop_until_they_are_reset_or_chosen,
         test_readers_follow_the_kind_of_a_deployed_version,
         test_old_totals_of_events_stay_only_by_force,
         test_open_windows_outlast_the_deletion_of_their_pipeline,
     ]
     with Node() as node:
-        run_tests(tests if IS_GATE else tests + slow, node)
+        run_tests(tests, node)
 
 
 if __name__ == "__main__":

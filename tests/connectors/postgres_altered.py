@@ -153,10 +153,12 @@ def test_rows_are_read_again_after_a_pause(node: Node, server: Postgres) -> None
     alter(node, server, all_cases(), is_paused=True)
 
 
+@not_in_gate
 def test_rows_are_read_again_by_a_running_source(node: Node, server: Postgres) -> None:
     alter(node, server, all_cases(), is_paused=False)
 
 
+@not_in_gate
 def test_reload_removes_stale_rows(node: Node, server: Postgres) -> None:
     cases = [(PARTITIONED, statements, 0) for statements in STALE_CASES]
     cases += [(*case, 0) for case in HIDDEN_CASES]
@@ -185,6 +187,7 @@ def test_stale_rows_stop_the_source(node: Node, server: Postgres) -> None:
                 shop.catch_up()
 
 
+@not_in_gate
 def test_a_truncate_by_an_older_transaction(node: Node, server: Postgres) -> None:
     """Without a snapshot, the source has no checksum of the keys."""
     for snapshot in [True, False]:
@@ -201,6 +204,7 @@ def test_a_truncate_by_an_older_transaction(node: Node, server: Postgres) -> Non
             shop.stops("parts_empty was truncated")
 
 
+@not_in_gate
 def test_an_altered_composite_type(node: Node, server: Postgres) -> None:
     schema = """CREATE TYPE pair AS (a int, b int); CREATE TABLE items (id int PRIMARY KEY, pairs pair[]);
         INSERT INTO items VALUES (1, '{"(1,2)"}')"""
@@ -210,6 +214,7 @@ def test_an_altered_composite_type(node: Node, server: Postgres) -> None:
         eventually(lambda: copy(shop, "items") == ([{"id": 1, "pairs": ["(2,)"]}], 1), "the row is read again")
 
 
+@not_in_gate
 def test_kills_while_rows_are_read_again(node: Node, server: Postgres) -> None:
     rows = 60_000
     schema = f"""CREATE TABLE items (id int PRIMARY KEY, n int, body text);
@@ -228,8 +233,9 @@ def test_kills_while_rows_are_read_again(node: Node, server: Postgres) -> None:
 
 
 def main() -> None:
-    tests = [test_rows_are_read_again_after_a_pause, test_stale_rows_stop_the_source]
-    long_tests = [
+    tests = [
+        test_rows_are_read_again_after_a_pause,
+        test_stale_rows_stop_the_source,
         test_rows_are_read_again_by_a_running_source,
         test_reload_removes_stale_rows,
         test_a_truncate_by_an_older_transaction,
@@ -238,7 +244,7 @@ def main() -> None:
     ]
     with Postgres() as server, Node() as node:
         node.secret("postgres", server.PASSWORD)
-        run_tests(tests if IS_GATE else tests + long_tests, node, server)
+        run_tests(tests, node, server)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from pathlib import Path
 import yaml
 
 from captured import UNAVAILABLE, Captured, Row, parse
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from node import Node
 from servers import Postgres
 
@@ -109,6 +109,7 @@ def test_each_kind_of_change(node: Node, server: Postgres) -> None:
         assert warning in shop.pause() and warning in shop.command("delete")
 
 
+@not_in_gate
 def test_names_with_quotes(node: Node, server: Postgres) -> None:
     """The statements of the snapshot, of a large value and of a table that is read again all have these names."""
     table, key, body, more = (f'"{name}\'s ""\\; --"' for name in ["Table", "key", "body", "more"])
@@ -124,6 +125,7 @@ def test_names_with_quotes(node: Node, server: Postgres) -> None:
         equal(server.rows(f"TABLE {table}", shop.name), [shop.values(table)[-1]["after"]])
 
 
+@not_in_gate
 def test_masks_and_unchanged_values(node: Node, server: Postgres) -> None:
     """After an UPDATE that leaves a large value alone, the masked records add up to the same value as before."""
     node.secret("pseudonyms", "0123456789abcdef")
@@ -148,6 +150,7 @@ def test_masks_and_unchanged_values(node: Node, server: Postgres) -> None:
                 assert first != UNAVAILABLE and "x" not in first, first
 
 
+@not_in_gate
 def test_totals_and_look_ups(node: Node, server: Postgres) -> None:
     """The stages of the manual give the totals of SQL. An aggregate that reads the changes as events stops."""
     manual = (Path(__file__).parents[2] / "docs/guides/postgres.md").read_text()
@@ -185,6 +188,7 @@ def test_totals_and_look_ups(node: Node, server: Postgres) -> None:
             equal(f"user {row['after']['id'] % 7}", row["user"]["after"]["name"])
 
 
+@not_in_gate
 def test_a_transaction_of_1_gb(_: Node, server: Postgres) -> None:
     """The source's first run is killed inside it. The node is a new one, so that its peak of memory is this test's."""
     rows = 130_000
@@ -203,6 +207,7 @@ def test_a_transaction_of_1_gb(_: Node, server: Postgres) -> None:
         equal([f'{{"id":{number}}}' for number in range(1, rows + 1)], keys.split())
 
 
+@not_in_gate
 def test_plain_rows(node: Node, server: Postgres) -> None:
     with Captured(node, server, f"{ITEMS} INSERT INTO items VALUES (1, 0, repeat('x', 9000)), (2, 0, '')") as shop:
         shop.start("items", format="rows", snapshot=False)
@@ -319,6 +324,7 @@ def test_validate_names_what_is_missing(node: Node, server: Postgres) -> None:
         equal("", shop.sql("UPDATE loose SET n = 1; TABLE pg_publication") + shop.slot("slot_name"))
 
 
+@not_in_gate
 def test_a_table_with_heirs(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS) as shop:
         shop.start("items")
@@ -332,6 +338,7 @@ def test_a_table_with_heirs(node: Node, server: Postgres) -> None:
         shop.compare("old")
 
 
+@not_in_gate
 def test_two_sources_cant_share_a_slot(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS) as shop, Captured(node, server, "") as other:
         shop.start("items", slot="shared")
@@ -343,6 +350,7 @@ def test_two_sources_cant_share_a_slot(node: Node, server: Postgres) -> None:
         other.stops("can't share a slot")
 
 
+@not_in_gate
 def test_logins(node: Node, server: Postgres) -> None:
     users = f"""SET password_encryption = md5; CREATE USER old SUPERUSER PASSWORD $${server.PASSWORD}$$;
         CREATE USER plain SUPERUSER PASSWORD $${server.PASSWORD}$$; CREATE USER changed PASSWORD 'another'"""
@@ -364,6 +372,7 @@ def test_logins(node: Node, server: Postgres) -> None:
         assert server.PASSWORD not in node.run("status") + node.log()
 
 
+@not_in_gate
 def test_a_server_that_hangs_or_shuts_down(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS) as shop:
         shop.start("items", connection=server.connection(shop.name) | {"timeout_ms": "2s"})
@@ -380,6 +389,7 @@ def test_a_server_that_hangs_or_shuts_down(node: Node, server: Postgres) -> None
         shop.compare("items")
 
 
+@not_in_gate
 def test_idle_tables_keep_no_wal(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS) as shop:
         shop.start("items")
@@ -387,6 +397,7 @@ def test_idle_tables_keep_no_wal(node: Node, server: Postgres) -> None:
         eventually(lambda: shop.slot(f"confirmed_flush_lsn >= '{end}'") == "t", "the slot moves")
 
 
+@not_in_gate
 def test_a_snapshot_waits_for_an_open_transaction(node: Node, server: Postgres) -> None:
     """The node is killed while it creates the slot."""
     with Captured(node, server, ITEMS) as shop:
@@ -401,6 +412,7 @@ def test_a_snapshot_waits_for_an_open_transaction(node: Node, server: Postgres) 
         shop.compare("items")
 
 
+@not_in_gate
 def test_an_invalidated_slot_stops_the_source(node: Node, _: Postgres) -> None:
     with Postgres(max_slot_wal_keep_size="1MB") as server, Captured(node, server, ITEMS) as shop:
         shop.start("items")
@@ -413,6 +425,7 @@ def test_an_invalidated_slot_stops_the_source(node: Node, _: Postgres) -> None:
         shop.compare("items")
 
 
+@not_in_gate
 def test_a_reset_removes_the_rows_that_were_deleted_meanwhile(node: Node, server: Postgres) -> None:
     for form in ["debezium", "rows"]:
         with Captured(node, server, f"{ITEMS} INSERT INTO items SELECT generate_series(1, 4)") as shop:
@@ -433,6 +446,7 @@ def test_a_reset_removes_the_rows_that_were_deleted_meanwhile(node: Node, server
             shop.shows("streaming")
 
 
+@not_in_gate
 def test_an_unchanged_value_can_stop_the_source(node: Node, server: Postgres) -> None:
     with Captured(node, server, f"{ITEMS} INSERT INTO items VALUES (1, 0, repeat('x', 9000))") as shop:
         shop.start("items", unchanged_values="stop")
@@ -441,6 +455,7 @@ def test_an_unchanged_value_can_stop_the_source(node: Node, server: Postgres) ->
         equal(1, len(shop.records("items")))
 
 
+@not_in_gate
 def test_a_row_beyond_the_limit(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS) as shop:
         shop.topic = {"partitions": 1, "config": {"max.message.bytes": 20_000_000}}
@@ -472,8 +487,6 @@ def main() -> None:
         test_kills_of_both_sides,
         test_missing_changes_stop_the_source,
         test_validate_names_what_is_missing,
-    ]
-    long_tests = [
         test_plain_rows,
         test_names_with_quotes,
         test_masks_and_unchanged_values,
@@ -494,7 +507,7 @@ def main() -> None:
         enable_tls(server, Path(certificate.name))
         with Node({"plugin.http.ca.file": certificate.name}) as node:
             node.secret("postgres", server.PASSWORD + "\n")
-            run_tests(tests if IS_GATE else tests + long_tests, node, server)
+            run_tests(tests, node, server)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ import random
 from typing import Any
 
 from captured import Captured
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from node import Node
 from pgbouncer import PgBouncer
 from servers import Postgres
@@ -187,13 +187,15 @@ def test_apply_follows_the_tables_of_another_pipeline_through_a_stage(node: Node
         node.run("pipeline", "delete", f"{shop.name}-sink")
 
 
-def long_test_apply_refuses_a_cascade_to_rows_that_are_not_copied(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_apply_refuses_a_cascade_to_rows_that_are_not_copied(node: Node, server: Postgres) -> None:
     for schema in (FAMILY, FAMILY.replace(" ON DELETE CASCADE", "").replace(" ON DELETE SET NULL", "")):
         with Captured(node, server, schema + ROWS) as shop:
             Copy(shop, schema + ROWS, ["parents"], 3, "postgres").start_anyway("is a copy, too")
 
 
-def long_test_a_copy_that_was_loaded_before_must_be_declared(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_copy_that_was_loaded_before_must_be_declared(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "postgres")
         copy.pipeline["plugins"]["changes"]["config"]["snapshot"] = False
@@ -206,7 +208,8 @@ def long_test_a_copy_that_was_loaded_before_must_be_declared(node: Node, server:
         copy.compare()
 
 
-def long_test_the_sink_stops_before_an_update_cascades_out_of_order(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_the_sink_stops_before_an_update_cascades_out_of_order(node: Node, server: Postgres) -> None:
     for column in ("id", "code"):
         schema = f"""CREATE TABLE parents (id int PRIMARY KEY, code int UNIQUE, n int);
             CREATE TABLE children (id int PRIMARY KEY, parent int REFERENCES parents ({column}) ON UPDATE CASCADE);
@@ -266,11 +269,13 @@ def test_spellings_of_a_key_need_no_order(node: Node, server: Postgres) -> None:
     copy_spellings(node, server, "debezium", 1)
 
 
-def long_test_instances_share_the_spellings_of_plain_rows(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_instances_share_the_spellings_of_plain_rows(node: Node, server: Postgres) -> None:
     copy_spellings(node, server, "rows", 3)
 
 
-def long_test_spellings_stop_the_sink_before_a_cascade(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_spellings_stop_the_sink_before_a_cascade(node: Node, server: Postgres) -> None:
     schema = FAMILY.replace("id int", "id numeric", 1) + ROWS
     with Captured(node, server, schema + "UPDATE parents SET id = id * 1.0") as shop:
         copy = Copy(shop, schema, ["parents"], 3, "owner")
@@ -279,7 +284,8 @@ def long_test_spellings_stop_the_sink_before_a_cascade(node: Node, server: Postg
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
 
 
-def long_test_a_cascade_to_empty_tables_needs_no_order(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_cascade_to_empty_tables_needs_no_order(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY, ["parents"], 3, "owner")
         copy.start()
@@ -287,7 +293,8 @@ def long_test_a_cascade_to_empty_tables_needs_no_order(node: Node, server: Postg
         copy.compare()
 
 
-def long_test_a_deferred_foreign_key_waits_for_other_partitions(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_deferred_foreign_key_waits_for_other_partitions(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + workload(7, 300)) as shop:
         copy = Copy(shop, FAMILY, ["rings"], 3, "owner")
         copy.pipeline["sinks"]["out"]["parallelism"] = 1
@@ -320,15 +327,18 @@ def copy_out_of_order(node: Node, server: Postgres, timing: str, has_own_sinks: 
         copy.compare()
 
 
-def long_test_sinks_that_wait_for_each_other_write_out_of_order(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_sinks_that_wait_for_each_other_write_out_of_order(node: Node, server: Postgres) -> None:
     copy_out_of_order(node, server, "DEFERRABLE INITIALLY DEFERRED", True)
 
 
-def long_test_instances_that_wait_for_each_other_write_out_of_order(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_instances_that_wait_for_each_other_write_out_of_order(node: Node, server: Postgres) -> None:
     copy_out_of_order(node, server, "", False)
 
 
-def long_test_rows_that_were_written_ahead_are_not_repeated_after_a_crash(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_rows_that_were_written_ahead_are_not_repeated_after_a_crash(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants()) as piped:
         server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, boss int UNIQUE REFERENCES {piped.name})")
         rows = [{"id": key, "boss": boss} for key, boss in [(1, 4), (2, 9), (3, 3), (3, None), (4, 3)]]
@@ -344,7 +354,8 @@ def long_test_rows_that_were_written_ahead_are_not_repeated_after_a_crash(node: 
         equal([True], ["(boss)=(9)" in reason for _, reason in piped.letters()])
 
 
-def long_test_a_row_that_was_written_ahead_may_take_a_unique_value(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_row_that_was_written_ahead_may_take_a_unique_value(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants()) as piped:
         server.sql(f"CREATE TABLE {piped.name} (id int PRIMARY KEY, n int UNIQUE, boss int REFERENCES {piped.name})")
         rows = [{"id": key, "n": n, "boss": boss} for key, n, boss in [(1, 5, 9), (1, 6, 9), (2, 5, None)]]
@@ -360,7 +371,8 @@ def long_test_a_row_that_was_written_ahead_may_take_a_unique_value(node: Node, s
         equal([], piped.letters())
 
 
-def long_test_the_sink_stops_if_apply_could_not_check_the_order(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_the_sink_stops_if_apply_could_not_check_the_order(node: Node, server: Postgres) -> None:
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + ROWS, TABLES, 3, "owner")
         server.sql(f"ALTER DATABASE {copy.database} CONNECTION LIMIT 0")
@@ -371,7 +383,8 @@ def long_test_the_sink_stops_if_apply_could_not_check_the_order(node: Node, serv
         equal("20", copy.sql("SELECT count(giver) FROM toys"))
 
 
-def long_test_tables_that_are_not_copied_follow_their_parent(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_tables_that_are_not_copied_follow_their_parent(node: Node, server: Postgres) -> None:
     for form in ("debezium", "rows"):
         with Captured(node, server, FAMILY + ROWS) as shop:
             copy = Copy(shop, FAMILY + ROWS, ["parents"], 1, "postgres")
@@ -385,7 +398,8 @@ def long_test_tables_that_are_not_copied_follow_their_parent(node: Node, server:
             equal("19", copy.sql("SELECT count(*) FROM toys"))
 
 
-def long_test_a_row_moves_to_another_partition_of_its_table(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_row_moves_to_another_partition_of_its_table(node: Node, server: Postgres) -> None:
     parts = """IDENTITY) PARTITION BY RANGE (id); CREATE TABLE high PARTITION OF parents DEFAULT;
         CREATE TABLE low PARTITION OF parents FOR VALUES FROM (0) TO (50);"""
     schema = FAMILY.replace("IDENTITY);", parts, 1)
@@ -408,7 +422,8 @@ def long_test_a_row_moves_to_another_partition_of_its_table(node: Node, server: 
             equal("20", copy.sql("SELECT count(giver) FROM toys"))
 
 
-def long_test_changes_of_a_table_spare_its_heirs(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_changes_of_a_table_spare_its_heirs(node: Node, server: Postgres) -> None:
     schema = "CREATE TABLE base (id int PRIMARY KEY); CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (base);"
     rows = "INSERT INTO base SELECT generate_series(1, 9);"
     with Captured(node, server, schema + rows + rows.replace("base", "heir")) as shop:
@@ -419,7 +434,8 @@ def long_test_changes_of_a_table_spare_its_heirs(node: Node, server: Postgres) -
             copy.compare()
 
 
-def long_test_triggers_fire_unless_the_sink_is_a_replica(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_triggers_fire_unless_the_sink_is_a_replica(node: Node, server: Postgres) -> None:
     trigger = """CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.n = 7; RETURN new; END';
         CREATE TRIGGER mark BEFORE INSERT OR UPDATE ON parents FOR EACH ROW EXECUTE FUNCTION mark()"""
     with Captured(node, server, FAMILY + ROWS) as shop:
@@ -434,7 +450,8 @@ def long_test_triggers_fire_unless_the_sink_is_a_replica(node: Node, server: Pos
         copy.compare()
 
 
-def long_test_truncates_keep_their_order_through_a_stage(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_truncates_keep_their_order_through_a_stage(node: Node, server: Postgres) -> None:
     schema = "CREATE TABLE wide (topic text, id int, secret text, PRIMARY KEY (topic, id));"
     with Captured(node, server, schema) as shop:
         copy = Copy(shop, schema, ["wide"], 3, "owner")
@@ -486,7 +503,8 @@ def test_a_truncate_deletes_the_earlier_rows_in_any_order(node: Node, server: Po
         equal([True], ["primary key" in reason for _, reason in piped.letters()])
 
 
-def long_test_a_missing_parent_is_a_dead_letter_and_a_key_is_generated(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_missing_parent_is_a_dead_letter_and_a_key_is_generated(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants()) as piped:
         server.sql(f"""CREATE TABLE kinds (id int PRIMARY KEY); INSERT INTO kinds VALUES (1), (2);
             CREATE TABLE {piped.name} (n int, id int GENERATED ALWAYS AS (n * 2) STORED PRIMARY KEY,
@@ -526,6 +544,5 @@ if __name__ == "__main__":
     with Postgres() as the_server, Node() as the_node:
         the_node.secret("postgres", Postgres.PASSWORD)
         the_server.sql(f"CREATE USER owner PASSWORD $${Postgres.PASSWORD}$$")
-        starts = "test_" if IS_GATE else ("test_", "long_test_")
-        tests = [test for name, test in globals().items() if name.startswith(starts)]
+        tests = [test for name, test in globals().items() if name.startswith("test_")]
         run_tests(tests, the_node, the_server)

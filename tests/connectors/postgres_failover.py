@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from captured import Captured
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from node import Node
 from servers import Postgres
 
@@ -50,6 +50,7 @@ def replicated(node: Node) -> Iterator[tuple[Captured, Postgres]]:
             yield shop, standby
 
 
+@not_in_gate
 def test_a_clean_failover_continues(node: Node) -> None:
     with replicated(node) as (shop, standby):
         primary = shop.server
@@ -89,6 +90,7 @@ def test_a_position_beyond_the_fork_stops_the_source(node: Node) -> None:
         equal(standby.rows("TABLE items ORDER BY id", shop.name), found)
 
 
+@not_in_gate
 def test_a_restored_disk_stops_the_source(node: Node) -> None:
     """The copy has the slot and the same timeline. It lacks changes before the position, or has others there."""
     for lost, new in [(7, 200), (7, 0), (0, 7)]:
@@ -109,6 +111,7 @@ def test_a_restored_disk_stops_the_source(node: Node) -> None:
                 equal(lost, len(shop.records("items")))
 
 
+@not_in_gate
 def test_a_restore_to_a_point_in_time_stops_the_source(node: Node) -> None:
     with Postgres() as server, Captured(node, server, ITEMS) as shop:
         server.sql("SELECT pg_create_physical_replication_slot('standby', true)")
@@ -130,15 +133,15 @@ def test_a_restore_to_a_point_in_time_stops_the_source(node: Node) -> None:
 
 
 def main() -> None:
-    tests = [test_a_position_beyond_the_fork_stops_the_source]
-    long_tests = [
+    tests = [
+        test_a_position_beyond_the_fork_stops_the_source,
         test_a_clean_failover_continues,
         test_a_restored_disk_stops_the_source,
         test_a_restore_to_a_point_in_time_stops_the_source,
     ]
     with Node() as node:
         node.secret("postgres", Postgres.PASSWORD)
-        run_tests(tests if IS_GATE else tests + long_tests, node)
+        run_tests(tests, node)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 from captured import Captured
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from node import Node
 from servers import Postgres
 
@@ -47,6 +47,7 @@ def test_generated_columns(node: Node, server: Postgres) -> None:
         shop.sql(WRITE)
 
 
+@not_in_gate
 def test_leftovers_of_release_0_3_are_repaired(node: Node, server: Postgres) -> None:
     schema = f"""{ITEMS} {FULL} {STORED} CREATE TABLE former (id int PRIMARY KEY);
         CREATE PUBLICATION old FOR TABLE items, marks, former WITH (publish_via_partition_root = true);
@@ -78,6 +79,7 @@ def test_a_table_that_loses_its_identity_leaves_the_publication(node: Node, serv
             assert_refused(shop, reason)
 
 
+@not_in_gate
 def test_without_a_superuser_the_running_source_removes_the_table(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS + OWNED + "ALTER TABLE marks OWNER TO owner", "OWNER owner") as shop:
         shop.start("items", connection=server.connection(shop.name) | {"user": "owner"})
@@ -87,6 +89,7 @@ def test_without_a_superuser_the_running_source_removes_the_table(node: Node, se
         shop.sql(WRITE)
 
 
+@not_in_gate
 def test_the_guard_outlasts_the_pipeline_but_not_the_publication(node: Node, server: Postgres) -> None:
     with Captured(node, server, ITEMS + OWNED) as shop:
         shop.start("items")
@@ -94,6 +97,7 @@ def test_the_guard_outlasts_the_pipeline_but_not_the_publication(node: Node, ser
     equal("", shop.sql(f"DROP PUBLICATION {shop.slot('slot_name')}; {GUARDS}"))
 
 
+@not_in_gate
 def test_the_guard_lets_a_transaction_replace_the_key(node: Node, server: Postgres) -> None:
     for schema in (ITEMS, PARTS):
         with Captured(node, server, schema) as shop:
@@ -104,6 +108,7 @@ def test_the_guard_lets_a_transaction_replace_the_key(node: Node, server: Postgr
             equal("r" + "cuud" * 4, "".join(value["op"] for value in shop.values("items") if value))
 
 
+@not_in_gate
 def test_two_transactions_replace_the_keys_of_two_tables(node: Node, server: Postgres) -> None:
     waits = "SELECT FROM pg_locks WHERE NOT granted"
     hold = f"DO $$BEGIN FOR n IN 1..600 LOOP EXIT WHEN EXISTS ({waits}); PERFORM pg_sleep(0.05); END LOOP; END$$;"
@@ -121,6 +126,7 @@ def test_two_transactions_replace_the_keys_of_two_tables(node: Node, server: Pos
         shop.compare("others")
 
 
+@not_in_gate
 def test_writes_while_the_guard_has_removed_the_table(node: Node, server: Postgres) -> None:
     insert = "INSERT INTO items VALUES (5, 5);"
     for schema, statements in [
@@ -142,6 +148,7 @@ def test_writes_while_the_guard_has_removed_the_table(node: Node, server: Postgr
             shop.compare("items")
 
 
+@not_in_gate
 def test_set_unlogged_works_and_stops_the_source(node: Node, server: Postgres) -> None:
     unlog = "ALTER TABLE items SET UNLOGGED"
     other = "ALTER TABLE items ALTER n SET DEFAULT"
@@ -175,6 +182,7 @@ def test_set_unlogged_works_and_stops_the_source(node: Node, server: Postgres) -
         shop.compare("marks")
 
 
+@not_in_gate
 def test_partitions_need_a_primary_key(node: Node, server: Postgres) -> None:
     with Captured(node, server, f"{PARTS} {NO_KEY} {BY_INDEX} ALTER TABLE rest REPLICA IDENTITY FULL") as shop:
         shop.apply("items")
@@ -182,6 +190,7 @@ def test_partitions_need_a_primary_key(node: Node, server: Postgres) -> None:
         shop.sql(f"CREATE TABLE new PARTITION OF items FOR VALUES FROM (2) TO (9); {WRITE}")
 
 
+@not_in_gate
 def test_a_gap_in_the_publication_stops_the_source(node: Node, server: Postgres) -> None:
     alter = "ALTER PUBLICATION mine"
     everything = f"{alter} SET (publish = 'insert, update, delete, truncate')"
@@ -207,8 +216,9 @@ def test_a_gap_in_the_publication_stops_the_source(node: Node, server: Postgres)
 
 
 def main() -> None:
-    tests = [test_generated_columns, test_a_table_that_loses_its_identity_leaves_the_publication]
-    long_tests = [
+    tests = [
+        test_generated_columns,
+        test_a_table_that_loses_its_identity_leaves_the_publication,
         test_without_a_superuser_the_running_source_removes_the_table,
         test_the_guard_outlasts_the_pipeline_but_not_the_publication,
         test_the_guard_lets_a_transaction_replace_the_key,
@@ -222,7 +232,7 @@ def main() -> None:
     with Postgres() as server, Node() as node:
         node.secret("postgres", server.PASSWORD)
         server.sql(f"CREATE USER owner REPLICATION PASSWORD $${server.PASSWORD}$$")
-        run_tests(tests if IS_GATE else tests + long_tests, node, server)
+        run_tests(tests, node, server)
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import Any
 
 from captured import UNAVAILABLE, Captured
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from node import Node
 from servers import Postgres
 from sinks import Piped
@@ -241,7 +241,8 @@ def test_errors_of_the_setup_are_named_and_cause_no_dead_letter(node: Node, serv
         equal([], piped.letters())
 
 
-def long_test_a_server_that_hangs_and_a_wrong_password_lose_nothing(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_server_that_hangs_and_a_wrong_password_lose_nothing(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants()) as piped:
         server.sql(f"CREATE TABLE {piped.name} (id int)")
         connection = server.connection() | {"timeout_ms": 2000}
@@ -270,7 +271,8 @@ def long_test_a_server_that_hangs_and_a_wrong_password_lose_nothing(node: Node, 
         equal([], piped.letters())
 
 
-def long_test_a_former_owner_that_wakes_up_adds_nothing(node: Node, server: Postgres) -> None:
+@not_in_gate
+def test_a_former_owner_that_wakes_up_adds_nothing(node: Node, server: Postgres) -> None:
     with Piped(node, "postgres", server.grants(), 2) as piped:
         server.sql(f"CREATE TABLE {piped.name} (id int CHECK (id % 997 <> 0))")
         config = {"connection": server.connection(), "table": piped.name, "max_records": 20}
@@ -292,6 +294,5 @@ def long_test_a_former_owner_that_wakes_up_adds_nothing(node: Node, server: Post
 if __name__ == "__main__":
     with Postgres() as the_server, Node() as the_node:
         the_node.secret("postgres", Postgres.PASSWORD)
-        starts = "test_" if IS_GATE else ("test_", "long_test_")
-        tests = [test for name, test in globals().items() if name.startswith(starts)]
+        tests = [test for name, test in globals().items() if name.startswith("test_")]
         run_tests(tests, the_node, the_server)

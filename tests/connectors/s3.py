@@ -14,7 +14,7 @@ from typing import Any
 import duckdb
 
 from captured import Captured
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from node import Node
 from object_store import Answer, Fault, Store
 from servers import Postgres
@@ -147,7 +147,8 @@ def test_only_the_tombstones_of_captured_deletes_pass_by_default(node: Node, sto
         equal([True], ["tombstone" in reason for _, reason in dead_letters(piped, 1)])
 
 
-def long_test_a_captured_table_needs_no_settings(node: Node, store: Store) -> None:
+@not_in_gate
+def test_a_captured_table_needs_no_settings(node: Node, store: Store) -> None:
     def archive(changes: list[str], columns: str, **capture: Any) -> list[tuple[Any, ...]]:
         with Captured(node, server, "CREATE TABLE t (id int PRIMARY KEY, heat float8, note text)") as shop:
             pipeline = shop.pipeline("t", **capture)
@@ -272,7 +273,8 @@ def test_a_run_until_the_end_writes_many_folders_in_bounded_memory(node: Node, s
     equal([(count, count, True)], select(store, "run", query))
 
 
-def long_test_a_former_owner_that_wakes_up_adds_nothing(node: Node, store: Store) -> None:
+@not_in_gate
+def test_a_former_owner_that_wakes_up_adds_nothing(node: Node, store: Store) -> None:
     frozen, released, written = threading.Event(), threading.Event(), threading.Event()
     puts = itertools.count(1)
 
@@ -308,6 +310,5 @@ def long_test_a_former_owner_that_wakes_up_adds_nothing(node: Node, store: Store
 if __name__ == "__main__":
     with Store() as the_store, Node() as the_node:
         the_node.secret("s3", Store.SECRET_KEY)
-        starts = "test_" if IS_GATE else ("test_", "long_test_")
-        tests = [test for name, test in globals().items() if name.startswith(starts)]
+        tests = [test for name, test in globals().items() if name.startswith("test_")]
         run_tests(tests, the_node, the_store)

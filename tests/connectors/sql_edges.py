@@ -14,7 +14,7 @@ from languages import build, project
 
 from captured import Row
 from changing_rows import builtin
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from node import Node, RequestError
 from random_pipelines import export
 from sql_inputs import PAST
@@ -185,6 +185,7 @@ def test_a_failing_row_leaves_no_wrong_total(node: Node) -> None:
         list(threads.map(lambda case: check_failing_rows(node, *case), chosen))
 
 
+@not_in_gate
 def test_a_row_that_fails_only_between_two_changes_stops_nothing(node: Node) -> None:
     job = Job(node, "SELECT g, 12 / sum(x) AS v FROM $t GROUP BY g").apply()
     job.send("t", {1: {"g": 1, "x": 1}})
@@ -401,6 +402,7 @@ def test_events_wait_for_their_versions_after_a_delete_and_a_flush(node: Node) -
     job.delete()
 
 
+@not_in_gate
 def test_changes_pass_through_yaml_and_sql_stages(node: Node) -> None:
     job = Job(node, "SELECT g, sum(x) AS x FROM $positive GROUP BY g")
     job.file["topics"] |= {"$t": TABLE, "$positive": {"columns": TABLE["columns"]}, "$sum": {}, "$sizes": {}}
@@ -459,6 +461,7 @@ def test_deletes_cancel_what_an_older_function_has_added(node: Node) -> None:
         )
 
 
+@not_in_gate
 def test_a_function_in_python(node: Node) -> None:
     file = build(node, project(node, "python", "function"))
     for sql in CALLS:
@@ -467,13 +470,8 @@ def test_a_function_in_python(node: Node) -> None:
 
 def main() -> None:
     tests = [test for name, test in globals().items() if name.startswith("test_")]
-    slow = [
-        test_a_row_that_fails_only_between_two_changes_stops_nothing,
-        test_changes_pass_through_yaml_and_sql_stages,
-        test_a_function_in_python,
-    ]
     with Node(NODE_SETTINGS) as node:
-        run_tests([test for test in tests if not (IS_GATE and test in slow)], node)
+        run_tests(tests, node)
 
 
 if __name__ == "__main__":

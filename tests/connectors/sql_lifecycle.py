@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from captured import Captured, Row
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from joins import builtin, produce, values
 from node import Node
 from servers import Postgres
@@ -189,6 +189,7 @@ def test_a_later_rebuild_skips_the_rows_of_an_earlier_query(node: Node) -> None:
     expect(node, "later.c", [{"x": 1}])
 
 
+@not_in_gate
 def test_a_query_continues_after_a_delete_a_rename_and_more_partitions(node: Node) -> None:
     shop = Shop(node, "gone")
     assert shop.topics("__by")
@@ -209,6 +210,7 @@ def test_a_query_continues_after_a_delete_a_rename_and_more_partitions(node: Nod
     shop.check()
 
 
+@not_in_gate
 def test_a_table_moves_to_another_topic_and_back(node: Node) -> None:
     shop = Shop(node, "move")
     for least, topic in ((0, "move.other"), (3, "move.lands")):
@@ -220,6 +222,7 @@ def test_a_table_moves_to_another_topic_and_back(node: Node) -> None:
     refused(node, '"was: s"', "apply", node.write(shop.file))
 
 
+@not_in_gate
 def test_a_sink_follows_a_stage_that_becomes_a_query_and_back(node: Node) -> None:
     with Postgres() as server, Captured(node, server, "CREATE TABLE counts (g int PRIMARY KEY, n int)") as base:
         node.secret("postgres", server.PASSWORD)
@@ -243,6 +246,7 @@ def wait_for_rows(base: Captured, rows: list[str]) -> None:
     eventually(lambda: base.sql("TABLE counts ORDER BY 1").split() == rows, str(rows))
 
 
+@not_in_gate
 def test_a_rebuild_that_loses_or_repeats_records_needs_force(node: Node) -> None:
     def file(sql: str) -> str:
         topics = {"clicks": {"partitions": 1, "columns": "n int"}, "seen": {}}
@@ -269,6 +273,7 @@ def test_a_rebuild_that_loses_or_repeats_records_needs_force(node: Node) -> None
     refused(node, "may have records of others", "apply", shop.edit(2))
 
 
+@not_in_gate
 def test_a_rebuild_that_misreads_or_misleads_another_stage_needs_force(node: Node) -> None:
     def file(column: str, total: str) -> str:
         queries = {
@@ -286,6 +291,7 @@ def test_a_rebuild_that_misreads_or_misleads_another_stage_needs_force(node: Nod
     refused(node, "as events", "apply", file("n", "max"))
 
 
+@not_in_gate
 def test_a_replay_counts_no_row_twice(node: Node) -> None:
     def apply(sql: str) -> None:
         stage = {"sql": sql, "to": "sums", "on_error": {"dead_letter": "dead"}}
@@ -310,6 +316,7 @@ def test_a_replay_counts_no_row_twice(node: Node) -> None:
     equal(4, len(node.records("parts")))
 
 
+@not_in_gate
 def test_an_interrupted_rebuild_is_finished(_: Node) -> None:
     with Node() as node:
         shop = Shop(node, "crash")
@@ -324,6 +331,7 @@ def test_an_interrupted_rebuild_is_finished(_: Node) -> None:
         shop.check()
 
 
+@not_in_gate
 def test_another_broker_takes_over_a_rebuild(_: Node) -> None:
     nodes = [Node({"node.id": str(n), "default.replication.factor": "3"}) for n in (1, 2, 3)]
     with ExitStack() as stack, ThreadPoolExecutor(3) as threads:
@@ -342,6 +350,7 @@ def test_another_broker_takes_over_a_rebuild(_: Node) -> None:
         shop.check()
 
 
+@not_in_gate
 def test_a_query_needs_cluster_level_4(_: Node) -> None:
     with Node({"cluster.level.max": "3"}) as node:
         stage = {"sql": "SELECT _value FROM a", "to": "b"}
@@ -355,8 +364,6 @@ def main() -> None:
         test_a_query_is_paused_and_reset_as_one_unit,
         test_an_interrupted_reset_can_be_repeated,
         test_a_later_rebuild_skips_the_rows_of_an_earlier_query,
-    ]
-    slow = [
         test_a_query_continues_after_a_delete_a_rename_and_more_partitions,
         test_a_table_moves_to_another_topic_and_back,
         test_a_sink_follows_a_stage_that_becomes_a_query_and_back,
@@ -368,7 +375,7 @@ def main() -> None:
         test_a_query_needs_cluster_level_4,
     ]
     with Node() as node:
-        run_tests(tests if IS_GATE else tests + slow, node)
+        run_tests(tests, node)
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from confluent_kafka import Producer
 
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from nexmark_example import FILE, PIPELINE, for_postgres, generate, load, new_server
 from node import Node
 
@@ -62,6 +62,7 @@ def test_all_results_equal_those_of_postgres() -> None:
         compare(node, events)
 
 
+@not_in_gate
 def test_all_results_are_exact_after_kills() -> None:
     # These events begin just before 8:00, for the other cases of q14.
     events = list(generate.events(12_000, rate=100, seed=2, start_ms=generate.START_MS + 8 * HOUR_MS))
@@ -77,5 +78,4 @@ def test_all_results_are_exact_after_kills() -> None:
 
 
 if __name__ == "__main__":
-    slow = [] if IS_GATE else [test_all_results_are_exact_after_kills]
-    run_tests([test_all_results_equal_those_of_postgres, *slow])
+    run_tests([test_all_results_equal_those_of_postgres, test_all_results_are_exact_after_kills])

@@ -4,7 +4,7 @@ from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from captured import Captured, Row
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from joins import PAST, builtin, kept, produce, values
 from node import Node
 from platforms import Cluster
@@ -40,6 +40,7 @@ def test_an_unchanged_key_meets_the_records_that_get_it(node: Node) -> None:
             node.run("pipeline", "delete", "u")
 
 
+@not_in_gate
 def test_the_keys_of_an_applied_stage_stay_in_their_partitions(node: Node) -> None:
     topics = dict.fromkeys(["a.in", "a.keyed", "a.out"], kept(3))
     for turn, program in enumerate([".", "emit({key: .g})"], 1):
@@ -80,11 +81,13 @@ def test_a_late_record_stops_a_stage_that_lacks_its_clock(node: Node) -> None:
     check_late_record(node, "shuffled", 1, "mid", "producers write shuffled.mid", by="$key")
 
 
+@not_in_gate
 def test_a_record_that_is_late_by_its_own_clock_is_dropped(node: Node) -> None:
     check_late_record(node, "ordered", 1, "in", None, time="t")
     check_late_record(node, "stamped", 2, "in", None, idle="1s")
 
 
+@not_in_gate
 def test_an_update_that_crashes_a_plugin_deletes_its_row(node: Node) -> None:
     check = builtin("jq", program="if .x < 0 then last(range(1e12)) else . end", steps_max=10**9)
     total = builtin("aggregate", by="g", values={"x": {"sum": "x"}})
@@ -103,6 +106,7 @@ def test_an_update_that_crashes_a_plugin_deletes_its_row(node: Node) -> None:
     assert stage_status(node, "c", "check")["plugins"][0]["usage"]["failed_calls"] > 0
 
 
+@not_in_gate
 def test_a_rejected_update_leaves_a_copy_only_if_the_file_says_so(node: Node) -> None:
     tables = "CREATE TABLE t (id int PRIMARY KEY, x int); CREATE TABLE copy (LIKE t INCLUDING ALL);"
     rows = "INSERT INTO t VALUES (1, 1), (2, 2), (3, -1)"
@@ -130,6 +134,7 @@ def test_a_rejected_update_leaves_a_copy_only_if_the_file_says_so(node: Node) ->
         eventually(lambda: shop.sql("TABLE copy") == "2|2", "the row leaves the copy")
 
 
+@not_in_gate
 def test_a_partitioned_look_up_follows_a_truncate_on_each_broker(_: Node) -> None:
     with Cluster() as node:
         table = {"topic": "rows", "partitioned": True}
@@ -142,6 +147,7 @@ def test_a_partitioned_look_up_follows_a_truncate_on_each_broker(_: Node) -> Non
         equal([7], [of["id"] for of in values(node, "out") if of["c"]])
 
 
+@not_in_gate
 def test_the_state_shows_the_partitioner_of_deleted_records(_: Node) -> None:
     stages = {
         "total": COUNT,
@@ -174,8 +180,6 @@ def main() -> None:
     tests = [
         test_an_unchanged_key_meets_the_records_that_get_it,
         test_a_late_record_stops_a_stage_that_lacks_its_clock,
-    ]
-    slow = [
         test_the_keys_of_an_applied_stage_stay_in_their_partitions,
         test_a_record_that_is_late_by_its_own_clock_is_dropped,
         test_an_update_that_crashes_a_plugin_deletes_its_row,
@@ -184,7 +188,7 @@ def main() -> None:
         test_the_state_shows_the_partitioner_of_deleted_records,
     ]
     with Node() as node:
-        run_tests(tests if IS_GATE else tests + slow, node)
+        run_tests(tests, node)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ import json
 from confluent_kafka import Producer
 
 from captured import Captured, Row
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from joins import CUSTOMERS, PAST, SHOP, builtin, kept, produce, values
 from node import Node
 from servers import Postgres
@@ -90,6 +90,7 @@ def test_a_number_and_its_text_are_two_rows(node: Node, _: Postgres) -> None:
     expect(node, "n.table", {"0": {"g": "0", "n": 1}})
 
 
+@not_in_gate
 def test_a_rejected_update_deletes_its_row(node: Node, _: Postgres) -> None:
     check = builtin("jq", program='if .x == -1 then error("negative") else . end')
     total = builtin("aggregate", by="g", values={"x": {"sum": "x"}})
@@ -153,6 +154,7 @@ def test_a_replay_counts_no_record_twice(node: Node, _: Postgres) -> None:
     equal([1, 3, 4], [result["n"] for result in values(node, "twice.out")])
 
 
+@not_in_gate
 def test_a_replay_keeps_a_letter_that_dedupe_would_drop(node: Node, _: Postgres) -> None:
     plugins = [builtin("dedupe", by="id", within="1h"), builtin("jq", program='error("no")')]
     stage = {"from": "seen.in", "plugins": plugins, "to": "seen.out", "on_error": {"dead_letter": "seen.dead"}}
@@ -179,6 +181,7 @@ def test_a_header_does_not_make_rows_of_events(node: Node, _: Postgres) -> None:
     expect(node, "h.out", {"k": {"n": 3}})
 
 
+@not_in_gate
 def test_filtered_totals_and_their_reset_reach_postgres(node: Node, server: Postgres) -> None:
     with Captured(node, server, "CREATE TABLE rare (g int, h text, n int, PRIMARY KEY (h, g))") as shop:
         config = {"connection": server.connection(shop.name), "table": "rare", "mode": "upsert"}
@@ -203,6 +206,7 @@ def test_filtered_totals_and_their_reset_reach_postgres(node: Node, server: Post
         node.run("pipeline", "delete", "f")
 
 
+@not_in_gate
 def test_ranks_and_renamed_groups_reach_postgres(node: Node, server: Postgres) -> None:
     tables = """CREATE TABLE ranks (id int, rank int PRIMARY KEY); CREATE TABLE ids (id int PRIMARY KEY, rank int);
         CREATE TABLE groups (id int, app text, PRIMARY KEY (app, id))"""
@@ -230,6 +234,7 @@ def test_ranks_and_renamed_groups_reach_postgres(node: Node, server: Postgres) -
         node.run("pipeline", "delete", "k")
 
 
+@not_in_gate
 def test_a_truncate_that_has_changed_its_partition_goes_by_time(node: Node, _: Postgres) -> None:
     count = builtin("aggregate", by="after.g", values={"n": "count"})
     enrich = builtin("enrich", table="c", by="id") | {"from": "m.ask", "to": "m.answer"}
@@ -262,6 +267,7 @@ def test_a_truncate_that_has_changed_its_partition_goes_by_time(node: Node, _: P
     node.run("pipeline", "delete", "m")
 
 
+@not_in_gate
 def test_a_partitioned_look_up_follows_a_captured_truncate(node: Node, server: Postgres) -> None:
     with Captured(node, server, SHOP + CUSTOMERS.format(1)) as shop:
         shop.topic = {"partitions": 3}
@@ -278,6 +284,7 @@ def test_a_partitioned_look_up_follows_a_captured_truncate(node: Node, server: P
         equal([7], [of["id"] for of in values(node, "p.answer") if of["c"]])
 
 
+@not_in_gate
 def test_look_ups_wait_again_for_a_source_with_other_options(node: Node, _: Postgres) -> None:
     def apply(count: int) -> None:
         source = builtin("generate", count=count, key="k", value={"k": "k", "n": "$sequence"}) | {"to": "w.rows"}
@@ -359,8 +366,6 @@ def main() -> None:
         test_errors_of_an_access_log_have_the_right_count_or_none,
         test_a_number_and_its_text_have_two_keys_in_a_window,
         test_two_tables_stay_apart_behind_a_plugin_that_removes_their_names,
-    ]
-    slow = [
         test_ranks_and_renamed_groups_reach_postgres,
         test_a_replay_keeps_a_letter_that_dedupe_would_drop,
         test_a_rejected_update_deletes_its_row,
@@ -371,7 +376,7 @@ def main() -> None:
     ]
     with Postgres() as server, Node() as node:
         node.secret("postgres", server.PASSWORD)
-        run_tests(tests if IS_GATE else tests + slow, node, server)
+        run_tests(tests, node, server)
 
 
 if __name__ == "__main__":
