@@ -363,6 +363,30 @@ def test_a_window_waits_for_the_rows_of_a_join_in_an_earlier_stage(node: Node) -
     job.delete()
 
 
+def test_the_totals_of_a_window_count_in_that_window_of_a_later_stage(node: Node) -> None:
+    def check(sql: str) -> None:
+        totals = "SELECT window_end, count(*) AS n FROM tumble($e, at, '10 s') GROUP BY 1"
+        job = Job(node, f"WITH w AS ({totals}) {sql}", grace="3s")
+        twice = {"plugin": "builtin:jq", "config": {"program": ".n * 2"}, "takes": "n bigint", "returns": "int"}
+        job.file["functions"] = {"twice": twice}
+        job.file["topics"]["$sums"] = {}
+        sums = "SELECT sum(n) FROM tumble($out, _timestamp, '20 s') GROUP BY window_end"
+        job.file["stages"]["sum"] = {"sql": sums, "to": "$sums"}
+        job.apply().send_events("e", 1, 11, 12, 21, 41, 42)
+        eventually(lambda: job.rows("sums", is_table=False), "the event time closes a window")
+        job.expect((6,), (2,), (4,), topic="sums", is_table=False)
+        job.delete()
+
+    cases = [
+        "SELECT twice(n) AS n FROM w",
+        "SELECT a.n + b.n AS n FROM w a FULL JOIN w b USING (window_end)",
+        "SELECT a.n + b.n AS n FROM w a JOIN w b USING (window_end)",
+        "SELECT n FROM w UNION ALL SELECT n FROM w",
+    ]
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(check, cases[:2] if IS_GATE else cases))
+
+
 def test_a_window_follows_the_clocks_of_an_earlier_stage(node: Node) -> None:
     job = Job(node, "SELECT count(*) AS n FROM tumble($mixed, at, '10 s') GROUP BY window_end")
     job.file["topics"] |= {"$e": EVENTS, "$f": EVENTS, "$mixed": EVENTS}

@@ -89,6 +89,8 @@ pub(crate) struct Shared {
     pub(crate) failures: Failures,
     pub(crate) timers: Timers,
     pub(crate) late: Option<Late>,
+    /// The event time from the timestamp of a result to its deadline.
+    pub(crate) delay_ms: i64,
     pub(crate) sequence: i64,
     /// The event time up to which deadlines are being handled.
     pub(crate) time_ms: i64,

@@ -42,7 +42,6 @@ struct Work {
     operator: Box<dyn Operator>,
     answer: Option<Answer>,
     waits: bool,
-    delay_ms: i64,
     queue: State<Bytes>,
     meta: Meta,
 }
@@ -82,6 +81,7 @@ impl Driver {
                 failures: Failures::open(program)?,
                 timers: Timers::open()?,
                 late: program.late,
+                delay_ms: program.delay_ms,
                 sequence: 0,
                 time_ms: 0,
                 room: 0,
@@ -95,7 +95,6 @@ impl Driver {
                     None
                 },
                 waits: operator.waits(),
-                delay_ms: program.delay_ms,
                 queue: State::open("queue")?,
                 meta: Meta::default(),
             },
@@ -253,7 +252,7 @@ impl Work {
                 if ctx.shared.agenda.is_overtaken(&due) {
                     break;
                 }
-                ctx.target.at = due.at - self.delay_ms;
+                ctx.target.at = due.at - ctx.shared.delay_ms;
                 continues = ctx.has_room() && self.operator.due(&due, ctx)?;
                 if !continues {
                     break;

@@ -151,6 +151,12 @@ impl Operator for Sides {
             Some(within) => within.times[side].time_of(&decoded(row)?),
             None => Some(0),
         };
+        if let Some((within, time_us)) = self.plan.within.as_ref().zip(time_us)
+            && ctx.shared.delay_ms > 0
+        {
+            // The totals of a window arrive with the time of their deadline, which lies in a later window.
+            ctx.target.at = ctx.target.at.min(expiry_ms(within, side, time_us) - ctx.shared.delay_ms);
+        }
         let Some(time_us) = time_us.filter(|_| task.message.flags & NULL_KEY == 0) else {
             return emit_alone(&self.plan, side, (row, weight), false, ctx).map(|()| true);
         };

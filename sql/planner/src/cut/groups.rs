@@ -22,11 +22,11 @@ struct Closing {
 
 impl Closing {
     fn of(input: &Stream, groups: &[Id], layout: &Layout) -> Result<Self> {
-        let window = groups.iter().find_map(|id| Some((*id, input.time(*id)?, input.time(*id)?.window?.1)));
-        let Some((id, time, to_last_ms)) = window else { return Ok(Self::default()) };
+        let window = groups.iter().find_map(|id| Some((*id, input.time(*id)?, input.time(*id)?.delay_ms()?)));
+        let Some((id, time, delay_ms)) = window else { return Ok(Self::default()) };
         Ok(Self {
             deadline: Some(layout.deadline((id, time))?),
-            delay_ms: (time.lag_ms + 1 - to_last_ms).max(0),
+            delay_ms,
             times: input.held(id, time.lag_ms),
         })
     }

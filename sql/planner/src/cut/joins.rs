@@ -194,6 +194,7 @@ impl Joining<'_> {
         let [left, right] = &self.sides;
         let mut times = BTreeMap::new();
         let mut within = None;
+        let mut delay_ms = None;
         if let Some((ids, [least_us, most_us])) = bounds {
             let deadlines = self.deadlines(ids)?;
             let ceiling_ms = |time_us: i64| time_us.saturating_add(999).div_euclid(1000);
@@ -205,6 +206,7 @@ impl Joining<'_> {
             }
             let close_together = (least_us, most_us) == (0, 0) && deadlines[0].lag_ms == deadlines[1].lag_ms;
             let waiting = (0..2).find(|side| close_together && self.may_wait(*side));
+            delay_ms = left.times[&ids[0]].delay_ms().filter(|_| close_together);
             within = Some(Within { times: deadlines, least_us, most_us, waiting });
         }
         let only_adds = within.is_some() || matches!(kind, JoinKind::Inner | JoinKind::Semi);
@@ -222,7 +224,7 @@ impl Joining<'_> {
             grows_with: if within.is_some() { "recent rows" } else { "the rows of both inputs" },
             is_netted: merges,
             times,
-            delay_ms: 0,
+            delay_ms: delay_ms.unwrap_or(0),
         })
     }
 

@@ -38,8 +38,7 @@ impl Cutter<'_> {
             source: std::mem::replace(&mut open.source, Source::Pass),
             names: open.columns.iter().map(|id| self.ids.names[*id].clone()).collect(),
             steps: take(&mut open.steps),
-            // Within the query, the lags of the columns include all delays.
-            delay_ms: if matches!(sink, Sink::Results(_)) { open.delay_ms } else { 0 },
+            delay_ms: 0,
             sink,
             patience_ms: (open.flow == Flow::Weights).then(|| self.patience_ms()),
             late: self.options.late,
@@ -131,6 +130,7 @@ impl Cutter<'_> {
     pub(super) fn pieces(&mut self, rewrites: bool) -> (Vec<Piece>, u32) {
         let mut drafts = take(&mut self.drafts);
         bundle(&mut drafts);
+        delay_results(&mut drafts);
         let mut meanings: Vec<Json> = drafts
             .iter()
             .map(|Draft { open, program }| json!([open.reads, open.writers, open.calls, program]))
@@ -169,6 +169,19 @@ impl Cutter<'_> {
             });
         }
         (pieces, id)
+    }
+}
+
+/// Lets the last operators give their results the times of their windows or events, and not of their deadlines. Before
+/// another operator, the lags of the columns include all delays.
+fn delay_results(drafts: &mut [Draft]) {
+    let mut last = Vec::from_iter(drafts.len().checked_sub(1));
+    while let Some(index) = last.pop() {
+        let Draft { open, program } = &mut drafts[index];
+        match program.source {
+            Source::Operator(_) => program.delay_ms = open.delay_ms,
+            _ => last.extend(&open.writers),
+        }
     }
 }
 

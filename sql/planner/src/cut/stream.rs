@@ -102,6 +102,13 @@ impl Stream {
     }
 }
 
+impl Time {
+    /// For a window, returns the event time from its last millisecond until it closes.
+    pub(super) fn delay_ms(self) -> Option<i64> {
+        self.window.map(|(_, to_last_ms)| (self.lag_ms + 1 - to_last_ms).max(0))
+    }
+}
+
 impl Title {
     pub(super) fn new(name: &str, does: String, grows_with: Option<&'static str>) -> Self {
         Self { name: name.to_owned(), does, grows_with }
