@@ -10,7 +10,7 @@ fn planned(text: &str) -> Result<Query, SqlError> {
         let columns =
             parse_columns("id int primary key, k int, total numeric(10,2), createdAt timestamptz").unwrap();
         let kind = if name.starts_with('e') { InputKind::Events } else { InputKind::Table };
-        let time = (name == "versions").then(|| "createdAt".to_owned());
+        let time = name.ends_with("versions").then(|| "createdAt".to_owned());
         (name, Input { columns, kind, time, lags: None })
     };
     let risk = Signature { takes: parse_columns("x numeric").unwrap().columns, returns: Type::Int4 };
@@ -103,6 +103,10 @@ fn a_refusal_has_its_place() {
         ("SELECT (SELECT k FROM b) FROM a", "1:9: this subquery can have several rows"),
         ("SELECT (SELECT max(k) FROM b WHERE b.k = a.k) FROM a", "1:42: column \"a.k\" of an outer query"),
         ("SELECT k FROM session(a, createdAt, '1 s')", "1:15: sessions need rows that never change"),
+        (
+            "SELECT 1 FROM e, e_versions FOR SYSTEM_TIME AS OF e.createdAt v WHERE v.k = e.k",
+            "1:18: a join as of a time needs the key",
+        ),
         ("SELECT k FROM a x EMIT CHANGES", "1:19: syntax error at EMIT; delete EMIT"),
         ("SELECT k FROM a WHERE", "1:22: syntax error"),
         ("SELECT k FROM a; SELECT 1", "1:18: syntax error at SELECT"),

@@ -86,6 +86,13 @@ impl Binder<'_> {
             Op::Scan(scan) if scan.mode == ReadMode::Table => scan.keys.clone(),
             _ => {
                 join.take_keys(inputs, &mut self.ids, |_| true);
+                if join.keys.is_empty() {
+                    let error =
+                        SqlError::new(join.place, "a join as of a time needs the key of its versions");
+                    return Err(
+                        error.remedy("compare it with = in ON; for versions without a key, use LATERAL")
+                    );
+                }
                 return Ok(());
             }
         };
