@@ -151,3 +151,12 @@ fn the_null_of_json_is_a_group_of_its_own() {
         [large, a.len() - large].into_iter().filter(|c| *c > 0).map(|c| json!({"j": null, "c": c})).collect()
     });
 }
+
+#[test]
+fn the_variance_of_reals_has_all_their_digits() {
+    let mut cluster = Cluster::new("SELECT variance(n::real) v FROM a", 1);
+    for n in [1_234_567, 1_234_568] {
+        cluster.write("a", n, Some(json!({"n": n})));
+    }
+    assert_eq!(cluster.result(), [json!({"v": 0.5})]);
+}

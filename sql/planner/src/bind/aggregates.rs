@@ -104,6 +104,8 @@ impl Scope<'_, '_> {
         let call = |name: &str, operands: &[&Typed]| {
             session.call(name, operands.iter().copied().cloned().collect(), written.place)
         };
+        // A real that is cast to numeric keeps only six digits.
+        let of = if of.ty == Type::Float4 { session.cast(of, Type::Float8, written.place)? } else { of };
         let of = session.cast(of, NUMERIC, written.place)?;
         let count = session.cast(self.total(Fold::Count, &of, written), NUMERIC, written.place)?;
         let sum = self.total(Fold::Sum(NUMERIC), &of, written);
