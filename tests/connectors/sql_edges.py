@@ -300,6 +300,18 @@ def test_a_null_fails_its_row_if_the_column_is_declared_not_null(node: Node) -> 
         list(threads.map(check, ["id int, x int NOT NULL", {"id": "int", "x": "int not null"}]))
 
 
+def test_a_table_can_have_the_columns_of_an_envelope(node: Node) -> None:
+    def check(columns: str, op: str) -> None:
+        job = Job(node, "SELECT op FROM $e", read="events")
+        job.file["topics"]["$e"] = {"columns": columns}
+        job.apply().send("e", {1: {"op": "c", "before": None, "after": {"id": 1, "op": "UPDATE", "after": {}}}})
+        job.expect((op,), is_table=False)
+        job.delete()
+
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(check, ["id int, op text, after jsonb", "op text, after jsonb"], ["UPDATE", "c"]))
+
+
 def test_a_flush_leaves_later_windows_of_old_records_open(node: Node) -> None:
     def check(window: str) -> None:
         job = Job(node, f"SELECT count(*) AS n FROM {window} GROUP BY window_start, window_end").apply()

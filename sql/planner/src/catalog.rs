@@ -48,6 +48,18 @@ pub struct Columns {
     pub not_null: Vec<String>,
 }
 
+impl Columns {
+    /// True if these are fields of Debezium's envelope itself. An audit table can have some of their names, too.
+    pub(crate) fn are_of_envelope(&self) -> bool {
+        const FIELDS: [&str; 8] =
+            ["op", "before", "after", "source", "transaction", "ts_ms", "ts_us", "ts_ns"];
+        let has = |name| self.columns.iter().any(|column| column.name == name);
+        has("op")
+            && (has("before") || has("after"))
+            && self.columns.iter().all(|column| FIELDS.contains(&column.name.as_str()))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Column {
     /// The name of a field of the JSON value.

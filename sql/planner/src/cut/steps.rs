@@ -25,16 +25,13 @@ impl Cutter<'_> {
         let needed = with(needed, time.into_iter().flat_map(used));
         let (columns, fields): (Vec<Id>, Vec<Field>) =
             scan.fields.iter().filter(|(id, _)| needed.contains(id)).cloned().unzip();
-        let has = |wanted: &str| {
-            scan.fields.iter().any(|(_, field)| matches!(field, Field::Json(name, _) if name == wanted))
-        };
         let declared = &self.catalog.inputs[&scan.topic].columns;
         let is_not_null = |index: &usize| matches!(&fields[*index], Field::Json(name, _) if declared.not_null.contains(name));
         let read = Read {
             not_null: (0..fields.len()).filter(is_not_null).collect(),
             fields,
             mode: scan.mode,
-            keeps_envelope: has("op") && (has("before") || has("after")),
+            keeps_envelope: declared.are_of_envelope(),
             time: time.map(|time| Layout::of(&columns).expr(time)).transpose()?,
             is_last_piece: false,
         };
