@@ -16,7 +16,7 @@ from typing import Any
 import boto3
 
 from checks import eventually
-from servers import free_port
+from servers import free_port, locked
 
 # A status, headers and a body.
 Answer = tuple[int, list[tuple[str, str]], bytes]
@@ -24,6 +24,7 @@ Answer = tuple[int, list[tuple[str, str]], bytes]
 Fault = Callable[[str, str, Callable[[], Answer]], Answer | None]
 
 
+@locked(Path(__file__))
 def minio() -> str | None:
     """Returns $MINIO, or MinIO from conda-forge, or None if there is no micromamba."""
     cache = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"))

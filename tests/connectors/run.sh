@@ -63,9 +63,9 @@ lane() {
     echo "-- $name: $((SECONDS - started)) s"
   done
 }
-# The scripts of the gate mostly wait for their servers, so two run at a time. `trimming` waits for periodic work.
+# The scripts mostly wait for their servers, so two run at a time. `trimming` waits for periodic work.
 touch "$logs/second" "$logs/third"
-if [ ${#part[@]} -gt 0 ]; then
+if [ ${#names[@]} -gt 1 ]; then
   lane > "$logs/second" 2>&1 &
   lane trimming > "$logs/third" 2>&1 &
 fi
