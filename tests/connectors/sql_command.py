@@ -154,6 +154,20 @@ def test_a_schema_gives_the_columns(node: Node) -> None:
     equal("n integer", json.loads(node.request("GET", "topics/typed/columns"))["declaration"])
 
 
+def test_older_records_have_the_defaults_and_names_of_the_latest_schema(node: Node) -> None:
+    def register(*fields: dict[str, Any]) -> None:
+        schema = {"type": "record", "name": "R", "fields": fields}
+        node.run("schema", "register", "evolved-value", file(node, "r.avsc", json.dumps(schema)))
+
+    register({"name": "n", "type": "int"})
+    topic(node, "evolved", [{"n": 3}])
+    register({"name": "total", "type": "int", "aliases": ["n"]}, {"name": "unit", "type": "string", "default": "EUR"})
+    node.run("produce", "-t", "evolved", stdin='{"total": 4, "unit": "EUR"}\n{"total": 5, "unit": "USD"}\n')
+    query = "SELECT sum(total) FROM evolved WHERE unit = 'EUR'"
+    equal([[7]], rows(node, query))
+    equal([["7"]], ask(node, query)["rows"])
+
+
 def test_a_query_has_the_types_of_the_pipelines_that_read_its_topic(node: Node) -> None:
     def reader(name: str, columns: str) -> None:
         stage = {"sql": "SELECT amount FROM paid", "to": name}

@@ -4,6 +4,7 @@
 //! Any bytes may begin like a schema id. So the registry is asked about few unknown ids, and bytes count as decoded
 //! only if all of them match the schema.
 
+pub(crate) mod latest;
 pub mod query;
 
 use std::collections::HashMap;
@@ -144,13 +145,7 @@ impl Codecs {
         header: Option<&[u8]>,
         bytes: Option<&[u8]>,
     ) -> Result<Option<Decoded>, String> {
-        let Some(bytes) = bytes else { return Ok(None) };
-        let Ok(Some(frame)) = Frame::read(header, bytes) else { return Ok(None) };
-        let Some(codec) = self.codec(frame.id)? else { return Ok(None) };
-        // Java's LongSerializer writes keys from 2^24 on like a small id, and three bytes can fit a schema by chance.
-        if part == Part::Key && header.is_none() && bytes.len() == 8 && !codec.may_be_for_keys_of(topic) {
-            return Ok(None);
-        }
+        let Some((codec, frame)) = self.framed(topic, part, header, bytes)? else { return Ok(None) };
         let mut decoded = Decoded { schema_id: codec.id, ..Decoded::default() };
         match codec.schema.as_ref().map_err(String::clone).and_then(|schema| decode(schema, &frame)) {
             Ok((json, message)) => (decoded.json, decoded.message) = (Some(json), message),
@@ -208,6 +203,24 @@ impl Codecs {
         let schema = codec.schema.as_ref().map_err(|why| EncoderError::Unusable(why.clone()))?;
         let message = schema.message_path(message).map_err(|why| EncoderError::Unusable(why.to_string()))?;
         Ok(Encoder { codec, message })
+    }
+
+    /// Returns the schema that the bytes name, and their payload.
+    fn framed<'b>(
+        &mut self,
+        topic: &str,
+        part: Part,
+        header: Option<&'b [u8]>,
+        bytes: Option<&'b [u8]>,
+    ) -> Result<Option<(Arc<Codec>, Frame<'b>)>, String> {
+        let Some(bytes) = bytes else { return Ok(None) };
+        let Ok(Some(frame)) = Frame::read(header, bytes) else { return Ok(None) };
+        let Some(codec) = self.codec(frame.id)? else { return Ok(None) };
+        // Java's LongSerializer writes keys from 2^24 on like a small id, and three bytes can fit a schema by chance.
+        if part == Part::Key && header.is_none() && bytes.len() == 8 && !codec.may_be_for_keys_of(topic) {
+            return Ok(None);
+        }
+        Ok(Some((codec, frame)))
     }
 
     fn codec(&mut self, id: SchemaId) -> Result<Option<Arc<Codec>>, String> {

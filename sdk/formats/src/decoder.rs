@@ -6,10 +6,10 @@ use crate::error::{Result, SchemaError};
 use crate::format::Format;
 use crate::mismatch::Mismatch;
 use crate::protobuf::Counting;
-use crate::schema::{all_or_nothing, checked, copy_json};
+use crate::schema::{Parsed, Schema, all_or_nothing, checked, copy_json};
 use crate::{avro, protobuf};
 
-/// A schema that only decodes. A plugin that uses it in place of [`Schema`](crate::Schema) has no validator of JSON
+/// A schema that only decodes. A plugin that uses it in place of [`Schema`] has no validator of JSON
 /// Schema. Clones share the parsed schema.
 #[derive(Clone)]
 pub struct Decoder(Decoding);
@@ -32,7 +32,7 @@ enum Resolving {
 }
 
 impl Decoder {
-    /// Takes the same arguments as [`Schema::parse`](crate::Schema::parse).
+    /// Takes the same arguments as [`Schema::parse`].
     pub fn parse(format: Format, text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
         let text = checked(text, references)?;
         Ok(Self(match format {
@@ -94,7 +94,7 @@ impl Resolution {
         names.as_ref().map(|(written, read)| (written.as_str(), read.as_str()))
     }
 
-    /// Does the same as [`Schema::decode`](crate::Schema::decode). `message` is a path in the writer's schema, and
+    /// Does the same as [`Schema::decode`]. `message` is a path in the writer's schema, and
     /// `counting` says how the writer counts.
     pub fn decode(&self, message: &[u32], counting: Counting, payload: &[u8], out: &mut Vec<u8>) -> Result {
         all_or_nothing(out, |out| match &self.0 {
@@ -105,6 +105,16 @@ impl Resolution {
                 Decoding::Protobuf(schema) => schema.decode(message, counting, payload, out),
                 Decoding::Json => copy_json(payload, out),
             },
+        })
+    }
+}
+
+impl From<&Schema> for Decoder {
+    fn from(schema: &Schema) -> Self {
+        Self(match &schema.0 {
+            Parsed::Avro(schema) => Decoding::Avro(Arc::clone(schema)),
+            Parsed::Protobuf(schema) => Decoding::Protobuf(Arc::clone(schema)),
+            Parsed::Json(_) => Decoding::Json,
         })
     }
 }

@@ -1,5 +1,7 @@
 //! A parsed schema of any format, and the conversion of its records.
 
+use std::sync::Arc;
+
 use crate::error::{Result, SchemaError};
 use crate::format::Format;
 use crate::limits::{SCHEMA_BYTES_MAX, SCHEMAS_BYTES_MAX};
@@ -12,11 +14,11 @@ use crate::{avro, json, json_schema, protobuf};
 /// [`message_path`](Self::message_path) return it. An empty path is the first message. Other formats ignore it.
 ///
 /// A conversion appends to `out`. After an error, `out` is as it was before.
-pub struct Schema(Parsed);
+pub struct Schema(pub(crate) Parsed);
 
-enum Parsed {
-    Avro(avro::Schema),
-    Protobuf(protobuf::Schema),
+pub(crate) enum Parsed {
+    Avro(Arc<avro::Schema>),
+    Protobuf(Arc<protobuf::Schema>),
     Json(json_schema::Schema),
 }
 
@@ -26,8 +28,8 @@ impl Schema {
     pub fn parse(format: Format, text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
         let text = checked(text, references)?;
         Ok(Self(match format {
-            Format::Avro => Parsed::Avro(avro::Schema::parse(text, references)?),
-            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, references)?),
+            Format::Avro => Parsed::Avro(avro::Schema::parse(text, references)?.into()),
+            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, references)?.into()),
             Format::Json => Parsed::Json(json_schema::Schema::parse(text, references)?),
         }))
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use millstream_api::record_json::Decoded;
 use millstream_api::records::Direction;
 use millstream_api::sql::SqlInput;
 use millstream_client::{Cluster, TopicClient};
@@ -21,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::QueryError;
 use super::input::{Chunk, OpenInput, Source, stated_columns, stated_kind};
+use crate::codecs::latest::LatestShape;
 use crate::codecs::{Codecs, Part};
 use crate::records::lane::{Lane, whole_lanes};
 use crate::records::select::{Found, Reader, Room, Selector};
@@ -76,6 +76,8 @@ pub struct TopicSource {
     /// The first one has the next turn.
     lanes: VecDeque<Lane>,
     codecs: Option<Codecs>,
+    /// Those of the keys and the values.
+    shapes: [LatestShape; 2],
     /// True once a value without a schema was read.
     has_plain_values: bool,
     is_table: bool,
@@ -92,6 +94,7 @@ impl TopicSource {
             reader: Reader::for_scans(topic, Arc::new(Semaphore::new(1))),
             lanes: lanes.into(),
             codecs,
+            shapes: [Part::Key, Part::Value].map(LatestShape::new),
             has_plain_values: false,
             is_table: false,
             last_records: HashMap::new(),
@@ -245,15 +248,14 @@ impl TopicSource {
     fn decode(&mut self, record: &mut TrialRecord) -> Result<Option<String>, Refused> {
         let Some(codecs) = &mut self.codecs else { return Ok(None) };
         let topic = self.reader.topic.name();
-        for (part, bytes) in [(Part::Key, &mut record.key), (Part::Value, &mut record.value)] {
+        for (shape, bytes) in self.shapes.iter_mut().zip([&mut record.key, &mut record.value]) {
+            let part = shape.part;
             let header = record.headers.iter().rfind(|(name, _)| name == part.header());
             let decoded =
-                codecs.decode(topic, part, header.and_then(|(_, id)| id.as_deref()), bytes.as_deref());
+                shape.decode(codecs, topic, header.and_then(|(_, id)| id.as_deref()), bytes.as_deref());
             match decoded.map_err(|why| unavailable(format!("can't read the schemas of {topic}: {why}")))? {
-                Some(Decoded { json: Some(json), .. }) => *bytes = Some(json.into_bytes()),
-                Some(Decoded { schema_id, error: Some(why), .. }) if part == Part::Value => {
-                    return Ok(Some(format!("its value does not match schema {schema_id}: {why}")));
-                }
+                Some(Ok(json)) => *bytes = Some(json),
+                Some(Err(why)) if part == Part::Value => return Ok(Some(why)),
                 _ => self.has_plain_values |= part == Part::Value && bytes.is_some(),
             }
         }
