@@ -97,6 +97,10 @@ def test_files_are_read_as_people_save_them(node: Node) -> None:
         piped = '[{"name": "Bo", "zip": "99", "price": 9.25}, {"name": "Zoë", "zip": "007", "price": 1234.50}]'
         printed = node.run("sql", query, "--format=csv", "-i", f"t={path}", *options, stdin=piped)
         equal(["Zoë,007,2469.00", "Bo,99,18.50"], printed.splitlines()[1:])
+    lists = file(node, "lists.csv", "item|sizes|kg\na|38,40|1.250\nb|S,M|2.500\n")
+    equal([[3.75]], rows(node, f"SELECT sum(kg) FROM '{lists}'"))
+    guessed = file(node, "guessed.csv", "item|size|kg\na|38,40|1.250\n")
+    assert "1.250 is read as 1250" in node.attempt("sql", f"SELECT sum(kg) FROM '{guessed}'").stderr
     unclear = file(node, "unclear.csv", "name;price\nBo;1.234\n")
     assert "--decimal" in refusal(node, f"SELECT sum(price) FROM '{unclear}'")
     assert "rows" not in ask(node, f"SELECT * FROM '{unclear}'"), "a node reads no files"

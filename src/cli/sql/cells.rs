@@ -1,6 +1,7 @@
 //! The values in the fields of a CSV file: their spelling, and their types.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use millstream_pipelines::columns::Inference;
 use millstream_sql::{Column, Columns, Type};
@@ -24,18 +25,36 @@ impl Spelling {
         stated: Option<char>,
         nulls: Vec<String>,
         separator: char,
-        sample: &[Cow<'_, str>],
+        rows: &[Vec<Cow<'_, str>>],
+        notes: &mut Vec<String>,
     ) -> Self {
+        let cells = || rows.iter().flat_map(|row| row.iter().map(|cell| cell.trim()).enumerate());
+        let is_list = |cell: &str| {
+            cell.contains(',') && !millstream_csv::is_number(cell) && plain_number(cell, ',').is_none()
+        };
+        // In a column that has `S,M`, `38,40` is no number.
+        let lists: BTreeSet<usize> =
+            cells().filter(|(_, cell)| is_list(cell)).map(|(column, _)| column).collect();
+        let sample: Vec<&str> =
+            cells().filter(|(column, _)| !lists.contains(column)).map(|(_, cell)| cell).collect();
         let shows = |mark, other| {
-            let mut cells = sample.iter().map(|cell| cell.trim()).filter(|cell| cell.contains(mark));
+            let mut cells = sample.iter().filter(|cell| cell.contains(mark));
             cells.any(|cell| plain_number(cell, mark).is_some() && plain_number(cell, other).is_none())
         };
         let has_point = shows('.', ',');
         let decimal = stated.or((separator != ',' && !has_point && shows(',', '.')).then_some(','));
-        let has_groups = |cell: &Cow<'_, str>| {
-            cell.contains(',') && cell.contains('.') && plain_number(cell.trim(), '.').is_some()
-        };
+        let has_groups =
+            |cell: &&str| cell.contains(',') && cell.contains('.') && plain_number(cell, '.').is_some();
         let decimal = decimal.or(sample.iter().any(has_groups).then_some('.'));
+        let ambiguous = sample.iter().find_map(|cell| {
+            let read = plain_number(cell, ',')?;
+            (plain_number(cell, '.')? != read).then_some((cell, read))
+        });
+        if let Some((cell, read)) = ambiguous.filter(|_| stated.is_none() && decimal == Some(',')) {
+            notes.push(format!(
+                "{cell} is read as {read}, because other numbers have a decimal comma; --decimal changes that"
+            ));
+        }
         Self { decimal, is_doubtful: decimal.is_none() && separator == ';' && !has_point, nulls }
     }
 

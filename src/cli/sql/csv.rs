@@ -110,13 +110,16 @@ impl Layout {
             false => declared.clone().unwrap_or_else(|| unique_names(&vec![Cow::Borrowed(""); first.len()])),
         };
         let names = declared.unwrap_or_else(|| header.clone());
-        let cells: Vec<_> =
-            sample.iter().flat_map(|(_, row)| fields(row, separator).unwrap_or_default()).collect();
+        let rows: Vec<_> = sample
+            .iter()
+            .filter(|(_, row)| !has_header || row != line)
+            .filter_map(|(_, row)| fields(row, separator).ok())
+            .collect();
         let decimal = args.decimal.as_ref().and_then(|mark| mark.chars().next());
         let has_space = |pair: &[Cow<'_, str>]| pair[0].ends_with(' ') || pair[1].starts_with(' ');
         Ok(Self {
             places: places(&names, &header)?,
-            spelling: Spelling::new(decimal, args.null.clone(), separator, &cells),
+            spelling: Spelling::new(decimal, args.null.clone(), separator, &rows, notes),
             header_line: if has_header { *number } else { 0 },
             is_padded: used(&first) > 1 && first[..used(&first)].windows(2).all(has_space),
             empty_rows: 0,
