@@ -3,6 +3,7 @@
 //! Debezium's envelope has a column in `after`, in `before`, and in the record's key. A plain row has it in the key.
 //! Kafka Connect's JSON converter may wrap the key, the value or both in `{schema, payload}`.
 
+pub mod debezium;
 pub mod deletes;
 pub mod envelope;
 mod key_copies;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
+use change_fields::debezium::is_unavailable;
 use millstream_sdk::description::RANK_HEADER;
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, json_text};
@@ -20,7 +21,7 @@ use crate::rejection::Rejection;
 use crate::spellings::Shelf;
 use crate::table::Table;
 use crate::ties::Pinned;
-use crate::value::{self, Converter};
+use crate::value::Converter;
 
 /// In a table with up to this many columns, an insert has NULL for each missing field. So rows with different fields
 /// share a COPY.
@@ -419,7 +420,7 @@ impl<'a, 'm> Encoder<'a, 'm> {
             let is_captured = self.converter.origin != Origin::Other;
             match place.filter(|place| is_captured || !table.columns[*place].is_generated) {
                 Some(place) if self.values[place].is_some() => return Err(refused("occurs twice")),
-                Some(place) if value::is_unavailable(json) => unavailable = Some(place),
+                Some(place) if is_unavailable(json) => unavailable = Some(place),
                 Some(place) => (self.values[place], likely) = (Some(json), place + 1),
                 None if self.config.other_fields == OtherFields::Drop => has_dropped = true,
                 None if place.is_some() => {
@@ -535,7 +536,7 @@ fn check_rank(table: &Table, row: &Fields<'_>, message: &Message) -> Result<()> 
 fn key_of<'j>(table: &Table, fields: &Fields<'j>) -> Option<Vec<&'j str>> {
     let value = |place: &usize| {
         let (_, json) = fields.iter().find(|(name, _)| table.place(name, *place) == Some(*place))?;
-        Some(*json).filter(|json| *json != "null" && !value::is_unavailable(json))
+        Some(*json).filter(|json| *json != "null" && !is_unavailable(json))
     };
     table.key.iter().map(value).collect()
 }

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use change_fields::debezium::is_unavailable;
 use millstream_sdk::prelude::*;
 use postgres_client::{Connection, Failure, Kind, identifier};
 
 use crate::change::{Change, Key, Origin};
 use crate::config::{Config, Decimals, Mode, is_name};
-use crate::connect_schema;
 use crate::table::Table;
-use crate::{number, value};
+use crate::{connect_schema, number};
 
 /// Members of a group take this lock to create tables and columns one after the other.
 pub(crate) const LOCK: &str = "SELECT pg_catalog.pg_advisory_xact_lock(7883951835605972082)";
@@ -125,7 +125,7 @@ impl Wanted {
             // Each type takes all values of its kind in JSON without a loss, so later records fit, too.
             let wanted = match json.as_bytes().first() {
                 _ if declared.is_some() => declared.map(String::as_str),
-                _ if value::is_unavailable(json) => Some("text"),
+                _ if is_unavailable(json) => Some("text"),
                 _ if config.empty_as_null && *json == "\"\"" => None,
                 Some(b'n') => None,
                 Some(b't' | b'f') => Some("boolean"),

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use change_fields::debezium::DEBEZIUM_HEADERS;
 use millstream_sdk::description::{DROPPED_HEADER, KEY_FIELDS_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{json_members, json_text};
@@ -9,9 +10,6 @@ use postgres_client::{CHANGED_TABLE_HEADER, TABLE_HEADER};
 
 use crate::config::{Config, Format, is_name};
 use crate::table::is_equal;
-
-/// The start of the names of the headers that Debezium adds to each record, also to flattened rows and tombstones.
-const DEBEZIUM_HEADERS: &str = "__debezium.";
 
 /// The header of all records of `builtin:postgres-changes`.
 pub(crate) const OP_HEADER: &str = "cdc.op";

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use millstream_sdk::prelude::*;
 use millstream_sdk::{find_byte, json_text};
-use postgres_client::{Form, UNAVAILABLE};
+use postgres_client::Form;
 use serde_json::value::RawValue;
 
 use crate::change::Origin;
@@ -21,21 +21,6 @@ const NULL: &str = "\\N";
 /// The most dimensions of an array in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
 const NO_SCALE: &str = "a decimal in base64 needs a column with a scale, like numeric(10,2)";
-
-/// Returns true for the placeholder of a large value that has not changed.
-pub(crate) fn is_unavailable(json: &str) -> bool {
-    // Debezium has further ones for bytes, for arrays of UUIDs and of integers, and for hstore.
-    json.len() >= UNAVAILABLE.len()
-        && matches!(json.as_bytes(), [b'[', ..] | [b'"', b'_' | b'X' | b'{', ..] | [b'"', b'b', b'6', ..])
-        && matches!(
-            json.trim_matches(['[', ']', '"']),
-            UNAVAILABLE
-                | "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="
-                | "b68a35a7-17ad-35b3-af2a-ae46edb4545a"
-                | "95,95,100,101,98,101,122,105,117,109,95,117,110,97,118,97,105,108,97,98,108,101,95,118,97,108,117,101"
-                | r#"{\"__debezium_unavailable_value\":\"__debezium_unavailable_value\"}"#
-        )
-}
 
 /// Converts the values of a record.
 pub(crate) struct Converter<'c> {

@@ -1,8 +1,9 @@
 //! Makes rows of a user's records: JSON objects, or Debezium's envelopes.
 
+use change_fields::debezium::{DEBEZIUM_HEADERS, is_unavailable};
 use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::Expected;
-use millstream_sdk::description::{CHANGE_HEADER, UNCHANGED};
+use millstream_sdk::description::CHANGE_HEADER;
 use millstream_sdk::prelude::*;
 use millstream_sql_program::{Field, Read, ReadMode};
 use millstream_sql_value::{Type, Value};
@@ -134,6 +135,8 @@ impl Reader {
     /// Makes a row of the places that were found, and tells the host its time.
     fn convert(&mut self, json: &[u8], is_captured: bool, target: &mut Target<'_, '_>) -> Result<()> {
         let record = target.record;
+        let is_captured =
+            is_captured || record.headers().any(|header| header.key.starts_with(DEBEZIUM_HEADERS.as_bytes()));
         let text = |name: &str, bytes: Option<&[u8]>| match bytes.map(str::from_utf8) {
             None => Ok(Value::Null),
             Some(Ok(text)) => Ok(Value::Text(text.into())),
@@ -183,7 +186,7 @@ impl Reader {
 #[inline]
 fn column(name: &str, json: &[u8], ty: Type, is_captured: bool) -> Result<Value> {
     let json = str::from_utf8(json).map_err(|_| not_text(name))?;
-    if json == UNCHANGED {
+    if is_unavailable(json) {
         table_rows::check_whole(json)?;
     }
     Value::from_json(if json.is_empty() { "null" } else { json }, ty, is_captured)

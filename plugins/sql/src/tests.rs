@@ -5,6 +5,7 @@ mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_sdk::testing::Input;
 use serde_json::{Value as Json, json};
 
 use self::cluster::{Cluster, sorted};
@@ -159,4 +160,14 @@ fn the_variance_of_reals_has_all_their_digits() {
         cluster.write("a", n, Some(json!({"n": n})));
     }
     assert_eq!(cluster.result(), [json!({"v": 0.5})]);
+}
+
+#[test]
+fn a_flattened_row_of_debezium_is_read_as_a_captured_one() {
+    let mut cluster = Cluster::new("SELECT doc->>'color' c FROM e", 1);
+    let row = |doc| [Input::value(json!({"doc": doc}).to_string()).header("__debezium.context.taskId", "0")];
+    let outputs = cluster.first_piece().run(row(json!(r#"{"color":"red"}"#))).unwrap().outputs;
+    assert_eq!(outputs[0].json(), json!({"c": "red"}));
+    let stop = cluster.first_piece().run(row(json!(["__debezium_unavailable_value"]))).unwrap_err();
+    assert!(stop.reason().contains("REPLICA IDENTITY FULL"), "{stop:?}");
 }

@@ -45,7 +45,7 @@ pub fn origin_of(record: &Record<'_>) -> Origin {
 
 /// Stops the stage if this JSON lacks a value of its row.
 pub fn check_whole(json: &str) -> Result<()> {
-    if json.contains(UNCHANGED) {
+    if json.contains(UNCHANGED) || change_fields::debezium::is_unavailable(json) {
         return Err(Error::stop(
             "a field has a placeholder for a large value that is unchanged: capture the table with REPLICA IDENTITY FULL",
         ));

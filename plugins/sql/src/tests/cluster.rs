@@ -31,7 +31,8 @@ pub(super) fn sorted(mut rows: Vec<Json>) -> Vec<Json> {
 /// `a` and `b` are tables, and `e` and `f` have events.
 fn planned(text: &str) -> Query {
     let input = |name: &str| {
-        let columns = parse_columns("id int primary key, k int, n int, pad text, t timestamp").unwrap();
+        let columns =
+            parse_columns("id int primary key, k int, n int, pad text, t timestamp, doc jsonb").unwrap();
         let kind = if name < "e" { InputKind::Table } else { InputKind::Events };
         (name.to_owned(), millstream_sql::Input { columns, kind, time: Some("t".to_owned()), lags: None })
     };
@@ -124,6 +125,10 @@ impl Cluster {
             self.waiting.retain(|_, queue| !queue.is_empty());
             outcomes.into_iter().for_each(|outcome| self.deliver(place, outcome));
         }
+    }
+
+    pub(super) fn first_piece(&mut self) -> &mut Harness<Sql> {
+        &mut self.pieces[0]
     }
 
     /// Returns the timestamps of the records that the first piece writes to its shuffle in one call.
