@@ -183,8 +183,10 @@ def test_a_query_has_the_types_of_the_pipelines_that_read_its_topic(node: Node) 
     reader("exact", "amount numeric")
     equal([[3.5, "a"]], rows(node, query))
     assert "columns: amount numeric, note text" in node.run("sql", "--describe", "paid")
-    reader("whole", "amount int")
+    reader("whole", "amount int, note text not null")
     assert "but pipeline whole reads it as integer" in str(ask(node, query)["warnings"])
+    node.run("produce", "-t", "paid", stdin='{"amount": 1}')
+    assert "not null" in refusal(node, "SELECT count(note) FROM paid")
     for name in ["exact", "whole"]:
         node.request("DELETE", f"pipelines/{name}")
 

@@ -143,10 +143,6 @@ impl TopicSource {
         if columns.columns.is_empty() {
             notes.push(format!("{name} has no JSON objects, so it has only columns like _key and _value"));
         }
-        if stated.columns.is_none() {
-            // A query may look for the rows that a pipeline rejects.
-            columns.not_null.clear();
-        }
         self.is_table = kind == InputKind::Table;
         if !self.is_table {
             columns.key.clear();
@@ -263,7 +259,7 @@ impl TopicSource {
     }
 }
 
-/// Gives inferred columns the types and the key with which pipelines read them, so that a query has their answers.
+/// Gives inferred columns the types and constraints with which pipelines read them, so that a query has their answers.
 fn as_declared(
     topic: &str,
     inference: &Inference,
@@ -297,7 +293,8 @@ fn as_declared(
     let others = inferred.columns.iter().filter(|column| found.iter().all(|(_, of)| of.name != column.name));
     let key = key.unwrap_or(&inferred.key);
     let columns = found.iter().map(|(_, of)| *of).chain(others).cloned().collect();
-    Columns { columns, key: key.clone(), not_null: Vec::new() }
+    let not_null = declared.iter().flat_map(|(_, of)| &of.not_null).cloned().collect();
+    Columns { columns, key: key.clone(), not_null }
 }
 
 impl Source for TopicSource {
