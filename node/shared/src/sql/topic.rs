@@ -110,7 +110,7 @@ impl TopicSource {
             (None, Ok(false)) => InputKind::Events,
             (None, Err(why)) => {
                 return Err(QueryError::failed(format!(
-                    "choose whether to read {name} as events or as a table: {why}"
+                    "choose whether to read {name} as events or as a table (--read {name}=events or =table): {why}"
                 )));
             }
         };
