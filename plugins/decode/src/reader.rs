@@ -240,7 +240,8 @@ impl Resolver {
 
 fn ambiguous(record: &Record<'_>, fact: &str, choice: &str) -> Error {
     let remedy = format!("in the `config` of builtin:decode, set {choice}");
-    halt(record, format!("{fact}, so a later plugin or consumer could miss it: {remedy}"))
+    let for_sql = "a SQL stage needs a stage with that plugin before it";
+    halt(record, format!("{fact}, so a later plugin or consumer could miss it: {remedy}; {for_sql}"))
 }
 
 fn history(latest: Version) -> impl Iterator<Item = u32> {
