@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from captured import Row
 from checks import IS_GATE, equal, eventually, run_tests
@@ -85,7 +85,13 @@ def wait_for_trims(stream: Stream) -> None:
         for partition in [TopicPartition(topic, number) for topic in topics for number in range(PARTITIONS)]:
 
             def is_trimmed(partition: TopicPartition = partition) -> bool:
-                return bool(consumer.get_watermark_offsets(partition, timeout=60)[0] > 0)
+                try:
+                    return bool(consumer.get_watermark_offsets(partition, timeout=60)[0] > 0)
+                except KafkaException as error:
+                    # Unlike a fetch, this call does not follow a new leader by itself.
+                    if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION:
+                        raise
+                    return False
 
             if not is_trimmed():
                 stream.feed_until(is_trimmed, f"{partition.topic}-{partition.partition} is trimmed")
