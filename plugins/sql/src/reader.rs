@@ -166,7 +166,7 @@ impl Reader {
             && let Field::Json(name, _) = &self.read.fields[*index]
         {
             return Err(Error::reject(format!(
-                "column {name:?} is null or missing, but is declared `not null`"
+                "column {name:?} is null or missing, but is declared `not null` or `primary key`: to allow that, write `null` after its type"
             )));
         }
         // A row without a time fails only if it reaches an operator that needs one.

@@ -154,6 +154,15 @@ fn the_null_of_json_is_a_group_of_its_own() {
 }
 
 #[test]
+fn a_row_without_its_primary_key_fails() {
+    let mut cluster = Cluster::new("SELECT id, n FROM a", 1);
+    cluster.write("a", 1, Some(json!({"id": 1, "n": 1})));
+    cluster.write("a", 2, Some(json!({"n": 2})));
+    assert_eq!(cluster.result(), [json!({"id": 1, "n": 1})]);
+    assert!(cluster.rejected[0].starts_with(r#"column "id" is null"#), "{:?}", cluster.rejected);
+}
+
+#[test]
 fn the_variance_of_reals_has_all_their_digits() {
     let mut cluster = Cluster::new("SELECT variance(n::real) v FROM a", 1);
     for n in [1_234_567, 1_234_568] {

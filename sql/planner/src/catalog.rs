@@ -43,7 +43,7 @@ pub struct Columns {
     pub columns: Vec<Column>,
     /// The names of the primary key's columns. Empty if it is unknown.
     pub key: Vec<String>,
-    /// The names of the columns that are declared `not null`. A key can have nulls, as that of a group does.
+    /// The names of the columns whose declaration forbids nulls. An undeclared key can have some, as that of a group does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_null: Vec<String>,
 }

@@ -17,6 +17,7 @@ struct Written {
     columns: Vec<(Ident, Place, DataType)>,
     key: Vec<Ident>,
     not_null: Vec<String>,
+    nullable: Vec<String>,
 }
 
 pub fn parse_type(text: &str) -> Result<Type> {
@@ -43,14 +44,19 @@ pub fn parse_columns(text: &str) -> Result<Columns> {
                 format!("column {:?} of the key is not declared", name.value),
             ));
         }
-        let key = written.key.into_iter().map(|name| name.value).collect();
-        Ok(Columns { columns, key, not_null: written.not_null })
+        let key: Vec<_> = written.key.into_iter().map(|name| name.value).collect();
+        let is_not_null = |name: &String| {
+            written.not_null.contains(name) || (key.contains(name) && !written.nullable.contains(name))
+        };
+        let not_null = columns.iter().map(|column| column.name.clone()).filter(is_not_null).collect();
+        Ok(Columns { columns, key, not_null })
     })
 }
 
 fn parse(parser: &mut Parser<'_>) -> Result<Written, ParserError> {
     const KEY: &[Keyword] = &[Keyword::PRIMARY, Keyword::KEY];
     const NOT_NULL: &[Keyword] = &[Keyword::NOT, Keyword::NULL];
+    const NULL: &[Keyword] = &[Keyword::NULL];
     let mut written = Written::default();
     while parser.peek_token().token != Token::EOF {
         if parser.parse_keywords(KEY) {
@@ -60,10 +66,11 @@ fn parse(parser: &mut Parser<'_>) -> Result<Written, ParserError> {
         } else {
             let name = parser.parse_identifier()?;
             written.columns.push((name.clone(), parser.peek_token().span.into(), parser.parse_data_type()?));
-            let options = [KEY, NOT_NULL, &[Keyword::NULL]];
+            let options = [KEY, NOT_NULL, NULL];
             while let Some(option) = options.iter().find(|words| parser.parse_keywords(words)) {
                 written.key.extend((*option == KEY).then(|| name.clone()));
                 written.not_null.extend((*option == NOT_NULL).then(|| name.value.clone()));
+                written.nullable.extend((*option == NULL).then(|| name.value.clone()));
             }
         }
         if !parser.consume_token(&Token::Comma) {
@@ -82,7 +89,8 @@ fn quoted(name: &str) -> String {
 impl fmt::Display for Columns {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let column = |Column { name, ty }: &Column| {
-            let not_null = if self.not_null.contains(name) { " not null" } else { "" };
+            let not_null =
+                if self.not_null.contains(name) && !self.key.contains(name) { " not null" } else { "" };
             let key = if self.key == [name.as_str()] { " primary key" } else { "" };
             format!("{} {ty}{not_null}{key}", quoted(name))
         };

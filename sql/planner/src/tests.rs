@@ -169,6 +169,7 @@ fn a_declaration_can_be_read_again() {
         parse_columns(r#"aB int not null, "x ""y" numeric(10,2), order text, primary key (aB, order),"#)
             .unwrap();
     assert_eq!(columns.key, ["aB", "order"]);
-    assert_eq!(columns.not_null, ["aB"]);
+    assert_eq!(columns.not_null, ["aB", "order"]);
+    assert!(parse_columns("a int null primary key").unwrap().not_null.is_empty());
     assert_eq!(parse_columns(&columns.to_string()), Ok(columns));
 }

@@ -192,7 +192,7 @@ mod tests {
         assert!(inference.has_changes() && !inference.add_json(None, b"[1]"));
         assert_eq!(
             inference.columns(),
-            parse_columns("id bigint primary key, b jsonb, a text, c date").unwrap()
+            parse_columns("id bigint null primary key, b jsonb, a text, c date").unwrap()
         );
         inference.add_json(key, br#"{"id":2}"#);
         assert!(inference.columns().key.is_empty());

@@ -86,7 +86,7 @@ mod tests {
             "definitions": {"row": {"properties": {"id": {"enum": [1, 2]},
                 "seen": {"type": ["string", "null"], "format": "date-time"}, "more": {"$ref": "#"}}}}}"##;
         let key = parsed(Format::Json, r#"{"properties": {"id": {}}}"#);
-        let expected = parse_columns("id bigint primary key, seen timestamptz, more jsonb").unwrap();
+        let expected = parse_columns("id bigint null primary key, seen timestamptz, more jsonb").unwrap();
         for (format, text) in [(Format::Avro, avro), (Format::Protobuf, protobuf), (Format::Json, json)] {
             assert_eq!(of_schema(&parsed(format, text), Some(&key)).unwrap(), expected, "{format}");
         }

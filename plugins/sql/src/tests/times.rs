@@ -117,7 +117,7 @@ fn a_shuffle_has_the_times_of_its_rows_and_not_those_of_their_records() {
     for query in [
         "SELECT count(*) FROM tumble(e, t, '1 s') GROUP BY window_end",
         "SELECT count(*) FROM session(e, t, '1 s', k) GROUP BY k, window_end",
-        "SELECT e.id FROM e JOIN f ON e.k = f.k AND e.t = f.t",
+        "SELECT e.k FROM e JOIN f ON e.k = f.k AND e.t = f.t",
     ] {
         let record = |t| Input::value(json!({"k": 1, "t": t}).to_string()).timestamp(9_000_000);
         for times in [&[Some(300), Some(700), Some(500)][..], &[None, Some(700), Some(100), Some(200), None]]
