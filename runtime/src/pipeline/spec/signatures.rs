@@ -33,7 +33,13 @@ pub(super) fn function(
     let [plugin, takes, returns] = ["plugin", "takes", "returns"].map(|key| fields.require(key, problems));
     let config = fields.take("config").map(Node::to_json);
     fields.finish(problems);
-    let takes = columns(file, takes?, "\"takes\"", problems)?.columns;
+    let arguments = columns(file, takes?, "\"takes\"", problems)?;
+    if let Some(argument) = arguments.not_null.iter().chain(&arguments.key).next() {
+        let message =
+            format!("argument {argument:?} has a constraint, but a function is called for nulls, too");
+        problems.error(takes?.place, message, Some("delete it, and leave out nulls with WHERE".to_owned()));
+    }
+    let takes = arguments.columns;
     let returns = parsed(file, returns?, "\"returns\"", parse_type, problems)?;
     let mut step = Step { is_function: true, ..Step::default() };
     step.description.keeps_time = true;

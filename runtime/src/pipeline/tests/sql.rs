@@ -110,3 +110,13 @@ fn events_without_a_unique_key_are_not_written_to_a_compacted_topic() {
         assert!(errors.iter().all(|error| error.message.contains("last is compacted")), "{errors:?}");
     }
 }
+
+#[test]
+fn an_argument_of_a_function_has_no_constraint() {
+    let text = format!(
+        "{TOPICS}  s: {{sql: SELECT f(n) FROM rows, to: sink}}\n\
+         functions: {{f: {{plugin: 'builtin:jq', takes: n int not null, returns: int}}}}"
+    );
+    let problems = parse("p.yaml", &text).unwrap_err();
+    assert!(format!("{problems:?}").contains("has a constraint"), "{problems:?}");
+}
