@@ -312,6 +312,15 @@ def test_a_table_can_have_the_columns_of_an_envelope(node: Node) -> None:
         list(threads.map(check, ["id int, op text, after jsonb", "op text, after jsonb"], ["UPDATE", "c"]))
 
 
+def test_the_fields_of_an_envelope_do_not_mix_with_those_of_its_row(node: Node) -> None:
+    job = Job(node, "SELECT id, op FROM $e", read="events")
+    job.file["topics"]["$e"] = {"columns": "id int, op text, after jsonb"}
+    job.apply().send("e", {1: {"op": "c", "before": None, "after": {"id": 1}}})
+    eventually(lambda: "the columns mix fields" in str(job.pieces()), "the stage stops")
+    equal([], job.rows(is_table=False))
+    job.delete()
+
+
 def test_a_flush_leaves_later_windows_of_old_records_open(node: Node) -> None:
     def check(window: str) -> None:
         job = Job(node, f"SELECT count(*) AS n FROM {window} GROUP BY window_start, window_end").apply()

@@ -129,6 +129,12 @@ impl Reader {
                 None => Error::reject(scan::mistake(json)),
             });
         }
+        if self.read.needs_op && change.envelope.is_some() && found.is_some_and(|found| !found.has_op) {
+            return Err(Error::stop(
+                "the columns mix fields of Debezium's envelope with others: declare only those of the envelope, or only \
+                 those of its row; `_value::jsonb` has all fields",
+            ));
+        }
         self.convert(json, change.envelope.is_some() || change.mark.is_some(), target)
     }
 

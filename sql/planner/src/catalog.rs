@@ -49,14 +49,17 @@ pub struct Columns {
 }
 
 impl Columns {
-    /// True if these are fields of Debezium's envelope itself. An audit table can have some of their names, too.
+    /// True for the fields of Debezium's envelope, and for an audit table with such names.
+    pub(crate) fn look_like_envelope(&self) -> bool {
+        let has = |name| self.columns.iter().any(|column| column.name == name);
+        has("op") && (has("before") || has("after"))
+    }
+
+    /// True if these are fields of the envelope itself.
     pub(crate) fn are_of_envelope(&self) -> bool {
         const FIELDS: [&str; 8] =
             ["op", "before", "after", "source", "transaction", "ts_ms", "ts_us", "ts_ns"];
-        let has = |name| self.columns.iter().any(|column| column.name == name);
-        has("op")
-            && (has("before") || has("after"))
-            && self.columns.iter().all(|column| FIELDS.contains(&column.name.as_str()))
+        self.look_like_envelope() && self.columns.iter().all(|column| FIELDS.contains(&column.name.as_str()))
     }
 }
 

@@ -53,6 +53,9 @@ pub struct Read {
     pub mode: ReadMode,
     /// True if the columns are the fields of the envelope itself.
     pub keeps_envelope: bool,
+    /// True if a row in an envelope must have its own `op`. Without one, the columns were meant for the envelope.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_op: bool,
     /// The event time of a row.
     pub time: Option<Expr>,
     /// True if no shuffle lies between these rows and the result.

@@ -32,6 +32,7 @@ impl Cutter<'_> {
             fields,
             mode: scan.mode,
             keeps_envelope: declared.are_of_envelope(),
+            needs_op: declared.look_like_envelope(),
             time: time.map(|time| Layout::of(&columns).expr(time)).transpose()?,
             is_last_piece: false,
         };
