@@ -321,6 +321,17 @@ def test_the_fields_of_an_envelope_do_not_mix_with_those_of_its_row(node: Node) 
     job.delete()
 
 
+def test_a_later_query_tells_the_null_of_json_from_null(node: Node) -> None:
+    job = Job(node, "SELECT id, s::jsonb -> 'a' AS a, s::jsonb -> 'b' AS b FROM $t")
+    job.file["topics"]["$counts"] = {}
+    job.file["stages"]["count"] = {"sql": "SELECT count(a) AS a, count(b) AS b FROM $out", "to": "$counts"}
+    job.apply().send("t", {1: {"s": '{"a": null, "b": null}'}, 2: {"s": '{"a": null}'}, 3: {"s": "{}"}})
+    job.expect((2, 1), topic="counts")
+    job.send("t", {1: {"s": '{"b": null}'}})
+    job.expect((1, 1), topic="counts")
+    job.delete()
+
+
 def test_a_flush_leaves_later_windows_of_old_records_open(node: Node) -> None:
     def check(window: str) -> None:
         job = Job(node, f"SELECT count(*) AS n FROM {window} GROUP BY window_start, window_end").apply()

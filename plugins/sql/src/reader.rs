@@ -5,7 +5,7 @@ use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::Expected;
 use millstream_sdk::description::CHANGE_HEADER;
 use millstream_sdk::prelude::*;
-use millstream_sql_program::{Field, Read, ReadMode};
+use millstream_sql_program::{Field, JSON_NULL_HEADER, Read, ReadMode};
 use millstream_sql_value::{Type, Value};
 use millstream_value::scan;
 use record_identity::{canonical, hex, sha256};
@@ -157,6 +157,9 @@ impl Reader {
                     expected.note(!place.is_empty());
                     match Value::from_plain_json(&json[place.clone()], *ty) {
                         Some(value) => value,
+                        None if *ty == Type::Jsonb && is_json_null(name, &json[place.clone()], record) => {
+                            Value::Jsonb("null".into())
+                        }
                         None => column(name, &json[place], *ty, is_captured)?,
                     }
                 }
@@ -197,6 +200,14 @@ fn column(name: &str, json: &[u8], ty: Type, is_captured: bool) -> Result<Value>
     }
     Value::from_json(if json.is_empty() { "null" } else { json }, ty, is_captured)
         .map_err(|failure| Error::reject(format!("column {name:?}: {failure}")))
+}
+
+/// True if an earlier query has written JSON's null, and not NULL.
+fn is_json_null(column: &str, json: &[u8], record: &Record<'_>) -> bool {
+    json == b"null"
+        && record.headers().any(|header| {
+            header.key == JSON_NULL_HEADER.as_bytes() && header.value == Some(column.as_bytes())
+        })
 }
 
 fn not_text(column: &str) -> Error {

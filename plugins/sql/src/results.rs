@@ -1,7 +1,8 @@
 //! Writes the rows of the result as JSON: events at once, and the rows of a table once for each call.
 
+use millstream_sdk::RecordBuilder;
 use millstream_sdk::prelude::*;
-use millstream_sql_program::{Named, ResultKey, Results, SORT_HEADER, Sort};
+use millstream_sql_program::{JSON_NULL_HEADER, Named, ResultKey, Results, SORT_HEADER, Sort};
 use millstream_sql_value::{Type, Value, append};
 
 use crate::rows::{Map, Target, entry};
@@ -12,6 +13,7 @@ pub(crate) struct ResultWriter {
     keeps_key: bool,
     is_table: bool,
     sort: Vec<Sort>,
+    json_columns: Vec<Named>,
     /// By key, the versions whose weights don't add up to 0.
     changes: Map<Vec<Version>>,
     key: Vec<u8>,
@@ -21,8 +23,14 @@ pub(crate) struct ResultWriter {
 #[derive(Default)]
 struct Version {
     json: Vec<u8>,
-    sort: Vec<u8>,
+    headers: Headers,
     weight: i64,
+}
+
+type Headers = Vec<(&'static str, Vec<u8>)>;
+
+fn emit(output: RecordBuilder<'_, '_>, headers: Headers) -> Result<()> {
+    headers.into_iter().fold(output, |output, (name, value)| output.header(name, value)).emit()
 }
 
 /// The columns of a JSON object, each with the text before its value.
@@ -71,31 +79,45 @@ impl ResultWriter {
             keeps_key: matches!(results.key, ResultKey::Input),
             is_table: results.is_table,
             sort: results.sort.clone(),
+            json_columns: results.columns.iter().filter(|named| named.ty == Type::Jsonb).cloned().collect(),
             changes: Map::default(),
             key: Vec::new(),
             value: Vec::new(),
         }
     }
 
+    fn headers(&self, row: &[Value]) -> Headers {
+        let mut headers = Headers::new();
+        if !self.sort.is_empty() {
+            let mut sort = Vec::new();
+            self.sort.iter().for_each(|by| by.write(row, &mut sort));
+            headers.push((SORT_HEADER, sort));
+        }
+        for named in &self.json_columns {
+            if matches!(&row[named.column], Value::Jsonb(json) if json.as_bytes() == b"null") {
+                headers.push((JSON_NULL_HEADER, named.name.clone().into_bytes()));
+            }
+        }
+        headers
+    }
+
     pub(crate) fn write(&mut self, row: &[Value], weight: i64, target: &mut Target<'_, '_>) -> Result<()> {
         self.columns.write(row, false, &mut self.value);
         self.key_columns.iter().for_each(|key| key.write(row, true, &mut self.key));
-        let mut sort = Vec::new();
-        self.sort.iter().for_each(|by| by.write(row, &mut sort));
+        let headers = self.headers(row);
         if !self.is_table {
             let output = match &self.key_columns {
                 Some(_) => target.output().key(&self.key[..]),
                 None if self.keeps_key => target.output(),
                 None => target.output().null_key(),
             };
-            let output = if sort.is_empty() { output } else { output.header(SORT_HEADER, sort) };
-            return output.value(&self.value[..]).emit();
+            return emit(output.value(&self.value[..]), headers);
         }
         let key = target.row_key.as_ref().filter(|_| self.keeps_key).unwrap_or(&self.key);
         let versions = entry(&mut self.changes, key, || Ok(Vec::new()))?;
-        match versions.iter_mut().find(|version| version.json == self.value && version.sort == sort) {
+        match versions.iter_mut().find(|version| version.json == self.value && version.headers == headers) {
             Some(version) => version.weight += weight,
-            None => versions.push(Version { json: self.value.clone(), sort, weight }),
+            None => versions.push(Version { json: self.value.clone(), headers, weight }),
         }
         versions.retain(|version| version.weight != 0);
         Ok(())
@@ -111,8 +133,7 @@ impl ResultWriter {
         for (key, versions) in self.changes.drain(..).filter(|(_, versions)| !versions.is_empty()) {
             let output = target.output().key(key);
             match versions.into_iter().find(|version| version.weight > 0) {
-                Some(Version { json, sort, .. }) if sort.is_empty() => output.value(json).emit()?,
-                Some(Version { json, sort, .. }) => output.value(json).header(SORT_HEADER, sort).emit()?,
+                Some(Version { json, headers, .. }) => emit(output.value(json), headers)?,
                 None => output.null_value().emit()?,
             }
         }

@@ -25,5 +25,7 @@ pub use terms::{Answer, Formula, Sort};
 
 /// Has the bytes by which the caller of a one-off query sorts its results.
 pub const SORT_HEADER: &str = "sql.sort";
+/// Names a `jsonb` column of a result whose value is JSON's null, and not NULL. A record has one for each such column.
+pub const JSON_NULL_HEADER: &str = "sql.json-null";
 /// Has the reason why a user's function has no result for a record.
 pub const ERROR_HEADER: &str = "sql.error";
