@@ -383,15 +383,18 @@ def test_a_join_within_a_time_forgets_its_rows(node: Node) -> None:
 def test_a_window_waits_for_the_rows_of_a_join_in_an_earlier_stage(node: Node) -> None:
     on = "e.g = f.g AND f.at BETWEEN e.at AND e.at + interval '45 s'"
     job = Job(node, f"SELECT e.at FROM $e e LEFT JOIN $f f ON {on} AND f.at - e.at <= '1 s'::interval * e.g", time="at")
-    job.file["topics"]["$counts"] = {}
-    sql = "SELECT count(*) AS n FROM tumble($out, at, '10 s') GROUP BY window_end"
-    job.file["stages"]["count"] = {"sql": sql, "to": "$counts"}
+    times = {"counts": "at", "stamped": "_timestamp"}
+    for name, column in times.items():
+        job.file["topics"][f"${name}"] = {}
+        sql = f"SELECT count(*) AS n FROM tumble($out, {column}, '10 s') GROUP BY window_end"
+        job.file["stages"][name] = {"sql": sql, "to": f"${name}"}
     job.apply()
     # The row of second 52 has no partner, so it leaves the join after those of the next window.
     job.send_events("e", 1, 51, 52, 65, 66)
     job.send_events("f", 1, 51, 66)
-    eventually(lambda: job.rows("counts", is_table=False), "the event time closes a window")
-    job.expect((1,), (2,), (2,), topic="counts", is_table=False)
+    eventually(lambda: all(job.rows(name, is_table=False) for name in times), "the event time closes a window")
+    for name in times:
+        job.expect((1,), (2,), (2,), topic=name, is_table=False)
     job.delete()
 
 

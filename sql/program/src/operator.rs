@@ -122,6 +122,11 @@ impl JoinKind {
     pub fn has_pairs(self) -> bool {
         matches!(self, Self::Inner | Self::Left | Self::Full)
     }
+
+    /// True if a row of this input can have a result that is no pair. The left input is 0.
+    pub fn writes_alone(self, side: usize) -> bool {
+        self == Self::Full || (self != Self::Inner && side == 0)
+    }
 }
 
 /// The bounds of the left time minus the right one.
@@ -132,6 +137,9 @@ pub struct Within {
     pub most_us: i64,
     /// The input whose rows need no index: each has at most one partner, which comes only when their window closes.
     pub waiting: Option<usize>,
+    /// True if the timestamp of a result is the latest time of its rows, and not that of a window that they share.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_times: bool,
 }
 
 /// Pairs each left row with the last right one of its key that is not later.

@@ -204,14 +204,19 @@ impl Program {
         let has_one_row = matches!(operator, Operator::Aggregate(aggregate) if aggregate.is_global);
         let as_of_ms =
             if let Operator::AsOf(join) = operator { Some(join.times[1].lag_ms.max(0)) } else { None };
+        let keeps_times =
+            matches!(operator, Operator::Join(join) if join.within.is_some_and(|of| of.keeps_times));
+        // Only their deadlines tell a flush how far to go.
+        let no_wait = (keeps_times || matches!(operator, Operator::Sessions(_))).then_some(0);
         Description {
             has_state: true,
             groups: Some(Groups::Key),
             starts: has_one_row || self.results_id != 0,
             waits: if operator.waits() && as_of_ms.is_none() { Waits::ForTime } else { Waits::ForOrder },
-            delay_ms: self.delay_ms.unsigned_abs(),
+            // A pair is written before its deadline. So an inner join without grace holds no later stage back.
+            delay_ms: self.delay_ms.unsigned_abs().saturating_sub(keeps_times.into()),
             joins: as_of_ms.is_some(),
-            wait_ms: as_of_ms.or(self.patience_ms).map(i64::unsigned_abs),
+            wait_ms: as_of_ms.or(self.patience_ms).or(no_wait).map(i64::unsigned_abs),
             ..description
         }
     }

@@ -107,9 +107,9 @@ impl Deadline {
             time: time.clone(),
             event_time_ms: reported.or(before_timers).or(has_closed_all.then_some(i64::MAX))?,
             is_exact: reported.is_some(),
-            // The delay of a join can be longer than its grace.
+            // The delay of a join can be longer than its grace. An interval join of SQL states no wait.
             grace_ms: plugins()
-                .filter(|of| !of.joins)
+                .filter(|of| !of.joins && of.wait_ms != Some(0))
                 .filter_map(|of| of.delay_ms.try_into().ok())
                 .max()
                 .unwrap_or(0),

@@ -81,10 +81,14 @@ impl Sides {
                 _ => return Ok(true),
             }
             cursor.count += 1;
+            if let Some(within) = &plan.within {
+                let own_us = within.times[change.side].time_of(&own).unwrap_or(0);
+                stamp(within, own_us.max(first_number(entry.member)?), ctx);
+            }
             if plan.kind.has_pairs() {
                 ctx.emit(pair, change.weight.checked_mul(entry.count).ok_or_else(too_many)?)?;
             }
-            if counts_partners(plan.kind, other) {
+            if plan.kind.writes_alone(other) {
                 let was_matched = entry.mark > 0;
                 entry.mark += change.entries;
                 if was_matched != (entry.mark > 0) && plan.within.is_none() {
@@ -98,8 +102,11 @@ impl Sides {
     }
 }
 
-fn counts_partners(kind: JoinKind, side: usize) -> bool {
-    kind == JoinKind::Full || (kind != JoinKind::Inner && side == LEFT)
+/// Gives the next results this time, unless they belong to a window, or another operator reads them.
+fn stamp(within: &Within, time_us: i64, ctx: &mut Context<'_, '_>) {
+    if within.keeps_times && ctx.shared.delay_ms > 0 && (0..i64::MAX).contains(&time_us) {
+        ctx.target.at = time_us / 1000;
+    }
 }
 
 /// Emits the result that a row has beside its pairs.
@@ -111,7 +118,7 @@ fn emit_alone(
     ctx: &mut Context<'_, '_>,
 ) -> Result<()> {
     let has_result = plan.kind == JoinKind::Mark || is_matched == (plan.kind == JoinKind::Semi);
-    if !has_result || !counts_partners(plan.kind, side) {
+    if !has_result || !plan.kind.writes_alone(side) {
         return Ok(());
     }
     let mut result = Row::from_iter(repeat_n(Value::Null, side * plan.widths[LEFT]));
@@ -154,8 +161,12 @@ impl Operator for Sides {
         if let Some((within, time_us)) = self.plan.within.as_ref().zip(time_us)
             && ctx.shared.delay_ms > 0
         {
-            // The totals of a window arrive with the time of their deadline, which lies in a later window.
-            ctx.target.at = ctx.target.at.min(expiry_ms(within, side, time_us) - ctx.shared.delay_ms);
+            if within.keeps_times {
+                stamp(within, time_us, ctx);
+            } else {
+                // The totals of a window arrive with the time of their deadline, which lies in a later window.
+                ctx.target.at = ctx.target.at.min(expiry_ms(within, side, time_us) - ctx.shared.delay_ms);
+            }
         }
         let Some(time_us) = time_us.filter(|_| task.message.flags & NULL_KEY == 0) else {
             return emit_alone(&self.plan, side, (row, weight), false, ctx).map(|()| true);
@@ -228,6 +239,7 @@ impl Operator for Sides {
                 }
                 entry.count = 0;
                 ctx.spend(entry.payload.len());
+                stamp(within, first_number(entry.member)?, ctx);
                 emit_alone(&self.plan, side, (entry.payload, 1), entry.mark > 0, ctx).map(|()| true)
             })?;
         }

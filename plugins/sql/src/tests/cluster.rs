@@ -21,6 +21,8 @@ pub(super) struct Cluster {
     waiting: BTreeMap<[(usize, u32); 2], Vec<Input>>,
     rows: BTreeMap<Vec<u8>, Json>,
     pub(super) rejected: Vec<String>,
+    /// Those of the results.
+    pub(super) timestamps: Vec<i64>,
 }
 
 pub(super) fn sorted(mut rows: Vec<Json>) -> Vec<Json> {
@@ -60,6 +62,7 @@ impl Cluster {
             waiting: BTreeMap::new(),
             rows: BTreeMap::new(),
             rejected: Vec::new(),
+            timestamps: Vec::new(),
         }
     }
 
@@ -91,6 +94,7 @@ impl Cluster {
         for output in
             outcome.outputs.into_iter().filter(|output| output.key.is_some() || output.value.is_some())
         {
+            self.timestamps.extend(self.query.pieces[from.0].writes.is_none().then_some(output.timestamp));
             let key = output.key.clone().unwrap_or_default();
             match (self.query.pieces[from.0].writes, &output.value) {
                 (Some(reader), value) => {

@@ -200,3 +200,21 @@ fn a_delete_takes_effect_at_the_timestamp_of_its_record() {
         assert_eq!(cluster.result(), [json!({"id": 499})], "{last_time:?}");
     }
 }
+
+#[test]
+fn a_result_that_has_waited_does_not_have_the_time_of_its_deadline() {
+    let on = "ON e.k = f.k AND f.t BETWEEN e.t - interval '30 ms' AND e.t + interval '70 ms'";
+    for (from, expected) in [
+        (format!("e FULL JOIN f {on}"), &[150, 300, 700][..]),
+        (format!("e JOIN f {on}"), &[150]),
+        ("session(e, t, '15 ms') e".to_owned(), &[114, 314]),
+    ] {
+        let mut cluster = Cluster::new(&format!("SELECT e.k FROM {from}"), 1);
+        for (topic, t) in [("f", 150), ("e", 100), ("e", 300), ("f", 700)] {
+            cluster.write(topic, 0, Some(json!({"k": 1, "t": t})));
+            cluster.result();
+        }
+        cluster.advance(10_000);
+        assert_eq!(cluster.timestamps, expected, "{from}");
+    }
+}

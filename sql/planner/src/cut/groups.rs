@@ -176,6 +176,6 @@ impl Cutter<'_> {
         columns.extend([start, end]);
         let open = Open::new(title, writers, Source::Operator(Operator::Sessions(plan)), columns, false);
         let times = BTreeMap::from([(*end, Time { lag_ms: time.lag_ms, window: Some((*start, -1)) })]);
-        Ok(Stream { times, ..Stream::of(open.keyed_by(key)) })
+        Ok(Stream { times, ..Stream::of(Open { delay_ms: time.lag_ms + 1, ..open.keyed_by(key) }) })
     }
 }

@@ -194,20 +194,31 @@ impl Joining<'_> {
         let [left, right] = &self.sides;
         let mut times = BTreeMap::new();
         let mut within = None;
-        let mut delay_ms = None;
+        let mut delay_ms = 0;
         if let Some((ids, [least_us, most_us])) = bounds {
             let deadlines = self.deadlines(ids)?;
             let ceiling_ms = |time_us: i64| time_us.saturating_add(999).div_euclid(1000);
+            let held_ms =
+                [deadlines[1].lag_ms + ceiling_ms(-least_us), deadlines[0].lag_ms + ceiling_ms(most_us)];
             if kind != JoinKind::Full {
-                times.extend(left.held(ids[0], deadlines[1].lag_ms + ceiling_ms(-least_us)));
+                times.extend(left.held(ids[0], held_ms[0]));
             }
             if kind == JoinKind::Inner {
-                times.extend(right.held(ids[1], deadlines[0].lag_ms + ceiling_ms(most_us)));
+                times.extend(right.held(ids[1], held_ms[1]));
             }
             let close_together = (least_us, most_us) == (0, 0) && deadlines[0].lag_ms == deadlines[1].lag_ms;
             let waiting = (0..2).find(|side| close_together && self.may_wait(*side));
-            delay_ms = left.times[&ids[0]].delay_ms().filter(|_| close_together);
-            within = Some(Within { times: deadlines, least_us, most_us, waiting });
+            let of_window_ms = left.times[&ids[0]].delay_ms().filter(|_| close_together);
+            let alone_ms = (0..2).filter(|side| kind.writes_alone(*side)).map(|side| held_ms[side]);
+            let of_rows_ms = alone_ms.chain(deadlines.map(|time| time.lag_ms)).fold(0, i64::max) + 1;
+            delay_ms = of_window_ms.unwrap_or(of_rows_ms);
+            within = Some(Within {
+                times: deadlines,
+                least_us,
+                most_us,
+                waiting,
+                keeps_times: of_window_ms.is_none(),
+            });
         }
         let only_adds = within.is_some() || matches!(kind, JoinKind::Inner | JoinKind::Semi);
         let merges = [left.changes(), right.changes() || (!kind.has_pairs() && within.is_none())];
@@ -224,7 +235,7 @@ impl Joining<'_> {
             grows_with: if within.is_some() { "recent rows" } else { "the rows of both inputs" },
             is_netted: merges,
             times,
-            delay_ms: delay_ms.unwrap_or(0),
+            delay_ms,
         })
     }
 

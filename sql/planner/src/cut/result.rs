@@ -41,7 +41,9 @@ impl Cutter<'_> {
         let stream = self.stream(&tree.root, &needed)?;
         let is_table = stream.changes();
         let has_input_keys = stream.has_input_keys;
-        let lag = |named: &Named| Some((named.name.clone(), stream.time(named.column)?.lag_ms));
+        // The event time of later stages is already held back by this much.
+        let held_ms = stream.open.iter().map(|open| (open.delay_ms - 1).max(0)).min().unwrap_or(0);
+        let lag = |named: &Named| Some((named.name.clone(), stream.time(named.column)?.lag_ms - held_ms));
         let lags: Lags = tree.columns.iter().filter_map(lag).collect();
         let mut key = self.key(&tree.columns, &stream)?;
         columns.key.extend(key.iter().flatten().map(|named| named.name.clone()));
