@@ -36,8 +36,11 @@ class Job:
         topics = {name: topic for name, topic in topics.items() if name in str(self.stage)}
         self.file: Row = {"pipeline": self.name, "topics": topics, "stages": {"s": self.stage}}
 
+    def named(self) -> Row:
+        return dict(json.loads(json.dumps(self.file).replace("$", f"{self.name}.")))
+
     def apply(self) -> "Job":
-        self.node.apply(json.loads(json.dumps(self.file).replace("$", f"{self.name}.")))
+        self.node.apply(self.named())
         return self
 
     def delete(self) -> None:
@@ -329,6 +332,23 @@ def test_a_later_query_tells_the_null_of_json_from_null(node: Node) -> None:
     job.expect((2, 1), topic="counts")
     job.send("t", {1: {"s": '{"b": null}'}})
     job.expect((1, 1), topic="counts")
+    job.delete()
+
+
+def test_copies_of_older_records_need_a_decoder_for_their_defaults(node: Node) -> None:
+    job = Job(node, "SELECT sum(y) FROM $copy")
+    job.file["topics"] |= {"$raw": {}, "$copy": {}}
+    job.file["stages"]["copy"] = {"from": "$raw", "to": "$copy"}
+    node.run("topic", "create", f"{job.name}.raw")
+    for row in [{"x": 1}, {"x": 1, "y": 2}]:
+        file = node.directory / f"{job.name}.avsc"
+        fields = [{"name": name, "type": "int", "default": 5} for name in row]
+        file.write_text(json.dumps({"type": "record", "name": "R", "fields": fields}))
+        node.run("schema", "register", f"{job.name}.raw-value", str(file))
+        node.run("produce", "-t", f"{job.name}.raw", stdin=json.dumps(row))
+    assert "needs builtin:decode" in node.attempt("apply", node.write(job.named())).stderr
+    job.file["stages"]["copy"]["plugin"] = "builtin:decode"
+    job.apply().expect((7,))
     job.delete()
 
 

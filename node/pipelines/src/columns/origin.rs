@@ -19,6 +19,7 @@ use crate::declared_schemas::DeclaredSchemas;
 
 /// The longest wait for the schemas of all topics.
 const REGISTRY_TIME_MAX: Duration = Duration::from_secs(10);
+const NO_ANSWER: &str = "the schema registry does not answer";
 
 /// The knowledge about a topic's columns.
 #[derive(Default)]
@@ -77,15 +78,29 @@ impl<'a> Search<'a> {
             match timeout_at(self.deadline, of_registry(self.registry, step.topic)).await {
                 Ok(Ok(None)) => {}
                 Ok(Ok(Some(found))) => {
-                    origin.columns.get_or_insert(found.columns);
+                    let is_copy = step.topic != topic && !step.is_decoded;
+                    let checked = if is_copy { self.check_copy(step.topic).await } else { Ok(()) };
+                    origin.columns.get_or_insert(checked.and(found.columns));
                     origin.is_encoded = !step.is_decoded;
                     break;
                 }
                 Ok(Err(why)) => origin.outage = Some(format!("the schema registry can't be read: {why}")),
-                Err(_) => origin.outage = Some("the schema registry does not answer".to_owned()),
+                Err(_) => origin.outage = Some(NO_ANSWER.to_owned()),
             }
         }
         origin
+    }
+
+    /// A copy has no subject, so its records are decoded as written. Older ones would lack the latest names and defaults.
+    async fn check_copy(&self, original: &str) -> Result<(), String> {
+        let subject = format!("{original}-value");
+        match timeout_at(self.deadline, self.registry.version(&subject, None)).await {
+            Ok(Ok(Some(latest))) if latest.number > 1 => Err(format!(
+                "it copies {original}, whose schema has several versions, so the stage that reads {original} needs builtin:decode"
+            )),
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(NO_ANSWER.to_owned()),
+        }
     }
 
     fn declared(&self, topic: &str) -> Option<Columns> {
