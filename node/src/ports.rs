@@ -53,6 +53,7 @@ impl PortFactory for LocalPorts {
                 changelog: request.changelog.clone(),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
+                fetch_bytes_max: request.fetch_bytes_max,
                 ..PortConfig::new(&client_id, &request.group, request.from.clone())
             };
             let (connector, tasks) = (&self.0, &self.0.tasks);

@@ -41,6 +41,7 @@ mod table_rows;
 mod timer;
 mod trim;
 
+pub(crate) use budget::COMMIT_BYTES_MAX;
 pub use budget::StateBudget;
 pub use call::UsedFormats;
 pub use local_store::{

@@ -11,11 +11,11 @@ use crate::LOG_TARGET;
 /// several leaders, each of them has another request in flight.
 pub(crate) const FETCHES_AHEAD_MAX: usize = 2;
 
-/// The size limit of one fetch. The first batch is complete, however large: `max.message.bytes` limits it.
+/// The usual size limit of one fetch. The first batch is complete, however large: `max.message.bytes` limits it.
 pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;
 
-/// The size limit of one partition in a fetch, so that a busy partition does not crowd out the others.
-pub(crate) const FETCH_PARTITION_BYTES_MAX: i32 = 1 << 20;
+/// One partition gets this fraction (1/4) of a fetch, so that a busy partition does not crowd out the others.
+pub(crate) const FETCH_PARTITION_DIVISOR: i32 = 4;
 
 /// How long the broker may wait for records before it answers a fetch.
 pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -79,6 +79,8 @@ pub struct PortConfig {
     pub skips: SkipReporter,
     /// True if a view without `on_error` must fail at a rejected record, and not leave it out.
     pub is_strict: bool,
+    /// The size limit of a fetch, if it is not the usual one.
+    pub fetch_bytes_max: Option<i32>,
     /// After this time without a heartbeat, the group removes the member.
     pub session_timeout: Duration,
     /// How long a stage may take to finish its batches in flight before a rebalance.
@@ -98,6 +100,7 @@ impl PortConfig {
             changelog: None,
             skips: SkipReporter::default(),
             is_strict: false,
+            fetch_bytes_max: None,
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_secs(30),
         }

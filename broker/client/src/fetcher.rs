@@ -25,7 +25,7 @@ use self::leader_request::{Answer, LeaderRequest, PartitionAnswer, drive, first_
 use self::position::{Place, Position};
 use self::whole_batches::{FetchedBatches, whole_batches};
 use super::cluster::Cluster;
-use super::config::{FETCH_WAIT_MAX, QUIET_FETCH_WAIT_MAX};
+use super::config::{FETCH_BYTES_MAX, FETCH_WAIT_MAX, QUIET_FETCH_WAIT_MAX};
 use super::error::{ClientError, is_misdirected, refused};
 use super::offsets::{NO_OFFSET, Offsets, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST};
 use super::topic_ids::TopicIds;
@@ -48,6 +48,7 @@ pub(crate) struct Fetcher {
     fetched_at: Instant,
     pub(super) skips: SkipReporter,
     pub(super) is_strict: bool,
+    pub(super) bytes_max: i32,
     /// True if a position after the end of its partition is tried again for a while, before reading starts over.
     pub(super) waits_after_end: bool,
 }
@@ -73,6 +74,7 @@ impl Fetcher {
             fetched_at: Instant::now(),
             skips: SkipReporter::default(),
             is_strict: false,
+            bytes_max: FETCH_BYTES_MAX,
             waits_after_end: true,
         }
     }
@@ -155,8 +157,15 @@ impl Fetcher {
                 }
                 self.requests.remove(current);
             }
-            let request =
-                LeaderRequest::new(&self.cluster, &self.topics, leader, &positions, wait_max, self.is_strict);
+            let request = LeaderRequest::new(
+                &self.cluster,
+                &self.topics,
+                leader,
+                &positions,
+                wait_max,
+                self.bytes_max,
+                self.is_strict,
+            );
             self.requests.push(request);
         }
         Ok(())

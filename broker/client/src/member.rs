@@ -267,6 +267,7 @@ impl Member {
             Fetcher::new(Arc::clone(&self.group.cluster), Arc::clone(topics), partitions, &committed);
         fetcher.skips = self.group.config.skips.clone();
         fetcher.is_strict = self.group.config.is_strict;
+        fetcher.bytes_max = self.group.config.fetch_bytes_max.unwrap_or(fetcher.bytes_max);
         let mut backoff = Backoff::new(RETRY_TIMEOUT);
         let (serial, mut seek) = (owned.serial, 0);
         loop {

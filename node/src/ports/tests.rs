@@ -113,6 +113,7 @@ fn each_task_has_a_transactional_id_of_its_own() {
                 writes_as: String::new(),
                 skips: millstream_runtime::stage::SkipReporter::default(),
                 is_strict: false,
+                fetch_bytes_max: None,
                 chain: None,
             };
             let id = transactional_id(&request, BrokerId(node_id));

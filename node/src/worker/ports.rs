@@ -36,6 +36,7 @@ impl PortFactory for KafkaPorts {
                 group_instance_id: Some(instance_id(&client_id, None, request.task, backend.own_id())),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
+                fetch_bytes_max: request.fetch_bytes_max,
                 ..PortConfig::new(&client_id, &request.group, request.from.clone())
             };
             let may_grow =

@@ -78,6 +78,7 @@ fn member(stage: &str, from: &[&str], delivery: Delivery) -> PortRequest {
         writes_as: PRINCIPAL.to_owned(),
         skips: SkipReporter::default(),
         is_strict: false,
+        fetch_bytes_max: None,
         chain: None,
     }
 }

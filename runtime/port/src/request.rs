@@ -43,6 +43,8 @@ pub struct PortRequest {
     pub skips: SkipReporter,
     /// True if a view without `on_error` must fail at a rejected record, and not leave it out.
     pub is_strict: bool,
+    /// The size limit of a fetch, if it is not the usual one.
+    pub fetch_bytes_max: Option<i32>,
     /// None if the pipeline shares no commits.
     pub chain: Option<ChainRole>,
 }

@@ -164,7 +164,7 @@ pub(crate) struct StageShared {
     /// Set together with `states`.
     pub(crate) key_check: Option<Arc<KeyCheck>>,
     pub(crate) row_order: Option<Arc<RowOrder>>,
-    /// Reads the originals of a narrow shuffle.
+    /// Reads the originals of a narrow shuffle, and has the node's budget.
     pub(super) backend: Option<StateBackend>,
     status: Mutex<MutableStatus>,
     pub(super) warnings: Warnings,

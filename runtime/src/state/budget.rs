@@ -26,6 +26,10 @@ const COPY_UNSAVED_BYTES_MAX: u64 = 32 << 20;
 const BYTES_PER_READER: u64 = 32 << 20;
 const READERS_MIN: u64 = 2;
 const READERS_MAX: u64 = 16;
+/// A commit has this fraction (1/64) of the budget, within the next two limits.
+const COMMIT_DIVISOR: u64 = 64;
+const COMMIT_BYTES_MIN: u64 = 2 << 20;
+pub(crate) const COMMIT_BYTES_MAX: usize = 8 << 20;
 
 /// See the module's documentation.
 pub struct StateBudget {
@@ -90,6 +94,12 @@ impl StateBudget {
 
     pub fn bytes_max(&self) -> u64 {
         self.bytes_max
+    }
+
+    /// Returns the bytes, read or written, after which a task commits. Each task holds several commits and fetches, which would
+    /// outweigh a small budget.
+    pub(crate) fn commit_bytes_max(&self) -> usize {
+        (self.bytes_max / COMMIT_DIVISOR).clamp(COMMIT_BYTES_MIN, COMMIT_BYTES_MAX as u64) as usize
     }
 
     /// Returns the share of the local stores' caches.

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::position::{Place, Position};
 use crate::by_topic::by_topic;
 use crate::cluster::Cluster;
-use crate::config::{FETCH_BYTES_MAX, FETCH_PARTITION_BYTES_MAX, millis};
+use crate::config::{FETCH_PARTITION_DIVISOR, millis};
 use crate::connection::REQUEST_TIMEOUT;
 use crate::error::{ClientError, check};
 use crate::offsets::{Offsets, READ_COMMITTED, REPLICA_ID_CONSUMER, Visible, list_offsets_at};
@@ -61,6 +61,7 @@ impl LeaderRequest {
         leader: i32,
         positions: &[&Position],
         wait_max: Duration,
+        bytes_max: i32,
         is_strict: bool,
     ) -> Self {
         let (cluster, now) = (Arc::clone(cluster), Instant::now());
@@ -68,8 +69,9 @@ impl LeaderRequest {
         let unknown: HashMap<_, _> =
             positions.iter().filter(|position| position.place.offset.is_none()).map(|p| asked(&p)).collect();
         if unknown.is_empty() {
-            let request =
-                fetch_request(topics, positions, wait_max, is_strict, |of| cluster.leader_epoch(of, leader));
+            let request = fetch_request(topics, positions, wait_max, bytes_max, is_strict, |of| {
+                cluster.leader_epoch(of, leader)
+            });
             let topics = Arc::clone(topics);
             let partitions: Vec<_> = positions.iter().map(|position| position.partition.clone()).collect();
             let answer = async move {
@@ -130,6 +132,7 @@ fn fetch_request(
     ids: &TopicIds,
     positions: &[&Position],
     wait_max: Duration,
+    bytes_max: i32,
     is_strict: bool,
     leader_epoch: impl Fn(&TopicPartition) -> i32,
 ) -> FetchRequest<'static> {
@@ -139,7 +142,7 @@ fn fetch_request(
             current_leader_epoch: leader_epoch(&position.partition),
             fetch_offset: position.place.offset?,
             log_start_offset: if is_strict { STRICT_LOG_START } else { -1 },
-            partition_max_bytes: FETCH_PARTITION_BYTES_MAX,
+            partition_max_bytes: bytes_max / FETCH_PARTITION_DIVISOR,
             ..Default::default()
         };
         Some((Arc::clone(&position.partition.topic), question))
@@ -153,7 +156,7 @@ fn fetch_request(
         replica_id: REPLICA_ID_CONSUMER,
         max_wait_ms: millis(wait_max),
         min_bytes: 1,
-        max_bytes: FETCH_BYTES_MAX,
+        max_bytes: bytes_max,
         isolation_level: READ_COMMITTED,
         session_epoch: FINAL_SESSION_EPOCH,
         topics: by_topic(partitions).into_iter().map(topic).collect(),

@@ -7,6 +7,7 @@ use millstream_port::{ChainRole, PortRequest, SkipReporter, TopicPartition};
 
 use crate::stage::spec::StageSpec;
 use crate::stage::status::StageShared;
+use crate::state::COMMIT_BYTES_MAX;
 
 impl StageSpec {
     pub(crate) fn port_request(&self, task: u32) -> PortRequest {
@@ -23,6 +24,7 @@ impl StageSpec {
             writes_as: self.writes_as(),
             skips: SkipReporter::default(),
             is_strict: self.is_strict(),
+            fetch_bytes_max: None,
             chain: self.keys.fuses.then(|| ChainRole {
                 id: self.keys.follows.unwrap_or_else(|| self.chain_id()),
                 follows: self.keys.follows.is_some(),
@@ -40,7 +42,12 @@ impl StageShared {
                 shared.warn_of_skipped(partition, offsets);
             }
         });
-        PortRequest { skips, ..self.spec.port_request(task) }
+        let fetch_bytes_max = i32::try_from(self.commit_bytes_max() / 2).ok();
+        PortRequest { skips, fetch_bytes_max, ..self.spec.port_request(task) }
+    }
+
+    pub(in crate::stage) fn commit_bytes_max(&self) -> usize {
+        self.backend.as_ref().map_or(COMMIT_BYTES_MAX, |backend| backend.stores.budget().commit_bytes_max())
     }
 
     fn warn_of_skipped(&self, TopicPartition { topic, partition }: &TopicPartition, offsets: Range<i64>) {

@@ -92,7 +92,8 @@ impl BatchProcessor {
     ) -> Result<Self, Halt> {
         let chains = start_chains(&shared, task).await?;
         let topology = Arc::default();
-        let unit = UnitBuilder::new(Arc::clone(&topology), shared.spec.compression);
+        let unit =
+            UnitBuilder::new(Arc::clone(&topology), shared.spec.compression, shared.commit_bytes_max());
         let (clocks, checked) = Default::default();
         let reading = TopicPartition { topic: Arc::default(), partition: 0 };
         Ok(Self {

@@ -16,10 +16,6 @@ use crate::stage::output::assemble::Assembler;
 use crate::stage::spec::COMMIT_INTERVAL_MAX;
 use crate::state::{PartitionState, SentChanges, StateChanges};
 
-/// Bytes, read or written, after which a unit is committed even if more jobs are queued. A single batch may exceed this
-/// by the limit on a call's outputs. So both limits together bound the memory of a stage.
-const UNIT_BYTES_MAX: usize = 8 * 1024 * 1024;
-
 /// The content of one commit.
 #[derive(Default)]
 pub(in crate::stage) struct Unit {
@@ -59,6 +55,9 @@ pub(crate) struct UnitCounts {
 pub(in crate::stage) struct UnitBuilder {
     topology: Arc<Topology>,
     compression: Compression,
+    /// Bytes, read or written, after which a unit is committed even if more jobs are queued. A single batch may exceed this
+    /// by the limit on a call's outputs. So both limits together bound the memory of a stage.
+    bytes_max: usize,
     pub(in crate::stage) assembler: Assembler,
     outputs: Vec<OutputBatch>,
     next_offsets: BTreeMap<TopicPartition, (i64, Arc<str>)>,
@@ -80,9 +79,9 @@ pub(in crate::stage) struct UnitBuilder {
 }
 
 impl UnitBuilder {
-    pub(in crate::stage) fn new(topology: Arc<Topology>, compression: Compression) -> Self {
+    pub(in crate::stage) fn new(topology: Arc<Topology>, compression: Compression, bytes_max: usize) -> Self {
         let assembler = Assembler::new(&topology.outputs, compression);
-        Self { assembler, topology, compression, ..Self::default() }
+        Self { assembler, topology, compression, bytes_max, ..Self::default() }
     }
 
     /// Adds the changes of state of a batch. Returns the state.
@@ -135,7 +134,7 @@ impl UnitBuilder {
     pub(in crate::stage) fn is_full(&self, now: Duration) -> bool {
         let written = self.counts.bytes_out as usize + self.assembler.bytes;
         let age = self.begun.map_or(Duration::ZERO, |begun| now.saturating_sub(begun));
-        self.bytes_read.max(written).max(self.state_bytes) >= UNIT_BYTES_MAX || age >= COMMIT_INTERVAL_MAX
+        self.bytes_read.max(written).max(self.state_bytes) >= self.bytes_max || age >= COMMIT_INTERVAL_MAX
     }
 
     pub(in crate::stage) fn is_empty(&self) -> bool {
@@ -166,7 +165,7 @@ impl UnitBuilder {
 
     /// Returns the unit, and starts the next one.
     pub(in crate::stage) fn take(&mut self, ending: Option<Halt>, now_ms: i64) -> Unit {
-        let next = Self::new(Arc::clone(&self.topology), self.compression);
+        let next = Self::new(Arc::clone(&self.topology), self.compression, self.bytes_max);
         let mut done = std::mem::replace(self, next);
         let in_flight = self.previous.insert(CancellationToken::new()).clone().drop_guard();
         done.close_assembler(Assembler::default());
@@ -218,6 +217,20 @@ impl BatchCounts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::StateBudget;
+
+    #[test]
+    fn a_small_budget_for_state_makes_each_unit_smaller() {
+        for (budget, mebibytes) in [(1 << 20, 2), (256 << 20, 4), (u64::MAX, 8)] {
+            let bytes_max = StateBudget::new(budget).commit_bytes_max();
+            let mut unit = UnitBuilder::new(Arc::default(), Compression::default(), bytes_max);
+            unit.take(None, 0);
+            for count in 1..=mebibytes {
+                unit.end_batch(BatchCounts { bytes: 1 << 20, ..BatchCounts::default() });
+                assert_eq!(unit.is_full(Duration::ZERO), count == mebibytes, "{budget}");
+            }
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn later_batches_do_not_move_the_end_of_the_commit_interval() {
