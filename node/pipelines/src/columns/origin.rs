@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::loader::PluginEngine;
+use millstream_runtime::own_plugins::DECODE;
 use millstream_runtime::pipeline::{
     FoundColumns, PipelineSpec, PluginSource, known_columns, load_writers, upstream,
 };
@@ -96,7 +97,7 @@ impl<'a> Search<'a> {
         let subject = format!("{original}-value");
         match timeout_at(self.deadline, self.registry.version(&subject, None)).await {
             Ok(Ok(Some(latest))) if latest.number > 1 => Err(format!(
-                "it copies {original}, whose schema has several versions, so the stage that reads {original} needs builtin:decode"
+                "it copies {original}, whose schema has several versions, so the stage that reads {original} needs {DECODE}"
             )),
             Ok(Ok(_)) => Ok(()),
             _ => Err(NO_ANSWER.to_owned()),
