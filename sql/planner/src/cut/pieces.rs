@@ -113,16 +113,12 @@ impl Cutter<'_> {
     pub(super) fn gather(&mut self, all: Vec<Open>, needed: &IdSet, name: &str) -> Result<Open> {
         let columns = all[0].layout.carried(needed);
         let changes = all[0].flow != Flow::Events;
+        let delay_ms = all.iter().map(|open| open.delay_ms).min().unwrap_or(0);
         let key = changes.then_some(&columns[..]);
         let writers =
             self.shuffle(all, Shuffled { key, columns: &columns, is_right: false, is_netted: false })?;
-        Ok(Open::new(
-            Title::new(name, "gathers rows".to_owned(), None),
-            writers,
-            Source::Pass,
-            columns,
-            changes,
-        ))
+        let title = Title::new(name, "gathers rows".to_owned(), None);
+        Ok(Open { delay_ms, ..Open::new(title, writers, Source::Pass, columns, changes) })
     }
 
     /// Returns the pieces, and the id of their states. The last steps don't count if they make events, or if `rewrites` says that
