@@ -43,7 +43,10 @@ pub struct Columns {
     pub columns: Vec<Column>,
     /// The names of the primary key's columns. Empty if it is unknown.
     pub key: Vec<String>,
-    /// The names of the columns whose declaration forbids nulls. An undeclared key can have some, as that of a group does.
+    /// True if a declaration of the key must allow nulls, as for a group.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub key_has_nulls: bool,
+    /// The names of the columns whose declaration forbids nulls.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_null: Vec<String>,
 }

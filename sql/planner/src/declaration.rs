@@ -49,7 +49,7 @@ pub fn parse_columns(text: &str) -> Result<Columns> {
             written.not_null.contains(name) || (key.contains(name) && !written.nullable.contains(name))
         };
         let not_null = columns.iter().map(|column| column.name.clone()).filter(is_not_null).collect();
-        Ok(Columns { columns, key, not_null })
+        Ok(Columns { columns, key_has_nulls: !key.iter().all(is_not_null), key, not_null })
     })
 }
 
@@ -89,10 +89,13 @@ fn quoted(name: &str) -> String {
 impl fmt::Display for Columns {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let column = |Column { name, ty }: &Column| {
-            let not_null =
-                if self.not_null.contains(name) && !self.key.contains(name) { " not null" } else { "" };
+            let nulls = match (self.key.contains(name), self.not_null.contains(name)) {
+                (false, true) => " not null",
+                (true, false) if self.key_has_nulls => " null",
+                _ => "",
+            };
             let key = if self.key == [name.as_str()] { " primary key" } else { "" };
-            format!("{} {ty}{not_null}{key}", quoted(name))
+            format!("{} {ty}{nulls}{key}", quoted(name))
         };
         let mut parts: Vec<String> = self.columns.iter().map(column).collect();
         if self.key.len() > 1 {

@@ -170,6 +170,7 @@ fn a_declaration_can_be_read_again() {
             .unwrap();
     assert_eq!(columns.key, ["aB", "order"]);
     assert_eq!(columns.not_null, ["aB", "order"]);
-    assert!(parse_columns("a int null primary key").unwrap().not_null.is_empty());
+    let nullable = "a text null, b text, primary key (a, b)";
+    assert_eq!(parse_columns(nullable).unwrap().to_string(), nullable);
     assert_eq!(parse_columns(&columns.to_string()), Ok(columns));
 }

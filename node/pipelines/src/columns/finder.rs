@@ -193,7 +193,7 @@ fn columns_of(captured: &[CapturedColumn]) -> Columns {
         ty: parse_type(&of.sql_type).unwrap_or(Type::Text),
     };
     let key = captured.iter().filter(|of| of.is_key).map(|of| of.name.clone()).collect();
-    Columns { columns: captured.iter().map(column).collect(), key, not_null: Vec::new() }
+    Columns { columns: captured.iter().map(column).collect(), key, ..Columns::default() }
 }
 
 /// Warns of each column that a query names, and that is read as text because SQL stages lack its type.

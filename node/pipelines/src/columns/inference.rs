@@ -18,6 +18,7 @@ pub struct Inference {
     types: IndexMap<String, Type>,
     /// `None` before the first row, and empty once a row has had another key.
     key: Option<Vec<String>>,
+    key_has_nulls: bool,
     has_changes: bool,
 }
 
@@ -43,6 +44,7 @@ impl Inference {
         let is_in_row = key.iter().all(|(name, part)| {
             self.types.contains_key(name) && row.get(name).is_some_and(|value| value.get() == part.get())
         });
+        self.key_has_nulls |= key.values().any(|part| part.get() == "null");
         let names = self.key.get_or_insert_with(|| key.keys().cloned().collect());
         if !is_in_row || names.iter().ne(key.keys()) {
             names.clear();
@@ -69,6 +71,7 @@ impl Inference {
         Columns {
             columns: self.types.iter().map(column).collect(),
             key: self.key.clone().unwrap_or_default(),
+            key_has_nulls: self.key_has_nulls,
             not_null: Vec::new(),
         }
     }
@@ -157,8 +160,6 @@ fn time_type(text: &str) -> Option<Type> {
 
 #[cfg(test)]
 mod tests {
-    use millstream_sql::parse_columns;
-
     use super::*;
 
     #[test]
@@ -190,10 +191,9 @@ mod tests {
         inference.add_json(None, br#"{"op":"t","before":null,"after":null}"#);
         inference.add_json(key, br#"{"id":1,"b":[],"c":"2024-01-01"}"#);
         assert!(inference.has_changes() && !inference.add_json(None, b"[1]"));
-        assert_eq!(
-            inference.columns(),
-            parse_columns("id bigint null primary key, b jsonb, a text, c date").unwrap()
-        );
+        assert_eq!(inference.columns().to_string(), "id bigint primary key, b jsonb, a text, c date");
+        inference.add_json(Some(br#"{"id":null}"#), br#"{"id":null}"#);
+        assert!(inference.columns().to_string().starts_with("id bigint null primary key"));
         inference.add_json(key, br#"{"id":2}"#);
         assert!(inference.columns().key.is_empty());
     }

@@ -30,7 +30,7 @@ pub fn of_schema(value: &Parsed, key: Option<&Parsed>) -> Result<Columns, String
     Ok(Columns {
         columns,
         key: key.into_iter().flatten().map(|(name, _)| name).collect(),
-        not_null: Vec::new(),
+        ..Columns::default()
     })
 }
 
@@ -86,9 +86,14 @@ mod tests {
             "definitions": {"row": {"properties": {"id": {"enum": [1, 2]},
                 "seen": {"type": ["string", "null"], "format": "date-time"}, "more": {"$ref": "#"}}}}}"##;
         let key = parsed(Format::Json, r#"{"properties": {"id": {}}}"#);
-        let expected = parse_columns("id bigint null primary key, seen timestamptz, more jsonb").unwrap();
+        let expected =
+            parse_columns("id bigint primary key, seen timestamptz, more jsonb").unwrap().to_string();
         for (format, text) in [(Format::Avro, avro), (Format::Protobuf, protobuf), (Format::Json, json)] {
-            assert_eq!(of_schema(&parsed(format, text), Some(&key)).unwrap(), expected, "{format}");
+            assert_eq!(
+                of_schema(&parsed(format, text), Some(&key)).unwrap().to_string(),
+                expected,
+                "{format}"
+            );
         }
     }
 

@@ -294,7 +294,8 @@ fn as_declared(
     let key = key.unwrap_or(&inferred.key);
     let columns = found.iter().map(|(_, of)| *of).chain(others).cloned().collect();
     let not_null = declared.iter().flat_map(|(_, of)| &of.not_null).cloned().collect();
-    Columns { columns, key: key.clone(), not_null }
+    let key_has_nulls = inferred.key_has_nulls || declared.iter().any(|(_, of)| of.key_has_nulls);
+    Columns { columns, key: key.clone(), key_has_nulls, not_null }
 }
 
 impl Source for TopicSource {

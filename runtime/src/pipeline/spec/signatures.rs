@@ -60,6 +60,7 @@ pub(super) fn columns(file: &str, node: &Node, what: &str, problems: &mut Proble
         };
         all.columns.push(Column { name: key.name.clone(), ty });
         all.key.extend((!one.key.is_empty()).then(|| key.name.clone()));
+        all.key_has_nulls |= one.key_has_nulls;
         all.not_null.extend((!one.not_null.is_empty()).then(|| key.name.clone()));
     }
     Some(all)

@@ -18,7 +18,7 @@ impl Cutter<'_> {
     pub(super) fn query(&mut self, tree: &Tree) -> Result<Query> {
         let columns =
             tree.columns.iter().map(|named| Column { name: named.name.clone(), ty: named.ty }).collect();
-        let mut columns = Columns { columns, ..Columns::default() };
+        let mut columns = Columns { columns, key_has_nulls: true, ..Columns::default() };
         if self.options.purpose != Purpose::Stage
             && let Some(rows) = self.constant_rows(tree)
         {
