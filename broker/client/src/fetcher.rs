@@ -240,6 +240,8 @@ impl Fetcher {
             if is_misdirected(answer.code) {
                 self.cluster.forget_leaders([&answer.partition]);
             }
+            // An idle partition in front would take its whole topic there, and only the first records of an answer may be large.
+            served[place] = self.positions[place].place.offset >= Some(answer.last_stable_offset);
             if let Some(found) = accept_partition(&mut self.positions[place], answer, now)? {
                 fetched.push(found);
                 served[place] = true;
@@ -249,7 +251,7 @@ impl Fetcher {
         Ok(fetched)
     }
 
-    /// Moves the partitions that returned records behind the others.
+    /// Moves the partitions that returned records, or have none, behind the others.
     fn rotate(&mut self, served: &[bool]) {
         let positions = std::mem::take(&mut self.positions);
         let (back, front): (Vec<_>, Vec<_>) =

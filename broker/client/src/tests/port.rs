@@ -497,3 +497,19 @@ async fn a_new_member_learns_of_a_rebalance_before_the_usual_heartbeat() {
     broker.fail(ApiKey::Heartbeat, Fault::Code(ErrorCode::REBALANCE_IN_PROGRESS));
     assert!(tokio::time::timeout(HEARTBEAT_INTERVAL / 10, port.poll_revoked()).await.is_ok());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_batch_does_not_wait_for_the_backlog_of_a_topic_with_an_idle_partition() {
+    let broker = FakeBroker::with_topics(&[("a", 2), ("b", 1)]);
+    (0..20).for_each(|_| broker.append("a", 1, &batch(1)));
+    broker.append("b", 0, &batch(1));
+    let mut config = PortConfig::new("test", "group", vec!["a".into(), "b".into()]);
+    config.fetch_bytes_max = Some(4);
+    let port = ClientPort::open(Arc::new(broker), config, &TaskTracker::new());
+    assigned(&port).await;
+    let mut topics = String::new();
+    while topics.len() < 3 {
+        topics.extend(fetched(&port).await.iter().map(|found| &*found.topic));
+    }
+    assert!(topics.starts_with("aba"), "{topics}");
+}

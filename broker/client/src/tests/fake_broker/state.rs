@@ -347,6 +347,7 @@ impl State {
     ) -> fetch::FetchResponse<'static> {
         assert_eq!(request.isolation_level, READ_COMMITTED);
         let mut first_code = Some(code).filter(|code| code.is_error());
+        let mut is_first = true;
         let mut responses = Vec::new();
         for topic in &request.topics {
             let mut partitions = Vec::new();
@@ -377,7 +378,13 @@ impl State {
                 let own = if in_range { ErrorCode::NONE } else { ErrorCode::OFFSET_OUT_OF_RANGE };
                 let own = if leadership.is_error() { leadership } else { own };
                 let error_code = first_code.take().unwrap_or(own);
-                let records = if error_code.is_error() { Vec::new() } else { log.read(asked.fetch_offset) };
+                let mut records =
+                    if error_code.is_error() { Vec::new() } else { log.read(asked.fetch_offset) };
+                let mut room = i64::from(asked.partition_max_bytes);
+                records.retain(|batch| {
+                    room -= i64::try_from(batch.len()).unwrap();
+                    std::mem::take(&mut is_first) || room >= 0
+                });
                 partitions.push(fetch::PartitionData {
                     partition_index: asked.partition,
                     error_code,
