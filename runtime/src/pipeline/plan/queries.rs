@@ -258,6 +258,17 @@ impl<'a> Queries<'a> {
             if input.time.is_some() {
                 used.insert(*place);
             }
+            if let Some((time, lags)) = found.zip(input.lags.as_ref())
+                && time != "_timestamp"
+                && !lags.contains_key(time)
+                && sql.options.grace_ms == 0
+            {
+                let message = format!(
+                    "an earlier stage does not write {topic} in the order of {time:?}, so rows can be late"
+                );
+                let remedy = "set \"grace\" to the longest wait of a row in that stage; or delete \"time\", and no row is late";
+                self.problems.warning(*place, message, Some(remedy.to_owned()));
+            }
         }
         let Some((topic, (name, place))) = sql.time.iter().find(|(_, (_, place))| !used.contains(place))
         else {

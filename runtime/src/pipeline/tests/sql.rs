@@ -120,3 +120,20 @@ fn an_argument_of_a_function_has_no_constraint() {
     let problems = parse("p.yaml", &text).unwrap_err();
     assert!(format!("{problems:?}").contains("has a constraint"), "{problems:?}");
 }
+
+#[test]
+fn a_time_that_an_earlier_query_does_not_keep_in_order_needs_grace() {
+    for (time, warns) in [("window_start", true), ("window_start, grace: 1h", false), ("window_end", false)] {
+        let text = format!(
+            "pipeline: p\ntopics: {{e: {{columns: at timestamp}}}}\nstages:\n  \
+             a: {{sql: \"SELECT * FROM session(e, at, '1 s')\", to: visits}}\n  \
+             b: {{sql: SELECT at FROM visits, to: sink, time: {time}}}"
+        );
+        let problems = planned(&text, &[]).1;
+        assert_eq!(
+            problems.iter().any(|problem| problem.message.contains("can be late")),
+            warns,
+            "{problems:?}"
+        );
+    }
+}
