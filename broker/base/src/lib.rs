@@ -3,6 +3,7 @@
 //! **Invariant**: this crate depends on no other crate of the workspace.
 
 pub mod blocking;
+pub mod bucket;
 pub mod caught_panic;
 pub mod clock;
 pub mod durable_dir;
