@@ -1,7 +1,7 @@
 //! The configuration. One table defines every key. The typed views, the documentation and DescribeConfigs are made from
 //! it.
 //!
-//! `broker.rs` and `topic.rs` hold the two halves of the table. An entry has Kafka's name, the type, default, range and
+//! `broker_keys.rs` and `topic.rs` hold the two halves of the table. An entry has Kafka's name, the type, default, range and
 //! documentation; a topic key also has the broker keys that it falls back to. A macro (`table.rs`) makes the typed view
 //! (`BrokerConfig`, `TopicConfig`) and the list of definitions from each half, so a key can't be missing in one of
 //! them. `group.rs` has the keys of groups. Of the broker keys, the defaults of topics (`defaults.rs`) and those in
@@ -14,6 +14,7 @@
 #[macro_use]
 mod table;
 mod broker;
+mod broker_keys;
 mod cipher_suites;
 mod conflicts;
 mod defaults;

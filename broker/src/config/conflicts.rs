@@ -93,6 +93,9 @@ impl BrokerConfig {
         if self.log_dirs.as_ref().is_some_and(Vec::is_empty) {
             return conflict("log.dirs", "leaves the broker without a log dir");
         }
+        if self.backup_interval_ms.is_some() && self.backup_url.is_none() {
+            return conflict("backup.interval.ms", "needs backup.url");
+        }
         let needs_keys =
             self.value::<SignaturePolicy>("plugin.signature.policy") == SignaturePolicy::Required;
         if needs_keys && self.value::<Option<PathBuf>>("plugin.signature.keys").is_none() {
