@@ -16,6 +16,7 @@
 //! - The broker limits how many batches are at the hooks, and their bytes as they came. An implementation that
 //!   decompresses them must limit the memory for that.
 
+mod backup_parts;
 mod client_queries;
 mod hook_limits;
 mod ingest;
@@ -33,6 +34,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
+pub use self::backup_parts::{BackupParts, SavedDocument};
 pub use self::client_queries::{ClientQueries, QUERY_TOPIC};
 pub(crate) use self::ingest::{Appending, IngestError, Lanes, Sender};
 pub use self::peer_requests::PeerRequests;
@@ -40,6 +42,7 @@ pub use self::rewrite::{Rewrite, RewriteError};
 pub use self::topic_rules::TopicRules;
 pub use self::url_fetcher::UrlFetcher;
 pub(crate) use self::view_reader::{ReadView, ViewReader};
+use crate::bucket::{Buckets, Directories};
 use crate::ids::{PartitionIndex, Principal, TopicId, TopicName};
 use crate::metadata::{TopicImage, ViewImage};
 pub use crate::partition::RecordRefusal;
@@ -58,10 +61,12 @@ pub struct Hooks {
     pub peers: Arc<dyn PeerRequests>,
     pub clients: Arc<dyn ClientQueries>,
     pub urls: Arc<dyn UrlFetcher>,
+    pub backups: Arc<dyn BackupParts>,
+    pub buckets: Arc<dyn Buckets>,
 }
 
 impl Hooks {
-    /// Returns the hooks of a value that does all of these jobs.
+    /// Returns the hooks of a value that does all of these jobs. The other hooks have their defaults.
     pub fn of(node: Arc<impl BatchHooks + TopicRules + PeerRequests + ClientQueries + UrlFetcher>) -> Self {
         Self {
             batches: node.clone(),
@@ -69,6 +74,8 @@ impl Hooks {
             peers: node.clone(),
             clients: node.clone(),
             urls: node,
+            backups: Arc::new(NoHooks),
+            buckets: Arc::new(Directories),
         }
     }
 }

@@ -31,5 +31,5 @@ mod transaction_peers;
 mod write_order;
 
 use millstream_base::{blocking, durable_dir, own_problems};
-pub use millstream_base::{caught_panic, clock, ids};
+pub use millstream_base::{bucket, caught_panic, clock, ids};
 pub use millstream_log as log;

@@ -5,6 +5,7 @@
 //! defaults, and it may have unknown ones. Doc comments of types and fields become descriptions in the document.
 
 pub mod acls;
+pub mod backups;
 pub mod base64_bytes;
 pub mod cluster;
 pub mod connections;
