@@ -18,23 +18,13 @@ import boto3
 from checks import eventually
 from servers import free_port, locked
 
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from minio_server import find_minio
+
 # A status, headers and a body.
 Answer = tuple[int, list[tuple[str, str]], bytes]
 # Gets the method, the path, and a function that asks the store. None closes the connection without an answer.
 Fault = Callable[[str, str, Callable[[], Answer]], Answer | None]
-
-
-@locked(Path(__file__))
-def minio() -> str | None:
-    """Returns $MINIO, or MinIO from conda-forge, or None if there is no micromamba."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"))
-    home = Path(os.environ.get("CLIENTS_CACHE", cache / "millstream-clients")) / "minio"
-    program = Path(os.environ.get("MINIO", home / "bin/minio"))
-    if not program.exists() and shutil.which("micromamba"):
-        subprocess.run(
-            ["micromamba", "create", "-y", "-q", "-p", home, "-c", "conda-forge", "minio-server"], check=True
-        )
-    return str(program) if program.exists() else None
 
 
 class Store:
@@ -47,7 +37,8 @@ class Store:
         self.directory = Path(tempfile.mkdtemp(prefix="s3-"))
         self.port = free_port()
         self.fault: Fault | None = None
-        program = minio()
+        with locked(Path(__file__)):
+            program = find_minio()
         self.checks_signatures = program is not None
         command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(self.port)]
         if program:
@@ -112,7 +103,7 @@ class Store:
                 try:
                     path.write_bytes(self.client.get_object(Bucket="lake", Key=key)["Body"].read())
                 except self.client.exceptions.NoSuchKey:
-                    # A sink deletes its claim after the commit, and its probe at each start. It deletes no records.
+                    # A sink deletes its older claims, and its probe at each start. It deletes no records.
                     assert "_millstream" in key.split("/"), f"{key} was listed, and is gone"
         return directory
 
