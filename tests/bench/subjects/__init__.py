@@ -3,6 +3,7 @@
 from subjects import (
     access_log,
     avro,
+    bucket,
     budget,
     calls,
     closed_windows,
@@ -68,6 +69,7 @@ BENCHMARKS = (
     cluster.MANY_PARTITIONS,
     disk_writes.BENCHMARK,
     restart.BENCHMARK,
+    bucket.BENCHMARK,
     swaps.BENCHMARK,
     hostile.BENCHMARK,
     calls.OUTAGES,
