@@ -16,7 +16,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         ".",
         "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
          broker/registry oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units \
-         node/shared node/http node/stores sql/planner",
+         node/shared node/http node/stores node/bucket sql/planner",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // Only the command line reaches OCI registries.
@@ -25,7 +25,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     (
         "node",
         "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
-         node/shared node/stores node/http sql/planner broker/base sdk/formats sdk/record sdk/units",
+         node/shared node/stores node/http node/bucket sql/planner broker/base sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // The code that both a node and the command line run. It needs no broker.
@@ -35,6 +35,7 @@ const TABLE: &[(&str, &str, &str)] = &[
          sdk/record plugins/builtin sql/planner",
         "axum openssl redb tokio wasmtime",
     ),
+    ("node/bucket", "node/http broker/auth broker/base", "openssl tokio"),
     ("node/http", "broker/auth", "openssl tokio"),
     // Pipelines reach their cluster through traits and the client, never through the broker.
     (

@@ -1,6 +1,7 @@
 //! The store behind backups and tiered storage: named objects that are written once.
 
 mod directory;
+mod s3_url;
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use self::directory::DirectoryBucket;
+pub use self::s3_url::{S3Url, S3UrlError};
 
 pub type BucketFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, BucketError>> + Send + 'a>>;
 pub type SharedBucket = Arc<dyn Bucket>;

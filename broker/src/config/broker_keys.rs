@@ -81,6 +81,8 @@ config_table! {
         "If true, a host name that is granted to a plugin may stand for an address of this machine or of a private network. A granted address is always allowed.";
     _: Option<i64>, "plugin.memory.bytes.max" = null, Valid::AtLeast(1), Served, [],
         "The most linear memory of all plugins together. By default, this is half of the memory that this process may have. A stage waits while there is none left.";
+    _: Option<Vec<String>>, "plugin.s3.urls" = null, Valid::Any, Served, [],
+        "Folders like `s3://BUCKET/PREFIX` that pipelines may let plugins use [with the node's credentials](../guides/aws.md#let-plugins-use-the-role). By default, there are none. They must be apart from backups and tiered storage.";
     _: Option<PathBuf>, "plugin.secrets.dir" = null, Valid::Any, Served, [],
         "Directory of the secrets that pipelines may grant to plugins. Each secret is a file with the secret's name. By default, there are none.";
     _: Option<PathBuf>, "plugin.signature.keys" = null, Valid::Any, Served, [],
@@ -93,6 +95,24 @@ config_table! {
         "Directories below which pipelines may let plugins write files. By default, there are none. The node's own directories are never written.";
     _: Option<i64>, "state.memory.bytes.max" = null, Valid::AtLeast(1_048_576), Served, [],
         "The most memory for the state and tables of all stages together: caches, changes that are not yet on disk, and Bloom filters. By default, this is a quarter of the memory that this process may have, and at most 1 GiB.";
+
+    // AWS and S3.
+    _: String, "aws.credentials" = "environment", Valid::OneOf(&["environment", "file", "instance", "web-identity", "container"]), Served, [],
+        "The source of the node's [credentials for AWS](../guides/aws.md#credentials). No other source is asked.";
+    _: Option<PathBuf>, "aws.credentials.file" = null, Valid::Any, Served, [],
+        "The file for aws.credentials=file. By default, this is AWS_SHARED_CREDENTIALS_FILE, or `~/.aws/credentials`.";
+    _: Option<PathBuf>, "s3.ca.file" = null, Valid::Any, Served, [],
+        "A PEM file of certificate authorities that requests to S3 and STS trust, in addition to the system's. By default, this is AWS_CA_BUNDLE.";
+    _: String, "s3.checksum" = "crc32c", Valid::OneOf(&["crc32c", "md5"]), Served, [],
+        "The checksum by which the store verifies each upload. md5 is for older stores, and takes more CPU time.";
+    _: Option<String>, "s3.endpoint" = null, Valid::Any, Served, [],
+        "The URL of the store without a bucket, like `http://minio:9000`. By default, this is AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or that of AWS in s3.region.";
+    _: Option<bool>, "s3.path.style" = null, Valid::Any, Served, [],
+        "If true, URLs are HOST/BUCKET/KEY, and otherwise BUCKET.HOST/KEY. By default, it is true with an endpoint, and for a bucket with a dot in its name.";
+    _: Option<String>, "s3.region" = null, Valid::Any, Served, [],
+        "The region of the buckets. By default, this is AWS_REGION, AWS_DEFAULT_REGION, or us-east-1.";
+    _: Option<String>, "s3.sse.kms.key.id" = null, Valid::Any, Served, [],
+        "The id or ARN of the KMS key with which the store encrypts backups and tiered data (SSE-KMS). By default, the bucket's own setting applies.";
 
     // Connections and requests.
     socket_request_max_bytes: i32, "socket.request.max.bytes" = "104857600", Valid::AtLeast(1), Served, [],

@@ -1,0 +1,184 @@
+//! A folder of an S3 bucket. object_store writes the requests, retries them, and reads the answers.
+
+use std::error::Error;
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use millstream_base::bucket::{Bucket, BucketError, BucketFuture, ListedObject, S3Url};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::path::Path;
+use object_store::{
+    BackoffConfig, ClientOptions, ListResult, ObjectStore as _, ObjectStoreExt as _, RetryConfig,
+};
+
+use crate::client::S3Client;
+use crate::failure::RequestError;
+
+const RETRIES: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_millis(1500),
+        base: 3.0,
+    },
+    max_retries: 15,
+    retry_timeout: Duration::from_secs(10),
+};
+
+const ANSWER_BYTES_MAX: u64 = 1 << 30;
+/// Larger than any object. Stores ignore a range whose end overflows their integers.
+const RANGE_END_MAX: u64 = 1 << 50;
+
+pub(crate) struct S3Bucket {
+    url: String,
+    prefix: String,
+    store: AmazonS3,
+}
+
+impl S3Bucket {
+    pub(crate) fn new(url: &S3Url, client: S3Client, kms_key: Option<&str>) -> Result<Self, Box<dyn Error>> {
+        let mut builder = AmazonS3Builder::new()
+            .with_bucket_name(url.bucket())
+            // With this style, object_store adds nothing to the endpoint.
+            .with_virtual_hosted_style_request(true)
+            .with_endpoint(client.bucket_url(url.bucket())?)
+            // The client signs each attempt. Without any keys, object_store would turn to the metadata service.
+            .with_skip_signature(true)
+            .with_access_key_id("")
+            .with_secret_access_key("")
+            .with_disable_bulk_delete(true)
+            .with_retry(RETRIES)
+            .with_http_connector(Connector(client));
+        if let Some(key) = kms_key {
+            builder = builder.with_sse_kms_encryption(key);
+        }
+        Ok(Self {
+            url: url.to_string().trim_end_matches('/').to_owned(),
+            prefix: url.prefix().to_owned(),
+            store: builder.build()?,
+        })
+    }
+
+    fn path(&self, action: &'static str, key: &str) -> Result<Path, BucketError> {
+        Path::parse(format!("{}{key}", self.prefix)).map_err(|error| self.failed(action, key, &error.into()))
+    }
+
+    fn failed(&self, action: &'static str, key: &str, error: &object_store::Error) -> BucketError {
+        let object = format!("{}/{key}", self.url);
+        let reason = match cause(error) {
+            Some(RequestError::NoObject) if action == "read" => return BucketError::Missing { object },
+            Some(cause) => cause.to_string(),
+            None => format!("{:.200}", error.to_string()),
+        };
+        BucketError::Failed { action, object, reason }
+    }
+
+    async fn children(&self, folder: &str) -> Result<ListResult, BucketError> {
+        let listed = self.store.list_with_delimiter(Some(&self.path("list", folder)?)).await;
+        listed.map_err(|error| self.failed("list", folder, &error))
+    }
+}
+
+fn cause(error: &object_store::Error) -> Option<&RequestError> {
+    std::iter::successors(error.source(), |&error| error.source()).find_map(|error| error.downcast_ref())
+}
+
+fn name(path: &Path) -> String {
+    path.filename().unwrap_or_default().to_owned()
+}
+
+impl Bucket for S3Bucket {
+    fn url(&self) -> &str {
+        &self.url
+    }
+
+    fn put<'a>(&'a self, key: &'a str, parts: Vec<Bytes>) -> BucketFuture<'a, ()> {
+        Box::pin(async move {
+            let written = self.store.put(&self.path("write", key)?, parts.into_iter().collect()).await;
+            written.map(drop).map_err(|error| self.failed("write", key, &error))
+        })
+    }
+
+    fn get<'a>(&'a self, key: &'a str, range: Range<u64>) -> BucketFuture<'a, Bytes> {
+        Box::pin(async move {
+            let range = range.start.min(RANGE_END_MAX - 1)..range.end.min(RANGE_END_MAX);
+            match self.store.get_range(&self.path("read", key)?, range).await {
+                Err(error) if cause(&error) == Some(&RequestError::BeyondEnd) => Ok(Bytes::new()),
+                read => read.map_err(|error| self.failed("read", key, &error)),
+            }
+        })
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> BucketFuture<'a, ()> {
+        Box::pin(async move {
+            match self.store.delete(&self.path("delete", key)?).await {
+                Err(error) if cause(&error) == Some(&RequestError::NoObject) => Ok(()),
+                deleted => deleted.map_err(|error| self.failed("delete", key, &error)),
+            }
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> BucketFuture<'a, Vec<ListedObject>> {
+        Box::pin(async move {
+            // Some tools make an empty object for the folder itself.
+            let own = self.path("list", folder)?;
+            let objects =
+                self.children(folder).await?.objects.into_iter().filter(|found| found.location != own);
+            Ok(objects.map(|found| ListedObject { name: name(&found.location), bytes: found.size }).collect())
+        })
+    }
+
+    fn folders(&self) -> BucketFuture<'_, Vec<String>> {
+        Box::pin(async move { Ok(self.children("").await?.common_prefixes.iter().map(name).collect()) })
+    }
+}
+
+/// Gives object_store our client. Each failure reaches it as a [`RequestError`], which decides about a retry.
+#[derive(Clone)]
+struct Connector(S3Client);
+
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Connector")
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Connector {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (head, mut body) = request.into_parts();
+        let mut parts = Vec::new();
+        while let Some(frame) = body.frame().await {
+            parts.extend(frame?.into_data());
+        }
+        let is_listing = head.uri.query().is_some();
+        let error = match self.0.send(http::Request::from_parts(head, parts), ANSWER_BYTES_MAX).await {
+            Ok(response) if !response.status().is_success() => {
+                RequestError::of_answer(&response, self.0.region())
+            }
+            // object_store would take any web page for an empty folder.
+            Ok(page) if is_listing && !String::from_utf8_lossy(page.body()).contains("<ListBucketResult") => {
+                RequestError::Lasting(
+                    "the answer is not a listing: check s3.endpoint and s3.path.style".into(),
+                )
+            }
+            Ok(response) => return Ok(response.map(Into::into)),
+            Err(error) => error,
+        };
+        Err(match error {
+            RequestError::Passing(_) => HttpError::new(HttpErrorKind::Request, error),
+            _ => HttpError::new(HttpErrorKind::Unknown, error),
+        })
+    }
+}
