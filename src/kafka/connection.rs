@@ -14,6 +14,7 @@ mod first_contact;
 mod honoured;
 mod java;
 mod librdkafka;
+mod msk;
 mod oauth;
 mod registry;
 mod requests;

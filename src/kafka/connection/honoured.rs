@@ -10,6 +10,7 @@ use tokio_rustls::rustls::SupportedProtocolVersion;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 
 use super::file::Mistake;
+use super::msk;
 
 /// Beginnings of the settings that concern security.
 const SECURITY: [&str; 7] =
@@ -120,6 +121,9 @@ pub(super) fn check_oauth(of_file: &[Property], chosen: &[Property]) -> Result<(
 
 /// Returns the reason to refuse a setting that is neither in `OF_TLS` nor in `OF_LOGIN`.
 fn unsupported(key: &str, value: &str, client: &str, remedy: &str) -> Option<String> {
+    if msk::HANDLER_KEYS.contains(&key) && msk::is_handler(value) {
+        return None;
+    }
     let Some((_, valid)) = FIXED.iter().find(|(name, _)| *name == key) else {
         let is_unknown = begins_with(key, &SECURITY) && !begins_with(key, &ACCEPTED);
         return is_unknown.then(|| format!("{client} can't honour {key}: {remedy}"));

@@ -9,6 +9,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::file::Mistake;
+use super::msk;
 use super::settings::OAUTHBEARER;
 
 /// Beginnings of settings that only Java's clients know.
@@ -94,6 +95,7 @@ fn login(value: &str) -> Result<Translation, String> {
         "ScramLoginModule" => Vec::new(),
         // `oauth` reads its options.
         "OAuthBearerLoginModule" => return Ok(vec![("sasl.mechanism", OAUTHBEARER.to_owned())]),
+        msk::LOGIN_MODULE => return Ok(vec![("sasl.mechanism", msk::MECHANISM.to_owned())]),
         other => {
             return Err(format!(
                 "this client has no {other}: log in with ScramLoginModule or PlainLoginModule"

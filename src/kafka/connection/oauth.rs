@@ -14,7 +14,7 @@ use millstream_http::usual_trust;
 use zeroize::Zeroizing;
 
 use self::tokens::{AsyncTokens, ClientCredentials, Issuer, Tokens};
-use super::tls;
+use super::{msk, tls};
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
@@ -76,8 +76,17 @@ pub(super) fn is_setting(name: &str) -> bool {
 
 /// Returns the login that the properties describe, or the reason why they describe none. It has no secret.
 /// `chosen` are the settings of `-X`.
-pub(super) fn read(properties: &[Property], chosen: &[Property]) -> Result<OAuth, String> {
+pub(super) fn read(
+    properties: &[Property],
+    chosen: &[Property],
+    bootstrap: &str,
+    is_msk: bool,
+) -> Result<OAuth, String> {
     let written = Written::new(properties, chosen)?;
+    if is_msk || msk::HANDLER_KEYS.iter().filter_map(|key| written.property(key)).any(msk::is_handler) {
+        let issuer = Issuer::Msk(Box::new(msk::tokens(bootstrap, &written.options)?));
+        return Ok(OAuth { tokens: Arc::new(Tokens::new(issuer)), extensions: Vec::new() });
+    }
     let is_known = |name: &str| OPTIONS.contains(&name) || name.starts_with(EXTENSION);
     if let Some(unknown) = written.options.keys().find(|name| !is_known(name)) {
         return Err(format!(

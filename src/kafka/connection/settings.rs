@@ -8,8 +8,8 @@ use millstream_auth::{Property, SecurityProtocol};
 use millstream_http::system_authorities_file;
 use rdkafka::ClientConfig;
 
-use super::honoured;
 use super::oauth::{self, OAuth};
+use super::{honoured, msk};
 use crate::terminal::failure::Failure;
 
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
@@ -18,8 +18,8 @@ const BOOTSTRAP: &str = "bootstrap.servers";
 pub(super) const MECHANISM: &str = "sasl.mechanisms";
 pub(super) const OAUTHBEARER: &str = "OAUTHBEARER";
 
-/// Mechanisms that librdkafka has in this build.
-const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER];
+/// Mechanisms that librdkafka has in this build. It gets that of MSK as OAUTHBEARER.
+const MECHANISMS: [&str; 5] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", OAUTHBEARER, msk::MECHANISM];
 
 /// Other names of settings, each with the name that this program uses. If a setting was given under both names, it
 /// would be unclear which value librdkafka takes.
@@ -115,7 +115,12 @@ impl ClientSettings {
     }
 
     pub(super) fn uses_tokens(&self) -> bool {
-        self.protocol.has_sasl() && self.get(MECHANISM) == Some(OAUTHBEARER)
+        self.protocol.has_sasl() && matches!(self.get(MECHANISM), Some(OAUTHBEARER | msk::MECHANISM))
+    }
+
+    /// Returns the login with tokens. `chosen` are the settings of `-X`.
+    pub(super) fn read_oauth(&self, properties: &[Property], chosen: &[Property]) -> Result<OAuth, String> {
+        oauth::read(properties, chosen, &self.bootstrap, self.get(MECHANISM) == Some(msk::MECHANISM))
     }
 
     /// Adds the source of tokens, if the login needs one. `properties` are those of the files, as they are written.
@@ -124,7 +129,7 @@ impl ClientSettings {
             let as_property = |Setting { name, value }: Setting| Property { key: name, value, line: 0 };
             let chosen: Vec<Property> = self.chosen.iter().cloned().map(as_property).collect();
             honoured::check_oauth(properties, &chosen).map_err(Failure::Usage)?;
-            self.oauth = Some(oauth::read(properties, &chosen).map_err(Failure::Usage)?);
+            self.oauth = Some(self.read_oauth(properties, &chosen).map_err(Failure::Usage)?);
             self.chosen.retain(|setting| !oauth::is_setting(&setting.name));
         }
         Ok(self)
@@ -146,6 +151,9 @@ impl ClientSettings {
             config.set(name, value);
         }
         config.set(BOOTSTRAP, &self.bootstrap).set("security.protocol", self.protocol.as_str());
+        if self.uses_tokens() {
+            config.set(MECHANISM, OAUTHBEARER);
+        }
         // An OpenSSL that is compiled in looks for authorities in /usr/local/ssl, where no distribution has them.
         if cfg!(feature = "vendored-openssl")
             && let Some(path) = self.default_authorities()
@@ -250,7 +258,7 @@ mod tests {
         assert_eq!(
             refused(&[("security.protocol", "sasl_ssl")]),
             "security.protocol is SASL_SSL, which needs a login: set sasl.mechanism to one of PLAIN, SCRAM-SHA-256, \
-             SCRAM-SHA-512, OAUTHBEARER"
+             SCRAM-SHA-512, OAUTHBEARER, AWS_MSK_IAM"
         );
         let of_kerberos = refused(&[("security.protocol", "SASL_SSL"), ("sasl.mechanism", "GSSAPI")]);
         assert!(of_kerberos.contains("which this client lacks"), "{of_kerberos}");

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 
 use super::first_contact::Problem;
 use super::settings::{CLIENT_ID, ClientSettings};
-use super::{addresses, file, first_reachable, honoured, oauth, registry, requests, tls};
+use super::{addresses, file, first_reachable, honoured, registry, requests, tls};
 use crate::terminal::failure::Failure;
 
 /// Returns the connector for `--bootstrap` and `--client-config`, once a broker has accepted its settings, and the
@@ -68,7 +68,7 @@ fn check_addresses(settings: &ClientSettings) -> Result<(), String> {
 
 fn login(settings: &ClientSettings, properties: &[Property]) -> Result<Login, String> {
     if settings.uses_tokens() {
-        return Ok(oauth::read(properties, &[])?.login());
+        return Ok(settings.read_oauth(properties, &[])?.login());
     }
     if settings.get("sasl.username").is_none() || settings.get("sasl.password").is_none() {
         return Err(

@@ -1,5 +1,5 @@
-//! Gets tokens with OAuth's client credentials flow (RFC 6749, section 4.4), or from a file. All connections of a worker
-//! or of a command share a token, until most of its lifetime is over.
+//! Gets tokens with OAuth's client credentials flow (RFC 6749, section 4.4), from a file, or for MSK. All connections
+//! of a worker or of a command share a token, until most of its lifetime is over.
 
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use millstream_auth::{ExpectedName, Trust};
+use millstream_bucket::MskTokens;
 use millstream_client::{TokenError, TokenSource};
 use millstream_http::tls_config;
 use millstream_pipelines::regular_file;
@@ -44,6 +45,7 @@ pub(super) enum Issuer {
     Endpoint(ClientCredentials, Agent),
     /// Another program keeps a valid token in this file.
     File(PathBuf),
+    Msk(Box<MskTokens>),
 }
 
 type Token = Zeroizing<String>;
@@ -62,6 +64,10 @@ impl Issuer {
         let (token, lifetime) = match self {
             Self::Endpoint(credentials, agent) => request(credentials, agent)?,
             Self::File(path) => (read(path)?, Duration::ZERO),
+            Self::Msk(tokens) => {
+                let (token, lifetime) = tokens.issue().map_err(|error| error.to_string())?;
+                (Zeroizing::new(token), lifetime)
+            }
         };
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err("the token is empty, or is not one word: check sasl.oauthbearer.token.endpoint.url"
