@@ -256,3 +256,40 @@ tests:
       - {expr: *LateRecords, eval_time: 6m, exp_samples: [{value: 1, labels: '{pipeline="p",stage="s",severity="warning"}'}]}
       - {expr: *LateRecords, eval_time: 70m, exp_samples: []}
       - {expr: *LateRecords, eval_time: 130m, exp_samples: [{value: 1, labels: '{pipeline="p",stage="s",severity="warning"}'}]}
+
+  # Cluster b keeps its schedule, and c has none.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_backup_last_success_timestamp_seconds{job="millstream",namespace="a"}', values: 60x60}
+      - {series: 'millstream_backup_last_success_timestamp_seconds{job="millstream",namespace="b"}', values: 0+60x60}
+      - {series: 'millstream_backup_last_success_timestamp_seconds{job="millstream",namespace="c"}', values: 0x60}
+      - {series: 'millstream_backup_interval_seconds{job="millstream",namespace="a"}', values: 600x60}
+      - {series: 'millstream_backup_interval_seconds{job="millstream",namespace="b"}', values: 600x60}
+      - {series: 'millstream_backup_interval_seconds{job="millstream",namespace="c"}', values: 0x60}
+    promql_expr_test:
+      - expr: &BackupOverdue sum without (alertname, alertstate, job) (ALERTS{alertname="MillstreamBackupOverdue",alertstate="firing"})
+        eval_time: 50m
+        exp_samples: []
+      - {expr: *BackupOverdue, eval_time: 53m, exp_samples: [{value: 1, labels: '{namespace="a",severity="critical"}'}]}
+
+  # The next backup of cluster b succeeds.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_backup_failing{job="millstream",namespace="a"}', values: 1x20}
+      - {series: 'millstream_backup_failing{job="millstream",namespace="b"}', values: 1x5 0x14}
+    promql_expr_test:
+      - expr: &BackupFailing sum without (alertname, alertstate, job) (ALERTS{alertname="MillstreamBackupFailing",alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - {expr: *BackupFailing, eval_time: 16m, exp_samples: [{value: 1, labels: '{namespace="a",severity="warning"}'}]}
+
+  # Broker b has one error.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_tiered_errors_total{job="millstream",instance="a"}', values: 0+1x20}
+      - {series: 'millstream_tiered_errors_total{job="millstream",instance="b"}', values: 0 1x19}
+    promql_expr_test:
+      - expr: &TieredStorageFailing sum without (alertname, alertstate, job) (ALERTS{alertname="MillstreamTieredStorageFailing",alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - {expr: *TieredStorageFailing, eval_time: 17m, exp_samples: [{value: 1, labels: '{instance="a",severity="warning"}'}]}

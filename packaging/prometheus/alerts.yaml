@@ -96,6 +96,39 @@ groups:
             No other replica has replaced them. `millstream cluster status` names the partitions. Stop the broker, and
             run `millstream storage salvage`.
 
+  - name: millstream-buckets
+    rules:
+      - alert: MillstreamBackupOverdue
+        expr: >-
+          time() - max by (job, namespace) (millstream_backup_last_success_timestamp_seconds{job="millstream"})
+          > 2 * max by (job, namespace) (millstream_backup_interval_seconds{job="millstream"} > 0)
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has no backup from the last two intervals of its schedule.
+          description: >-
+            `millstream backup status` shows the last jobs. If they take too long, raise backup.interval.ms or
+            backup.max.bytes.per.second.
+
+      - alert: MillstreamBackupFailing
+        expr: max by (job, namespace) (millstream_backup_failing{job="millstream"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup has failed.
+          description: >-
+            `millstream backup status` shows the reason. Mend it, and run `millstream backup create`.
+
+      - alert: MillstreamTieredStorageFailing
+        expr: rate(millstream_tiered_errors_total{job="millstream"}[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Requests of broker {{ $labels.instance }} to tiered storage keep failing.
+          description: >-
+            Records stay on its disks until they are uploaded, and consumers of old records may wait. `millstream status`
+            shows the reason. Check the bucket and the credentials.
+
   - name: millstream-partitions
     rules:
       - alert: MillstreamPartitionsWithoutLeader
