@@ -98,6 +98,7 @@ pub use self::owner::Owner;
 pub use self::parts::AdminParts;
 pub(crate) use self::parts::Host;
 pub(crate) use self::sql::columns_for_kafka_client;
+pub(crate) use self::tokens::TOKEN;
 
 type Answer<T> = Result<Json<T>, Refused>;
 

@@ -1,5 +1,7 @@
 //! The hooks that the broker calls: for ingests, views, files of plugins, and queries of other nodes and of commands.
 
+mod backup_parts;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock, Weak};

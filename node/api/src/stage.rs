@@ -36,7 +36,7 @@ pub struct Stage {
     pub parallelism: u32,
     /// The most urgent state that the stage has on any broker.
     pub state: StageState,
-    /// The reason why the stage waits or has failed.
+    /// The reason why the stage waits, has failed, or is paused after a restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     #[serde(flatten)]

@@ -22,6 +22,7 @@
 //! uploads, plugins  the components that this node stores, and their signatures
 //! schema, inspect   the JSON Schema of pipeline files; the properties of a component
 //! kafka             the three traits on any Kafka cluster, for workers
+//! backups           the plugins of a backup, and the pauses after a restore
 //! sandbox           runs the jq condition of a search
 //! dead_letters      the errors of dead letters, and the memory of their replays
 //! ```
@@ -31,6 +32,7 @@
 mod apply;
 mod attempts;
 pub mod backend;
+pub mod backups;
 mod bindings;
 mod check;
 mod check_queue;

@@ -186,6 +186,9 @@ impl Pauser {
         for (old, new) in renamed {
             let is_held = ahead.contains(&format!("{}/{new}", after.name)) && old_pauses.is_paused(new);
             pauses.set(Some(new), is_held || old_pauses.is_paused(old));
+            if let Some(backup_ms) = old_pauses.restored_from(old) {
+                pauses.set_restored(new, backup_ms);
+            }
         }
         if pauses == old_pauses { Ok(()) } else { self.put_pauses(&after.name, &pauses, replaces).await }
     }

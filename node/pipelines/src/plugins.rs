@@ -1,4 +1,4 @@
-//! Stores the plugins of this node, and packs them for other nodes. No plugin is stored or started without the
+//! Stores the plugins of this node, and packs them for other nodes. No plugin is uploaded or started without the
 //! signature that the node requires.
 //!
 //! A component that ships with a broker's binary needs no signature, because it is trusted like the binary. A node
@@ -89,6 +89,15 @@ impl Plugins {
     pub fn unpack(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
         let (signature, bytes) = split(packed)?;
         self.put(sha256, bytes, signature).map_err(|error| error.to_string())
+    }
+
+    /// Stores a packed plugin of a backup. Its signature is checked only when it starts: it may have shipped with
+    /// another release, or be an old version whose key is no longer trusted.
+    pub fn unpack_restored(&self, sha256: &str, packed: &[u8]) -> Result<(), String> {
+        let (signature, bytes) = split(packed)?;
+        let signature = signature.map(Signature::parse).transpose().map_err(|error| error.to_string())?;
+        let stored = self.store.put(sha256, bytes, signature.as_ref(), self.clock.wall_ms());
+        stored.map_err(|error| error.to_string())
     }
 
     /// Stores a plugin that another node has packed and that ships with a broker's binary. It is stored without a

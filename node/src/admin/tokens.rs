@@ -13,7 +13,7 @@ use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 /// The kind of document that a token is. Its name is the token's id.
-const TOKEN: &str = "token";
+pub(crate) const TOKEN: &str = "token";
 /// Tools that search for secrets recognise a token by this.
 const PREFIX: &str = "mst_";
 const SECRET_BYTES: usize = 32;

@@ -19,6 +19,9 @@ pub struct Pauses {
     /// Stages that were paused (true) or resumed (false) individually.
     #[serde(default)]
     stages: BTreeMap<String, bool>,
+    /// Stages that a restore has paused and that were not resumed since, each with the time of the backup.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    restored: BTreeMap<String, i64>,
 }
 
 impl Pauses {
@@ -26,10 +29,27 @@ impl Pauses {
         self.stages.get(stage).copied().unwrap_or(self.pipeline)
     }
 
+    /// Returns the time of the backup, if a restore has paused this stage.
+    pub fn restored_from(&self, stage: &str) -> Option<i64> {
+        self.restored.get(stage).copied()
+    }
+
+    /// Pauses a stage for a restore. If it has not run since an earlier restore, that backup's time stays.
+    pub fn set_restored(&mut self, stage: &str, backup_ms: i64) {
+        self.set(Some(stage), true);
+        self.restored.entry(stage.to_owned()).or_insert(backup_ms);
+    }
+
     /// Pauses or resumes one stage, or the whole pipeline.
     pub fn set(&mut self, stage: Option<&str>, is_paused: bool) {
+        if !is_paused {
+            self.restored.retain(|name, _| stage.is_some_and(|stage| stage != name));
+        }
         match stage {
-            None => *self = Self { pipeline: is_paused, stages: BTreeMap::new() },
+            None => {
+                self.pipeline = is_paused;
+                self.stages.clear();
+            }
             Some(stage) if is_paused == self.pipeline => drop(self.stages.remove(stage)),
             Some(stage) => drop(self.stages.insert(stage.to_owned(), is_paused)),
         }

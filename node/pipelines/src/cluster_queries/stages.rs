@@ -9,6 +9,7 @@ use millstream_base::ids::BrokerId;
 
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
+use crate::backups::pause_reason;
 use crate::stored::rebuilding_of;
 
 impl ClusterQueries {
@@ -34,6 +35,12 @@ impl ClusterQueries {
             stage.tables = self.node.runtime.table_copies(&stage.pipeline, &stage.stage);
         }
         let snapshot = self.node.snapshot();
+        let specs = self.node.flows.pipelines(&snapshot);
+        for stage in stages.iter_mut().filter(|of| of.state == StageState::Paused && of.reason.is_none()) {
+            let Some(spec) = specs.iter().find(|spec| spec.name == stage.pipeline) else { continue };
+            let part = spec.stages.iter().find(|part| part.name == stage.stage);
+            stage.reason = part.and_then(|part| pause_reason(&snapshot, spec, part));
+        }
         for stage in
             stages.iter_mut().filter(|of| of.state != StageState::Failed && !of.stage.ends_with(".by"))
         {

@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::NodeFlows;
+use crate::backups::pause_reason;
 
 /// The interval of observations while the metadata does not change, and of attempts to connect to a fenced broker.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -48,16 +49,22 @@ impl NodeFlows {
 
     /// Describes a fault that may still delay the records of a flow.
     pub(super) fn fault_of(&self, flow: &Flow) -> Option<String> {
-        let pipelines = self.pipelines(&self.documents.snapshot());
+        let snapshot = self.documents.snapshot();
+        let pipelines = self.pipelines(&snapshot);
         let is_input = |topic: &str| {
             flow.stages.iter().flat_map(|stage| &stage.inputs).any(|input| *input.topic == *topic)
         };
-        // A source can't write without storing its position.
-        let has_source = || {
-            let parts = pipelines.iter().flat_map(|pipeline| &pipeline.stages);
-            let sources = parts.filter(|part| part.runner == Some(RunnerKind::Source));
-            sources.flat_map(|source| &source.to).any(|(topic, _)| is_input(topic))
+        let sources = || {
+            let parts = pipelines.iter().flat_map(|spec| spec.stages.iter().map(move |part| (spec, part)));
+            let sources = parts.filter(|(_, part)| part.runner == Some(RunnerKind::Source));
+            sources.filter(|(_, source)| source.to.iter().any(|(topic, _)| is_input(topic)))
         };
+        // If its topics became idle, windows would close, and all its records since the backup would be late.
+        if sources().any(|(spec, source)| pause_reason(&snapshot, spec, source).is_some()) {
+            return Some("a source that is paused since a restore".to_owned());
+        }
+        // A source can't write without storing its position.
+        let has_source = || sources().next().is_some();
         let is_used = |topic: &str| is_input(topic) || (topic == POSITIONS_TOPIC && has_source());
         self.faults.lock().holding(is_used, self.clock.monotonic())
     }

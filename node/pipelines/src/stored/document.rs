@@ -112,7 +112,7 @@ impl PipelineDocument {
     }
 
     /// Parses a document. Versions from before there were grants get those of the pipeline's file.
-    fn read(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self, serde_json::Error> {
         let mut document: Self = serde_json::from_slice(bytes)?;
         if document.versions.values().any(|versions| versions.granted.is_none()) {
             // A pipeline whose text can't be parsed does not run, so it needs no grants.
