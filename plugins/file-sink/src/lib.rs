@@ -147,6 +147,17 @@ impl<'c> Writers<'c> {
     fn write(&mut self, sink: &mut Sink, partition: &Partition, batch: &Batch) -> Result<bool> {
         for _ in 0..ATTEMPTS_MAX {
             let Some(writer) = unless_fenced(self.writer(partition))? else { continue };
+            // A new cluster that was not restored has no offsets, and writes all its records.
+            if let Some(last) = writer.last_of_other_cluster(batch.first)
+                && sink.committed(partition)?.is_some_and(|committed| committed > 0)
+            {
+                return Err(Error::stop(format!(
+                    "after the backup, the old cluster wrote the offsets {} to {last} of {}-{} to files. To write this \
+                     cluster's records from there on: pause the sink, remove the lines that would be duplicated, move \
+                     {} away, and resume it",
+                    batch.first, partition.topic, partition.partition, self.home
+                )));
+            }
             // The journal forgets committed records. So a former owner must not write what it has polled long ago. A
             // later owner fences this writer, which makes one check enough. The commit fails unless this is the owner.
             if !writer.has_written

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use millstream_sdk::prelude::*;
+use millstream_sdk::run::connector;
 use millstream_sdk::run::directory::{Directory, DirectoryError};
 
 use crate::config::Config;
@@ -128,6 +129,7 @@ impl<'c> Writer<'c> {
             numbered: self.state.numbered,
             files: files.collect(),
             committed: batch.first,
+            cluster: connector::identity().cluster,
             uncommitted,
         };
         self.journal.save(&state, changed)?;
@@ -139,6 +141,13 @@ impl<'c> Writer<'c> {
         self.has_committed = false;
         self.has_written = true;
         metrics::counter("already_written", repeated).map_err(Failure::Failed)
+    }
+
+    /// Returns the last offset that another cluster has written, if the journal no longer has all from `first` on.
+    pub(crate) fn last_of_other_cluster(&self, first: i64) -> Option<i64> {
+        let State { committed, cluster, uncommitted, .. } = &self.state;
+        (first < *committed && !cluster.is_empty() && *cluster != connector::identity().cluster)
+            .then(|| uncommitted.last_key_value().map_or(committed - 1, |(offset, _)| *offset))
     }
 
     /// Adds a row to a file in memory. `places` has the file of each target that takes more rows.

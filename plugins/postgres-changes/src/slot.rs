@@ -75,7 +75,8 @@ impl Slot {
             Some(Self { is_lost: true, .. }) => "was invalidated: see max_slot_wal_keep_size".to_owned(),
             Some(Self { confirmed: Some(confirmed), .. }) if confirmed > *lsn => {
                 format!(
-                    "is at {confirmed}, beyond the source's {lsn}: another client has used it, or it was created again"
+                    "is at {confirmed}, beyond the source's {lsn}: another client has used it, it was created again, or \
+                     this cluster was restored from a backup"
                 )
             }
             Some(slot) => return Ok(slot),

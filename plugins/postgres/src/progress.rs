@@ -126,6 +126,33 @@ impl Offsets {
         Ok(())
     }
 
+    /// Stops the sink if this cluster was restored from a backup, and the old cluster has written the offset `first` of
+    /// the partition. Its key has the same first half. Its records at these offsets may have been other ones.
+    pub(crate) fn check_restore(
+        &self,
+        connection: &mut Connection,
+        of: &Partition,
+        key: &str,
+        first: i64,
+    ) -> Result {
+        let Partition { topic, partition } = of;
+        let table = &self.table;
+        let (shared, cluster) = key.split_at(key.len() / 2);
+        let [name, shared, cluster, group] = [topic.as_str(), shared, cluster, &self.group].map(literal);
+        let of_others = format!("right(progress_key, 8) <> {cluster}");
+        let sql = format!(
+            "SELECT next_offset - 1 FROM {table} WHERE topic = {name} AND partition = {partition} \
+             AND left(progress_key, 8) = {shared} AND {of_others} AND next_offset > {first} ORDER BY 1 DESC"
+        );
+        let rows = connection.query(&sql).map_err(not_a_row)?;
+        let Some(last) = rows.first().map(|row| row.text(0)) else { return Ok(()) };
+        Err(Failure::stop(format!(
+            "after the backup, the old cluster wrote the offsets {first} to {last} of {topic}-{partition} to PostgreSQL. \
+             To write this cluster's records from there on: pause the sink, delete the rows that would be duplicated, \
+             run `DELETE FROM {table} WHERE consumer_group = {group} AND partition >= 0 AND {of_others}`, and resume it"
+        )))
+    }
+
     /// Stores the progress, and commits the transaction.
     pub(crate) fn commit(&self, connection: &mut Connection, all: &BTreeMap<Partition, Progress>) -> Result {
         let sql = format!(

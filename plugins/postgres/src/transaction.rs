@@ -141,6 +141,12 @@ impl<'c> Database<'c> {
         batch.sources.iter().try_for_each(|source| self.offsets.claim(&mut self.connection, source))?;
         ties::register(self, &batch, &messages)?;
         self.offsets.lock(&mut self.connection, &self.begin, &mut progress)?;
+        for (partition, Progress { key, .. }) in progress.iter().filter(|(_, of)| of.next == 0) {
+            let mut firsts = messages.chunk_by(is_same_partition).map(|part| &part[0]);
+            if let Some(first) = firsts.find(|first| partition_of(first) == *partition) {
+                self.offsets.check_restore(&mut self.connection, partition, key, first.offset)?;
+            }
+        }
         let enforced = ties::plan(self, &mut batch, &messages)?;
         #[expect(clippy::disallowed_methods, reason = "in a plugin, this is the host's clock")]
         let begun = Instant::now();

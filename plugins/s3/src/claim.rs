@@ -4,8 +4,11 @@
 //! OFFSET that of the first record which is not committed. Only one writer can create it. The names and contents of the
 //! range's objects follow from the claim and the records. So after a crash, the next owner writes just the missing ones.
 //!
-//! A claim is deleted once its range is committed. A former owner could then create it again, with another end. So a
+//! A claim is deleted once the next range is committed. A former owner could then create it again, with another end. So a
 //! writer proves that it still owns the partition after it has the claim, and before it writes an object.
+//!
+//! The last claim stays, and tells a restored cluster how far the old one has come. A restore changes only the second
+//! half of a key, so the objects `_millstream/keys/TOPIC-PARTITION-HALF/KEY` lead to that claim.
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
@@ -24,6 +27,15 @@ pub(crate) struct Claim {
     pub(crate) objects: Vec<String>,
 }
 
+/// The last claim of a partition.
+#[derive(Default)]
+pub(crate) struct LastClaim {
+    /// The offset in its name.
+    pub(crate) start: Option<i64>,
+    /// Set if it covers the first record that is not committed.
+    pub(crate) unfinished: Option<Claim>,
+}
+
 /// The claims of a partition.
 pub(crate) struct Claims<'a> {
     store: &'a Store<'a>,
@@ -38,28 +50,55 @@ impl<'a> Claims<'a> {
         Self { store, partition, folder }
     }
 
-    /// Returns the claim that covers `offset`, the first record that is not committed, and deletes older ones. It is not
+    /// Returns the last claim up to `offset`, the first record that is not committed, and deletes older ones. It is not
     /// the record at which the claim was made if retention or compaction has removed that.
-    pub(crate) fn unfinished(&self, sink: &mut Sink, offset: i64, layout: &str) -> Result<Option<Claim>> {
-        let names = self.store.list(Some(sink), &self.folder)?;
-        let mut starts: Vec<i64> = names.iter().filter_map(|name| name.parse().ok()).collect();
+    pub(crate) fn last(&self, sink: &mut Sink, offset: i64, layout: &str) -> Result<LastClaim> {
+        let mut starts = self.starts(sink)?;
         starts.retain(|start| *start <= offset);
         starts.sort_unstable();
-        let Some(last) = starts.pop() else { return Ok(None) };
+        let Some(last) = starts.pop() else { return Ok(LastClaim::default()) };
         starts.iter().try_for_each(|start| self.release(sink, *start))?;
         match self.read(sink, last)?.filter(|claim| claim.next > offset) {
-            Some(claim) if claim.layout == layout => return Ok(Some(claim)),
             // With the new settings, the records go to other objects.
-            Some(claim) => {
+            Some(claim) if claim.layout != layout => {
                 self.commit(sink, offset)?;
                 log::info(format!(
                     "the settings have changed: replacing the objects from offset {offset} on"
                 ));
                 claim.objects.iter().try_for_each(|key| self.store.delete(Some(sink), key))?;
+                self.release(sink, last).map(|()| LastClaim::default())
             }
-            None => {}
+            unfinished => Ok(LastClaim { start: Some(last), unfinished }),
         }
-        self.release(sink, last).map(|()| None)
+    }
+
+    fn starts(&self, sink: &mut Sink) -> Result<Vec<i64>> {
+        let names = self.store.list(Some(sink), &self.folder)?;
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+
+    /// Registers a new progress key. Stops the sink instead if this cluster was restored, and the old one has claimed
+    /// `offset`. It may have had other records there, so these can't be skipped.
+    pub(crate) fn register(&self, sink: &mut Sink, key: &str, offset: i64) -> Result<()> {
+        let Partition { topic, partition } = self.partition;
+        let folder =
+            format!("{HIDDEN}/keys/{}-{partition}-{key:.8}/", path_template::escaped(topic.as_bytes()));
+        let known = self.store.list(Some(sink), &folder)?;
+        if known.iter().any(|known| known == key) {
+            return Ok(());
+        }
+        for old_key in known {
+            let old = Claims::new(self.store, self.partition, &old_key);
+            let Some(start) = old.starts(sink)?.into_iter().max() else { continue };
+            let Some(claim) = old.read(sink, start)?.filter(|claim| claim.next > offset) else { continue };
+            return Err(Error::stop(format!(
+                "after the backup, the old cluster wrote the offsets {offset} to {} of {topic}-{partition}, to objects \
+                 named *-{old_key}.*. To write this cluster's records from there on: pause the sink, delete the objects \
+                 of all partitions that would be duplicated, delete {HIDDEN}/keys/ below the prefix, and resume it",
+                claim.next - 1
+            )));
+        }
+        self.store.create(Some(sink), (&format!("{folder}{key}"), "application/json"), b"{}", false).map(drop)
     }
 
     /// Claims a range whose first record is at `offset`. Returns true if the claim has existed, and so may its objects.

@@ -88,14 +88,14 @@ fn crash(bucket: &Bucket, config: Value, values: &[(i64, String)], at: usize, is
 fn each_record_is_written_once_wherever_the_sink_dies() {
     let first = json!({"folder": "f={value.f}", "roll_bytes": 100});
     for second in [first.clone(), json!({"folder": "other/{value.f}"})] {
-        for (at, is_done) in (1..25).flat_map(|at| [(at, false), (at, true)]) {
+        for (at, is_done) in (1..27).flat_map(|at| [(at, false), (at, true)]) {
             let bucket = Bucket::default();
             // The first run ends its last range at the stop, where the next one would not.
             let committed = crash(&bucket, first.clone(), &records(0..10), at, is_done);
             let done = run_on(&bucket, second.clone(), &records(committed..30));
             assert_eq!((&done.result, done.committed("t", 0)), (&Ok(()), Some(30)));
             assert_eq!(numbers(&bucket), (0..30).collect::<Vec<_>>(), "{at} {is_done}");
-            assert!(!bucket.borrow().keys().any(|key| key.contains("claims")));
+            assert_eq!(bucket.borrow().keys().filter(|key| key.contains("claims")).count(), 1);
         }
     }
 }
@@ -103,7 +103,7 @@ fn each_record_is_written_once_wherever_the_sink_dies() {
 #[test]
 fn a_claim_is_finished_after_compaction_has_removed_its_first_and_last_records() {
     let (bucket, config) = (Bucket::default(), json!({"folder": "{value.f}"}));
-    assert_eq!(crash(&bucket, config.clone(), &records(0..9), 8, true), 0);
+    assert_eq!(crash(&bucket, config.clone(), &records(0..9), 10, true), 0);
     assert_eq!(numbers(&bucket), [0, 3, 6]);
     run_on(&bucket, config, &[records(2..7), records(9..11)].concat());
     assert_eq!(numbers(&bucket), [0, 2, 3, 4, 5, 6, 9, 10]);

@@ -39,8 +39,8 @@ pub(crate) struct Writer<'a> {
     sample: Sample,
     tombstones: TombstoneFilter,
     progress_keys: BTreeMap<Partition, String>,
-    /// The partitions whose claims were looked at since they were assigned.
-    opened: BTreeSet<Partition>,
+    /// The partitions whose claims were looked at since they were assigned, with the start of the last claim.
+    opened: BTreeMap<Partition, Option<i64>>,
     /// Partitions with an unfinished claim that wait for another one. So only one range can't be ended at will.
     paused: BTreeSet<Partition>,
     ranges: BTreeMap<Partition, Range>,
@@ -67,7 +67,7 @@ impl<'a> Writer<'a> {
             sample: Sample::default(),
             tombstones: TombstoneFilter::default(),
             progress_keys: BTreeMap::new(),
-            opened: BTreeSet::new(),
+            opened: BTreeMap::new(),
             paused: BTreeSet::new(),
             ranges: BTreeMap::new(),
             memory: 0,
@@ -246,11 +246,13 @@ impl<'a> Writer<'a> {
         if let Some(range) = self.ranges.get(partition).filter(|range| offset < range.next) {
             return Err(Error::retry(format!("the records from offset {} on are read again", range.first)));
         }
-        if self.opened.contains(partition) {
+        if self.opened.contains_key(partition) {
             return Ok(true);
         }
         let claims = Claims::new(self.store, partition, &self.progress_keys[partition]);
-        match claims.unfinished(sink, offset, &layout.hash)? {
+        claims.register(sink, &self.progress_keys[partition], offset)?;
+        let last = claims.last(sink, offset, &layout.hash)?;
+        match last.unfinished {
             Some(_) if self.has_inherited() => {
                 self.paused.insert(partition.clone());
                 sink.seek(partition, SeekTo::Offset(offset))?;
@@ -260,7 +262,7 @@ impl<'a> Writer<'a> {
             Some(claim) => _ = self.ranges.insert(partition.clone(), Range::new(offset, Some(claim))),
             None => {}
         }
-        self.opened.insert(partition.clone());
+        self.opened.insert(partition.clone(), last.start);
         Ok(true)
     }
 
@@ -325,7 +327,8 @@ impl<'a> Writer<'a> {
         }
         claims.commit(sink, range.next)?;
         metrics::counter("written", range.rows)?;
-        claims.release(sink, range.first)
+        let before = self.opened.insert(partition.clone(), Some(range.first)).flatten();
+        before.filter(|start| *start != range.first).map_or(Ok(()), |start| claims.release(sink, start))
     }
 
     fn has_inherited(&self) -> bool {
