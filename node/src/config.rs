@@ -7,12 +7,13 @@ use std::time::Duration;
 use millstream_broker::config::{BrokerConfig, SignaturePolicy};
 
 /// The keys that name the node's own files and directories, beside those of its data.
-const PRIVATE_PATHS: [&str; 5] = [
+const PRIVATE_PATHS: [&str; 6] = [
     "plugin.cache.dir",
     "plugin.http.ca.file",
     "plugin.secrets.dir",
     "plugin.signature.keys",
     "plugin.watch.dir",
+    "s3.ca.file",
 ];
 
 /// The settings of plugins and of the state of stages. `None` stands for a key that is not set.

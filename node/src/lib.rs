@@ -12,6 +12,7 @@
 
 mod admin;
 mod broker_backend;
+mod buckets;
 mod config;
 mod exposure;
 mod fetch_url;
@@ -45,6 +46,7 @@ use millstream_broker::config::BrokerConfig;
 use millstream_broker::hooks::Hooks;
 use millstream_broker::run::{AdminSecurity, Listeners, RunningBroker, StartError, Starting};
 use millstream_broker::security::certificate_names;
+use millstream_pipelines::backups::original_cluster_id;
 use millstream_pipelines::signature::SignaturePolicy;
 use millstream_pipelines::{Bindings, Dependencies, NodeFlows, PluginStoreError, Plugins, Services};
 use millstream_runtime::clock::SharedClock;
@@ -64,7 +66,8 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::broker_backend::BrokerBackend;
+use self::broker_backend::{BrokerBackend, snapshot_of};
+use self::buckets::BucketAccess;
 use self::config::NodeConfig;
 use self::hooks::NodeHooks;
 use self::metrics::NodeMetrics;
@@ -98,6 +101,8 @@ pub enum NodeError {
     HttpTrust(#[from] TrustError),
     #[error(transparent)]
     OpenListener(#[from] OpenListener),
+    #[error(transparent)]
+    Buckets(#[from] millstream_bucket::SettingsError),
 }
 
 pub struct Node {
@@ -170,12 +175,14 @@ impl Node {
         let engine = Arc::new(PluginEngine::new(engine_config(&node_config)?));
         let watch_dir = node_config.plugin_watch_dir.clone();
         watch_dir.as_deref().map_or(Ok(()), create_watch_dir)?;
-        let environment = environment(&node_config, open_files.calls_max)?;
+        let access = BucketAccess::new(&config)?;
+        let environment = environment(&node_config, &access, open_files.calls_max)?;
         let bindings = Bindings::default();
         let hooks = Arc::new(NodeHooks::new(bindings.clone(), Arc::clone(&plugins)));
         let (listeners, time) = (Listeners { clients, brokers }, SystemClock::shared());
-        let broker =
-            RunningBroker::start(config, time, Hooks::of(hooks.clone()), &mut registry, listeners, &starting);
+        let broker_hooks =
+            Hooks { backups: hooks.clone(), buckets: access.buckets, ..Hooks::of(hooks.clone()) };
+        let broker = RunningBroker::start(config, time, broker_hooks, &mut registry, listeners, &starting);
         let broker = Arc::new(broker.await?);
         let (backend, schemas) = (Arc::new(BrokerBackend(Arc::clone(&broker))), registry::open(&broker));
         let connector = Arc::new(NodeConnector::new(Arc::clone(&broker), node_id, tasks.clone()));
@@ -368,22 +375,30 @@ fn signature_policy(config: &NodeConfig) -> SignaturePolicy {
 }
 
 /// Returns the files, the secrets and the HTTP client that the operator lets plugins use.
-fn environment(config: &NodeConfig, calls_max: usize) -> Result<Environment, NodeError> {
+fn environment(
+    config: &NodeConfig,
+    access: &BucketAccess,
+    calls_max: usize,
+) -> Result<Environment, NodeError> {
     let files = config.plugin_files_dirs.clone();
     for dir in files.iter().filter(|dir| !dir.is_dir()) {
         tracing::warn!(?dir, "a directory of plugin.files.dirs does not exist: commas separate directories");
     }
     let http = HttpClient::new(config.plugin_http_ca_file.as_deref(), config.plugin_http_private_networks)?;
     let environment = Environment::new(config.plugin_secrets_dir.clone(), files)
-        .with_http(http.with_call_connections(calls_max));
+        .with_http(access.for_plugins(http.with_call_connections(calls_max)));
     Ok(environment
         .with_write_dirs(config.plugin_write_dirs.clone())
+        .with_closed_paths(access.closed_paths.clone())
         .with_private_paths(config.private_paths.clone()))
 }
 
 /// Adds what plugins need to know of the broker.
 fn of_broker(environment: Environment, broker: &Arc<RunningBroker>) -> Environment {
     let cluster_id = broker.metadata().image().cluster_id().to_string();
+    let weak = Arc::downgrade(broker);
+    let environment = environment
+        .with_original_cluster(move || original_cluster_id(&snapshot_of(weak.upgrade()?.metadata().image())));
     environment.with_link_check(file_links::check(broker)).with_cluster_id(&cluster_id)
 }
 

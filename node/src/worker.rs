@@ -35,6 +35,7 @@ use uuid::Uuid;
 
 use self::ports::{AnyWorker, KafkaPorts};
 use crate::admin::{AdminListener, AdminParts, Host, Owner};
+use crate::buckets::BucketAccess;
 use crate::config::NodeConfig;
 use crate::metrics::{self, NodeMetrics};
 use crate::schema_sources::{HttpSchemas, Place, TopicSchemas};
@@ -82,7 +83,7 @@ pub struct Worker {
 
 impl Worker {
     /// Joins the workers of a pipeline, and starts what was applied. Of `config`, the data directory, the admin listener
-    /// and the keys `plugin.*` and `state.*` take effect.
+    /// and the keys `plugin.*`, `state.*`, `aws.*` and `s3.*` take effect.
     pub fn start(
         config: BrokerConfig,
         request: WorkerRequest,
@@ -104,7 +105,8 @@ impl Worker {
         let open_files::OpenFiles { stores_max, calls_max, .. } = open_files::divide(CONNECTIONS);
         let state_stores = crate::state_stores(&node_config, stores_max, &clock, &mut registry);
         let engine = Arc::new(PluginEngine::new(crate::engine_config(&node_config)?));
-        let environment = crate::environment(&node_config, calls_max)?;
+        let access = BucketAccess::new(&config).map_err(NodeError::from)?;
+        let environment = crate::environment(&node_config, &access, calls_max)?;
         let bootstrap = connector.bootstrap();
         let joining =
             Joining { connector, file, replaces, home, plugins: plugins.clone(), clock: clock.clone() };

@@ -33,6 +33,7 @@ pub struct Environment {
     pub(crate) http: HttpClient,
     /// Empty if the plugins run without a cluster.
     pub(crate) cluster_id: Arc<str>,
+    pub(crate) original_cluster: OriginalCluster,
     pub(crate) schemas: Schemas,
     /// Set in a test, whose calls reach no host.
     pub(crate) given_answers: Option<Arc<[GivenAnswer]>>,
@@ -40,6 +41,16 @@ pub struct Environment {
     pub(crate) recorder: Option<Arc<Recorder>>,
     /// Set in a shadow, together with empty `given_answers`.
     pub(crate) replay: Option<Arc<Replay>>,
+}
+
+/// Asked each time, because a cluster is restored while its nodes run.
+#[derive(Clone)]
+pub(crate) struct OriginalCluster(Arc<dyn Fn() -> Option<String> + Send + Sync>);
+
+impl std::fmt::Debug for OriginalCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("OriginalCluster")
+    }
 }
 
 /// A problem with a granted resource.
@@ -63,6 +74,7 @@ impl Environment {
             directories,
             http,
             cluster_id: "".into(),
+            original_cluster: OriginalCluster(Arc::new(|| None)),
             schemas: Schemas::default(),
             given_answers: None,
             recorder: None,
@@ -84,10 +96,27 @@ impl Environment {
         self
     }
 
+    /// Sets private paths to which no granted file gives access either.
+    #[must_use]
+    pub fn with_closed_paths(mut self, paths: Vec<PathBuf>) -> Self {
+        self.files.closed = paths.as_slice().into();
+        self.with_private_paths(paths)
+    }
+
     /// Sets the id of the cluster, from which plugins make names.
     #[must_use]
     pub fn with_cluster_id(self, id: &str) -> Self {
         Self { cluster_id: id.into(), ..self }
+    }
+
+    /// Sets the function that returns the id of the cluster before its first restore, or `None` if it was not restored.
+    #[must_use]
+    pub fn with_original_cluster(self, id: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
+        Self { original_cluster: OriginalCluster(Arc::new(id)), ..self }
+    }
+
+    pub(crate) fn original_cluster_id(&self) -> Option<String> {
+        self.original_cluster.0()
     }
 
     /// Replaces the HTTP client.
@@ -162,6 +191,10 @@ impl Environment {
                     add(format!("{}: {error}", grant.host()), "correct the grant or its secrets", false)
                 }
             }
+        }
+        for folder in grants.s3.iter().filter(|folder| !self.http.opens(folder)) {
+            let message = format!("{folder} is outside the folders that this node opens to plugins");
+            add(message, "name it, or a folder above it, in the node's plugin.s3.urls", false);
         }
         for (name, path) in &grants.files {
             if let Err(error) = self.files.open(path) {

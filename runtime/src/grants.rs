@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use millstream_base::bucket::S3Url;
+
 pub use self::http::{HostGrant, HostGrantError};
 pub use self::tcp::TcpGrant;
 pub use self::tls_options::TlsOptionError;
@@ -42,6 +44,9 @@ pub struct Grants {
     /// Hosts and ports to which the plugin may connect.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub tcp: BTreeSet<TcpGrant>,
+    /// Folders in S3 for which the node signs the plugin's requests.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub s3: BTreeSet<S3Url>,
     /// Subjects that the plugin may read if the registry has access control. `*` at the end stands for any text.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub subjects: BTreeSet<String>,
@@ -80,15 +85,16 @@ pub enum GrantsError {
 impl Grants {
     /// Returns the kind and the text of each grant.
     fn each(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let Self { secrets, files, http, tcp, subjects, read: _, write: _ } = self;
+        let Self { secrets, files, http, tcp, s3, subjects, read: _, write: _ } = self;
         let secrets = secrets.iter().map(|name| ("secret", name.clone()));
         let files = files.iter().map(|(name, path)| ("file", format!("{name}={path}")));
         let http = http.iter().map(|host| ("host", host.to_string()));
         let tcp = tcp.iter().map(|host| ("host", host.to_string()));
+        let s3 = s3.iter().map(|folder| ("folder", folder.to_string()));
         let subjects = subjects.iter().map(|name| ("subject", name.clone()));
         let directories =
             self.directories().map(|(access, name, path)| (access.verb(), format!("{name}={path}")));
-        secrets.chain(files).chain(directories).chain(http).chain(tcp).chain(subjects)
+        secrets.chain(files).chain(directories).chain(http).chain(tcp).chain(s3).chain(subjects)
     }
 
     /// Returns the access, the name and the path of each granted directory.
@@ -102,6 +108,11 @@ impl Grants {
     /// Returns the secrets that the plugin may read, and those that only the host reads, for TLS.
     pub fn used_secrets(&self) -> BTreeSet<&String> {
         self.secrets.iter().chain(self.tcp.iter().flat_map(|grant| grant.options.secrets())).collect()
+    }
+
+    /// True if a source or sink may send HTTP requests.
+    pub fn allows_requests(&self) -> bool {
+        !self.http.is_empty() || !self.s3.is_empty()
     }
 
     /// True if the subject is granted.
@@ -124,7 +135,7 @@ impl Grants {
     /// Adds the grants of `other`. If both have a file or directory of the same name, or options for the same
     /// host, those of `other` are used.
     pub fn add(&mut self, other: Self) {
-        let Self { secrets, files, read, write, http, tcp, subjects } = other;
+        let Self { secrets, files, read, write, http, tcp, s3, subjects } = other;
         self.secrets.extend(secrets);
         self.files.extend(files);
         self.read.retain(|name, _| !write.contains_key(name));
@@ -134,6 +145,7 @@ impl Grants {
         self.http.extend(http);
         self.tcp.retain(|own| !tcp.iter().any(|new| new.contradicts(own)));
         self.tcp.extend(tcp);
+        self.s3.extend(s3);
         self.subjects.extend(subjects);
     }
 
@@ -264,9 +276,9 @@ impl Capability {
             Self::Positions => kind == Some(RunnerKind::Source),
             // A plugin that may reach other hosts may need secrets for authentication. Each secret must still be granted
             // by name.
-            Self::Secrets => !grants.secrets.is_empty() || !grants.http.is_empty() || !grants.tcp.is_empty(),
+            Self::Secrets => !grants.secrets.is_empty() || grants.allows_requests() || !grants.tcp.is_empty(),
             Self::Files => !grants.files.is_empty(),
-            Self::Http => !grants.http.is_empty(),
+            Self::Http => grants.allows_requests(),
             Self::Tcp => !grants.tcp.is_empty(),
             Self::Directories => grants.directories().next().is_some(),
         }

@@ -21,11 +21,12 @@ mod connect;
 mod early_response;
 mod exchange;
 pub(crate) mod request;
+mod s3;
 mod share;
 mod tcp;
 mod tls;
 
-use std::net::{IpAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,7 @@ use tokio::sync::Semaphore;
 use wasmtime_wasi_http::{Error, RequestOptions};
 
 pub use calls::given::GivenAnswer;
+pub use s3::{S3Answer, S3Request, S3Store};
 pub use tls::TrustError;
 
 use crate::limits::HTTP_REQUESTS_CEILING;
@@ -42,6 +44,7 @@ use share::Shares;
 use tls::Tls;
 
 pub(crate) use exchange::{Call, Exchanged, STOPPING};
+pub(crate) use s3::S3_HOST;
 pub(crate) use share::Share;
 pub(crate) use tcp::{TcpConnection, TcpError};
 pub(crate) use tls::TlsSetupError;
@@ -132,6 +135,9 @@ pub struct HttpClient {
     shares: Shares,
     pub(crate) callers: calls::Callers,
     resolver: Arc<dyn Resolve>,
+    s3: Option<Arc<dyn S3Store>>,
+    /// Set if the node has a role in a cloud.
+    role_addresses: Option<Arc<[SocketAddr]>>,
 }
 
 impl HttpClient {
@@ -140,6 +146,13 @@ impl HttpClient {
     pub fn new(ca_file: Option<&Path>, private_networks: bool) -> Result<Self, TrustError> {
         let configured = ca_file.map(tls::read_trust).transpose()?;
         Ok(Self::trusting(configured.unwrap_or_default(), private_networks))
+    }
+
+    /// Sets the addresses that issue the keys of the node's role, if it has one. No grant then reaches them, or any
+    /// metadata service.
+    #[must_use]
+    pub fn with_role_addresses(self, addresses: Option<Vec<SocketAddr>>) -> Self {
+        Self { role_addresses: addresses.map(Into::into), ..self }
     }
 
     /// Returns the limits of one plugin, which all of its instances share.
@@ -158,6 +171,8 @@ impl HttpClient {
             shares: Shares::default(),
             callers: calls::Callers::default(),
             resolver: Arc::new(SystemResolver),
+            s3: None,
+            role_addresses: None,
         }
     }
 }

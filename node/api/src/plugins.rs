@@ -229,6 +229,9 @@ pub struct Grants {
     /// Hosts and ports to which the plugin may connect, such as `tcp://db:5432`, or `tls://db:5432` to demand TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tcp: Vec<String>,
+    /// Folders that the plugin may use with the node's credentials, such as `s3://lake/raw/`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub s3: Vec<String>,
     /// Subjects of the schema registry that the plugin may read: `NAME` or `PREFIX*`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub subjects: BTreeSet<String>,

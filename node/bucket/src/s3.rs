@@ -182,3 +182,56 @@ impl HttpService for Connector {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::settings::Settings;
+
+    /// Returns a bucket whose store answers with an error, and reads no body.
+    fn refusing(status: u16, code: &'static str) -> S3Bucket {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut settings = Settings::default();
+        settings.set("s3.endpoint", &format!("http://{}", listener.local_addr().unwrap()));
+        settings.set("AWS_ACCESS_KEY_ID", "id");
+        settings.set("AWS_SECRET_ACCESS_KEY", "secret");
+        let xml = format!("<Error><Code>{code}</Code><Token-0>hunter2</Token-0></Error>");
+        let answer = format!(
+            "HTTP/1.1 {status} No\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{xml}",
+            xml.len()
+        );
+        std::thread::spawn(move || {
+            for mut socket in listener.incoming().map_while(Result::ok) {
+                BufReader::new(&socket).lines().map_while(Result::ok).find(String::is_empty);
+                let _ = socket.write_all(answer.as_bytes());
+            }
+        });
+        S3Bucket::new(&"s3://b/p".parse().unwrap(), S3Client::new(&settings).unwrap(), None).unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_a_missing_key_is_a_missing_object() {
+        let get = async |status, code| refusing(status, code).get("k", 9..u64::MAX).await;
+        assert_eq!(
+            get(404, "NoSuchKey").await,
+            Err(BucketError::Missing { object: "s3://b/p/k".to_owned() })
+        );
+        assert!(matches!(get(404, "NoSuchBucket").await, Err(BucketError::Failed { .. })));
+        assert!(matches!(get(404, "").await, Err(BucketError::Failed { .. })));
+        assert_eq!(get(416, "InvalidRange").await, Ok(Bytes::new()));
+        assert_eq!(refusing(404, "NoSuchKey").delete("k").await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn a_large_upload_that_is_refused_early_shows_the_reason() {
+        let error = refusing(403, "AccessDenied")
+            .put("k", vec![vec![0; 32 << 20].into()])
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains("403 AccessDenied") && !error.contains("hunter2"), "{error}");
+    }
+}

@@ -6,10 +6,11 @@ use millstream_api::{logs, plugins};
 use millstream_runtime::grants::Grants;
 use millstream_runtime::plugin::{LineOrigin, LogLine};
 
-pub fn grants(Grants { secrets, files, read, write, http, tcp, subjects }: Grants) -> plugins::Grants {
+pub fn grants(Grants { secrets, files, read, write, http, tcp, s3, subjects }: Grants) -> plugins::Grants {
     let http = http.iter().map(ToString::to_string).collect();
     let tcp = tcp.iter().map(ToString::to_string).collect();
-    plugins::Grants { secrets, files, read, write, http, tcp, subjects }
+    let s3 = s3.iter().map(ToString::to_string).collect();
+    plugins::Grants { secrets, files, read, write, http, tcp, s3, subjects }
 }
 
 pub(crate) fn log_line(LogLine { seq, time_ms, level, origin, text }: LogLine) -> logs::LogLine {

@@ -6,7 +6,7 @@ use millstream_api::acls::{
     AclEntry, AclOutcomes, AclSelection, PatternType, ResourcePattern, ResourceType, SelectedPatterns,
 };
 use millstream_broker::security::acl::{AclFilter, PatternFilter, WILDCARD};
-use millstream_runtime::grants::{HostGrant, TcpGrant};
+use millstream_runtime::grants::{HostGrant, S3Url, TcpGrant};
 
 use super::extract::JsonBody;
 use super::{AdminParts, Answer, Refused, refused, unprocessable};
@@ -47,6 +47,10 @@ fn check_name(pattern: &ResourcePattern) -> Result<(), String> {
         }
         ResourceType::File if name.starts_with('/') || name.contains("//") || name.split('/').any(is_odd) => {
             "write the file's path below its directory of plugin.files.dirs, like shop/prices.csv"
+        }
+        ResourceType::Host if name.starts_with(S3Url::SCHEME) => {
+            let usual = name.parse::<S3Url>().map_err(|error| error.to_string())?.to_string();
+            return if usual == name { Ok(()) } else { Err(format!("write the folder as {usual}")) };
         }
         ResourceType::Host if is_literal => {
             let usual = match name.starts_with("tcp://") || name.starts_with("tls://") {

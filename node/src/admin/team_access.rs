@@ -90,6 +90,7 @@ pub(super) fn permit_grants(node: &AdminParts, caller: &Caller, grants: &Grants)
         .iter()
         .map(ToString::to_string)
         .chain(grants.tcp.iter().flat_map(TcpGrant::hosts))
+        .chain(folder_names(node, grants))
         .collect();
     let resources = (grants.used_secrets().into_iter().map(|name| Resource::Secret(name)))
         .chain(files.iter().map(|name| Resource::File(name)))
@@ -136,19 +137,32 @@ fn permit_subjects(
 /// Returns the name of each granted directory, and the names below it that an entry denies to somebody: a directory
 /// gives access to all its files.
 fn directory_names(node: &AdminParts, grants: &Grants) -> Vec<(Access, String)> {
-    let filter = AclFilter { resource_type: Some(ResourceType::File), ..AclFilter::EVERYTHING };
     let mut names = Vec::new();
     for (access, _, path) in grants.directories() {
         let directory = node.pipelines.directory_name(access, path);
-        // A worker has no entries.
-        let acls = node.broker.own().map(|broker| broker.acls(&filter)).unwrap_or_default();
-        let denials = acls.into_iter().filter(|acl| acl.rule.permission == Permission::Deny);
-        let denied = denials.map(|acl| acl.pattern.name);
+        let denied = denied_names(node, ResourceType::File);
         let below = denied.filter(|name| directory == "/" || name.starts_with(&directory));
         names.extend(below.map(|name| (access, name)));
         names.push((access, directory));
     }
     names
+}
+
+/// The same for folders in S3.
+fn folder_names(node: &AdminParts, grants: &Grants) -> Vec<String> {
+    let mut names = Vec::new();
+    for folder in grants.s3.iter().map(ToString::to_string) {
+        names.extend(denied_names(node, ResourceType::Host).filter(|name| name.starts_with(&folder)));
+        names.push(folder);
+    }
+    names
+}
+
+fn denied_names(node: &AdminParts, of_type: ResourceType) -> impl Iterator<Item = String> {
+    let filter = AclFilter { resource_type: Some(of_type), ..AclFilter::EVERYTHING };
+    // A worker has no entries.
+    let acls = node.broker.own().map(|broker| broker.acls(&filter)).unwrap_or_default();
+    acls.into_iter().filter(|acl| acl.rule.permission == Permission::Deny).map(|acl| acl.pattern.name)
 }
 
 /// Returns the permissions for ingests and views, which affect the other users of their topics. An ingest can change

@@ -9,7 +9,7 @@ use millstream_api::plugins::{
 };
 use millstream_base::gather::Gather as _;
 use millstream_pipelines::{PipelineError, Version, Versions, WaitingVersion, to_api};
-use millstream_runtime::grants::{Grants, HostGrant, TcpGrant};
+use millstream_runtime::grants::{Grants, HostGrant, S3Url, TcpGrant};
 use millstream_runtime::stage::plugin_principal;
 
 use super::extract::{JsonBody, Path};
@@ -139,12 +139,14 @@ fn listed_version(version: Version) -> plugins::Version {
 }
 
 fn parse_grants(grants: plugins::Grants) -> Result<Grants, Refused> {
-    let plugins::Grants { secrets, files, read, write, http, tcp, subjects } = grants;
+    let plugins::Grants { secrets, files, read, write, http, tcp, s3, subjects } = grants;
     let http = http.iter().map(|host| host.parse::<HostGrant>()).collect::<Result<_, _>>();
     let http = http.map_err(|error| unprocessable(format!("grants.http: {error}")))?;
     let tcp = tcp.iter().map(|host| host.parse::<TcpGrant>()).collect::<Result<_, _>>();
     let tcp = tcp.map_err(|error| unprocessable(format!("grants.tcp: {error}")))?;
-    Ok(Grants { secrets, files, read, write, http, tcp, subjects })
+    let s3 = s3.iter().map(|folder| folder.parse::<S3Url>()).collect::<Result<_, _>>();
+    let s3 = s3.map_err(|error| unprocessable(format!("grants.s3: {error}")))?;
+    Ok(Grants { secrets, files, read, write, http, tcp, s3, subjects })
 }
 
 /// Returns the refusal if the client may not run code with the topics and grants of a plugin. The gate has checked the

@@ -12,6 +12,8 @@ use crate::columns::{Columns, OTHER};
 /// The node sends requests of up to 16 MiB. The rest is for data that grows when it is encoded.
 pub(crate) const ROLL_BYTES_MAX: usize = 15 * 1024 * 1024;
 const PREFIX_BYTES_MAX: usize = 400;
+/// The node signs the requests to this host, and sends them to its own store.
+const NODE_STORE: &str = "s3.invalid";
 
 /// The configuration of `builtin:s3`.
 #[derive(Deserialize, ConfigSchema)]
@@ -27,15 +29,18 @@ pub(crate) struct Config {
     /// The place of the bucket in URLs. Default: `path` with an `endpoint` or a dot in the bucket's name, otherwise
     /// `virtual-host`.
     style: Option<Style>,
-    /// The id of the access key: a text, or {secret: NAME}.
+    /// The id of the access key: a text, or {secret: NAME}. Without keys, the sink needs the grant `s3`, and uses
+    /// the store, the region and the credentials of the node.
     #[schema(Any)]
-    pub(crate) access_key: Credential,
+    pub(crate) access_key: Option<Credential>,
     /// {secret: NAME}: the secret access key. It is read for each request.
     #[schema(Any)]
-    pub(crate) secret_key: Credential,
+    pub(crate) secret_key: Option<Credential>,
     /// {secret: NAME}: the token of temporary credentials. It is read for each request.
     #[schema(Any)]
     pub(crate) session_token: Option<Credential>,
+    /// The id or ARN of the KMS key with which the store encrypts the objects (SSE-KMS). Default: the bucket's setting.
+    pub(crate) kms_key_id: Option<String>,
     /// The folder of the bucket below which the sink writes everything. Default: the whole bucket.
     #[serde(default)]
     prefix: String,
@@ -192,6 +197,13 @@ impl Config {
     }
 
     pub(crate) fn address(&self) -> Result<Address, String> {
+        if self.access_key.is_none() {
+            return Ok(Address {
+                scheme: "https",
+                host: NODE_STORE.to_owned(),
+                path: format!("/{}", self.bucket),
+            });
+        }
         let aws = format!("https://s3.{}.amazonaws.com", self.region);
         let endpoint = self.endpoint.as_ref().unwrap_or(&aws).trim_end_matches('/').to_ascii_lowercase();
         let (scheme, host) = match endpoint.split_once("://") {
@@ -222,8 +234,22 @@ impl Config {
         if !is_made_of(&self.region, "-_") {
             return Err("`region` must be a name like eu-west-1".to_owned());
         }
+        if self.access_key.is_some() != self.secret_key.is_some() {
+            return Err("write both `access_key` and `secret_key`, or neither and the grant `s3`".to_owned());
+        }
+        let names_store = self.endpoint.is_some() || self.style.is_some() || self.region != default_region();
+        if self.access_key.is_none() && (names_store || self.session_token.is_some()) {
+            return Err(
+                "`endpoint`, `region`, `style` and `session_token` need `access_key` and `secret_key`: \
+                        without keys, the node's s3.endpoint and s3.region apply"
+                    .to_owned(),
+            );
+        }
+        if self.kms_key_id.as_ref().is_some_and(|key| !is_made_of(key, ":/-_.")) {
+            return Err("`kms_key_id` must be the id, the alias or the ARN of a key".to_owned());
+        }
         let secrets =
-            [("secret_key", Some(&self.secret_key)), ("session_token", self.session_token.as_ref())];
+            [("secret_key", self.secret_key.as_ref()), ("session_token", self.session_token.as_ref())];
         if let Some((key, _)) = secrets.iter().find(|(_, value)| matches!(value, Some(Credential::Plain(_))))
         {
             return Err(format!(

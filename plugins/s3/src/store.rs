@@ -4,8 +4,11 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use http_endpoint::Backoff;
 use jiff::Timestamp;
+use md5::{Digest as _, Md5};
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::connector;
 use millstream_sdk::run::http::{Request, Response};
@@ -138,12 +141,22 @@ impl<'c> Store<'c> {
 
     /// Sends a request once. A status that is neither one of success nor `expected` is an error.
     fn send(&self, call: Call<'_>, expected: &[u16], timeout: Duration) -> Result<Response> {
-        let response = self.request(call)?.timeout(timeout).body_bytes_max(ANSWER_BYTES_MAX).send()?;
+        let response = match self.request(call)?.timeout(timeout).body_bytes_max(ANSWER_BYTES_MAX).send() {
+            Err(Error::Stop(reason)) if self.config.access_key.is_none() => {
+                let grant = format!("s3: s3://{}/{}", self.config.bucket, self.prefix);
+                return Err(Error::stop(format!(
+                    "without keys, the sink needs the grant `{grant}` ({reason})"
+                )));
+            }
+            sent => sent?,
+        };
         if response.is_success() {
             return Ok(response);
         }
         let xml = String::from_utf8_lossy(response.body());
-        let is_code = |code: &&str| code.len() < 60 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let is_code = |code: &&str| {
+            code.len() < 60 && code.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".:".contains(&byte))
+        };
         let code = elements(&xml, "Code").next().filter(is_code).unwrap_or_default();
         if expected.contains(&response.status()) && code != "NoSuchBucket" {
             return Ok(response);
@@ -159,29 +172,43 @@ impl<'c> Store<'c> {
             true => (path.clone(), list_query(&key)),
             false => (format!("{path}/{key}"), String::new()),
         };
-        let (time, body_sha256) = (signature::time(Timestamp::now()), signature::sha256(call.body));
-        let token = self.config.session_token.as_ref().map(Credential::reveal).transpose()?;
+        let mark = if query.is_empty() { "" } else { "?" };
+        let request =
+            Request::new(call.method, format!("{scheme}://{host}{path}{mark}{query}")).body(call.body);
+        let with = |request: Request, (name, value): (&str, &str)| request.header(name, value);
         let is_put = call.method == "PUT";
+        let kms_key = self.config.kms_key_id.as_deref().filter(|_| is_put);
         let headers = [
             is_put.then_some(("content-type", call.content_type)),
-            Some(("host", host.as_str())),
             (is_put && self.config.conditional_writes).then_some(("if-none-match", "*")),
+            kms_key.map(|_| ("x-amz-server-side-encryption", "aws:kms")),
+            kms_key.map(|key| ("x-amz-server-side-encryption-aws-kms-key-id", key)),
+        ];
+        let (Some(access_key), Some(secret_key)) = (&self.config.access_key, &self.config.secret_key) else {
+            // The node adds the checksum and the signature.
+            return Ok(headers.into_iter().flatten().fold(request, with));
+        };
+        let time = &signature::time(Timestamp::now());
+        let body_sha256 = &signature::sha256(call.body);
+        // A bucket with Object Lock needs a checksum, and all stores know this one.
+        let md5 = is_put.then(|| BASE64_STANDARD.encode(Md5::digest(call.body)));
+        let token = self.config.session_token.as_ref().map(Credential::reveal).transpose()?;
+        let of_signature = [
+            md5.as_deref().map(|md5| ("content-md5", md5)),
+            Some(("host", host.as_str())),
             Some(("x-amz-content-sha256", body_sha256.as_str())),
             Some(("x-amz-date", time.as_str())),
             token.as_deref().map(|token| ("x-amz-security-token", token)),
         ];
-        let headers: Vec<_> = headers.into_iter().flatten().collect();
-        let (method, body_sha256) = (call.method, &*body_sha256);
+        let mut headers: Vec<_> = headers.into_iter().chain(of_signature).flatten().collect();
+        headers.sort_unstable();
         let signed =
-            Signed { method, path: &path, query: &query, headers: &headers, body_sha256, time: &time };
-        let (access_key, secret_key) = (self.config.access_key.reveal()?, self.config.secret_key.reveal()?);
-        let authorization = signed.authorization(&self.config.region, &access_key, &secret_key);
-        let mark = if query.is_empty() { "" } else { "?" };
-        let request = Request::new(method, format!("{scheme}://{host}{path}{mark}{query}"));
+            Signed { method: call.method, path: &path, query: &query, headers: &headers, body_sha256, time };
+        let authorization =
+            signed.authorization(&self.config.region, &access_key.reveal()?, &secret_key.reveal()?);
         // The node sets the header Host.
         let sent = headers.into_iter().filter(|(name, _)| *name != "host");
-        let request = sent.fold(request, |request, (name, value)| request.header(name, value));
-        Ok(request.header("authorization", authorization).body(call.body))
+        Ok(sent.fold(request, with).header("authorization", authorization))
     }
 
     fn failure(&self, call: Call<'_>, response: &Response, code: &str) -> Error {
@@ -191,20 +218,33 @@ impl<'c> Store<'c> {
         let said = format!("the store answers {} to {method} in the bucket {bucket}", answer.trim_end());
         let other_region =
             response.header("x-amz-bucket-region").filter(|found| found != region && found.len() < 40);
+        let uses_node = self.config.access_key.is_none();
         let remedy = match (status, code, other_region) {
+            (501, ..) if self.config.kms_key_id.is_some() => {
+                "check that it has SSE-KMS and If-None-Match".to_owned()
+            }
             (501, ..) if call.method == "PUT" && self.config.conditional_writes => {
                 format!("it has no If-None-Match, {WITHOUT_CONDITIONS}")
             }
             // 409 means that another write to the key is under way. A token may be replaced in a moment.
-            (409, ..) | (_, "RequestTimeout" | "ExpiredToken" | "IncompleteBody", _) => {
+            (409, ..)
+            | (_, "RequestTimeout" | "ExpiredToken" | "IncompleteBody" | "KMS.ThrottlingException", _) => {
                 return Error::retry(said);
             }
             // An answer to HEAD has no body that could name the expired token.
             (400, "", None) if call.method == "HEAD" && self.config.session_token.is_some() => {
                 return Error::retry(format!("{said}: `session_token` may have expired"));
             }
+            (400, "", _) if call.method == "HEAD" && uses_node => return Error::retry(said),
             _ if response.is_retriable() => return Error::retry(said),
             (_, "NoSuchBucket", _) => "create the bucket, or check `bucket`".to_owned(),
+            _ if code.to_ascii_uppercase().starts_with("KMS") => {
+                "check `kms_key_id`, and the policy of the key".to_owned()
+            }
+            (401 | 403, ..) if uses_node => {
+                "check the node's credentials, their policy, and its clock".to_owned()
+            }
+            _ if uses_node => "check the node's s3.region and s3.endpoint".to_owned(),
             (_, "InvalidAccessKeyId", _) => "check `access_key`".to_owned(),
             (_, "SignatureDoesNotMatch", _) => "check `secret_key`".to_owned(),
             (_, "RequestTimeTooSkewed", _) => "set the clock of the node".to_owned(),

@@ -11,6 +11,8 @@ use super::beneath::open_resolved;
 #[derive(Clone)]
 pub struct FileDirs {
     dirs: Arc<[PathBuf]>,
+    /// No file at or below these paths is opened.
+    pub(super) closed: Arc<[PathBuf]>,
     pub(super) may_follow: Arc<MayFollow>,
 }
 
@@ -34,6 +36,8 @@ pub enum FileError {
     Path { path: String },
     #[error("a symbolic link leads from {path:?} to a file that not all users of this path may read")]
     Link { path: String },
+    #[error("{path:?} belongs to the node, which keeps its credentials or its records there")]
+    Closed { path: String },
     #[error("can't open {path:?}: {source}")]
     Open { path: String, source: io::Error },
 }
@@ -46,6 +50,7 @@ impl FileError {
             Self::NoDirs => "this node gives plugins no access to files",
             Self::Elsewhere { .. } => "the file is outside the directories that this node opens to plugins",
             Self::Path { .. } => "the path of the file is empty, or contains \"..\"",
+            Self::Closed { .. } => "the file belongs to the node",
             Self::Link { .. } => "a symbolic link leads to a file that not all users of the link may read",
         };
         format!("{reason}: {}", self.remedy())
@@ -58,6 +63,7 @@ impl FileError {
                 "move the file there, or name its directory in the node's plugin.files.dirs"
             }
             Self::Path { .. } => "give its path below a directory of plugin.files.dirs, without \"..\"",
+            Self::Closed { .. } => "grant another file",
             Self::Link { .. } => "grant the link's target by its own path, or allow these users to read it",
             Self::Open { .. } => {
                 "put the file below a directory of the node's plugin.files.dirs, or correct the path"
@@ -68,7 +74,7 @@ impl FileError {
 
 impl FileDirs {
     pub(super) fn new(dirs: Vec<PathBuf>) -> Self {
-        Self { dirs: dirs.into(), may_follow: Arc::new(|_, _| true) }
+        Self { dirs: dirs.into(), closed: Arc::default(), may_follow: Arc::new(|_, _| true) }
     }
 
     /// Returns a path without its directory, `.` and repeated slashes.
@@ -95,11 +101,19 @@ impl FileDirs {
             let below = if named.is_absolute() { named.strip_prefix(dir).ok() } else { Some(named) };
             let Some(below) = below else { continue };
             match open_resolved(dir, below) {
+                Ok((_, resolved)) if self.is_closed(dir, &resolved) => {
+                    return Err(FileError::Closed { path: path.to_owned() });
+                }
                 Ok((file, resolved)) => return self.check_links(path, &resolved).map(|()| file),
                 Err(source) => error = FileError::Open { path: path.to_owned(), source },
             }
         }
         Err(error)
+    }
+
+    fn is_closed(&self, dir: &Path, resolved: &Path) -> bool {
+        let mut closed = self.closed.iter().filter_map(|path| path.canonicalize().ok());
+        closed.any(|path| dir.canonicalize().is_ok_and(|dir| dir.join(resolved).starts_with(path)))
     }
 
     fn check_links(&self, path: &str, resolved: &Path) -> Result<(), FileError> {

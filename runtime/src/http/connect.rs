@@ -75,6 +75,21 @@ impl HttpClient {
         origin: &Origin,
         requester: Requester,
     ) -> Result<Vec<SocketAddr>, Failure> {
+        let addresses = self.look_up(origin, requester).await?;
+        if addresses.iter().any(|address| self.issues_role(*address)) {
+            let line = format!("connection to {origin} denied: it may hand out the node's own credentials");
+            return Err(Failure { error: Error::DestinationIpProhibited, line: Some(line) });
+        }
+        Ok(addresses)
+    }
+
+    fn issues_role(&self, address: SocketAddr) -> bool {
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        let is_special = AddressScope::of(address.ip()) == AddressScope::Special;
+        self.role_addresses.as_ref().is_some_and(|issuers| is_special || issuers.contains(&address))
+    }
+
+    async fn look_up(&self, origin: &Origin, requester: Requester) -> Result<Vec<SocketAddr>, Failure> {
         let name = match &origin.host {
             // An address is allowed only if a grant contains exactly this address.
             OriginHost::Address(address) => return Ok(vec![SocketAddr::new(*address, origin.port)]),

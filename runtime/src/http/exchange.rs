@@ -62,7 +62,7 @@ impl AbortReason {
 
 type Watch = Pin<Box<dyn Future<Output = AbortReason> + Send>>;
 
-fn watch(stop: CancellationToken, total: Duration) -> Watch {
+pub(super) fn watch(stop: CancellationToken, total: Duration) -> Watch {
     let deadline = Instant::now() + total;
     Box::pin(async move {
         let stopped = async {

@@ -36,6 +36,11 @@ pub(super) fn check_effects(
             "the grant \"tcp\"",
             "the plugin opens no connections",
         ),
+        (
+            !grants.s3.is_empty() && lacks(Capability::Http),
+            "the grant \"s3\"",
+            "the node signs only the HTTP requests of sources and sinks",
+        ),
         (!grants.files.is_empty() && lacks(Capability::Files), "the grant \"files\"", no_files),
         (!grants.read.is_empty() && lacks(Capability::Directories), "the grant \"read\"", no_files),
         (

@@ -169,6 +169,8 @@ fn grants() -> Value {
                 "type": ["object", "null"], "additionalProperties": { "type": "string" } },
             "write": { "description": "Paths of directories to write, below the node's plugin.write.dirs, by the names that the plugin uses for them",
                 "type": ["object", "null"], "additionalProperties": { "type": "string" } },
+            "s3": { "description": "Folders that a source or sink may use with the node's credentials, below the node's plugin.s3.urls: s3://BUCKET/PREFIX",
+                "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },
             "tcp": { "description": "Hosts and ports that the plugin may connect to: HOST:PORT, *.DOMAIN:PORT, or tls://HOST:PORT to demand TLS, with options like ?sslmode=verify-ca&servername=NAME&sslrootcert=SECRET&sslcert=SECRET&sslkey=SECRET",
                 "oneOf": [{ "type": "string" }, { "type": "array", "items": { "type": "string" } }] },
             "http": { "description": "Hosts that the plugin may send requests to: https://HOST, http://HOST:PORT, https://*.DOMAIN",

@@ -130,7 +130,7 @@ impl Session {
 
     /// Resets the state of the instance before another one starts.
     pub(super) fn prepare(&mut self, stop: CancellationToken, plugin: &StagePlugin) {
-        self.rounds = Rounds::new(stop.clone(), !plugin.grants.http.is_empty());
+        self.rounds = Rounds::new(stop.clone(), plugin.grants.allows_requests());
         self.stop = if self.kind() == RunnerKind::Sink { CancellationToken::new() } else { stop };
         self.label = plugin.label().into();
         self.last_poll = 0;

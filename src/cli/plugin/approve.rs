@@ -4,7 +4,7 @@ use clap::Args;
 use millstream_api::plugins::{ApproveRequest, Grants, RejectRequest};
 use millstream_api::route;
 use millstream_base::gather::Gather as _;
-use millstream_runtime::grants::{HostGrant, TcpGrant};
+use millstream_runtime::grants::{HostGrant, S3Url, TcpGrant};
 
 use super::versions::{PluginArgs, report};
 use crate::admin::client::AdminClient;
@@ -54,6 +54,10 @@ pub(crate) struct PluginApproveArgs {
     #[arg(long, value_name = "HOST:PORT")]
     tcp: Vec<TcpGrant>,
 
+    /// Grant to use `s3://BUCKET/PREFIX` with the node's credentials, below the node's plugin.s3.urls; may be repeated
+    #[arg(long, value_name = "URL")]
+    s3: Vec<S3Url>,
+
     /// Grant to read a subject of the schema registry, or all that begin with PREFIX*; may be repeated
     #[arg(long = "subject", value_name = "NAME")]
     subjects: Vec<String>,
@@ -71,6 +75,7 @@ pub(super) fn approve(args: &PluginApproveArgs, output: &mut Output) -> Result<(
         read: args.read.iter().cloned().gather(),
         write: args.write.iter().cloned().gather(),
         http: args.http.iter().map(ToString::to_string).collect(),
+        s3: args.s3.iter().map(ToString::to_string).collect(),
         tcp: args.tcp.iter().map(ToString::to_string).collect(),
     };
     let PluginRejectArgs { of: PluginArgs { connection, name }, version } = &args.waiting;

@@ -255,14 +255,15 @@ pub(super) fn report(
 }
 
 /// Returns the grants as texts, such as "secret token".
-fn grant_texts(Grants { secrets, files, read, write, http, tcp, subjects }: &Grants) -> Vec<String> {
+fn grant_texts(Grants { secrets, files, read, write, http, tcp, s3, subjects }: &Grants) -> Vec<String> {
     let secrets = secrets.iter().map(|name| format!("secret {name}"));
     let files = files.iter().map(|(name, path)| format!("file {name}={path}"));
     let read = read.iter().map(|(name, path)| format!("read {name}={path}"));
     let write = write.iter().map(|(name, path)| format!("write {name}={path}"));
     let subjects = subjects.iter().map(|name| format!("subject {name}"));
     let http = http.iter().chain(tcp).map(|host| format!("host {host}"));
-    secrets.chain(files).chain(read).chain(write).chain(http).chain(subjects).collect()
+    let s3 = s3.iter().map(|folder| format!("folder {folder}"));
+    secrets.chain(files).chain(read).chain(write).chain(http).chain(s3).chain(subjects).collect()
 }
 
 fn short(sha256: &str) -> String {

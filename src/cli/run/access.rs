@@ -90,13 +90,16 @@ pub(super) fn keys<'a>(
             keys.push((key, admitted.join(",")));
         }
     }
+    let folders: BTreeSet<String> = grants().flat_map(|grants| &grants.s3).map(ToString::to_string).collect();
+    let folders: Vec<String> = folders.into_iter().filter(|folder| !folder.contains(',')).collect();
+    keys.extend((!folders.is_empty()).then(|| ("plugin.s3.urls", folders.join(","))));
     keys.push(("plugin.http.private.networks", "true".to_owned()));
     keys.push(("plugin.cores.max", machine_cores().to_string()));
     let secrets = || dirs.iter().map(|dir| dir.join(SECRETS_DIR));
     let secrets = secrets().find(|dir| dir.is_dir()).or_else(|| secrets().next());
     keys.extend(secrets.map(|dir| (SECRETS_KEY, text(&dir))));
     keys.extend(usable_cache().map(|dir| ("plugin.cache.dir", text(&dir))));
-    for key in KEYS_OF_ENVIRONMENT {
+    for key in KEYS_OF_ENVIRONMENT.into_iter().chain(millstream_bucket::KEYS) {
         if let Some(value) = of_environment(key) {
             keys.retain(|(other, _)| *other != key);
             keys.push((key, value));

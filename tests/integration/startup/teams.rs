@@ -304,6 +304,23 @@ fn tls_options_need_the_permissions_for_their_host_and_their_secrets() {
     shared.accepts(&with_tls_options("servername=db"));
 }
 
+fn with_folder(url: &str) -> String {
+    SHOP.replace("file: builtin:filter", &format!("grants: {{s3: '{url}'}}, file: builtin:filter"))
+}
+
+#[test]
+fn a_folder_in_s3_needs_its_permission_and_level_4() {
+    let shared = Shared::start();
+    shared.allow("--host s3://lake/shop/");
+    shared.refuses(&with_folder("s3://lake"), "READ on host s3://lake/");
+    let node = Node::start_with(
+        Settings::default().with("cluster.level.max", "3").with("plugin.s3.urls", "s3://lake"),
+    );
+    let operator = User::at(node.admin().to_string());
+    operator.write("p.yaml", &with_folder("s3://lake/shop"));
+    operator.fails("apply p.yaml", "need cluster level 4");
+}
+
 #[test]
 fn tls_options_need_level_4() {
     let node = Node::start_with(Settings::default().with("cluster.level.max", "3"));

@@ -112,7 +112,7 @@ impl Diagnostics {
         // Only a plugin that reaches another system can leave something behind there.
         let connects = |stage: &StageDefinition| {
             let mut grants = stage.plugins.iter().map(|used| document.grants(&used.name));
-            grants.any(|grants| !grants.tcp.is_empty() || !grants.http.is_empty())
+            grants.any(|grants| !grants.tcp.is_empty() || grants.allows_requests())
         };
         let mut spec = whole.clone();
         spec.stages.retain(|stage| stage.runner.is_some() && is_stopped(&whole, stage) && connects(stage));

@@ -1,4 +1,5 @@
-//! Refuses directories, TCP, TLS options, calls, data files and the functions for connectors while the cluster has brokers that lack them.
+//! Refuses directories, TCP, TLS options, S3, calls, data files and the functions for connectors while
+//! the cluster has brokers that lack them.
 
 use millstream_runtime::grants::{Capability, Grants, TcpGrant};
 use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Validated};
@@ -46,6 +47,9 @@ pub(super) fn check_level(
         let calls = |link: &StagePlugin| link.plugin.makes_calls() || !link.limits.calls.is_default();
         let needed = match has_options(&plugin.grants) || has_options(&document.grants(&plugin.name)) {
             true => Some(("TLS options", LATEST_LEVEL)),
+            false if !plugin.grants.s3.is_empty() || !document.grants(&plugin.name).s3.is_empty() => {
+                Some(("folders in S3", LATEST_LEVEL))
+            }
             false if !plugin.limits.calls.is_default() || own.clone().any(calls) => {
                 Some(("calls", LATEST_LEVEL))
             }

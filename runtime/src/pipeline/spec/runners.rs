@@ -1,6 +1,7 @@
 //! Sources and sinks: parts of a pipeline with plugins that produce or consume records on their own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::str::FromStr;
 
 use millstream_base::gather::Gather as _;
@@ -12,7 +13,7 @@ use super::{
     OnErrorSpec, StageDefinition, check_group, check_name, compression, delivery, entries,
     on_error as on_error_of, plugin_uses, topics_of,
 };
-use crate::grants::{Grants, HostGrantError, RunnerKind};
+use crate::grants::{Grants, RunnerKind};
 use crate::limits::PARALLELISM_MAX;
 use crate::stage::Delivery;
 
@@ -28,6 +29,10 @@ struct HostRemedies {
 const HTTP: HostRemedies = HostRemedies {
     too_many: "grant the domain: \"https://*.DOMAIN\"",
     malformed: "write \"https://HOST\" or \"https://HOST:PORT\"",
+};
+const S3: HostRemedies = HostRemedies {
+    too_many: "grant a folder above them",
+    malformed: "name a folder, like \"s3://lake/raw\"",
 };
 const TCP: HostRemedies = HostRemedies {
     too_many: "grant the domain: \"*.DOMAIN:PORT\"",
@@ -133,18 +138,19 @@ pub(super) fn grants(node: &Node, what: &str, problems: &mut Problems) -> Grants
     let write = paths("write", "directory");
     let http = fields.take("http").map(|node| hosts(node, what, &HTTP, problems)).unwrap_or_default();
     let tcp = fields.take("tcp").map(|node| hosts(node, what, &TCP, problems)).unwrap_or_default();
+    let s3 = fields.take("s3").map(|node| hosts(node, what, &S3, problems)).unwrap_or_default();
     let subjects =
         fields.take("subjects").map(|node| strings(node, &format!("a subject of {what}"), problems));
     let subjects = subjects.into_iter().flatten().map(|(name, _)| name).gather();
     fields.finish(problems);
-    let grants = Grants { secrets, files, read, write, http, tcp, subjects };
+    let grants = Grants { secrets, files, read, write, http, tcp, s3, subjects };
     if let Err(error) = grants.validate() {
         problems.error(node.place, format!("the grants of {what}: {error}"), None);
     }
     grants
 }
 
-fn hosts<Grant: Ord + FromStr<Err = HostGrantError>>(
+fn hosts<Grant: Ord + FromStr<Err: Display>>(
     node: &Node,
     what: &str,
     remedies: &HostRemedies,

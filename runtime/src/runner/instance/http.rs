@@ -14,9 +14,9 @@ use wasmtime_wasi_http::{
 
 use super::{RunnerState, state_mut};
 use crate::environment::Environment;
-use crate::grants::{HostGrant, Origin};
+use crate::grants::{HostGrant, Origin, S3Url};
 use crate::http::{
-    Call, Exchanged, Failure, HEAD_BYTES_MAX, INSTANCE_REQUESTS_MAX, STOPPING, Share, outcome,
+    Call, Exchanged, Failure, HEAD_BYTES_MAX, INSTANCE_REQUESTS_MAX, S3_HOST, STOPPING, Share, outcome,
 };
 use crate::plugin::{GuardedLog, HostState, LogLevel, PluginMetrics, References, StoreData};
 use crate::runner::round::Rounds;
@@ -35,6 +35,7 @@ pub(super) struct Http {
 pub(super) struct Requests {
     environment: Environment,
     granted: BTreeSet<HostGrant>,
+    folders: Arc<BTreeSet<S3Url>>,
     pub(super) references: References,
     pub(super) share: Arc<Share>,
     places: Arc<Semaphore>,
@@ -57,6 +58,7 @@ impl Http {
             share: host.capabilities.environment.http.share(&spec.pipeline, plugin, requests_max),
             environment: host.capabilities.environment.clone(),
             granted: host.capabilities.grants.http.clone(),
+            folders: Arc::new(host.capabilities.grants.s3.clone()),
             references: References::default(),
             places: Arc::new(Semaphore::new(INSTANCE_REQUESTS_MAX)),
             log: Arc::clone(&host.log),
@@ -89,8 +91,10 @@ impl WasiHttpHooks for Requests {
         let client = self.environment.http.clone();
         let (log, metrics) = (Arc::clone(&self.log), Arc::clone(&self.metrics));
         let rounds = self.rounds.clone();
+        let folders = Arc::clone(&self.folders);
         Box::new(async move {
             let sent = match call {
+                Ok(call) if is_for_s3(&call.request) => client.send_to_s3(call, &folders).await,
                 Ok(call) => client.send(call).await,
                 Err(failure) => Err(failure),
             };
@@ -113,6 +117,10 @@ impl WasiHttpHooks for Requests {
     }
 }
 
+fn is_for_s3(request: &Request<WasiBody>) -> bool {
+    request.uri().host() == Some(S3_HOST)
+}
+
 impl Requests {
     fn call(&self, mut request: Request<WasiBody>, options: Option<RequestOptions>) -> Result<Call, Failure> {
         let refused = |why: &str| Error::InternalError(Some(why.to_owned()));
@@ -127,7 +135,7 @@ impl Requests {
             return Err(Error::HttpRequestMethodInvalid.into());
         }
         let origin = Origin::of(request.uri()).ok_or(Error::HttpRequestUriInvalid)?;
-        if !self.granted.iter().any(|granted| granted.allows(&origin)) {
+        if !is_for_s3(&request) && !self.granted.iter().any(|granted| granted.allows(&origin)) {
             let granted: Vec<_> = self.granted.iter().map(HostGrant::to_string).collect();
             let line = format!(
                 "HTTP request to {origin} denied: the pipeline grants http: [{}]",

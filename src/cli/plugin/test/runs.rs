@@ -177,6 +177,7 @@ async fn outcome(
             write,
             http: case.http.clone(),
             tcp: case.tcp.clone(),
+            s3: BTreeSet::new(),
         },
         environment: case
             .calls

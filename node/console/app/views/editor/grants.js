@@ -24,6 +24,7 @@ const KINDS = [
   { key: 'read', need: 'directories', label: 'Directories to read', example: 'NAME=PATH' },
   { key: 'write', need: 'directories', label: 'Directories to write', example: 'NAME=PATH' },
   { key: 'http', need: 'http', label: 'Hosts', example: 'https://HOST' },
+  { key: 's3', need: 'http', label: 'Folders in S3', example: 's3://BUCKET/PREFIX' },
   { key: 'tcp', need: 'tcp', label: 'Ports', example: 'HOST:PORT' },
   { key: 'subjects', need: 'schemas', label: 'Subjects', example: 'NAME' },
 ];
@@ -50,7 +51,7 @@ export function Needs({ needs, grants }) {
     const granted = grantTexts(grants, need);
     if (granted.length > 0) return html`<${Badge} tone="ok">Granted<//> ${granted.join(', ')}`;
     // Requests may need secrets to log in, but each secret must still be granted by its name.
-    if (need === 'secrets' && (grants.http?.length || grants.tcp?.length))
+    if (need === 'secrets' && (grants.http?.length || grants.tcp?.length || grants.s3?.length))
       return html`<span class="muted">None is granted</span>`;
     return html`<${Badge} tone="warning">Needs approval<//>`;
   }
