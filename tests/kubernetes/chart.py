@@ -6,7 +6,7 @@ import re
 import shutil
 
 from checks import equal, run_tests
-from programs import CHART, NAME, NAMESPACE, PACKAGING, VARIANTS, Object, find, helm, refused, render, run
+from programs import CHART, NAME, NAMESPACE, PACKAGING, VARIANTS, WITH_BUCKETS, Object, find, helm, refused, render, run
 
 
 def properties(values: Object) -> dict[str, str]:
@@ -58,6 +58,20 @@ def settings_keep_their_values() -> None:
     equal(expected, [found.get(key) for key in config])
 
 
+def buckets_and_plugins_get_their_settings_and_files() -> None:
+    assert not [key for key in properties({}) if key.startswith(("aws.", "s3.", "backup.", "remote.", "plugin."))]
+    found = properties(WITH_BUCKETS)
+    equal(15, len(found) - len(properties({})))
+    equal(("2592000000", "s3://lake/a,s3://lake/b"), (found["backup.retention.ms"], found["plugin.s3.urls"]))
+    pod = find(render(WITH_BUCKETS), "StatefulSet")["spec"]["template"]["spec"]
+    [container] = pod["containers"]
+    found |= {one["name"]: one.get("value") for one in container["env"]}
+    volumes = {volume["name"] for volume in pod["volumes"]}
+    mounted = tuple(mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] in volumes)
+    for key in ("s3.ca.file", "plugin.http.ca.file", "plugin.secrets.dir", "AWS_WEB_IDENTITY_TOKEN_FILE"):
+        assert found[key].startswith(mounted), key
+
+
 def an_empty_list_of_peers_lets_nobody_in() -> None:
     rules = find(render({"networkPolicy": {"clients": [], "admin": []}}), "NetworkPolicy")["spec"]["ingress"]
     selector = find(render({}), "StatefulSet")["spec"]["selector"]
@@ -73,6 +87,10 @@ def wrong_values_are_refused() -> None:
     monitored = {"serviceMonitor": {"enabled": True}}
     cases: list[tuple[Object, str]] = [
         ({"replicas": 2}, "replicas"),
+        ({"backup": {"url": "bucket/prefix"}}, "url"),
+        ({"backup": {"interval": "1h"}}, "needs backup.url"),
+        ({"aws": {"credentials": "instance", "existingSecret": "keys"}}, "set either"),
+        ({"aws": {"roleArn": "r"}}, "needs aws.credentials=web-identity"),
         ({"replica": 5}, "replica"),
         ({"persistence": {"size": "50"}}, "size"),
         ({"config": {"log": {"retention": {"ms": 1}}}}, "config"),
@@ -108,6 +126,7 @@ if __name__ == "__main__":
             scaling_changes_neither_the_seeds_nor_the_pods,
             another_configuration_replaces_the_pods,
             settings_keep_their_values,
+            buckets_and_plugins_get_their_settings_and_files,
             an_empty_list_of_peers_lets_nobody_in,
             an_existing_secret_makes_rendering_repeatable,
             wrong_values_are_refused,

@@ -87,7 +87,8 @@ class Kubernetes:
             files, mode = {key: text.encode() for key, text in texts.items()}, 0o644
         else:
             data, mode = self.secrets[volume["secret"]["secretName"]], volume["secret"]["defaultMode"]
-            files = {item["path"]: base64.b64decode(data[item["key"]]) for item in volume["secret"]["items"]}
+            items = volume["secret"].get("items") or [{"key": key, "path": key} for key in data]
+            files = {item["path"]: base64.b64decode(data[item["key"]]) for item in items}
         # The files belong to root, and lie behind links.
         hidden = self.machine.make_directory(f"{place}/..data", 0o2755, group)
         for key, content in files.items():
@@ -106,6 +107,8 @@ class Kubernetes:
         variables: dict[str, str] = {}
         for one in spec["env"]:
             value = expand(one["value"], variables) if "value" in one else None
+            if secret := one.get("valueFrom", {}).get("secretKeyRef"):
+                value = base64.b64decode(self.secrets[secret["name"]][secret["key"]]).decode()
             variables[one["name"]] = value or fields[one["valueFrom"]["fieldRef"]["fieldPath"]]
         mounts = [
             (self.volume(index, one["name"], context["fsGroup"]), one["mountPath"], one.get("readOnly", False))

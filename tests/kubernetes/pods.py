@@ -8,10 +8,11 @@ import shlex
 import shutil
 from pathlib import Path
 
+from certificates import Certificates
 from checks import IS_GATE, equal, eventually, run_tests
 from containers import OUTSIDE, Container, Machine
 from kubelet import Kubernetes
-from programs import NAME, NAMESPACE, Object, attempt, find, helm, refused, run
+from programs import NAME, NAMESPACE, WITH_BUCKETS, Object, attempt, find, helm, refused, run
 
 LOGIN = ("login", "--password-file", "/etc/millstream/secrets/admin-password")
 SETTINGS = ("--client-config", "/client/client.conf", "-X", "ssl.ca.location=/client/ca.crt")
@@ -196,11 +197,35 @@ def a_cluster_runs_without_security(machine: Machine) -> None:
         orders.clients[0][0].run("cluster", "status", "--admin", f"{NAME}.{NAMESPACE}.svc:9644")
 
 
+def pipelines_get_the_secrets_and_folders_of_the_values(machine: Machine) -> None:
+    values = WITH_BUCKETS | {"security": {"enabled": False}, "aws": {"existingSecret": "keys"}}
+    with Kubernetes(machine, values) as cluster:
+        authority = Certificates(machine.make_directory("volumes/ca", 0o700)).directory / "root.crt"
+        cluster.secrets["ca"] = {"ca.crt": base64.b64encode(authority.read_bytes()).decode()}
+        cluster.secrets["keys"] = {"AWS_ACCESS_KEY_ID": "YQ==", "AWS_SECRET_ACCESS_KEY": "YQ=="}
+        cluster.secrets["connectors"] = {"password": "YQ=="}
+        for index in (0, 1, 2):
+            cluster.start(index)
+        cluster.wait_until_ready()
+        grants = {"secrets": "password", "s3": "s3://lake/a/orders"}
+        pipeline = {
+            "pipeline": "lake",
+            "topics": {"orders": {"partitions": 1}},
+            "plugins": {"out": {"file": "builtin:s3", "config": {"bucket": "lake"}, "grants": grants}},
+            "sinks": {"out": {"from": "orders", "plugin": "out"}},
+        }
+        (cluster.claim(0) / "lake.yaml").write_text(json.dumps(pipeline))
+        cluster.pods[0].run("plan", "/var/lib/millstream/lake.yaml")
+        # No store runs. The node gets this far only with its keys.
+        refused(cluster.pods[0].attempt("backup", "list"), "https://127.0.0.1:9000 does not answer")
+
+
 if __name__ == "__main__":
     long_tests = [
         records_survive_restarts_an_empty_volume_and_scaling,
         an_existing_secret_is_replaced_in_three_rolling_restarts,
         a_cluster_runs_without_security,
+        pipelines_get_the_secrets_and_folders_of_the_values,
     ]
     with Machine() as the_machine:
         run_tests([pods_form_a_cluster_for_clients_inside_and_outside, *([] if IS_GATE else long_tests)], the_machine)

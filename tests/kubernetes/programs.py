@@ -48,6 +48,20 @@ def find(objects: list[Object], kind: str, name: str = NAME) -> Object:
 
 
 # Together, these values use each branch of the templates.
+WITH_BUCKETS: Object = {
+    "backup": {"url": "s3://b/prod", "interval": "6h", "retention": 2592000000},
+    "tieredStorage": {"url": "s3://b/prod"},
+    "s3": {"region": "eu-west-1", "endpoint": "https://127.0.0.1:9000", "kmsKeyId": "alias/k", "caSecret": "ca"},
+    "aws": {"credentials": "web-identity", "roleArn": "arn:aws:iam::123456789012:role/r"},
+    "plugins": {
+        "existingSecret": "connectors",
+        "privateNetworks": True,
+        "caSecret": "ca",
+        "readDirs": ["/tmp"],
+        "writeDirs": ["/tmp"],
+        "s3Urls": ["s3://lake/a", "s3://lake/b"],
+    },
+}
 VARIANTS: list[Object] = [
     {},
     {
@@ -57,6 +71,7 @@ VARIANTS: list[Object] = [
     },
     {
         "replicas": 5,
+        "aws": {"existingSecret": "keys"},
         "image": {"repository": "registry.example.org/millstream", "digest": "sha256:" + "0" * 64},
         "imagePullSecrets": [{"name": "registry"}],
         "security": {"existingSecret": "mine", "clusterSecretKeys": ["new", "old"], "extraNames": ["*.example.org"]},
@@ -90,4 +105,5 @@ VARIANTS: list[Object] = [
         "serviceMonitor": {"enabled": True},
         "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None},
     },
+    WITH_BUCKETS,
 ]

@@ -38,6 +38,48 @@ persistence:
   # By default, the cluster's default class.
   storageClass: ""
 
+backup:
+  # s3://BUCKET/PREFIX, or a directory of extraVolumes that all brokers share.
+  url: ""
+  # The schedule, like 6h. By default, there is none.
+  interval: ""
+  # How long scheduled backups are kept. By default, 7d.
+  retention: ""
+tieredStorage:
+  # As backup.url. Each topic chooses with remote.storage.enable.
+  url: ""
+
+# The store of both, and of plugins.s3Urls: see docs/guides/aws.md.
+s3:
+  region: ""
+  # By default, AWS.
+  endpoint: ""
+  # The key for SSE-KMS.
+  kmsKeyId: ""
+  # A Secret whose key `ca.crt` has the store's certificate authority.
+  caSecret: ""
+aws:
+  # web-identity (IRSA: annotate the serviceAccount), container (Pod Identity), or instance. By default, no role is used.
+  credentials: ""
+  # Without a role: a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  existingSecret: ""
+  # For web-identity without the webhook of EKS: the chart mounts a token for this role.
+  roleArn: ""
+
+# The resources that pipelines may grant to plugins.
+plugins:
+  # A Secret. Each of its keys is a secret of that name, and changes need no restart.
+  existingSecret: ""
+  # Lets granted host names stand for private addresses, as those of Services do.
+  privateNetworks: false
+  # A Secret whose key `ca.crt` has further certificate authorities.
+  caSecret: ""
+  # Directories of extraVolumeMounts to read and to write.
+  readDirs: []
+  writeDirs: []
+  # Folders like s3://BUCKET/PREFIX, to use with the brokers' credentials.
+  s3Urls: []
+
 # A listener for clients outside of Kubernetes. Each broker gets a Service of its own.
 external:
   enabled: false

@@ -94,6 +94,28 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end }}
 
+{{/* The Secrets for buckets and plugins, by their directories below /etc/millstream. */}}
+{{- define "millstream.optionalSecrets" -}}
+{{- range $volume, $secret := dict "s3-ca" .Values.s3.caSecret "plugin-ca" .Values.plugins.caSecret "plugin-secrets" .Values.plugins.existingSecret }}
+{{- if $secret }}
+{{ $volume }}: {{ quote $secret }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses values about buckets that would have no effect. */}}
+{{- define "millstream.checkBuckets" -}}
+{{- if and .backup.interval (not .backup.url) (not (get .config "backup.url")) -}}
+{{- fail "backup.interval needs backup.url" -}}
+{{- end -}}
+{{- if and .aws.existingSecret (not (has .aws.credentials (list "" "environment"))) -}}
+{{- fail "set either aws.existingSecret or aws.credentials" -}}
+{{- end -}}
+{{- if and .aws.roleArn (ne .aws.credentials "web-identity") -}}
+{{- fail "aws.roleArn needs aws.credentials=web-identity" -}}
+{{- end -}}
+{{- end }}
+
 {{/* The configuration that all brokers share. It does not depend on their number, so scaling restarts none. */}}
 {{- define "millstream.properties" -}}
 {{- $name := include "millstream.name" . -}}
@@ -119,9 +141,31 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $_ := set $own "listener.security.protocol.map" (printf "INSIDE:%s,OUTSIDE:%s" $protocol $protocol) -}}
 {{- $_ := set $own "config.providers.outside.class" "org.apache.kafka.common.config.provider.FileConfigProvider" -}}
 {{- end -}}
+{{- include "millstream.checkBuckets" .Values -}}
+{{- range $key, $value := dict
+  "backup.url" .Values.backup.url
+  "backup.interval.ms" .Values.backup.interval
+  "backup.retention.ms" .Values.backup.retention
+  "remote.log.storage.url" .Values.tieredStorage.url
+  "s3.region" .Values.s3.region
+  "s3.endpoint" .Values.s3.endpoint
+  "s3.sse.kms.key.id" .Values.s3.kmsKeyId
+  "s3.ca.file" (and .Values.s3.caSecret "/etc/millstream/s3-ca/ca.crt")
+  "aws.credentials" .Values.aws.credentials
+  "plugin.secrets.dir" (and .Values.plugins.existingSecret "/etc/millstream/plugin-secrets")
+  "plugin.http.private.networks" .Values.plugins.privateNetworks
+  "plugin.http.ca.file" (and .Values.plugins.caSecret "/etc/millstream/plugin-ca/ca.crt")
+  "plugin.files.dirs" .Values.plugins.readDirs
+  "plugin.write.dirs" .Values.plugins.writeDirs
+  "plugin.s3.urls" .Values.plugins.s3Urls
+-}}
+{{- if or $value (eq (toString $value) "0") -}}
+{{- $_ := set $own $key $value -}}
+{{- end -}}
+{{- end -}}
 {{- range concat (keys $own) (list "node.id" "broker.id" "advertised.listeners" "cluster.join" "cluster.secret.file") -}}
 {{- if hasKey $.Values.config . -}}
-{{- fail (printf "the chart sets %s itself: remove it from config, and see values.yaml for listeners and security" .) -}}
+{{- fail (printf "the chart sets %s itself: remove it from config, and see values.yaml" .) -}}
 {{- end -}}
 {{- end -}}
 {{- if .Values.external.enabled -}}

@@ -1,6 +1,7 @@
 {{- $name := include "millstream.name" . -}}
 {{- $scheme := include "millstream.scheme" . -}}
 {{- $selector := dict "matchLabels" (include "millstream.selector" . | fromYaml) -}}
+{{- $secrets := include "millstream.optionalSecrets" . | fromYaml -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -21,6 +22,10 @@ spec:
       annotations:
         # Brokers read their configuration when they start, so a change has to replace the pods.
         checksum/config: {{ list (include "millstream.properties" .) (pick .Values.external "type" "hosts" "domain" "firstNodePort" "port") | toJson | sha256sum }}
+        {{- with .Values.serviceAccount.annotations }}
+        # EKS gives a pod the role of its account when the pod is created.
+        checksum/account: {{ toJson . | sha256sum }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -85,6 +90,18 @@ spec:
               value: {{ $scheme }}://localhost:9644
             - name: HOME
               value: /tmp
+            {{- if .Values.aws.existingSecret }}
+            {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+            - name: {{ . }}
+              valueFrom: {secretKeyRef: {name: {{ quote $.Values.aws.existingSecret }}, key: {{ . }}}}
+            {{- end }}
+            {{- end }}
+            {{- with .Values.aws.roleArn }}
+            - name: AWS_ROLE_ARN
+              value: {{ quote . }}
+            - name: AWS_WEB_IDENTITY_TOKEN_FILE
+              value: /etc/millstream/aws-token/token
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -111,6 +128,12 @@ spec:
             {{- if .Values.security.enabled }}
             - {name: secrets, mountPath: /etc/millstream/secrets, readOnly: true}
             {{- end }}
+            {{- range $volume, $_ := $secrets }}
+            - {name: {{ $volume }}, mountPath: /etc/millstream/{{ $volume }}, readOnly: true}
+            {{- end }}
+            {{- if .Values.aws.roleArn }}
+            - {name: aws-token, mountPath: /etc/millstream/aws-token, readOnly: true}
+            {{- end }}
             - {name: tmp, mountPath: /tmp}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -129,6 +152,21 @@ spec:
               {{- range append .Values.security.clusterSecretKeys "admin-password" }}
               - {key: {{ quote . }}, path: {{ quote . }}}
               {{- end }}
+        {{- end }}
+        {{- range $volume, $secret := $secrets }}
+        - name: {{ $volume }}
+          secret:
+            secretName: {{ quote $secret }}
+            defaultMode: 288
+            {{- if hasSuffix "-ca" $volume }}
+            items: [{key: ca.crt, path: ca.crt}]
+            {{- end }}
+        {{- end }}
+        {{- if .Values.aws.roleArn }}
+        - name: aws-token
+          projected:
+            sources:
+              - serviceAccountToken: {audience: sts.amazonaws.com, expirationSeconds: 3600, path: token}
         {{- end }}
         - name: tmp
           emptyDir: {sizeLimit: 1Gi}
