@@ -139,6 +139,13 @@ impl Log {
     }
 }
 
+/// Returns the first record of a batch from offset `from` on whose timestamp is at least `timestamp`, or else the first
+/// one with the largest timestamp. Decompresses the batch.
+pub fn record_in(batch: &RecordBatch<'_>, from: Offset, timestamp: Option<i64>) -> Option<RecordAtTime> {
+    search_batch(batch.bytes(), timestamp.map_or(Wanted::Latest, Wanted::From), from, batch.max_timestamp())?
+        .record
+}
+
 /// The record to search for in a batch.
 #[derive(Debug, Clone, Copy)]
 enum Wanted {

@@ -89,7 +89,7 @@ pub const IDENTITY_FILE: &str = "meta.properties";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogNumber(pub u32);
 
-pub use async_read::RecordAtTime;
+pub use async_read::{RecordAtTime, record_in};
 pub use identity::LogDirOwner;
 pub use schema::{FORMAT_VERSION, MalformedRow, SegmentKind};
 pub use whole_batches::whole_batches;

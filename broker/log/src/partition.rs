@@ -27,7 +27,7 @@ use super::in_flight::InFlight;
 use super::leader_epochs::LeaderEpochs;
 use super::producer_states::ProducerStates;
 use super::retention_notes::{PastEnds, UnexpiredBatch};
-use super::schema::Range;
+use super::schema::{Range, decode_checkpoint, encode_checkpoint};
 use super::segment::Segment;
 use super::span::Span;
 use super::state::{Change, LogState};
@@ -247,9 +247,38 @@ impl Log {
 
     /// Returns the bytes of the batches from the log start offset on.
     pub fn size_in_bytes(&self) -> u64 {
+        self.bytes_from(Offset::ZERO)
+    }
+
+    /// Returns the bytes of the batches from an offset on. Within a sealed segment, they are estimated.
+    pub fn bytes_from(&self, offset: Offset) -> u64 {
         let inner = self.inner();
-        let start = inner.state.log_start_offset.0;
+        let start = inner.state.log_start_offset.max(offset).0;
         inner.spans.iter().map(|span| span.live_bytes(start)).sum()
+    }
+
+    /// Returns the offset up to which this replica has compacted the log.
+    pub fn compacted_end(&self) -> Offset {
+        Offset(self.inner().first_dirty_offset)
+    }
+
+    /// Returns the known batches of producers before `offset`, for a replica whose log starts there.
+    pub fn producers_before(&self, offset: Offset) -> Vec<u8> {
+        let mut producer_states = self.producer_states();
+        producer_states.truncate(offset);
+        let state = LogState { log_end_offset: offset, producer_states, ..LogState::default() };
+        encode_checkpoint(&self.tp, &state)
+    }
+
+    /// Takes the result of another replica's [`producers_before`](Self::producers_before), if this log is empty and
+    /// starts there. They reach the disk with the next checkpoint.
+    pub fn adopt_producers(&self, producers: &[u8]) -> bool {
+        let Ok((_, known)) = decode_checkpoint(producers) else { return false };
+        let fits = [self.log_start_offset(), self.next_offset()] == [known.log_end_offset; 2];
+        if fits {
+            self.inner_mut().state.producer_states = known.producer_states;
+        }
+        fits
     }
 
     /// Returns the leader epochs of the flushed records.

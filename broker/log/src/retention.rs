@@ -59,6 +59,13 @@ impl Log {
         }
         self.advance_log_start_offset(start).map(|()| Some(start))
     }
+
+    /// Returns the offset before which the policy deletes records according to the index alone, which is enough for
+    /// records that have a copy elsewhere.
+    pub fn due_before(&self, policy: &RetentionPolicy, now_ms: i64, upper_bound: Offset) -> Option<Offset> {
+        let due = self.inner().due(policy, now_ms, i64::MAX)?;
+        Some(Offset(due.end).min(upper_bound))
+    }
 }
 
 /// Consecutive records that are deleted together.

@@ -27,6 +27,12 @@ impl Log {
         }
     }
 
+    /// Returns a time by which the record before `end` was written. Blocks.
+    pub fn written_ms(&self, end: Offset) -> Option<i64> {
+        let (_, segment) = self.segments_with(&(end.0 - 1..end.0)).pop()?;
+        self.dir.disk.written_ms(&segment.path)
+    }
+
     /// Returns the first of the offsets that may have been written at `since_ms` or later, or else their end.
     pub(super) fn first_written_since(&self, offsets: Range<i64>, since_ms: i64) -> i64 {
         let noted = self.inner().past_ends.0.iter().rfind(|end| end.at_ms < since_ms).copied();
