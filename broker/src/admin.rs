@@ -11,6 +11,7 @@ mod features;
 mod partitions;
 mod quotas;
 mod throttles;
+mod tiered_topics;
 mod voters;
 
 mod health;

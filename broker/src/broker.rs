@@ -22,6 +22,7 @@ use crate::partition::{LocalTopic, LocalTopics, Partition};
 use crate::quotas::ClientQuotas;
 use crate::replication::{Fetchers, Followers};
 use crate::security::{Access, Endpoints};
+use crate::tiering::Tiering;
 use crate::transaction::{TRANSACTIONS_TOPIC, TransactionCoordinator};
 use crate::transaction_peers::TransactionPeers;
 use crate::write_order::WriteOrder;
@@ -39,6 +40,7 @@ pub(crate) struct Broker {
     pub(crate) endpoints: Endpoints,
     pub(crate) problems: OwnProblems,
     pub(crate) topics: Arc<LocalTopics>,
+    pub(crate) tiering: Tiering,
     pub(crate) write_order: Arc<WriteOrder>,
     pub(crate) groups: GroupCoordinator,
     /// Finds the topics of members that subscribe with a pattern.
@@ -59,8 +61,8 @@ pub(crate) struct Broker {
     pub(crate) followers: Arc<Followers>,
     /// Notified to close the connections of all clients.
     pub(crate) hang_up: Notify,
-    /// Notified when topics were deleted, so that their disk space is reclaimed.
-    pub(crate) topics_deleted: Notify,
+    /// Notified when topics or the local copies of tiered records were deleted, so that their disk space is reclaimed.
+    pub(crate) records_deleted: Notify,
     /// Cancelled when the broker begins to stop. Waits end early then.
     pub(crate) stopping: CancellationToken,
 }

@@ -14,6 +14,8 @@
 //! One file, `meta.redb`, holds the vote, the log and the applied state. One OS thread owns the file.
 
 mod apply;
+mod backups;
+mod catalog;
 mod cluster;
 mod command;
 mod configs;
@@ -58,6 +60,10 @@ mod tests;
 mod views;
 mod voters;
 
+pub(crate) use backups::BackupDocument;
+pub use backups::Restored;
+pub(crate) use catalog::BUCKET_LEVEL;
+pub use catalog::{Tier, TierChange};
 pub use command::{
     ADDRESS_BYTES_MAX, CONFIG_VALUE_BYTES_MAX, CONFIGS_MAX, Command, CommandBatch, ConfigResource,
     DOCUMENT_BYTES_MAX, DOCUMENT_NAME_BYTES_MAX, DOCUMENTS_BYTES_MAX, DOCUMENTS_MAX, Election, MEMBERS_MAX,

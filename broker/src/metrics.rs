@@ -1,5 +1,6 @@
 //! The broker's metrics. Their registry is passed as an argument.
 
+mod bucket;
 mod disks;
 mod groups;
 mod hooks;
@@ -18,6 +19,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
+pub(crate) use self::bucket::BucketMetrics;
 use self::disks::DiskMetrics;
 use self::groups::GroupMetrics;
 pub(crate) use self::groups::{GroupLag, LagTotals};
@@ -65,6 +67,7 @@ pub(crate) struct BrokerMetrics {
     pub(crate) views: HookMetrics,
     pub(crate) topics: TopicMetrics,
     pub(crate) groups: GroupMetrics,
+    pub(crate) bucket: BucketMetrics,
     /// This and the next two count partitions of the whole cluster: each broker shows the same numbers.
     pub(crate) without_leader: Gauge,
     pub(crate) under_replicated: Gauge,
@@ -99,6 +102,7 @@ impl BrokerMetrics {
             views: HookMetrics::new(registry, "view"),
             topics: TopicMetrics::new(registry),
             groups: GroupMetrics::new(registry),
+            bucket: BucketMetrics::new(registry),
             without_leader: registry.metric(
                 "cluster_partitions_without_leader",
                 "Partitions of the cluster that have no leader: they can't be read or written",

@@ -29,6 +29,7 @@ mod replica;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod transaction;
 mod uncommitted_markers;
 mod unknown_partition;
@@ -64,7 +65,7 @@ use crate::config::TopicConfig;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use crate::log::error::StorageError;
 use crate::log::partition::{Log, LogListener};
-use crate::metadata::PartitionImage;
+use crate::metadata::{PartitionImage, Tier};
 
 /// Interval between checks whether all replicas in sync have deleted the records.
 const DELETED_INTERVAL: Duration = Duration::from_millis(2);
@@ -105,6 +106,7 @@ pub enum DeleteRecordsError {
 /// The range of offsets that clients may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
+    /// With tiered storage, this may be before the start of the log.
     pub log_start: Offset,
     pub high_watermark: Offset,
     /// The last stable offset: the exclusive end for read_committed.
@@ -131,6 +133,7 @@ struct State {
     producers: Producers,
     waiters: FetchWaiters,
     config: Arc<TopicConfig>,
+    tier: Arc<Tier>,
     is_deleted: bool,
 }
 
@@ -147,6 +150,7 @@ impl Partition {
         log: Arc<Log>,
         image: &PartitionImage,
         config: Arc<TopicConfig>,
+        tier: Arc<Tier>,
         clock: SharedClock,
     ) -> Arc<Self> {
         // The high watermark is not stored. A new leader derives it from its followers.
@@ -156,6 +160,7 @@ impl Partition {
             producers: Producers::new(log.producer_states()),
             waiters: FetchWaiters::default(),
             config: Arc::clone(&config),
+            tier,
             is_deleted: false,
         };
         let partition = Arc::new(Self {
@@ -212,10 +217,12 @@ impl Partition {
     /// Returns the range that clients may read, as far as this replica knows.
     pub fn bounds(&self) -> Bounds {
         let state = self.state();
-        let log_start = self.log.log_start_offset();
+        let local_start = self.log.log_start_offset();
+        let log_start = state.start(local_start);
+        let committed = local_start.max(log_start);
         // A follower may know that records are committed before it has them on its disk.
-        let high_watermark = state.role.high_watermark().min(self.log.log_end_offset()).max(log_start);
-        let last_stable = state.producers.last_stable_offset(log_start, high_watermark);
+        let high_watermark = state.role.high_watermark().min(self.log.log_end_offset()).max(committed);
+        let last_stable = state.producers.last_stable_offset(committed, high_watermark);
         Bounds { log_start, high_watermark, last_stable }
     }
 
@@ -293,7 +300,7 @@ impl Partition {
         while !self.is_deleted_everywhere(before)? {
             tokio::time::sleep(DELETED_INTERVAL).await;
         }
-        Ok(self.log.log_start_offset())
+        Ok(self.bounds().log_start)
     }
 
     fn is_deleted_everywhere(&self, before: Offset) -> Result<bool, DeleteRecordsError> {
@@ -392,6 +399,9 @@ impl State {
 
     /// Makes this replica the leader. Its first offset is the end of its log.
     fn lead(&mut self, partition: &Partition, image: &PartitionImage) {
+        if self.skip_to_tier(partition, image) {
+            return;
+        }
         let min_insync = usize::try_from(self.config.min_insync_replicas).unwrap_or(0);
         let (next, flushed) = (partition.log.next_offset(), partition.log.log_end_offset());
         let committed = self.role.high_watermark().max(partition.log.log_start_offset()).min(flushed);
@@ -433,6 +443,7 @@ impl LogListener for Listener {
                 if follower.has_more_to_read(log_end_offset) {
                     state.waiters.wake_all();
                 }
+                state.end_skip(&partition);
             }
         }
     }

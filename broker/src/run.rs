@@ -55,6 +55,7 @@ pub use crate::api::HttpCaller;
 use crate::api::Peer;
 use crate::blocking::blocking;
 use crate::broker::Broker;
+use crate::bucket::{BucketError, SharedBucket};
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, HostPort, INTER_BROKER};
 use crate::coordinator::LocalLog;
@@ -69,6 +70,7 @@ use crate::partition::LocalTopics;
 use crate::quotas::ClientQuotas;
 use crate::replication::{Fetchers, Followers, keep_isr};
 use crate::security::{Access, Endpoints, ListenerError};
+use crate::tiering::Tiering;
 use crate::transaction::{TRANSACTIONS_TOPIC, TransactionConfig, TransactionCoordinator};
 use crate::transaction_peers::{Markers, TransactionPeers};
 use crate::write_order::WriteOrder;
@@ -108,6 +110,8 @@ pub enum StartError {
     Level(String),
     #[error("{0}")]
     Seeds(String),
+    #[error("{key}: {error}")]
+    Bucket { key: &'static str, error: BucketError },
     #[error("can't create the first user")]
     FirstUser(#[source] AccessError),
     #[error(
@@ -159,6 +163,7 @@ impl RunningBroker {
     ) -> BoxFuture<'a, Result<Self, StartError>> {
         Box::pin(async move {
             let config = Arc::new(config);
+            let bucket = open_buckets(&config, &hooks)?;
             let clients = BoundListener::open_all(&config, listeners.clients, &clock).await?;
             let address = clients[0].listener.local_addr().map_err(StartError::Listener)?;
             let endpoint = clients[0].endpoint(&config);
@@ -166,63 +171,9 @@ impl RunningBroker {
                 join_cluster(&config, &clock, registry, endpoint, &hooks, listeners.brokers, starting);
             let (metadata, peers, dirs) = joining.await?;
             listeners::publish(&metadata, &clients).await?;
-            let topics = Arc::new(LocalTopics::new(
-                dirs,
-                Arc::clone(&config),
-                metadata.managed_topics(),
-                Arc::clone(&clock),
-            ));
-            let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
-            let (decompression, metrics) = (Decompression::default(), Arc::new(BrokerMetrics::new(registry)));
-            let response_bytes = usize::try_from(config.queued_max_response_bytes).unwrap_or(usize::MAX);
-            let write_order = Arc::new(WriteOrder::new(metadata.clone(), Arc::clone(&topics)));
-            let (groups, transactions, markers) =
-                coordinators(&config, &clock, &metadata, &topics, &write_order);
-            let broker = Arc::new(Broker {
-                lanes: Arc::new(Lanes::new(tasks.clone(), &decompression, &metrics, &stopping)),
-                views: ViewReader::new(
-                    &config,
-                    Arc::clone(&hooks.batches),
-                    tasks.clone(),
-                    &decompression,
-                    &metrics,
-                    &stopping,
-                ),
-                hooks,
-                metrics,
-                write_order,
-                groups,
-                patterns: PatternMatcher::new(Arc::clone(&clock)),
-                transaction_peers: TransactionPeers::new(metadata.clone(), transactions.clone(), markers),
-                transactions,
-                coordinators_lock: Mutex::default(),
-                request_budget: RequestBudget::new(match config.queued_max_request_bytes {
-                    ..=0 => usize::MAX,
-                    bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
-                }),
-                response_budget: ResponseBudget::new(response_bytes),
-                view_response_budget: ResponseBudget::new(response_bytes / 2),
-                decompression,
-                fetch_sessions: fetch_sessions(&config),
-                fetchers: Fetchers::new(metadata.clone(), tasks.clone(), stopping.clone()),
-                followers: Arc::new(Followers::new(
-                    Arc::clone(&topics),
-                    metadata.clone(),
-                    config.replica_selector_class,
-                    stopping.clone(),
-                )),
-                hang_up: Notify::new(),
-                topics_deleted: Notify::new(),
-                stopping,
-                access: Access::new(&config),
-                quotas: ClientQuotas::new(&config),
-                endpoints: Endpoints::new(),
-                problems: peers.problems.clone(),
-                config,
-                clock,
-                metadata,
-                topics,
-            });
+            let tasks = TaskTracker::new();
+            let joined = Joined { metadata, dirs, bucket, problems: peers.problems.clone() };
+            let broker = Arc::new(new_broker(config, clock, hooks, joined, &tasks, registry));
             Ok(Self::serve(broker, peers, clients, tasks, address, registry))
         })
     }
@@ -313,14 +264,87 @@ impl RunningBroker {
     }
 }
 
+/// The parts that a broker has when it has joined its cluster.
+struct Joined {
+    metadata: Metadata,
+    dirs: Vec<log::dir::LogDir>,
+    bucket: Option<SharedBucket>,
+    problems: OwnProblems,
+}
+
+fn new_broker(
+    config: Arc<BrokerConfig>,
+    clock: SharedClock,
+    hooks: Hooks,
+    joined: Joined,
+    tasks: &TaskTracker,
+    registry: &mut Registry,
+) -> Broker {
+    let Joined { metadata, dirs, bucket, problems } = joined;
+    let topics =
+        Arc::new(LocalTopics::new(dirs, Arc::clone(&config), metadata.managed_topics(), Arc::clone(&clock)));
+    let stopping = CancellationToken::new();
+    let (decompression, metrics) = (Decompression::default(), Arc::new(BrokerMetrics::new(registry)));
+    let response_bytes = usize::try_from(config.queued_max_response_bytes).unwrap_or(usize::MAX);
+    let write_order = Arc::new(WriteOrder::new(metadata.clone(), Arc::clone(&topics)));
+    let (groups, transactions, markers) = coordinators(&config, &clock, &metadata, &topics, &write_order);
+    Broker {
+        lanes: Arc::new(Lanes::new(tasks.clone(), &decompression, &metrics, &stopping)),
+        views: ViewReader::new(
+            &config,
+            Arc::clone(&hooks.batches),
+            tasks.clone(),
+            &decompression,
+            &metrics,
+            &stopping,
+        ),
+        tiering: Tiering::new(bucket, &config, &clock, &metadata, &topics, &metrics.bucket, &problems),
+        hooks,
+        metrics,
+        write_order,
+        groups,
+        patterns: PatternMatcher::new(Arc::clone(&clock)),
+        transaction_peers: TransactionPeers::new(metadata.clone(), transactions.clone(), markers),
+        transactions,
+        coordinators_lock: Mutex::default(),
+        request_budget: RequestBudget::new(match config.queued_max_request_bytes {
+            ..=0 => usize::MAX,
+            bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
+        }),
+        response_budget: ResponseBudget::new(response_bytes),
+        view_response_budget: ResponseBudget::new(response_bytes / 2),
+        decompression,
+        fetch_sessions: fetch_sessions(&config),
+        fetchers: Fetchers::new(metadata.clone(), tasks.clone(), stopping.clone()),
+        followers: Arc::new(Followers::new(
+            Arc::clone(&topics),
+            metadata.clone(),
+            config.replica_selector_class,
+            stopping.clone(),
+        )),
+        hang_up: Notify::new(),
+        records_deleted: Notify::new(),
+        stopping,
+        access: Access::new(&config),
+        quotas: ClientQuotas::new(&config),
+        endpoints: Endpoints::new(),
+        problems,
+        config,
+        clock,
+        metadata,
+        topics,
+    }
+}
+
 /// Returns the tasks that run until the broker stops. As boxes, all tasks have one type: the compiler generates the
-/// runtime's code for a task once, not eight times.
-fn background(broker: &Arc<Broker>) -> [BoxFuture<'static, ()>; 8] {
+/// runtime's code for a task once, not for each.
+fn background(broker: &Arc<Broker>) -> [BoxFuture<'static, ()>; 9] {
     [
         Box::pin(maintenance::follow_metadata(Arc::clone(broker))),
         Box::pin(maintenance::enforce_retention(Arc::clone(broker))),
         Box::pin(maintenance::compact(Arc::clone(broker))),
         Box::pin(maintenance::scrub(Arc::clone(broker))),
+        Box::pin(maintenance::tier(Arc::clone(broker))),
         Box::pin(damage::watch(Arc::clone(broker))),
         Box::pin(maintenance::report_lost_replicas(Arc::clone(broker))),
         Box::pin(maintenance::hang_up_when_cut_off(Arc::clone(broker))),
@@ -331,6 +355,18 @@ fn background(broker: &Arc<Broker>) -> [BoxFuture<'static, ()>; 8] {
             broker.stopping.clone(),
         )),
     ]
+}
+
+/// Checks the URLs of buckets, and returns the bucket of tiered storage.
+fn open_buckets(config: &BrokerConfig, hooks: &Hooks) -> Result<Option<SharedBucket>, StartError> {
+    let open = |key, url: &Option<String>| {
+        url.as_ref()
+            .map(|url| hooks.buckets.open(url))
+            .transpose()
+            .map_err(|error| StartError::Bucket { key, error })
+    };
+    open("backup.url", &config.backup_url)?;
+    open("remote.log.storage.url", &config.remote_log_storage_url)
 }
 
 fn fetch_sessions(config: &BrokerConfig) -> FetchSessions {

@@ -42,11 +42,15 @@ impl Broker {
         edit.changes.retain(|key, value| {
             value.is_some() || topic.configs.contains_key(key) || topic_config(key).is_some()
         });
+        let mut configs = (*topic.configs).clone();
         for (key, value) in &edit.changes {
+            configs.remove(key);
             if let Some(value) = value {
                 validate_topic_config(key, value)?;
+                configs.insert(key.clone(), value.clone());
             }
         }
+        self.check_tiering(&image, name, &configs)?;
         if validate_only {
             return Ok(());
         }
@@ -68,7 +72,7 @@ impl Broker {
             return Err(ConfigError::OfOneBroker { name: name.clone() }.into());
         }
         if defaults().next().is_some() {
-            check_level(&self.metadata.image(), "defaults of topics")?;
+            check_level(&self.metadata.image(), "defaults of topics", CONFIGS_LEVEL)?;
         }
         self.check_voters_config(broker, &edit.changes)?;
         if validate_only {
@@ -118,7 +122,7 @@ impl Broker {
         let (kind, name) = (GroupDocument::KIND, GroupDocument::name(group));
         let version = image.document(kind, &name).map_or(0, |document| document.version);
         if version == 0 && !configs.is_empty() {
-            check_level(&image, "configurations of groups")?;
+            check_level(&image, "configurations of groups", CONFIGS_LEVEL)?;
             if image.documents(kind).count() >= CONFIGURED_GROUPS_MAX {
                 return Err(ConfigError::TooManyGroups(CONFIGURED_GROUPS_MAX).into());
             }
@@ -142,10 +146,10 @@ impl Broker {
     }
 }
 
-fn check_level(image: &MetadataImage, what: &'static str) -> Result<(), ConfigError> {
-    if image.level() >= CONFIGS_LEVEL {
+pub(crate) fn check_level(image: &MetadataImage, what: &'static str, level: i32) -> Result<(), ConfigError> {
+    if image.level() >= level {
         return Ok(());
     }
     let remedy = image.cluster_level().remedy().unwrap_or_else(|| "try again in a moment".to_owned());
-    Err(ConfigError::Level { what, level: CONFIGS_LEVEL, remedy })
+    Err(ConfigError::Level { what, level, remedy })
 }

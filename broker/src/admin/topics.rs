@@ -183,9 +183,10 @@ impl Broker {
     ) -> Result<(Command, TopicId), TopicError> {
         taken.check_free(image, &name)?;
         let command = self.create_topic_command(image, name, new)?;
-        let Command::CreateTopic { topic_id, .. } = command else {
+        let Command::CreateTopic { topic_id, ref name, ref configs, .. } = command else {
             unreachable!("create_topic_command makes nothing else");
         };
+        self.check_tiering(image, name.as_str(), configs)?;
         Ok((command, topic_id))
     }
 

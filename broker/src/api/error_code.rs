@@ -14,6 +14,7 @@ use crate::metadata::{PlacementError, ProposeError, Rejection};
 use crate::partition::{
     AppendError, EndTransactionError, InvalidBatch, PlaceError, PositionError, Unacknowledged, Unavailable,
 };
+use crate::tiering::TierError;
 use crate::transaction::TransactionError;
 use crate::transaction_peers::EndError;
 
@@ -87,10 +88,14 @@ pub(super) fn of_position(error: &PositionError) -> ErrorCode {
     }
 }
 
-pub(super) fn of_read(error: &ReadError) -> ErrorCode {
+pub(super) fn of_read(error: &TierError) -> ErrorCode {
     match error {
-        ReadError::OffsetOutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
-        ReadError::Storage(_) => ErrorCode::KAFKA_STORAGE_ERROR,
+        TierError::Log(ReadError::OffsetOutOfRange { .. }) => ErrorCode::OFFSET_OUT_OF_RANGE,
+        TierError::NotInCatalog(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        TierError::Log(ReadError::Storage(_))
+        | TierError::Object(_)
+        | TierError::Catalog(_)
+        | TierError::NoBucket => ErrorCode::KAFKA_STORAGE_ERROR,
     }
 }
 
@@ -344,6 +349,8 @@ fn of_rejection(rejection: &Rejection) -> ErrorCode {
         | Rejection::DocumentVersion { .. }
         | Rejection::InvalidDocumentName
         | Rejection::DocumentTooLarge { .. }
+        | Rejection::StaleLeaderEpoch
+        | Rejection::CatalogFull
         | Rejection::TooManyDocuments => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }

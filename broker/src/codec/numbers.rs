@@ -139,4 +139,8 @@ pub(crate) enum Kind {
     InviteSeed = 51,
     /// The response to `InviteSeed`.
     SeedInvited = 52,
+    /// The index of a chunk, in a bucket.
+    ChunkIndex = 53,
+    /// The tiered objects that a backup needs, in a bucket.
+    Pins = 54,
 }

@@ -43,9 +43,9 @@ config_table! {
         ["log.index.interval.bytes" Same], "Bytes between index entries. Every batch is indexed.";
     leader_replication_throttled_replicas: Vec<String>, "leader.replication.throttled.replicas" = "",
         Valid::ThrottledReplicas, Served, [], "Replicas that, as leaders, are limited to the leader.replication.throttled.rate of their brokers when they send to replicas that are not in sync, as partition:broker pairs, or `*` for all.";
-    local_retention_bytes: i64, "local.retention.bytes" = "-2", Valid::AtLeast(-2), Accepted,
+    local_retention_bytes: i64, "local.retention.bytes" = "-2", Valid::AtLeast(-2), Served,
         ["log.local.retention.bytes" Same], "Bytes kept locally under tiered storage; -2 follows retention.bytes.";
-    local_retention_ms: i64, "local.retention.ms" = "-2", Valid::AtLeast(-2), Accepted,
+    local_retention_ms: i64, "local.retention.ms" = "-2", Valid::AtLeast(-2), Served,
         ["log.local.retention.ms" Same], "Time kept locally under tiered storage; -2 follows retention.ms.";
     max_compaction_lag_ms: i64, "max.compaction.lag.ms" = "9223372036854775807", Valid::AtLeast(1), Served,
         ["log.cleaner.max.compaction.lag.ms" Same], "The longest time that a record of a compacted topic stays uncompacted.";
@@ -72,12 +72,12 @@ config_table! {
         "Bytes of newer records before a segment is copied to tiered storage.";
     remote_copy_lag_ms: i64, "remote.copy.lag.ms" = "0", Valid::AtLeast(-1), Accepted, [],
         "Time before a segment is copied to tiered storage.";
-    remote_log_copy_disable: bool, "remote.log.copy.disable" = "false", Valid::Any, Accepted, [],
+    remote_log_copy_disable: bool, "remote.log.copy.disable" = "false", Valid::Any, Served, [],
         "If true, nothing more is copied to tiered storage.";
-    remote_log_delete_on_disable: bool, "remote.log.delete.on.disable" = "false", Valid::Any, Accepted, [],
+    remote_log_delete_on_disable: bool, "remote.log.delete.on.disable" = "false", Valid::Any, Served, [],
         "If true, tiered data is deleted when tiered storage is switched off.";
-    remote_storage_enable: bool, "remote.storage.enable" = "false", Valid::OneOf(&["false"]), Accepted, [],
-        "Tiered storage; not available, so only `false` is accepted.";
+    remote_storage_enable: bool, "remote.storage.enable" = "false", Valid::Any, Served, [],
+        "If true, records are copied to [tiered storage](../guides/tiered-storage.md).";
     retention_bytes: i64, "retention.bytes" = "-1", Valid::AtLeast(-1), Served,
         ["log.retention.bytes" Same], "Bytes that a partition keeps before the oldest are removed; -1 is no limit.";
     retention_ms: i64, "retention.ms" = "604800000", Valid::AtLeast(-1), Served,
@@ -112,6 +112,27 @@ pub fn validate_topic_config(name: &str, value: &str) -> Result<(), ConfigError>
 }
 
 impl TopicConfig {
+    /// Returns true if new records are copied to tiered storage.
+    pub(crate) fn is_uploaded(&self) -> bool {
+        self.remote_storage_enable && !self.remote_log_copy_disable
+    }
+
+    /// Returns how long tiered records stay on the disks, if there is a limit.
+    pub(crate) fn local_ms(&self) -> Option<i64> {
+        Some(if self.local_retention_ms == -2 { self.retention_ms } else { self.local_retention_ms })
+            .filter(|ms| *ms >= 0)
+    }
+
+    /// Returns how many bytes of a tiered partition stay on the disks, if there is a limit.
+    pub(crate) fn local_bytes(&self) -> Option<u64> {
+        u64::try_from(if self.local_retention_bytes == -2 {
+            self.retention_bytes
+        } else {
+            self.local_retention_bytes
+        })
+        .ok()
+    }
+
     /// Returns the effective configuration. The topic's invalid values, which another version accepted, fall back to
     /// the defaults.
     pub fn effective(own: &TopicConfigs, defaults: TopicDefaults<'_>) -> Self {

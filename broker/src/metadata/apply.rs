@@ -70,6 +70,8 @@ impl MetadataImage {
             Command::ReassignPartition { topic_id, partition, replicas } => {
                 self.reassign(*topic_id, *partition, replicas.as_ref(), delta)
             }
+            Command::Tier(change) => self.change_tiers(change, delta),
+            Command::Restore { jobs_version, changes } => self.restore(*jobs_version, changes, delta),
             Command::PutComparedDocument { kind, name, bytes, expected_version, newest_version } => {
                 let found = self.newest_document(kind);
                 if found > *newest_version {
@@ -80,7 +82,7 @@ impl MetadataImage {
         }
     }
 
-    fn create_topic(
+    pub(super) fn create_topic(
         &mut self,
         name: &TopicName,
         topic_id: TopicId,
@@ -107,7 +109,7 @@ impl MetadataImage {
         Ok(Response::Done)
     }
 
-    fn create_partitions(
+    pub(super) fn create_partitions(
         &mut self,
         topic_id: TopicId,
         expected: i32,
@@ -206,6 +208,7 @@ impl MetadataImage {
         delta.rows.extend(topic.partitions().map(|(index, _)| RowKey::Partition(topic_id, index)));
         for (partition, _) in topic.partitions() {
             self.put_reassignment(TopicIdPartition { topic_id, partition }, None, delta);
+            self.catalog.remove(TopicIdPartition { topic_id, partition }, delta);
         }
         Ok(Response::Done)
     }
@@ -318,7 +321,7 @@ impl MetadataImage {
         Ok(Response::ProducerIds { first: ProducerId(first), count })
     }
 
-    fn put_document(
+    pub(super) fn put_document(
         &mut self,
         kind: &str,
         name: &str,

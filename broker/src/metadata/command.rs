@@ -6,6 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::backups::Restored;
+use super::catalog::{CHUNKS_MAX, TierChange};
 use super::image::BrokerEpoch;
 use crate::config::TopicConfigs;
 use crate::ids::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicName};
@@ -152,6 +154,13 @@ pub enum Command {
         /// All values that the resource sets before the command.
         expected: BTreeMap<String, String>,
     },
+    /// Changes the catalog of tiered storage. Needs cluster level 4.
+    Tier(TierChange),
+    /// Publishes a part of a backup, if the document of the jobs still has this version. Needs cluster level 4.
+    Restore {
+        jobs_version: u64,
+        changes: Vec<Restored>,
+    },
 }
 
 /// The rule by which a leader is elected.
@@ -214,6 +223,8 @@ pub enum Response {
     DocumentPut {
         version: u64,
     },
+    /// The number of a round of uploads.
+    Round(u64),
 }
 
 /// The index of a command's log entry, and the command's response.
@@ -303,6 +314,10 @@ pub enum Rejection {
     NoReassignment,
     #[error("the configuration was changed concurrently: try again")]
     ConfigsChanged,
+    #[error("the partition has a newer leader epoch")]
+    StaleLeaderEpoch,
+    #[error("tiered storage has {CHUNKS_MAX} chunks already: shorten the retention of tiered topics")]
+    CatalogFull,
 }
 
 /// Returns a number with its noun, like "1 broker" or "2 brokers".

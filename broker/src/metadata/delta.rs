@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::image::{MetadataImage, TopicImage};
-use crate::ids::{BrokerId, PartitionIndex, TopicId};
+use crate::ids::{BrokerId, Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 /// The key of a row in the store. The image determines the row's content.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +23,10 @@ pub(super) enum RowKey {
     Member(BrokerId),
     Fenced,
     Reassignment(TopicId, PartitionIndex),
+    Rounds,
+    Tier(TopicIdPartition),
+    /// With its first offset.
+    Chunk(TopicIdPartition, Offset),
 }
 
 /// The rows that a sequence of commands has changed.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::catalog::Catalog;
 use super::shared_map::SharedMap;
 use super::views::Views;
 use crate::config::TopicConfigs;
@@ -154,6 +155,7 @@ pub struct MetadataImage {
     pub(super) broker_configs: Arc<BTreeMap<Option<BrokerId>, BTreeMap<String, String>>>,
     /// The documents by kind, then by name.
     pub(super) documents: Arc<BTreeMap<String, BTreeMap<String, Document>>>,
+    pub(crate) catalog: Catalog,
 }
 
 impl MetadataImage {
@@ -230,6 +232,10 @@ impl MetadataImage {
         self.topics.get(&id)
     }
 
+    pub(crate) fn partition(&self, id: &TopicIdPartition) -> Option<&Arc<PartitionImage>> {
+        self.topic_by_id(id.topic_id)?.partition(id.partition)
+    }
+
     /// Returns every topic, in no particular order.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.iter().map(|(_, topic)| topic)
@@ -256,6 +262,13 @@ impl MetadataImage {
     /// Returns every document of a kind, sorted by name.
     pub fn documents(&self, kind: &str) -> impl Iterator<Item = (&str, &Document)> {
         self.documents.get(kind).into_iter().flatten().map(|(name, document)| (name.as_str(), document))
+    }
+
+    /// Returns every document with its kind and name, sorted by these.
+    pub(crate) fn all_documents(&self) -> impl Iterator<Item = (&str, &str, &Document)> {
+        self.documents
+            .keys()
+            .flat_map(|kind| self.documents(kind).map(|(name, found)| (kind.as_str(), name, found)))
     }
 
     /// Returns the first id of the next block of producer ids.

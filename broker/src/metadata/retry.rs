@@ -51,6 +51,7 @@ fn is_retryable(command: &Command) -> bool {
         | Command::ElectLeader { election: Election::Preferred, .. }
         | Command::ReassignPartition { .. }
         | Command::FenceBrokers { .. }
+        | Command::Tier(_)
         // The block of the first attempt is never used.
         | Command::AllocateProducerIds { .. } => true,
         Command::RegisterBroker { .. }
@@ -65,6 +66,7 @@ fn is_retryable(command: &Command) -> bool {
         | Command::DeleteView { .. }
         | Command::PutMember { .. }
         | Command::RemoveMember { .. }
+        | Command::Restore { .. }
         | Command::FailReplicas { .. } => false,
     }
 }

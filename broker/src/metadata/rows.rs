@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::catalog::Rounds;
 use super::delta::RowKey;
 use super::image::{
     BrokerImage, Document, MemberImage, MetadataImage, PartitionImage, Reassignment, TopicImage,
 };
 use super::views::ViewImage;
+use crate::chunk::Chunk;
 use crate::codec::{Encoded, Kind};
 use crate::config::TopicConfigs;
-use crate::ids::{BrokerId, ClusterId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
+use crate::ids::{BrokerId, ClusterId, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 
 /// One row. It determines its key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -52,6 +54,12 @@ pub(super) enum Row {
         index: PartitionIndex,
         reassignment: Reassignment,
     },
+    Rounds(Rounds),
+    Tier {
+        partition: TopicIdPartition,
+        start: Offset,
+    },
+    Chunk(TopicIdPartition, Chunk),
 }
 
 impl Encoded for Row {
@@ -89,6 +97,9 @@ impl RowKey {
             Self::Member(id) => [&[7][..], &signed(id.0)].concat(),
             Self::Fenced => vec![8],
             Self::Reassignment(id, index) => [&[9][..], id.0.as_bytes(), &signed(index.0)].concat(),
+            Self::Rounds => vec![10],
+            Self::Tier(id) => [&[11][..], id.topic_id.0.as_bytes(), &signed(id.partition.0)].concat(),
+            Self::Chunk(id, first) => [&Self::Tier(*id).to_bytes()[..], &first.0.to_be_bytes()].concat(),
         }
     }
 }
@@ -136,6 +147,15 @@ impl MetadataImage {
                 let reassignment = self.reassignment(&key)?.clone();
                 Some(Row::Reassignment { topic_id: *topic_id, index: *index, reassignment })
             }
+            // Older releases don't know this row.
+            RowKey::Rounds => {
+                Some(self.catalog.rounds.clone()).filter(|it| *it != Rounds::default()).map(Row::Rounds)
+            }
+            RowKey::Tier(id) => Some(Row::Tier { partition: *id, start: self.catalog.tier(id)?.start }),
+            RowKey::Chunk(id, first) => {
+                let tier = self.catalog.tier(id)?;
+                Some(Row::Chunk(*id, tier.chunks[tier.place_of(*first)?]))
+            }
         }
     }
 
@@ -149,6 +169,8 @@ impl MetadataImage {
             documents.extend(named.keys().map(|name| (kind.clone(), name.clone())));
         }
         documents.sort_unstable_by(|a, b| (a.0.len(), a).cmp(&(b.0.len(), b)));
+        let mut tiers: Vec<_> = self.catalog.tiers.iter().collect();
+        tiers.sort_unstable_by_key(|(id, _)| **id);
         std::iter::once(RowKey::Cluster)
             .chain(self.brokers.keys().copied().map(RowKey::Broker))
             .chain(self.broker_configs.keys().copied().map(RowKey::BrokerConfig))
@@ -161,6 +183,11 @@ impl MetadataImage {
             .chain(self.members.keys().copied().map(RowKey::Member))
             .chain((!self.fenced.is_empty()).then_some(RowKey::Fenced))
             .chain(self.reassignments.keys().map(|key| RowKey::Reassignment(key.topic_id, key.partition)))
+            .chain(self.row(&RowKey::Rounds).map(|_| RowKey::Rounds))
+            .chain(tiers.into_iter().flat_map(|(id, tier)| {
+                std::iter::once(RowKey::Tier(*id))
+                    .chain(tier.chunks.iter().map(|chunk| RowKey::Chunk(*id, chunk.first)))
+            }))
     }
 }
 
@@ -226,6 +253,9 @@ impl ImageBuilder {
             Row::Member(member) => {
                 Arc::make_mut(&mut self.image.members).insert(member.id, member);
             }
+            Row::Rounds(rounds) => self.image.catalog.rounds = rounds,
+            Row::Tier { partition, start } => self.image.catalog.tier_mut(partition).start = start,
+            Row::Chunk(partition, chunk) => self.image.catalog.push(partition, chunk),
             Row::Fenced(fenced) => self.image.fenced = Arc::new(fenced),
             Row::Reassignment { topic_id, index, reassignment } => {
                 let key = TopicIdPartition { topic_id, partition: index };

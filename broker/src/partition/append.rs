@@ -177,8 +177,9 @@ impl Partition {
         let ValidBatch { bytes, mut meta, records, append_time_ms } = batch;
         // Every record that the client sent keeps its offset, even if a hook has dropped the record.
         let offsets = meta.last_offset.0 + 1;
+        let log_start_offset = state.start(self.log.log_start_offset());
         let leader = state.leader()?;
-        let (base_offset, log_start_offset) = (leader.next_offset(), self.log.log_start_offset());
+        let base_offset = leader.next_offset();
         meta.base_offset = base_offset;
         meta.last_offset = base_offset.plus(offsets - 1);
         meta.leader_epoch = leader.epoch;
@@ -214,7 +215,7 @@ impl Partition {
         append_time_ms: Option<i64>,
         acks: Acks,
     ) -> Result<Appended, AppendError> {
-        let log_start_offset = self.log.log_start_offset();
+        let log_start_offset = state.start(self.log.log_start_offset());
         let [stored, done] = state.leader()?.when_stored_and_acknowledged(end, acks);
         Ok(Appended {
             base_offset,

@@ -28,6 +28,8 @@ pub(super) struct Follower {
     /// True while a truncation is not on disk. The next metadata image is applied after it.
     pub(super) is_truncating: bool,
     pub(super) next_image: Option<PartitionImage>,
+    /// Set if that truncation restarts the log at the end of its tier.
+    pub(super) skips_to: Option<Offset>,
     pub(super) failed: Option<Arc<StorageError>>,
 }
 
@@ -44,6 +46,7 @@ impl Follower {
             is_in_sync: false,
             is_truncating: false,
             next_image: None,
+            skips_to: None,
             failed: None,
         }
     }

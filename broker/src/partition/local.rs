@@ -172,6 +172,7 @@ impl LocalTopics {
         // Read under the lock: a newer image may have been applied while this call waited for it, and must not be
         // undone.
         let image = latest();
+        self.set_tiers(&image, &applied);
         let mut delta = image.topics_delta(&applied);
         let has_new_defaults = image.broker_configs(None) != applied.broker_configs(None);
         if has_new_defaults {
@@ -193,9 +194,23 @@ impl LocalTopics {
             same.map_or_else(|| Arc::new(config), Arc::clone)
         };
         if !delta.is_empty() {
-            self.apply(&delta, config_of, &mut follow);
+            self.apply(&image, &delta, config_of, &mut follow);
         }
         *applied = image;
+    }
+
+    /// Applies only the catalog of the latest image, for a caller that has just changed it.
+    pub(crate) fn apply_tiers(&self, latest: impl FnOnce() -> Arc<MetadataImage>) {
+        let applied = self.applied();
+        self.set_tiers(&latest(), &applied);
+    }
+
+    fn set_tiers(&self, image: &MetadataImage, applied: &MetadataImage) {
+        for (id, tier) in image.catalog.changed(&applied.catalog) {
+            if let Some(replica) = self.replica(id) {
+                replica.set_tier(tier);
+            }
+        }
     }
 
     /// Returns the replicas to report as failed to the controller: those in the ISR whose log can't be written or is
@@ -254,17 +269,19 @@ impl LocalTopics {
 
     fn apply(
         &self,
+        cluster: &MetadataImage,
         delta: &TopicsDelta,
         config_of: impl Fn(&TopicImage, Option<&LocalTopic>) -> Arc<TopicConfig>,
         follow: &mut impl FnMut(&Arc<Partition>, Option<Source>),
     ) {
         let mut updated = Vec::with_capacity(delta.created.len() + delta.changed.len());
         for topic in &delta.created {
-            updated.push(self.update_topic(topic, config_of(topic, None), None, follow));
+            updated.push(self.update_topic(cluster, topic, config_of(topic, None), None, follow));
         }
         for (_, topic) in &delta.changed {
             let before = self.by_id(topic.id);
             updated.push(self.update_topic(
+                cluster,
                 topic,
                 config_of(topic, before.as_deref()),
                 before.as_deref(),
@@ -321,6 +338,7 @@ impl LocalTopics {
     /// removes replicas that are no longer placed here.
     fn update_topic(
         &self,
+        cluster: &MetadataImage,
         topic: &Arc<TopicImage>,
         config: Arc<TopicConfig>,
         before: Option<&LocalTopic>,
@@ -351,7 +369,7 @@ impl LocalTopics {
                     running.update(Arc::clone(&config), image);
                     Some(Arc::clone(running))
                 }
-                None => self.open(topic, index, image, &config),
+                None => self.open(cluster, topic, index, image, &config),
             };
             partitions.push(match partition {
                 None => Replica::Offline,
@@ -368,6 +386,7 @@ impl LocalTopics {
 
     fn open(
         &self,
+        cluster: &MetadataImage,
         topic: &TopicImage,
         index: PartitionIndex,
         image: &PartitionImage,
@@ -376,7 +395,8 @@ impl LocalTopics {
         let id = TopicIdPartition { topic_id: topic.id, partition: index };
         let log = self.preferred_dirs.open_log(&self.log_dirs, id)?;
         let name = TopicPartition { topic: topic.name.clone(), partition: index };
-        Some(Partition::open(name, self.me(), log, image, Arc::clone(config), Arc::clone(&self.clock)))
+        let tier = cluster.catalog.tier(&id).cloned().unwrap_or_default();
+        Some(Partition::open(name, self.me(), log, image, Arc::clone(config), tier, Arc::clone(&self.clock)))
     }
 
     fn me(&self) -> BrokerId {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::follower::Follower;
 use super::in_sync::{IsrOutcome, IsrProposal};
 use super::ready_slots::{ReadySlots, Slot, SlotNotifier};
-use super::{InSyncFollower, Partition, Role};
+use super::{InSyncFollower, Partition, Role, State};
 use crate::ids::{BrokerId, LeaderEpoch, Offset};
 use crate::log::batch::BatchMeta;
 use crate::log::error::{AppendError, StorageError};
@@ -413,20 +413,25 @@ impl Truncation {
 
     /// Lets the replica fetch and change its role again.
     pub(crate) fn end(self) {
-        let mut state = self.0.state();
-        let log = &self.0.log;
-        state.producers.truncated(log.producer_states(), log.next_offset());
-        let Role::Follower(Follower { is_truncating, next_image, .. }) = &mut state.role else { return };
+        self.0.state().end_truncation(&self.0);
+    }
+}
+
+impl State {
+    pub(super) fn end_truncation(&mut self, partition: &Partition) {
+        let log = &partition.log;
+        self.producers.truncated(log.producer_states(), log.next_offset());
+        let Role::Follower(Follower { is_truncating, next_image, .. }) = &mut self.role else { return };
         *is_truncating = false;
         // Applied under the same lock, so that a newer image can't be applied before this one.
         if let Some(image) = next_image.take() {
-            state.update(&self.0, &image);
+            self.update(partition, &image);
         }
     }
 }
 
 /// Returns the follower state, if this broker follows the leader of that epoch and no truncation is running.
-fn following(role: &mut Role, epoch: LeaderEpoch) -> Option<&mut Follower> {
+pub(super) fn following(role: &mut Role, epoch: LeaderEpoch) -> Option<&mut Follower> {
     match role {
         Role::Follower(follower) if follower.epoch == epoch && !follower.is_truncating => Some(follower),
         _ => None,

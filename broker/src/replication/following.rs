@@ -84,6 +84,10 @@ impl Following {
                 self.subscriptions().retry(slot, now, true);
                 return PartOutcome::Retry;
             }
+            Part::Producers { .. } => {
+                partition.adopt_producers(epoch, &data);
+                return PartOutcome::Nothing;
+            }
             Part::Refused(FollowError::NotLeader) => None,
             Part::Refused(FollowError::Diverged { epoch: leader_epoch, end }) => {
                 partition.truncate(epoch, leader_epoch, end)

@@ -88,10 +88,12 @@ impl Shipment {
         mut records: Bytes,
     ) -> impl Iterator<Item = Result<(Slot, Part, Bytes), FrameError>> {
         self.parts.into_iter().map(move |(slot, part)| match part {
-            Part::Records { bytes, .. } if bytes as usize > records.len() => {
+            Part::Records { bytes, .. } | Part::Producers { bytes } if bytes as usize > records.len() => {
                 Err(FrameError::Length(bytes as usize))
             }
-            Part::Records { bytes, .. } => Ok((slot, part, records.split_to(bytes as usize))),
+            Part::Records { bytes, .. } | Part::Producers { bytes } => {
+                Ok((slot, part, records.split_to(bytes as usize)))
+            }
             Part::Accepted | Part::Refused(_) => Ok((slot, part, Bytes::new())),
         })
     }
@@ -105,6 +107,8 @@ pub(super) enum Part {
     Records { bytes: u32, log_start: Offset, high_watermark: Offset },
     /// The subscription has ended.
     Refused(FollowError),
+    /// The producers of tiered records, in `bytes` bytes, for a follower whose log is empty. Needs cluster level 4.
+    Producers { bytes: u32 },
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -38,6 +38,8 @@ struct Subscribed {
     epoch: LeaderEpoch,
     /// The offset of the next record to ship.
     next: Offset,
+    /// True until a follower whose log starts after tiered records has got their producers.
+    lacks_producers: bool,
 }
 
 /// A shipment under construction.
@@ -107,7 +109,10 @@ impl Shipping {
         };
         let answer = match (followed, replica) {
             (Ok(()), Some(partition)) => {
-                state.subscriptions.insert(slot, Subscribed { partition, epoch, next: offset });
+                let lacks_producers = subscribe.last_epoch.is_none() && partition.tier().end().is_some();
+                state
+                    .subscriptions
+                    .insert(slot, Subscribed { partition, epoch, next: offset, lacks_producers });
                 Part::Accepted
             }
             (Err(refusal), _) => Part::Refused(refusal),
@@ -141,7 +146,8 @@ impl Shipping {
                 bytes_max: (SHIPMENT_BYTES_MAX - load.bytes).min(PARTITION_BYTES_MAX),
                 min_one_batch: true,
             };
-            let bounds = partition.bounds();
+            // A follower copies only the local part.
+            let bounds = Bounds { log_start: partition.log.log_start_offset(), ..partition.bounds() };
             return Some(Wanted { slot, subscribed, bounds, request });
         }
         None
@@ -167,6 +173,16 @@ impl Shipping {
                 return self.refuse(load, slot, FollowError::NotLeader);
             }
         };
+        if subscribed.lacks_producers {
+            self.state()
+                .subscriptions
+                .entry(slot)
+                .and_modify(|subscribed| subscribed.lacks_producers = false);
+            let producers = partition.log.producers_before(subscribed.next);
+            load.shipment.parts.push((slot, Part::Producers { bytes: producers.len() as u32 }));
+            load.bytes += producers.len();
+            load.records.push(producers.into());
+        }
         let bytes = u32::try_from(outcome.bytes).expect("a frame's length fits");
         let (log_start, high_watermark) = (bounds.log_start, bounds.high_watermark);
         load.shipment.parts.push((slot, Part::Records { bytes, log_start, high_watermark }));

@@ -81,8 +81,8 @@ fn measure(broker: &Broker, committed: CommittedTopics) {
         for (partition, offset) in of.offsets {
             match readable.topic.replica(partition.0) {
                 Ok(replica) => {
-                    let log = &replica.log;
-                    records += lag_of(offset.0, (log.log_start_offset().0, log.log_end_offset().0));
+                    records +=
+                        lag_of(offset.0, (replica.bounds().log_start.0, replica.log.log_end_offset().0))
                 }
                 Err(_) => totals.unknown_partitions += 1,
             }

@@ -69,7 +69,7 @@ pub(super) async fn follow_metadata(broker: Arc<Broker>) {
         log_changes(&topics);
         log_isr_changes(&topics);
         if !topics.deleted.is_empty() {
-            broker.topics_deleted.notify_one();
+            broker.records_deleted.notify_one();
             broker.metrics.topics.retain(|topic| image.listed(topic).is_some());
         }
         let topics = topics.deleted.iter().map(|topic| (topic.name.clone(), topic.id));
@@ -141,19 +141,24 @@ pub(super) async fn enforce_retention(broker: Arc<Broker>) {
         let wait = due.saturating_duration_since(Instant::now()).min(FULL_DISK_INTERVAL);
         let was_deleted = tokio::select! {
             biased;
-            () = broker.topics_deleted.notified() => true,
+            () = broker.records_deleted.notified() => true,
             is_running = broker.sleep(wait) => if is_running { false } else { return },
         };
-        if !was_deleted {
-            if Instant::now() < due && !broker.topics.log_dirs.iter().any(LogDir::is_full) {
-                continue;
-            }
+        let is_due = Instant::now() >= due || broker.topics.log_dirs.iter().any(LogDir::is_full);
+        if is_due {
             due = Instant::now() + interval;
             let checking = Arc::clone(&broker);
             blocking(move || retain(&checking)).await;
         }
-        reclaim(&broker).await;
+        if is_due || was_deleted {
+            reclaim(&broker).await;
+        }
     }
+}
+
+/// Runs tiered storage until the broker stops.
+pub(super) async fn tier(broker: Arc<Broker>) {
+    broker.stopping.run_until_cancelled(broker.tiering.run(&broker.records_deleted)).await;
 }
 
 /// Reclaims space. If a segment must be sealed first, reclaims again after that.
@@ -187,7 +192,7 @@ fn retain(broker: &Broker) {
                 partition.log.note_end(high_watermark, broker.clock.wall_ms(), retention_ms);
             }
             // Followers take the log start of their leader.
-            if !topic.config.cleanup_policy.delete || !partition.is_leader() {
+            if !topic.config.cleanup_policy.delete || !partition.is_leader() || partition.is_tiered() {
                 continue;
             }
             let before = partition.log.log_start_offset();
@@ -249,7 +254,9 @@ pub(super) async fn compact(broker: Arc<Broker>) {
 fn compact_all(broker: &Broker, keys_bytes_max: usize, seals_early: bool) {
     let mut partitions = HashMap::new();
     for topic in broker.topics.all() {
-        for partition in topic.partitions().filter(|_| topic.config.cleanup_policy.compact) {
+        for partition in
+            topic.partitions().filter(|it| topic.config.cleanup_policy.compact && !it.is_tiered())
+        {
             let id = partition.log.topic_id_partition();
             let segment_bytes = match seals_early && topic.is_internal() {
                 true => EARLY_SEAL_BYTES,

@@ -83,7 +83,7 @@ pub(super) fn answer_ranges(broker: &Broker, argument: &[u8]) -> Result<Vec<u8>,
 }
 
 fn range_of(partition: &Partition) -> (i64, i64) {
-    (partition.log.log_start_offset().0, partition.log.log_end_offset().0)
+    (partition.bounds().log_start.0, partition.log.log_end_offset().0)
 }
 
 fn read(broker: &Broker, committed: CommittedTopics, elsewhere: &Ranges) -> Readings {

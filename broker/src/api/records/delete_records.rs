@@ -41,7 +41,8 @@ pub(in crate::api) async fn handle(
         let deleting = topic.partitions.iter().map(async |wanted| {
             // Replicas that don't answer are removed from the ISR, which may take longer than the client waits.
             let readable = readable.as_ref().map_err(|error_code| *error_code);
-            let deleted = tokio::time::timeout_at(deadline, delete(readable, wanted, may_trim)).await;
+            let deleted =
+                tokio::time::timeout_at(deadline, delete(context, readable, wanted, may_trim)).await;
             let deleted = deleted.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
             DeleteRecordsPartitionResult {
                 partition_index: wanted.partition_index,
@@ -56,6 +57,7 @@ pub(in crate::api) async fn handle(
 }
 
 async fn delete(
+    context: &RequestContext,
     topic: Result<&Readable, ErrorCode>,
     wanted: &DeleteRecordsPartition,
     may_trim: bool,
@@ -74,7 +76,7 @@ async fn delete(
         HIGH_WATERMARK => None,
         offset => Some(Offset(offset)),
     };
-    partition.delete_records(before).await.map_err(|error| match error {
+    context.broker.tiering.delete_records(partition, before).await.map_err(|error| match error {
         DeleteRecordsError::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         DeleteRecordsError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
         DeleteRecordsError::Storage => ErrorCode::KAFKA_STORAGE_ERROR,

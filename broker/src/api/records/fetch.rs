@@ -41,8 +41,8 @@ pub(in crate::api) const NEEDS: Needs = &[(Operation::Read, ResourceType::Topic)
 
 /// Most bytes of a fetch of views. Such a fetch holds its memory while hooks run, so there must be room for many.
 const VIEW_FETCH_BYTES_MAX: usize = 1024 * 1024;
-/// Time between two checks whether a view is ready.
-const UNREADY_VIEW_INTERVAL: Duration = Duration::from_millis(100);
+/// Time between two checks whether a view is ready, or the cache has room for tiered records.
+const UNREADY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The limits of a request.
 struct Limits {
@@ -120,6 +120,7 @@ async fn read(context: &RequestContext, wanted: &mut WantedPartitions, limits: &
     loop {
         // Registered before the pass, so that the wait sees a change during the pass.
         wanted.watch();
+        let downloaded = broker.tiering.downloaded();
         let has_views = wanted.queue.queued().any(|(_, wanted)| wanted.topic.view.is_some());
         let (budget, bytes_max) = match has_views {
             true => (&broker.view_response_budget, limits.bytes_max.min(VIEW_FETCH_BYTES_MAX)),
@@ -134,8 +135,9 @@ async fn read(context: &RequestContext, wanted: &mut WantedPartitions, limits: &
         {
             return pass.leased(lease);
         }
-        let look_again = match pass.has_unready_view {
-            true => limits.deadline.min(Instant::now() + UNREADY_VIEW_INTERVAL),
+        let has_unready = pass.has_unready;
+        let look_again = match has_unready {
+            true => limits.deadline.min(Instant::now() + UNREADY_INTERVAL),
             false => limits.deadline,
         };
         for (number, read) in &pass.reads {
@@ -144,6 +146,7 @@ async fn read(context: &RequestContext, wanted: &mut WantedPartitions, limits: &
         drop((lease, pass));
         tokio::select! {
             () = wanted.changed() => {}
+            () = downloaded, if has_unready => {}
             () = tokio::time::sleep_until(look_again) => {}
             () = broker.stopping.cancelled() => {}
         }

@@ -4,6 +4,7 @@
 //! it are not found.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use millstream_wire::ErrorCode;
 use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
@@ -11,6 +12,7 @@ use millstream_wire::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
 use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout_at};
 
 use crate::api::repeated::repeated;
 use crate::api::{Needs, RequestContext};
@@ -28,7 +30,7 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 /// The first offset on local disks. Without tiered storage, this is the earliest (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
-/// The end of tiered storage (KIP-1005), and the first offset that it lacks (KIP-1023). There is no tiered storage.
+/// The end of tiered storage (KIP-1005), and the first offset that it lacks (KIP-1023).
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
@@ -36,6 +38,8 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const DEBUGGING_REPLICA: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 const UNKNOWN: i64 = -1;
+/// How long one request searches by time. Each partition may wait for a bucket.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(25);
 
 /// An offset. It has its record's timestamp if the request was about time.
 struct Found {
@@ -57,6 +61,7 @@ pub(in crate::api) async fn handle(
     }));
     let mut refused = HashSet::new();
     let current = OnceCell::new();
+    let deadline = Instant::now() + SEARCH_TIME_MAX;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let denied = context.check_topic(Operation::Describe, &topic.name).err();
@@ -74,7 +79,7 @@ pub(in crate::api) async fn handle(
                 Some(denied) => Err(denied),
                 None if is_repeated => Err(ErrorCode::INVALID_REQUEST),
                 None if !is_served(wanted.timestamp, context.version) => Err(ErrorCode::UNSUPPORTED_VERSION),
-                None => find(broker, local.as_deref(), wanted, &request).await,
+                None => find(broker, local.as_deref(), wanted, &request, deadline).await,
             };
             let found = match found {
                 Ok(found)
@@ -146,6 +151,7 @@ async fn find(
     topic: Option<&LocalTopic>,
     wanted: &ListOffsetsPartition,
     request: &ListOffsetsRequest<'_>,
+    deadline: Instant,
 ) -> Result<Found, ErrorCode> {
     let partition = topic
         .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?
@@ -156,13 +162,12 @@ async fn find(
     let at = |offset: Offset| Found {
         offset: offset.0,
         timestamp: UNKNOWN,
-        // A log that never had a record gets its first one in this epoch.
-        leader_epoch: partition
-            .log
-            .leader_epochs()
-            .epoch_at(offset)
-            .unwrap_or_else(|| partition.leader_epoch())
-            .0,
+        leader_epoch: match partition.log.leader_epochs().epoch_at(offset) {
+            Some(epoch) => epoch.0,
+            None if offset < partition.log.log_start_offset() => UNKNOWN as i32,
+            // A log that never had a record gets its first one in this epoch.
+            None => partition.leader_epoch().0,
+        },
     };
     let nothing = Found { offset: UNKNOWN, timestamp: UNKNOWN, leader_epoch: UNKNOWN as i32 };
     // A new leader does not know the high watermark yet, and its own may be lower than what consumers have read.
@@ -171,17 +176,25 @@ async fn find(
     let bounds = partition.bounds();
     let read_committed = request.isolation_level == READ_COMMITTED;
     let upper_bound = if read_committed { bounds.last_stable } else { bounds.high_watermark };
-    let record = match wanted.timestamp {
+    let timestamp = match wanted.timestamp {
         LATEST if request.replica_id == DEBUGGING_REPLICA => return Ok(at(partition.log.next_offset())),
         LATEST if !knows_end => return Err(ErrorCode::OFFSET_NOT_AVAILABLE),
         LATEST => {
             let leader_epoch = partition.leader_epoch().0;
             return Ok(Found { offset: upper_bound.0, timestamp: UNKNOWN, leader_epoch });
         }
-        EARLIEST | EARLIEST_LOCAL => return Ok(at(bounds.log_start)),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(nothing),
-        MAX_TIMESTAMP => partition.log.latest_record(&broker.decompression, upper_bound).await,
-        time => partition.log.record_at_time(&broker.decompression, time, upper_bound).await,
+        EARLIEST => return Ok(at(bounds.log_start)),
+        EARLIEST_LOCAL => return Ok(at(partition.log.log_start_offset().max(bounds.log_start))),
+        LATEST_TIERED => return Ok(partition.tier().end().map_or(nothing, |end| at(end.plus(-1)))),
+        EARLIEST_PENDING_UPLOAD if !partition.is_tiered() => return Ok(nothing),
+        EARLIEST_PENDING_UPLOAD => return Ok(at(partition.tier().end().unwrap_or(bounds.log_start))),
+        MAX_TIMESTAMP => None,
+        time => Some(time),
+    };
+    let search = Box::pin(broker.tiering.search(partition, &broker.decompression, timestamp, upper_bound));
+    let record = match partition.is_tiered() {
+        true => timeout_at(deadline, search).await.map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?,
+        false => search.await,
     };
     match record {
         Ok(Some(record)) => Ok(Found { timestamp: record.timestamp, ..at(record.offset) }),

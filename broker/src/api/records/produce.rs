@@ -331,7 +331,7 @@ fn log_start(broker: &Broker, name: &str, topic_id: Uuid, index: i32) -> Option<
         "" => broker.topics.by_id(TopicId(topic_id)),
         name => broker.topics.by_name(name),
     };
-    Some(topic?.partition(index).ok()?.log.log_start_offset())
+    Some(topic?.partition(index).ok()?.bounds().log_start)
 }
 
 /// Waits until the batch has its offsets.

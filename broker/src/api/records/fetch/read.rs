@@ -19,6 +19,7 @@ use crate::log::stored_bytes::StoredBytes;
 use crate::memory::{ResponseBudget, ResponseLease};
 use crate::metadata::{MetadataImage, Unconfirmed, ViewImage};
 use crate::partition::{Partition, ReadFrom};
+use crate::tiering::TierError;
 
 /// Memory that each part of a file takes from the budget of responses. It keeps the file open, and takes a little memory. So the
 /// budget also limits how many of them wait for clients that don't read.
@@ -45,8 +46,8 @@ pub(super) struct Pass {
     pub(super) stored_bytes: usize,
     /// The response must be sent at once: it has an error, or a partition has more records than the client takes.
     pub(super) urgent: bool,
-    /// A view is not ready. The response waits, because the client would retry at once.
-    pub(super) has_unready_view: bool,
+    /// A view or tiered records are not ready. The response waits, because the client would retry at once.
+    pub(super) has_unready: bool,
 }
 
 impl Pass {
@@ -76,6 +77,8 @@ pub(super) struct Read {
     /// Counted by their offsets.
     pub(super) records: i64,
     is_full: bool,
+    /// The records are in tiered storage, and their download runs or has failed.
+    is_unready: bool,
 }
 
 impl Read {
@@ -102,6 +105,7 @@ impl Read {
             stored_bytes: 0,
             records: 0,
             is_full: false,
+            is_unready: false,
         }
     }
 }
@@ -143,12 +147,13 @@ async fn read_queued(context: &RequestContext, wanted: &WantedPartitions, bytes_
             Ok(read) => read,
             Err(error) => {
                 let is_unready = error == ErrorCode::OFFSET_NOT_AVAILABLE;
-                pass.has_unready_view |= is_unready;
+                pass.has_unready |= is_unready;
                 pass.urgent |= !is_unready;
                 Read::without_records(error, Outcome::Failed)
             }
         };
         let bytes = read.bytes();
+        pass.has_unready |= read.is_unready;
         pass.bytes += bytes;
         pass.held_bytes += read.held_bytes();
         pass.stored_bytes += read.stored_bytes;
@@ -175,6 +180,10 @@ async fn read_confirmed(
     let read = read_one(context, wanted, allowance, consumer).await;
     let lacks_position = match &read {
         Ok(read) => matches!(read.outcome, Outcome::Diverged(_)),
+        // A follower may delete its copy of tiered records before its catalog has them.
+        Err(ErrorCode::OFFSET_OUT_OF_RANGE) if !partition.is_leader() && partition.is_tiered() => {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         Err(ErrorCode::OFFSET_OUT_OF_RANGE) => wanted.position.offset >= partition.log.log_start_offset(),
         Err(_) => false,
     };
@@ -227,7 +236,17 @@ async fn read_one(
     let (from, min_one_batch) = (position.offset, allowance.nothing_yet);
     let request = ReadRequest { from, upper_bound, bytes_max, min_one_batch };
     let takes_files = context.peer.takes_files && wanted.topic.view.is_none();
-    let (outcome, aborted) = read_log(partition, request, consumer.read_committed, takes_files).await?;
+    let fetched = context.broker.tiering.fetch(partition, request, consumer.read_committed, takes_files);
+    let (outcome, aborted) = match fetched.await {
+        Ok(Some(fetched)) => fetched,
+        Ok(None) => return Ok(Read { is_unready: true, ..no_records }),
+        Err(error) => return unreadable(partition, &error),
+    };
+    let aborted = aborted.iter().map(|transaction| AbortedTransaction {
+        producer_id: transaction.producer_id.0,
+        first_offset: transaction.first_offset.0,
+    });
+    let aborted = aborted.collect();
     let stored_bytes = outcome.bytes;
     let (first_offset, end) = outcome.offsets.unwrap_or((from, from));
     let (chunks, is_full) = match &wanted.topic.view {
@@ -260,7 +279,12 @@ fn diverging_epoch(
 ) -> Result<Option<EpochEndOffset>, ErrorCode> {
     let Some(last_fetched_epoch) = position.last_fetched_epoch else { return Ok(None) };
     partition.check_reader(from, position.epoch).map_err(|error| error_code::of_position(&error))?;
-    let (epoch, end) = partition.epoch_end(last_fetched_epoch).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
+    let epoch_end = partition.epoch_end(last_fetched_epoch);
+    // The log has forgotten the epochs of records that are only in tiered storage.
+    if position.offset <= partition.log.log_start_offset() && partition.is_tiered() {
+        return Ok(None);
+    }
+    let (epoch, end) = epoch_end.ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
     // A follower may lack records that the client has read from the leader.
     let is_ahead = !partition.is_leader() && position.offset > partition.log.log_end_offset();
     if position.offset < partition.bounds().log_start || is_ahead {
@@ -270,29 +294,13 @@ fn diverging_epoch(
     Ok(diverges.then_some(EpochEndOffset { epoch: epoch.0, end_offset: end.0 }))
 }
 
-async fn read_log(
-    partition: &Partition,
-    request: ReadRequest,
-    read_committed: bool,
-    takes_files: bool,
-) -> Result<(ReadOutcome<StoredBytes>, Vec<AbortedTransaction>), ErrorCode> {
-    let log = &partition.log;
-    let read = match read_committed {
-        true => log.fetch_committed(request, takes_files).await,
-        false => log.fetch(request, takes_files).await.map(|outcome| (outcome, Vec::new())),
+fn unreadable(partition: &Partition, error: &TierError) -> Result<Read, ErrorCode> {
+    let code = error_code::of_read(error);
+    let TierError::Log(error) = error else {
+        return Ok(Read { is_unready: true, ..Read::without_records(code, Outcome::Failed) });
     };
-    let (outcome, aborted) = read.map_err(|error| {
-        tracing::error!(
-            partition = %partition.id, error = &error as &dyn std::error::Error,
-            "can't read the partition"
-        );
-        error_code::of_read(&error)
-    })?;
-    let aborted = aborted.iter().map(|transaction| AbortedTransaction {
-        producer_id: transaction.producer_id.0,
-        first_offset: transaction.first_offset.0,
-    });
-    Ok((outcome, aborted.collect()))
+    tracing::error!(partition = %partition.id, error = error as &dyn std::error::Error, "can't read the partition");
+    Err(code)
 }
 
 /// Returns the batches as the view shows them. True if there are more.

@@ -1,0 +1,102 @@
+//! Packs chunks into objects, and uploads these while the next ones are read.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::{CHUNK_BYTES, Chunk, ChunkBuilder, Folder, ObjectId};
+use crate::blocking::joined;
+use crate::bucket::BucketError;
+use crate::clock::SharedClock;
+
+/// The uploads that are under way. Each has its object in memory.
+const UPLOADS_MAX: usize = 2;
+/// From this size on, a chunk has an object of its own, which no other partition keeps from being deleted.
+const OWN_OBJECT_BYTES: usize = 8 << 20;
+
+pub(crate) struct ObjectWriter {
+    folder: Folder,
+    clock: SharedClock,
+    round: u64,
+    bytes_per_second: u64,
+    pub(crate) started: Instant,
+    /// The object that small chunks share.
+    shared: Option<Object>,
+    uploads: JoinSet<Result<(), BucketError>>,
+    pub(crate) bytes: u64,
+    pub(crate) objects: u64,
+}
+
+struct Object {
+    id: ObjectId,
+    parts: Vec<Bytes>,
+    bytes: usize,
+}
+
+impl ObjectWriter {
+    pub(crate) fn new(folder: Folder, clock: &SharedClock, round: u64, bytes_per_second: i64) -> Self {
+        Self {
+            folder,
+            clock: clock.clone(),
+            round,
+            bytes_per_second: bytes_per_second.unsigned_abs(),
+            started: Instant::now(),
+            shared: None,
+            uploads: JoinSet::new(),
+            bytes: 0,
+            objects: 0,
+        }
+    }
+
+    /// Adds a chunk that has a batch. It is in the bucket only after [`finish`](Self::finish).
+    pub(crate) async fn add(&mut self, builder: ChunkBuilder) -> Result<Chunk, BucketError> {
+        let is_small = builder.bytes < OWN_OBJECT_BYTES;
+        let mut object = self.shared.take_if(|_| is_small).unwrap_or_else(|| {
+            let (high, low) = self.clock.random_uuid().as_u64_pair();
+            Object { id: ObjectId { round: self.round, random: high ^ low }, parts: Vec::new(), bytes: 0 }
+        });
+        let (chunk, parts) = builder.finish(object.id, object.bytes);
+        object.parts.extend(parts);
+        object.bytes = chunk.index_range().end as usize;
+        match is_small && object.bytes < CHUNK_BYTES {
+            true => self.shared = Some(object),
+            false => self.upload(object).await?,
+        }
+        self.bytes += u64::from(chunk.bytes);
+        let due = self.started + Duration::from_secs_f64(self.bytes as f64 / self.bytes_per_second as f64);
+        if due > Instant::now() {
+            sleep_until(due).await;
+        }
+        Ok(chunk)
+    }
+
+    /// Later chunks will not share an object with earlier ones.
+    pub(crate) async fn end_object(&mut self) -> Result<(), BucketError> {
+        match self.shared.take() {
+            Some(object) => self.upload(object).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn finish(&mut self) -> Result<(), BucketError> {
+        self.end_object().await?;
+        self.wait_for_uploads(0).await
+    }
+
+    async fn upload(&mut self, object: Object) -> Result<(), BucketError> {
+        self.wait_for_uploads(UPLOADS_MAX - 1).await?;
+        let folder = self.folder.clone();
+        self.uploads.spawn(async move { folder.put(&object.id.to_string(), object.parts).await });
+        self.objects += 1;
+        Ok(())
+    }
+
+    async fn wait_for_uploads(&mut self, left: usize) -> Result<(), BucketError> {
+        while self.uploads.len() > left {
+            joined(self.uploads.join_next().await.expect("there is one"))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,203 @@
+//! Uploads the records of the partitions that this broker leads, in rounds.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryStreamExt as _;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::due::{Backlog, Due, Waiting};
+use super::{TierError, Tiering};
+use crate::chunk::{CHUNK_BYTES, Chunk, ChunkBuilder, Folder, ObjectError, ObjectWriter, small_tail};
+use crate::config::TopicConfig;
+use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use crate::metadata::{Command, ProposeError, Response, TierChange};
+use crate::partition::Partition;
+
+/// A round ends at one of these limits. Until then, no local record is deleted. Its chunks must fit into one command.
+const ROUND_BYTES: u64 = 256 << 20;
+const ROUND_CHUNKS: usize = 4000;
+const ROUND_TIME: Duration = Duration::from_secs(20);
+/// The most chunks of one partition before the others are checked again.
+const TURN_CHUNKS: usize = 8;
+/// This many small chunks are merged with the next one.
+const MERGED_CHUNKS_MIN: usize = 16;
+
+/// The records of a partition that the bucket lacks.
+#[derive(Clone)]
+struct Upload {
+    partition: Arc<Partition>,
+    config: Arc<TopicConfig>,
+    epoch: LeaderEpoch,
+    from: Offset,
+    end: Offset,
+    chunks: usize,
+}
+
+impl Upload {
+    fn of(partition: &Arc<Partition>) -> Option<Self> {
+        let epoch = partition.led_epoch().filter(|_| partition.knows_end())?;
+        let bounds = partition.bounds();
+        let from = partition.tier().end().unwrap_or(bounds.log_start);
+        let config = partition.config();
+        (config.is_uploaded() && from < bounds.last_stable).then(|| Self {
+            partition: Arc::clone(partition),
+            config,
+            epoch,
+            from,
+            end: bounds.last_stable,
+            chunks: 0,
+        })
+    }
+
+    fn backlog(&self) -> Backlog<'_> {
+        let log = &self.partition.log;
+        let bytes = log.bytes_from(self.from).saturating_sub(log.bytes_from(self.end));
+        Backlog { id: log.topic_id_partition(), bytes, config: &self.config }
+    }
+}
+
+type Uploaded = Vec<(TopicIdPartition, LeaderEpoch, Chunk)>;
+
+impl Tiering {
+    /// Uploads until nothing is due, and deletes the local copies.
+    pub(super) async fn upload_due(&self, waiting: &mut Waiting, freed: &Notify) -> Result<(), TierError> {
+        let me = self.metadata.node_id();
+        // An earlier process has left it open, or its end has not reached the controller.
+        if let Some(round) = self.metadata.image().catalog.rounds.open.get(&me) {
+            self.end_round(me, *round, Vec::new()).await?;
+        }
+        loop {
+            let now = Instant::now();
+            if waiting.is_check(now) {
+                self.delete_local(freed).await;
+            }
+            let uploads: Vec<Upload> = self.led().iter().filter_map(Upload::of).collect();
+            let backlogs: Vec<_> = uploads.iter().map(Upload::backlog).collect();
+            self.metrics.pending_bytes.set(backlogs.iter().map(|backlog| backlog.bytes as i64).sum());
+            let due = waiting.due(&backlogs, now);
+            let mut queue: VecDeque<_> = due.iter().map(|due| (*due, uploads[due.place].clone())).collect();
+            while !queue.is_empty() {
+                self.upload_round(&mut queue).await?;
+                self.problems.set(super::UPLOADS_FAIL, None);
+                self.delete_local(freed).await;
+            }
+            waiting.done(&backlogs, &due, now);
+            if !uploads.iter().any(|upload| upload.partition.tier().end() > Some(upload.from)) {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn upload_round(&self, queue: &mut VecDeque<(Due, Upload)>) -> Result<(), TierError> {
+        let folder = self.folder(Folder::TIERED)?;
+        let me = self.metadata.node_id();
+        let Response::Round(round) = self.metadata.propose(Command::Tier(TierChange::Begin(me))).await?
+        else {
+            unreachable!("apply answers with the round");
+        };
+        let rate = self.config.remote_log_manager_copy_max_bytes_per_second;
+        let mut writer = ObjectWriter::new(folder.clone(), &self.clock, round, rate);
+        let mut chunks = Uploaded::new();
+        while writer.bytes < ROUND_BYTES
+            && chunks.len() < ROUND_CHUNKS
+            && writer.started.elapsed() < ROUND_TIME
+            && let Some((due, mut upload)) = queue.pop_front()
+        {
+            if let Some(builder) = self.next_chunk(&folder, &upload).await? {
+                upload.from = builder.end;
+                upload.chunks += 1;
+                chunks.push((
+                    upload.partition.log.topic_id_partition(),
+                    upload.epoch,
+                    writer.add(builder).await?,
+                ));
+                let is_due = due.takes_rest || upload.backlog().bytes >= CHUNK_BYTES as u64;
+                if is_due && upload.from < upload.end && upload.chunks < TURN_CHUNKS {
+                    queue.push_front((due, upload));
+                }
+            }
+            if queue.front().is_some_and(|(next, _)| next.group != due.group) {
+                writer.end_object().await?;
+            }
+        }
+        writer.finish().await?;
+        self.metrics.uploaded_bytes.inc_by(writer.bytes);
+        self.metrics.uploads.inc_by(writer.objects);
+        Ok(self.end_round(me, round, chunks).await?)
+    }
+
+    pub(super) async fn end_round(
+        &self,
+        broker: BrokerId,
+        round: u64,
+        chunks: Uploaded,
+    ) -> Result<(), ProposeError> {
+        self.metadata.propose(Command::Tier(TierChange::Commit { broker, round, chunks })).await?;
+        self.topics.apply_tiers(|| self.metadata.image());
+        Ok(())
+    }
+
+    /// Reads the next chunk. `None` if that partition can't be uploaded now, which must not keep the others waiting.
+    async fn next_chunk(&self, folder: &Folder, upload: &Upload) -> Result<Option<ChunkBuilder>, TierError> {
+        let log = &upload.partition.log;
+        let mut builder = match self.merged_tail(folder, upload).await {
+            Err(error) if error.is_loss() => {
+                ChunkBuilder::new(log.topic_id_partition(), upload.from, self.clock.wall_ms())
+            }
+            builder => builder?,
+        };
+        let before = builder.bytes;
+        // A client may have deleted records meanwhile.
+        builder.end = builder.end.max(log.log_start_offset());
+        match builder.fill(log, upload.end).await {
+            Ok(builder) => Ok(Some(builder).filter(|builder| builder.bytes > before)),
+            Err(error) => {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(partition = %upload.partition.id, error, "can't read records for tiered storage");
+                self.metrics.errors.inc();
+                Ok(None)
+            }
+        }
+    }
+
+    /// Begins a chunk, with the records of the last chunks if these are many and small.
+    async fn merged_tail(&self, folder: &Folder, upload: &Upload) -> Result<ChunkBuilder, ObjectError> {
+        let id = upload.partition.log.topic_id_partition();
+        let tier = upload.partition.tier();
+        let now_ms = self.clock.wall_ms();
+        // Retention deletes whole chunks, so none may get far older records, or a large part of the partition.
+        let TopicConfig { retention_ms, retention_bytes, .. } = *upload.config;
+        let mut bytes = 0;
+        let mergeable = tier.chunks.windows(2).rev().take(4 * MERGED_CHUNKS_MIN).take_while(|pair| {
+            bytes += i64::from(pair[1].bytes);
+            tier.end() == Some(upload.from)
+                && (retention_ms < 0 || now_ms - pair[0].written_ms < retention_ms / 4)
+                && (retention_bytes < 0 || bytes < retention_bytes / 4)
+        });
+        let last = |count: usize| &tier.chunks[tier.chunks.len() - count..];
+        let tail = last(small_tail(last(mergeable.count()), MERGED_CHUNKS_MIN));
+        let mut builder =
+            ChunkBuilder::new(id, tail.first().map_or(upload.from, |chunk| chunk.first), now_ms);
+        let mut blocks = folder.blocks(tail.iter().map(|chunk| (id, *chunk)).collect());
+        while let Some(block) = blocks.try_next().await? {
+            builder.add_aborted(block.index.into_iter().flat_map(|index| index.aborted));
+            builder.push(block.batches);
+        }
+        Ok(builder)
+    }
+
+    /// Returns true if this broker can read the newest object of another leader, and false if there is none yet. A
+    /// broker with a bucket of its own would keep records where the next leader can't find them.
+    pub(super) async fn sees_others_objects(&self) -> Result<bool, TierError> {
+        let image = self.metadata.image();
+        let me = Some(self.metadata.node_id());
+        let of_others = image.tiers().filter(|(id, _)| image.partition(id).is_some_and(|it| it.leader != me));
+        let newest = of_others.filter_map(|(_, tier)| Some(tier.chunks.last()?.object)).max();
+        let Some(newest) = newest else { return Ok(false) };
+        self.folder(Folder::TIERED)?.get(&newest.to_string(), 0..1).await?;
+        Ok(true)
+    }
+}
