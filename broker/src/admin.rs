@@ -20,7 +20,7 @@ mod unwritable_log_dir;
 mod taken_names;
 
 pub use self::access::AccessError;
-pub(crate) use self::configs::{ConfigChanges, ConfigEdit};
+pub(crate) use self::configs::{ConfigChanges, ConfigEdit, check_level};
 pub(crate) use self::features::{FEATURES, FeatureError, LevelChange, features_epoch};
 pub(crate) use self::health::{Observations, cluster_health, list};
 pub use self::partitions::AdminError;

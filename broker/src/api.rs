@@ -215,6 +215,12 @@ pub(crate) struct RequestContext {
     cost: Option<Arc<Cost>>,
 }
 
+/// Returns true if the request must pass [`Broker::writes`] before it begins.
+pub(crate) fn is_write(frame: &[u8]) -> bool {
+    let writes = [ApiKey::Produce, ApiKey::OffsetCommit, ApiKey::OffsetDelete, ApiKey::DeleteGroups];
+    writes.into_iter().any(|api| frame.starts_with(&(api as i16).to_be_bytes()))
+}
+
 /// Reads the header of a request. Starts a Produce if `may_begin`, and defers other requests. `may_begin` is true if
 /// all requests before this one on its connection have started.
 pub(crate) fn begin(

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use self::image_view::ImageView;
 use crate::clock::SharedClock;
 use crate::config::BrokerConfig;
+use crate::gate::Gate;
 use crate::group::{GroupCoordinator, OFFSETS_TOPIC, PatternMatcher};
 use crate::hooks::{Hooks, Lanes, ViewReader};
 use crate::ids::{LeaderEpoch, PartitionIndex, TopicId};
@@ -48,6 +49,13 @@ pub(crate) struct Broker {
     pub(crate) transactions: TransactionCoordinator,
     pub(crate) transaction_peers: TransactionPeers,
     pub(crate) coordinators_lock: Mutex<()>,
+    /// The cut of a backup lets the ends of transactions wait here, and records and offsets at `writes`.
+    pub(crate) commits: Gate,
+    pub(crate) writes: Gate,
+    /// Each backup job of this process holds a read lock.
+    pub(crate) backup_jobs: Arc<tokio::sync::RwLock<()>>,
+    /// Held while a restore writes logs that have no topic yet.
+    pub(crate) restored_logs: tokio::sync::Mutex<()>,
     pub(crate) hooks: Hooks,
     pub(crate) lanes: Arc<Lanes>,
     pub(crate) views: ViewReader,
@@ -101,6 +109,18 @@ impl Broker {
         let follow = |partition: &Arc<Partition>, source| self.fetchers.follow(partition, source);
         self.topics.reconcile(|| self.metadata.image(), follow);
         self.lead_coordinators();
+    }
+
+    /// Deletes the logs that the metadata does not place here. Returns false if a restore may still publish them.
+    pub(crate) fn delete_strays(&self) -> bool {
+        let Some(_alone) =
+            self.restored_logs.try_lock().ok().filter(|_| !self.metadata.image().is_restoring())
+        else {
+            return false;
+        };
+        self.reconcile();
+        self.topics.delete_strays();
+        true
     }
 
     /// Loads the groups and the transactions of the partitions that this broker leads, and unloads all others. Must be

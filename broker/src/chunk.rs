@@ -22,6 +22,7 @@ pub(crate) use self::builder::ChunkBuilder;
 pub(crate) use self::folder::Folder;
 pub(crate) use self::writer::ObjectWriter;
 use crate::bucket::BucketError;
+use crate::clock::SharedClock;
 use crate::codec::kinds;
 use crate::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition};
 
@@ -42,6 +43,11 @@ pub(crate) struct ObjectId {
 }
 
 impl ObjectId {
+    pub(crate) fn new(round: u64, clock: &SharedClock) -> Self {
+        let (high, low) = clock.random_uuid().as_u64_pair();
+        Self { round, random: high ^ low }
+    }
+
     /// Also accepts the name of an unfinished file, which has a suffix. `None` for a stranger's object.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let (round, random) = name.split('.').next()?.split_once('-')?;

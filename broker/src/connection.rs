@@ -161,6 +161,9 @@ async fn read_requests<R: AsyncRead + Unpin>(
             },
         };
         let is_produce = frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes());
+        if api::is_write(&frame) {
+            broker.writes.pass().await;
+        }
         // Reserve the place in the queue first: a request that has started must be answered.
         let Ok(place) = queue.reserve().await else { return Ok(ReadEnd::Closed) };
         broker.metrics.bytes_in.inc_by(frame.len() as u64);

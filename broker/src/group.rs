@@ -55,6 +55,7 @@ mod shard;
 
 mod coordinator;
 mod record_codec;
+mod restored;
 
 #[cfg(test)]
 mod simulation;
@@ -86,5 +87,6 @@ pub use request::{
     CommitOffsets, DeleteOffsets, FetchOffsets, FetchOffsetsTopic, Heartbeat, JoinGroup, LeaveGroup,
     LeavingMember, ListGroups, OffsetToCommit, Protocol, Request, SyncGroup, VerifiedProducer,
 };
+pub(crate) use restored::only_offsets;
 pub use shard::{Event, Shard};
 pub use step::Command;

@@ -7,12 +7,14 @@
 mod address_counts;
 pub mod admin;
 mod api;
+pub mod backup;
 mod broker;
 pub mod chunk;
 pub mod codec;
 pub mod config;
 mod connection;
 pub mod coordinator;
+mod gate;
 mod gathered_writes;
 pub mod group;
 pub mod hooks;

@@ -28,6 +28,7 @@ mod simulation;
 mod subscriptions;
 mod throttle;
 
+pub(crate) use self::fetcher::Unwritten;
 pub(crate) use self::fetchers::Fetchers;
 pub(crate) use self::isr::keep_isr;
 pub(crate) use self::message::Replicate;

@@ -4,6 +4,7 @@
 
 mod access;
 mod admin_listener;
+mod backups;
 mod certificates;
 mod damage;
 mod disks;
@@ -59,6 +60,7 @@ use crate::bucket::{BucketError, SharedBucket};
 use crate::clock::SharedClock;
 use crate::config::{BrokerConfig, HostPort, INTER_BROKER};
 use crate::coordinator::LocalLog;
+use crate::gate::Gate;
 use crate::group::{GroupConfig, GroupCoordinator, OFFSETS_TOPIC, PatternMatcher};
 use crate::hooks::{Hooks, Lanes, ViewReader};
 use crate::ids::Principal;
@@ -188,10 +190,12 @@ impl RunningBroker {
     ) -> Self {
         broker.reconcile();
         // The metadata is up to date at this point, so it lists every replica that belongs here.
-        broker.topics.delete_strays();
+        broker.delete_strays();
         peers.serve(&broker);
         let certificates = Certificates::new(registry);
-        for task in background(&broker).into_iter().chain(listeners::serve(&broker, clients, &certificates)) {
+        for task in
+            background(&broker, &tasks).into_iter().chain(listeners::serve(&broker, clients, &certificates))
+        {
             tasks.spawn(task);
         }
         certificates.add(INTER_BROKER, peers.certificate.clone());
@@ -307,6 +311,10 @@ fn new_broker(
         transaction_peers: TransactionPeers::new(metadata.clone(), transactions.clone(), markers),
         transactions,
         coordinators_lock: Mutex::default(),
+        commits: Gate::default(),
+        writes: Gate::default(),
+        backup_jobs: Arc::default(),
+        restored_logs: tokio::sync::Mutex::default(),
         request_budget: RequestBudget::new(match config.queued_max_request_bytes {
             ..=0 => usize::MAX,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
@@ -338,13 +346,14 @@ fn new_broker(
 
 /// Returns the tasks that run until the broker stops. As boxes, all tasks have one type: the compiler generates the
 /// runtime's code for a task once, not for each.
-fn background(broker: &Arc<Broker>) -> [BoxFuture<'static, ()>; 9] {
+fn background(broker: &Arc<Broker>, tasks: &TaskTracker) -> [BoxFuture<'static, ()>; 10] {
     [
         Box::pin(maintenance::follow_metadata(Arc::clone(broker))),
         Box::pin(maintenance::enforce_retention(Arc::clone(broker))),
         Box::pin(maintenance::compact(Arc::clone(broker))),
         Box::pin(maintenance::scrub(Arc::clone(broker))),
         Box::pin(maintenance::tier(Arc::clone(broker))),
+        Box::pin(crate::backup::watch(Arc::clone(broker), tasks.clone())),
         Box::pin(damage::watch(Arc::clone(broker))),
         Box::pin(maintenance::report_lost_replicas(Arc::clone(broker))),
         Box::pin(maintenance::hang_up_when_cut_off(Arc::clone(broker))),

@@ -6,7 +6,7 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     // Starts all parts, so it imports nearly all modules. No module imports it.
     (
         "run",
-        "server connection api admin broker quotas security transaction_peers hooks replication group transaction \
+        "server connection api backup admin broker gate tiering bucket quotas security transaction_peers hooks replication group transaction \
          coordinator write_order partition metadata metrics peer memory log config codec clock blocking durable_dir ids",
     ),
     // The path of a request.
@@ -14,43 +14,55 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     ("connection", "api broker security log gathered_writes memory blocking refusals"),
     (
         "api",
-        "admin broker quotas security transaction_peers hooks partition metadata log group transaction memory \
+        "admin broker tiering quotas security transaction_peers hooks partition metadata log group transaction memory \
          write_order config blocking ids",
+    ),
+    (
+        "backup",
+        "admin broker tiering security hooks replication group transaction partition metadata chunk peer log config codec \
+         bucket own_problems blocking ids",
     ),
     ("admin", "broker quotas security metadata log group transaction config own_problems ids"),
     // The struct for request handlers. The modules below get only the parts that they use.
     (
         "broker",
-        "quotas security transaction_peers hooks replication partition metadata metrics group transaction memory \
+        "tiering gate quotas security transaction_peers hooks replication partition metadata metrics group transaction memory \
          write_order config own_problems clock ids",
+    ),
+    (
+        "tiering",
+        "partition metadata chunk metrics memory log config codec bucket own_problems clock blocking ids",
     ),
     ("quotas", "security metadata config ids"),
     // Authenticates clients and brokers, and decides what clients may do.
     ("security", "metadata peer refusals config clock blocking ids"),
     // Carries transactions between their coordinators and the leaders of partitions.
     ("transaction_peers", "group transaction write_order partition metadata peer codec ids"),
-    ("hooks", "partition metadata metrics log memory config ids"),
+    ("hooks", "partition metadata metrics log memory config bucket ids"),
     ("replication", "partition metadata log peer gathered_writes config codec blocking ids"),
     // Groups and transactions use the common part of coordinators.
-    ("group", "coordinator write_order config clock blocking ids"),
+    ("group", "coordinator write_order log config clock blocking ids"),
     ("transaction", "coordinator write_order config clock ids"),
     ("coordinator", "write_order partition log blocking clock ids"),
     ("write_order", "partition metadata blocking"),
     ("partition", "metadata log config clock ids"),
     // Opens its file in the same way as the logs' files.
-    ("metadata", "log peer config codec durable_dir caught_panic clock ids"),
+    ("metadata", "chunk log peer config codec durable_dir caught_panic clock ids"),
+    ("chunk", "log codec bucket clock blocking ids"),
     // Implements the log's trait for counters.
     ("metrics", "log ids"),
     ("peer", "refusals address_counts codec ids"),
     // Modules with few imports, or none.
     ("gathered_writes", "memory"),
     ("memory", ""),
+    ("gate", ""),
     ("config", "ids"),
     ("refusals", ""),
     ("address_counts", ""),
     ("codec", ""),
     // The broker takes these from broker/log and broker/base.
     ("log", ""),
+    ("bucket", ""),
     ("own_problems", ""),
     ("durable_dir", ""),
     ("caught_panic", ""),

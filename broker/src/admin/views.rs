@@ -36,6 +36,10 @@ impl Broker {
     pub(crate) async fn delete_view(&self, name: &str) -> Result<(), TopicError> {
         let image = self.metadata.image();
         let view = image.view(name).ok_or_else(|| TopicError::UnknownView(name.to_owned()))?;
+        if image.is_partly_restored() {
+            let reason = "its pipeline may not be restored yet".to_owned();
+            return Err(TopicError::InUse { topic: view.name.clone(), reason });
+        }
         self.metadata.propose(Command::DeleteView { topic_id: view.id }).await?;
         self.groups.topics_deleted(vec![(view.name.clone(), view.id)]).await;
         Ok(())

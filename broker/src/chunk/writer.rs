@@ -53,9 +53,10 @@ impl ObjectWriter {
     /// Adds a chunk that has a batch. It is in the bucket only after [`finish`](Self::finish).
     pub(crate) async fn add(&mut self, builder: ChunkBuilder) -> Result<Chunk, BucketError> {
         let is_small = builder.bytes < OWN_OBJECT_BYTES;
-        let mut object = self.shared.take_if(|_| is_small).unwrap_or_else(|| {
-            let (high, low) = self.clock.random_uuid().as_u64_pair();
-            Object { id: ObjectId { round: self.round, random: high ^ low }, parts: Vec::new(), bytes: 0 }
+        let mut object = self.shared.take_if(|_| is_small).unwrap_or_else(|| Object {
+            id: ObjectId::new(self.round, &self.clock),
+            parts: Vec::new(),
+            bytes: 0,
         });
         let (chunk, parts) = builder.finish(object.id, object.bytes);
         object.parts.extend(parts);

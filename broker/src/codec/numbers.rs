@@ -51,6 +51,8 @@ pub(crate) enum PeerApiKey {
     AskSeed = 10_022,
     /// Gives a seed without data the address of a broker that has data, in place of a hello.
     InviteSeed = 10_023,
+    /// Asks for a step of a backup or of a restore.
+    BackupStep = 10_024,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -143,4 +145,9 @@ pub(crate) enum Kind {
     ChunkIndex = 53,
     /// The tiered objects that a backup needs, in a bucket.
     Pins = 54,
+    /// A part of a backup's manifest, in a bucket.
+    ManifestEntry = 55,
+    BackupStep = 56,
+    /// The response to `BackupStep`.
+    BackupStepAnswer = 57,
 }

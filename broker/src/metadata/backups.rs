@@ -36,6 +36,8 @@ pub(crate) struct BackupDocument {
 impl BackupDocument {
     pub(crate) const KIND: &str = "backup";
     pub(crate) const NAME: &str = "jobs";
+    /// An empty document that exists from the first command of a restore to its last.
+    pub(crate) const PARTIAL: &str = "partial";
 
     pub(crate) fn running(&self) -> Option<&BackupJob> {
         self.jobs.first().filter(|job| job.state == BackupJobState::Running)
@@ -93,6 +95,16 @@ impl MetadataImage {
     /// Returns true while brokers may have logs and tiered objects of topics that do not exist yet.
     pub(crate) fn is_restoring(&self) -> bool {
         self.backups().running().is_some_and(|job| job.action == BackupAction::Restore)
+    }
+
+    /// Returns true while restored topics may lack their pipelines, which bind ingests, own views and keep results.
+    pub(crate) fn is_partly_restored(&self) -> bool {
+        self.document(BackupDocument::KIND, BackupDocument::PARTIAL).is_some()
+    }
+
+    /// Returns the highest version that a document has ever had.
+    pub(crate) fn last_document_version(&self) -> u64 {
+        self.next_document_version
     }
 
     pub(super) fn restore(

@@ -337,7 +337,7 @@ impl Metadata {
         self.ask_within(address, call, CALL_TIME_MAX).await
     }
 
-    pub(super) async fn ask_within<C: Call>(
+    pub(crate) async fn ask_within<C: Call>(
         &self,
         address: &str,
         call: &C,
@@ -350,9 +350,14 @@ impl Metadata {
 
     /// Waits until the broker is not alive any more.
     pub(crate) async fn until_gone(&self, broker: BrokerId) {
+        self.until(|image| !image.is_alive(broker)).await;
+    }
+
+    /// Waits until the image meets the condition, or the metadata has stopped.
+    pub(crate) async fn until(&self, condition: impl Fn(&super::MetadataImage) -> bool) {
         let mut watch = self.watch();
         let mut image = Some(watch.image());
-        while image.is_some_and(|image| image.is_alive(broker)) {
+        while image.is_some_and(|image| !condition(&image)) {
             image = watch.changed().await;
         }
     }

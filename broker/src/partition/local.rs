@@ -16,6 +16,7 @@ use crate::ids::{
 use crate::log::batch::ProducerBatch;
 use crate::log::dir::LogDir;
 use crate::log::error::StorageError;
+use crate::log::partition::Log;
 use crate::metadata::{ManagedTopics, MetadataImage, PartitionImage, TopicImage, TopicsDelta};
 
 /// Why a partition can't be served here.
@@ -259,6 +260,15 @@ impl LocalTopics {
                 }
             }
         }
+    }
+
+    /// Opens or creates the log of a partition that a restore will publish. `None` if its topic exists already.
+    pub(crate) fn unpublished_log(&self, id: TopicIdPartition) -> Option<Arc<Log>> {
+        let applied = self.applied();
+        applied
+            .topic_by_id(id.topic_id)
+            .is_none()
+            .then(|| self.preferred_dirs.open_log(&self.log_dirs, id))?
     }
 
     /// Writes all queued records and closes the log dirs. Returns the log dirs that failed. Blocks.

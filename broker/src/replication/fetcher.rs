@@ -29,7 +29,7 @@ const UNWRITTEN_KIB_MAX: usize = 64 * 1024;
 
 /// Limits the memory of records that are received but not written yet.
 #[derive(Clone)]
-pub(super) struct Unwritten(Arc<Semaphore>);
+pub(crate) struct Unwritten(Arc<Semaphore>);
 
 impl Default for Unwritten {
     fn default() -> Self {
@@ -40,7 +40,7 @@ impl Default for Unwritten {
 impl Unwritten {
     /// Waits until the limit allows `bytes`. They count until the last reference to them is dropped, after they are
     /// written.
-    async fn hold(&self, bytes: Bytes) -> Bytes {
+    pub(crate) async fn hold(&self, bytes: Bytes) -> Bytes {
         let kib = (bytes.len() / 1024).clamp(1, UNWRITTEN_KIB_MAX) as u32;
         let permit = Arc::clone(&self.0).acquire_many_owned(kib).await;
         let permit = permit.expect("the semaphore is never closed");

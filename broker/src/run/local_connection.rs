@@ -19,11 +19,13 @@ pub struct LocalConnection {
     broker: Arc<Broker>,
     peer: Peer,
     client_id: Arc<str>,
+    /// Keeps the order of writes that wait for the cut of a backup.
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl LocalConnection {
     pub(super) fn new(broker: Arc<Broker>, client_id: &str, peer: Peer) -> Self {
-        Self { broker, peer, client_id: client_id.into() }
+        Self { broker, peer, client_id: client_id.into(), turn: Arc::default() }
     }
 
     /// Lets the records and offsets of a transaction share a commit with its end. Their requests may then be answered
@@ -47,7 +49,13 @@ impl LocalConnection {
             if self.peer.mute.is_used() {
                 self.peer.mute.over().await;
             }
+            let mut turn = None;
+            if api::is_write(&request) {
+                turn = Some(tokio::task::unconstrained(self.turn.lock()).await);
+                self.broker.writes.pass().await;
+            }
             let begun = api::begin(&self.broker, &self.peer, request, true)?;
+            drop(turn);
             Ok(begun.outcome.await?.map(in_memory))
         })
     }

@@ -15,7 +15,7 @@ use crate::log::metrics::Compacted;
 use crate::log::partition::Log;
 use crate::log::retention::RetentionPolicy;
 use crate::log::scrub::Scrub;
-use crate::metadata::TopicsDelta;
+use crate::metadata::{BackupDocument, TopicsDelta};
 
 /// Time between two steps of a scrub. Each step reads as much as is allowed for this time.
 const SCRUB_STEP: Duration = Duration::from_secs(1);
@@ -26,6 +26,8 @@ const LOST_REPLICAS_MAX: usize = 1_000;
 
 /// Time between two checks of retention while a disk is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(10);
+/// Time between two checks whether a backup has ended.
+const PAUSED_INTERVAL: Duration = Duration::from_millis(200);
 /// A segment is sealed within moments. A very slow disk has a minute for it.
 const SEAL_INTERVAL: Duration = Duration::from_millis(200);
 const SEAL_CHECKS_MAX: u32 = 300;
@@ -138,13 +140,17 @@ pub(super) async fn enforce_retention(broker: Arc<Broker>) {
     let interval = Duration::from_millis(broker.config.log_retention_check_interval_ms.unsigned_abs());
     let mut due = Instant::now() + interval;
     loop {
-        let wait = due.saturating_duration_since(Instant::now()).min(FULL_DISK_INTERVAL);
+        let mut wait = due.saturating_duration_since(Instant::now()).min(FULL_DISK_INTERVAL);
+        if is_retention_paused(&broker) {
+            wait = wait.max(PAUSED_INTERVAL);
+        }
         let was_deleted = tokio::select! {
             biased;
             () = broker.records_deleted.notified() => true,
             is_running = broker.sleep(wait) => if is_running { false } else { return },
         };
-        let is_due = Instant::now() >= due || broker.topics.log_dirs.iter().any(LogDir::is_full);
+        let is_due = (Instant::now() >= due && !is_retention_paused(&broker))
+            || broker.topics.log_dirs.iter().any(LogDir::is_full);
         if is_due {
             due = Instant::now() + interval;
             let checking = Arc::clone(&broker);
@@ -154,6 +160,12 @@ pub(super) async fn enforce_retention(broker: Arc<Broker>) {
             reclaim(&broker).await;
         }
     }
+}
+
+/// A backup needs the records of its cut. After a restore, the pipelines say how long their results are kept.
+fn is_retention_paused(broker: &Broker) -> bool {
+    let image = broker.metadata.image();
+    image.is_backing_up() || image.is_partly_restored()
 }
 
 /// Runs tiered storage until the broker stops.
@@ -236,6 +248,7 @@ pub(super) async fn compact(broker: Arc<Broker>) {
     let keys_bytes_max = usize::try_from(broker.config.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX);
     let mut early_seal_at = Instant::now() + EARLY_SEAL_INTERVAL;
     while broker.sleep(interval).await {
+        broker.stopping.run_until_cancelled(broker.metadata.until(|image| !image.is_backing_up())).await;
         let seals_early = Instant::now() >= early_seal_at
             && broker.topics.log_dirs.iter().all(|dir| dir.segment_count() < EARLY_SEAL_SEGMENTS_MAX);
         if seals_early {
@@ -268,6 +281,11 @@ fn compact_all(broker: &Broker, keys_bytes_max: usize, seals_early: bool) {
     if partitions.is_empty() {
         return;
     }
+    // A cut comes after the start of its job, so it is at or behind a bound from before that.
+    let jobs_version = || broker.metadata.image().newest_document(BackupDocument::KIND);
+    let version = jobs_version();
+    let is_free = !broker.metadata.image().is_backing_up();
+    let may_compact = || is_free && (jobs_version() == version || !broker.metadata.image().is_backing_up());
     // The policy is queried just before a log is compacted, so that the upper bound is up to date.
     let policy = |log: &Log| {
         let (config, partition, segment_bytes) = partitions.get(&log.topic_id_partition())?;
@@ -281,6 +299,7 @@ fn compact_all(broker: &Broker, keys_bytes_max: usize, seals_early: bool) {
             retention_ms: Some(config.retention_ms).filter(|&ms| config.cleanup_policy.delete && ms >= 0),
             upper_bound: partition.bounds().last_stable,
         })
+        .filter(|_| may_compact())
     };
     let stop = || broker.stopping.is_cancelled();
     for dir in &broker.topics.log_dirs {

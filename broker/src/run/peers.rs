@@ -20,6 +20,7 @@ use super::queries::{BrokersWithoutQueries, Query};
 use super::seeds::{self, AskSeed, Seeds};
 use crate::admin::OwnProblems;
 use crate::api::{HttpCaller, Peer};
+use crate::backup::{self, BackupStep};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::clock::SharedClock;
@@ -198,6 +199,7 @@ impl Service for PeerService {
                 let client = HttpCaller { principal: principal_of(&principal)?, host, is_trusted };
                 self.serve_client(Peer::of_http_caller(client)).map(Answer::Attached)
             }
+            BackupStep::API_KEY => backup::answer(&*self.broker()?, body).await.map(Answer::Value),
             Query::API_KEY => self.answer_query(body).await.map(Answer::Value),
             key if is_transaction_request(key) => {
                 self.broker()?.transaction_peers.answer(key, body).await.map(Answer::Value)

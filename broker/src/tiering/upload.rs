@@ -189,15 +189,20 @@ impl Tiering {
         Ok(builder)
     }
 
-    /// Returns true if this broker can read the newest object of another leader, and false if there is none yet. A
+    /// Returns true if this broker can read an object of another leader, and false if there is none yet. A
     /// broker with a bucket of its own would keep records where the next leader can't find them.
     pub(super) async fn sees_others_objects(&self) -> Result<bool, TierError> {
         let image = self.metadata.image();
         let me = Some(self.metadata.node_id());
         let of_others = image.tiers().filter(|(id, _)| image.partition(id).is_some_and(|it| it.leader != me));
-        let newest = of_others.filter_map(|(_, tier)| Some(tier.chunks.last()?.object)).max();
-        let Some(newest) = newest else { return Ok(false) };
-        self.folder(Folder::TIERED)?.get(&newest.to_string(), 0..1).await?;
+        let ends = of_others.flat_map(|(_, tier)| [tier.chunks.first(), tier.chunks.last()]);
+        let objects: Vec<_> = ends.flatten().map(|chunk| chunk.object).collect();
+        let Some((oldest, newest)) = objects.iter().min().zip(objects.iter().max()) else { return Ok(false) };
+        let folder = self.folder(Folder::TIERED)?;
+        // One lost object must not stop all uploads.
+        if folder.get(&newest.to_string(), 0..1).await.is_err() {
+            folder.get(&oldest.to_string(), 0..1).await?;
+        }
         Ok(true)
     }
 }

@@ -156,6 +156,12 @@ impl TransactionCoordinator {
         Ok(transactions)
     }
 
+    /// Returns true if the partition is loaded, and each commit that it has got has its markers.
+    pub(crate) async fn has_written_commits(&self, partition: PartitionIndex) -> bool {
+        let Some(inbox) = self.slots.inbox(|_| partition) else { return false };
+        inbox.read(Shard::has_written_commits).await == Some(true)
+    }
+
     /// Sends the request, and sends it again with a new producer id if it needs one.
     async fn call_with_id(
         &self,

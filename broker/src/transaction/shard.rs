@@ -134,6 +134,14 @@ impl Shard {
         }
     }
 
+    pub(super) fn has_written_commits(&self) -> bool {
+        let is_committing = |transaction: &Transaction| {
+            transaction.latest.as_ref().is_some_and(|latest| latest.state == TransactionState::PrepareCommit)
+                || transaction.waiting.iter().any(|asked| matches!(asked.request, ProducerRequest::End(..)))
+        };
+        self.phase == Phase::Active && !self.transactions.values().any(is_committing)
+    }
+
     fn request(&mut self, token: Token, request: Request) {
         match (self.phase, request) {
             (Phase::Unloaded, _) => self.reply(token, Err(TransactionError::NotCoordinator)),

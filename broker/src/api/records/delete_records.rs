@@ -76,6 +76,13 @@ async fn delete(
         HIGH_WATERMARK => None,
         offset => Some(Offset(offset)),
     };
+    // A backup may not have copied the records yet. Stages don't wait for that: they trim again later.
+    let metadata = &context.broker.metadata;
+    if !context.peer.has_quotas && metadata.image().is_backing_up() {
+        return Err(ErrorCode::REQUEST_TIMED_OUT);
+    }
+    let copied = context.broker.stopping.run_until_cancelled(metadata.until(|image| !image.is_backing_up()));
+    copied.await.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     context.broker.tiering.delete_records(partition, before).await.map_err(|error| match error {
         DeleteRecordsError::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         DeleteRecordsError::OutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,

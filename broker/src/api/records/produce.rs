@@ -170,7 +170,10 @@ pub(in crate::api) fn start(
             None => find_topic(context, &topic),
             Some(code) => Err(code.into()),
         };
-        let bound = local.map(|local| (broker.hooks.batches.ingest(local.image()), local));
+        let bound = local.map(|local| match broker.metadata.image().is_partly_restored() {
+            true => (IngestBinding::Pending, local),
+            false => (broker.hooks.batches.ingest(local.image()), local),
+        });
         let partitions = topic
             .partition_data
             .into_iter()

@@ -26,6 +26,7 @@ pub(in crate::api) async fn handle(
         is_commit: request.committed,
         version: context.transaction_version(),
     };
+    let _inside = context.broker.commits.enter().await;
     context.broker.write_order.expect_steps(context.peer.in_transactions);
     let ended = context.broker.transactions.end(end, &context.broker.metadata).await;
     let next = ended.map_err(|error| of_transaction(error, context))?;

@@ -1,0 +1,101 @@
+//! Backups of a running cluster, and their restore.
+//!
+//! One broker runs a *job*, and asks all brokers for *steps*. A step keeps nothing in memory, so it can be repeated.
+//!
+//! ```text
+//! create:   cut (one moment of all logs and the metadata) -> leaders copy what is new -> manifest
+//! restore:  manifest -> each replica loads its logs, unseen -> topics and documents are published
+//! ```
+//!
+//! **Invariant**: a manifest is written last, and deleted first. So a backup is complete exactly if it has one.
+//! **Invariant**: no client sees a restored topic before all of its records are on all replicas.
+
+mod archive;
+mod copy;
+mod create;
+mod cut;
+mod job;
+mod load;
+mod manifest;
+mod publish;
+mod restore;
+mod schedule;
+mod step;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::archive::Archive;
+pub(crate) use self::job::{cancel, start, status};
+pub(crate) use self::schedule::watch;
+pub(crate) use self::step::{BackupStep, answer};
+use crate::log::error::with_causes;
+
+/// Brokers send it to each other, and the place of a variant is its number. So add new ones at the end.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum BackupError {
+    /// The request is wrong.
+    #[error("{0}")]
+    Refused(String),
+    /// Another job runs.
+    #[error("{0}")]
+    Busy(String),
+    /// There is no such backup.
+    #[error("{0}")]
+    Unknown(String),
+    /// The bucket or a disk has failed, or an object is damaged.
+    #[error("{0}")]
+    Failed(String),
+    /// A broker or the controller is away. The job tries again for a while.
+    #[error("{0}")]
+    Unavailable(String),
+    /// Records of the cut are gone, so the backup needs a new one.
+    #[error("{0}")]
+    Outdated(String),
+}
+
+macro_rules! from_errors {
+    ($($error:ty),*) => {$(
+        impl From<$error> for BackupError {
+            fn from(error: $error) -> Self {
+                Self::Failed(with_causes(&error))
+            }
+        }
+    )*};
+}
+from_errors!(
+    crate::bucket::BucketError,
+    crate::chunk::ObjectError,
+    crate::codec::EncodeError,
+    crate::log::error::AppendError,
+    crate::metadata::ProposeError,
+    crate::tiering::TierError
+);
+
+fn refused(reason: impl ToString) -> BackupError {
+    BackupError::Refused(reason.to_string())
+}
+
+/// The bytes of a job.
+#[derive(Debug, Default)]
+pub struct Progress {
+    done: AtomicU64,
+    total: AtomicU64,
+}
+
+impl Progress {
+    /// Returns the bytes that are done, and an estimate of all.
+    pub fn get(&self) -> (u64, u64) {
+        let done = self.done.load(Ordering::Relaxed);
+        (done, self.total.load(Ordering::Relaxed).max(done))
+    }
+
+    fn add(&self, bytes: u64) {
+        self.done.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn set_left(&self, bytes: u64) {
+        self.total.store(self.get().0 + bytes, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,267 @@
+//! The backups in one bucket: lists, verifies and deletes them. Needs no cluster.
+//!
+//! Backups share objects. A new backup writes its `.started` mark before it reads an older manifest, and a deletion
+//! looks for such marks after it has deleted its manifest. So no object is deleted that a running backup relies on.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use millstream_api::backups::{Backup, BackupState};
+use sha2::{Digest as _, Sha256};
+
+use super::manifest::{HEADER_BYTES_MAX, Header, MANIFEST_BYTES_MAX, Manifest, ManifestError, SavedFile};
+use super::{BackupError, Progress, refused};
+use crate::bucket::{BucketError, Buckets, SharedBucket};
+use crate::chunk::{Folder, ObjectId};
+
+pub(super) const MANIFEST: &str = "manifest";
+/// Marks a backup that is being written or deleted, or was interrupted in that.
+pub(super) const STARTED: &str = "started";
+/// The length of a cluster's id.
+const CLUSTER_ID_CHARS: usize = 22;
+const HEADERS_AT_ONCE: usize = 12;
+
+pub struct Archive {
+    buckets: Arc<dyn Buckets>,
+    pub(super) bucket: SharedBucket,
+}
+
+/// The name of a backup's object with this extension.
+pub(super) fn name_of(backup: &Backup, extension: &str) -> String {
+    format!("{}.{extension}", backup.id)
+}
+
+impl Archive {
+    pub fn open(buckets: Arc<dyn Buckets>, url: &str) -> Result<Self, BackupError> {
+        Ok(Self { bucket: buckets.open(url).map_err(refused)?, buckets })
+    }
+
+    /// Returns the backups of all clusters, the oldest first.
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<Backup>, BackupError>> {
+        Box::pin(async { Ok(self.all_headers().await?.into_iter().map(|header| header.backup).collect()) })
+    }
+
+    /// Reads all bytes of a backup, by default of the newest, and compares them with their checksums.
+    pub fn verify<'a>(
+        &'a self,
+        id: Option<&'a str>,
+        progress: &'a Progress,
+    ) -> BoxFuture<'a, Result<Backup, BackupError>> {
+        Box::pin(async move { self.check(&self.find(id, None).await?.backup, progress).await })
+    }
+
+    /// Deletes a backup, and the objects that no other one needs. Also returns notes for the operator.
+    pub fn delete<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(Backup, Vec<String>), BackupError>> {
+        Box::pin(async move {
+            let header = self.find(Some(id), None).await?;
+            self.remove(&header).await?;
+            let note = self.sweep(&header.backup.cluster_id).await?;
+            Ok((header.backup, note.into_iter().collect()))
+        })
+    }
+
+    pub(super) fn folder(&self, cluster_id: &str, name: &str) -> Folder {
+        Folder::new(&self.bucket, cluster_id, name)
+    }
+
+    pub(super) fn tier_folder(&self, header: &Header, name: &str) -> Result<Folder, BackupError> {
+        let other = header.tier_url.as_ref().map(|url| self.buckets.open(url)).transpose()?;
+        Ok(Folder::new(other.as_ref().unwrap_or(&self.bucket), &header.backup.cluster_id, name))
+    }
+
+    async fn all_headers(&self) -> Result<Vec<Header>, BackupError> {
+        let mut headers = Vec::new();
+        for cluster_id in self.bucket.folders().await? {
+            if cluster_id.len() == CLUSTER_ID_CHARS {
+                headers.extend(self.headers(&cluster_id).await?);
+            }
+        }
+        headers.sort_by(|one, other| {
+            (one.backup.time_ms, &one.backup.id).cmp(&(other.backup.time_ms, &other.backup.id))
+        });
+        Ok(headers)
+    }
+
+    /// Returns the backups of a cluster with only their ids and states. They are not checked.
+    pub(super) async fn names(&self, cluster_id: &str) -> Result<Vec<Backup>, BackupError> {
+        let mut states = BTreeMap::new();
+        for object in self.folder(cluster_id, Folder::BACKUPS).list().await? {
+            match object.name.split_once('.') {
+                Some((id, MANIFEST)) => *states.entry(id.to_owned()).or_default() = BackupState::Complete,
+                Some((id, STARTED)) => _ = states.entry(id.to_owned()).or_insert(BackupState::Incomplete),
+                _ => {}
+            }
+        }
+        let backup =
+            |(id, state)| Backup { id, state, cluster_id: cluster_id.to_owned(), ..Backup::default() };
+        Ok(states.into_iter().map(backup).collect())
+    }
+
+    pub(super) async fn headers(&self, cluster_id: &str) -> Result<Vec<Header>, BackupError> {
+        let headers = stream::iter(self.names(cluster_id).await?).map(|backup| self.header(backup));
+        let headers: Vec<_> = headers.buffered(HEADERS_AT_ONCE).try_collect().await?;
+        Ok(headers.into_iter().flatten().collect())
+    }
+
+    /// `None` if the object was deleted since it was listed.
+    async fn header(&self, listed: Backup) -> Result<Option<Header>, BackupError> {
+        let is_complete = listed.state == BackupState::Complete;
+        let name = name_of(&listed, if is_complete { MANIFEST } else { STARTED });
+        let bytes =
+            match self.folder(&listed.cluster_id, Folder::BACKUPS).get(&name, 0..HEADER_BYTES_MAX).await {
+                Err(BucketError::Missing { .. }) => return Ok(None),
+                bytes => bytes?,
+            };
+        let Backup { id, cluster_id, mut state, .. } = listed;
+        let mut header = Header::decode(&mut &bytes[..]).unwrap_or_default();
+        if is_complete && header.backup.id != id {
+            state = BackupState::Unreadable;
+        }
+        header.backup = Backup { id, cluster_id, state, ..header.backup };
+        Ok(Some(header))
+    }
+
+    /// Returns the backup with this id, or else the newest: of the cluster `own` if that has any, or of the only one.
+    pub(super) async fn find(&self, id: Option<&str>, own: Option<&str>) -> Result<Header, BackupError> {
+        let url = self.bucket.url();
+        let mut headers = self.all_headers().await?;
+        if let Some(id) = id {
+            let unknown =
+                || BackupError::Unknown(format!("{url} has no backup {id}: see `millstream backup list`"));
+            return headers.into_iter().find(|header| header.backup.id == id).ok_or_else(unknown);
+        }
+        headers.retain(|header| header.backup.state != BackupState::Incomplete);
+        let is_own = |header: &Header| Some(header.backup.cluster_id.as_str()) == own;
+        if headers.iter().any(is_own) {
+            headers.retain(is_own);
+        }
+        if headers.iter().any(|header| header.backup.cluster_id != headers[0].backup.cluster_id) {
+            return Err(refused(format!(
+                "{url} has backups of several clusters: name one of `millstream backup list`"
+            )));
+        }
+        // An id begins with its second. A damaged manifest has no time, and an older backup must not take its place.
+        let second = |header: &Header| header.backup.id.split('-').next().map(str::to_owned);
+        let newest = headers
+            .into_iter()
+            .max_by_key(|header| (second(header), header.backup.state == BackupState::Unreadable));
+        newest.ok_or_else(|| BackupError::Unknown(format!("{url} has no complete backup")))
+    }
+
+    pub(super) async fn manifest(&self, backup: &Backup) -> Result<Manifest, BackupError> {
+        if backup.state == BackupState::Incomplete {
+            return Err(refused(format!(
+                "backup {} is incomplete: it is running, or was interrupted",
+                backup.id
+            )));
+        }
+        let folder = self.folder(&backup.cluster_id, Folder::BACKUPS);
+        let name = name_of(backup, MANIFEST);
+        match Manifest::decode(&folder.get(&name, 0..MANIFEST_BYTES_MAX).await?) {
+            Ok(manifest) if manifest.header.backup.cluster_id == backup.cluster_id => Ok(manifest),
+            Ok(_) => Err(refused(folder.damaged(name, "it belongs to another cluster"))),
+            Err(error @ ManifestError::Newer { .. }) => {
+                Err(refused(format!("can't read backup {}: {error}", backup.id)))
+            }
+            Err(error) => Err(refused(folder.damaged(name, error))),
+        }
+    }
+
+    pub(super) async fn file(&self, backup: &Backup, file: &SavedFile) -> Result<Bytes, BackupError> {
+        let folder = self.folder(&backup.cluster_id, Folder::BACKUP_DATA);
+        let bytes = folder.get(&file.object.to_string(), 0..file.bytes.max(1)).await?;
+        match Sha256::digest(&bytes) == file.sha256 {
+            true => Ok(bytes),
+            false => Err(folder.damaged(file.object, "the checksum of a plugin doesn't match").into()),
+        }
+    }
+
+    pub(super) async fn check(&self, backup: &Backup, progress: &Progress) -> Result<Backup, BackupError> {
+        let manifest = self.manifest(backup).await?;
+        progress.set_left(backup.bytes);
+        for file in &manifest.cluster.files {
+            progress.add(self.file(backup, file).await?.len() as u64);
+        }
+        let mut own = Vec::new();
+        let mut tiered = Vec::new();
+        for (id, saved) in &manifest.partitions {
+            own.extend(saved.chunks.iter().map(|chunk| (*id, *chunk)));
+            tiered.extend(saved.tiered.iter().map(|chunk| (*id, *chunk)));
+        }
+        let data = self.folder(&backup.cluster_id, Folder::BACKUP_DATA);
+        for (folder, chunks) in [(data, own), (self.tier_folder(&manifest.header, Folder::TIERED)?, tiered)] {
+            let mut blocks = folder.blocks(chunks);
+            while let Some(block) = blocks.next().await {
+                let block = block.map_err(|error| match error.is_loss() {
+                    true => BackupError::Failed(format!(
+                        "backup {} can't be restored whole: {error}. Later backups may share that object: make a new \
+                         one with `millstream backup create --full`",
+                        backup.id
+                    )),
+                    false => error.into(),
+                })?;
+                progress.add(block.batches.len() as u64);
+            }
+        }
+        Ok(manifest.header.backup)
+    }
+
+    pub(super) async fn mark_started(&self, header: &Header) -> Result<(), BackupError> {
+        let folder = self.folder(&header.backup.cluster_id, Folder::BACKUPS);
+        Ok(folder.put(&name_of(&header.backup, STARTED), vec![header.encode()?.into()]).await?)
+    }
+
+    /// Deletes the manifest and the pins of a backup. After an interruption, the backup is listed as incomplete.
+    pub(super) async fn remove(&self, header: &Header) -> Result<(), BackupError> {
+        let backup = &header.backup;
+        let folder = self.folder(&backup.cluster_id, Folder::BACKUPS);
+        // A full disk must not prevent a deletion.
+        if backup.tiered_bytes > 0
+            && let Err(error) = self.mark_started(header).await
+        {
+            tracing::debug!(%error, "deleting a backup without a mark");
+        }
+        folder.delete(vec![name_of(backup, MANIFEST)]).await?;
+        if backup.tiered_bytes > 0 || backup.state != BackupState::Complete {
+            self.tier_folder(header, Folder::PINS)?.delete(vec![backup.id.clone()]).await?;
+        }
+        Ok(folder.delete(vec![name_of(backup, STARTED)]).await?)
+    }
+
+    /// Deletes the objects that no backup of the cluster needs. Returns the reason if that must wait.
+    pub(super) async fn sweep(&self, cluster_id: &str) -> Result<Option<String>, BackupError> {
+        let data = self.folder(cluster_id, Folder::BACKUP_DATA);
+        let listed = data.list().await?;
+        let backups = self.names(cluster_id).await?;
+        // One listing may miss a backup whose mark gives way to its manifest just then.
+        if backups != self.names(cluster_id).await? {
+            return Ok(Some("unused objects stay for now: another backup has just changed".to_owned()));
+        }
+        let mut unused: HashSet<ObjectId> =
+            listed.iter().filter_map(|object| ObjectId::parse(&object.name)).collect();
+        for backup in backups.iter().rev() {
+            if unused.is_empty() {
+                break;
+            }
+            match self.manifest(backup).await {
+                Ok(manifest) => manifest.objects().for_each(|object| _ = unused.remove(&object)),
+                Err(BackupError::Refused(why)) => {
+                    return Ok(Some(format!(
+                        "unused objects stay until backup {} is deleted: {why}",
+                        backup.id
+                    )));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let names = listed.into_iter().map(|object| object.name);
+        data.delete(
+            names.filter(|name| ObjectId::parse(name).is_some_and(|id| unused.contains(&id))).collect(),
+        )
+        .await?;
+        Ok(None)
+    }
+}

@@ -1,0 +1,254 @@
+//! The job that creates a backup.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use millstream_api::backups::{Backup, BackupState};
+use sha2::{Digest as _, Sha256};
+
+use super::BackupError;
+use super::archive::{MANIFEST, STARTED, name_of};
+use super::job::Job;
+use super::manifest::{FORMAT, Header, Manifest, SavedCluster, SavedFile, SavedTopic};
+use super::step::retried;
+use crate::chunk::{Folder, ObjectId, bytes_of};
+use crate::codec;
+use crate::config::{TopicConfigs, TopicDefaults, default_config, describe_topic};
+use crate::hooks::SavedDocument;
+use crate::metadata::{BackupDocument, MetadataImage, TopicImage};
+use crate::tiering::Pins;
+use crate::transaction::TRANSACTIONS_TOPIC;
+
+/// The kinds of documents that describe the brokers of one cluster. A new cluster has its own.
+const OWN_KINDS: [&str; 5] = ["level", "listeners", "invitation", "authority", BackupDocument::KIND];
+/// A restore keeps the values of these keys, even if the new cluster has other defaults.
+const KEPT_KEYS: [&str; 6] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+];
+/// Each further cut copies only what is new.
+const CUTS_MAX: usize = 10;
+
+/// Returns the values in force for [`KEPT_KEYS`].
+pub(super) fn effective(configs: &TopicConfigs, defaults: TopicDefaults<'_>) -> TopicConfigs {
+    let kept =
+        describe_topic(configs, defaults).into_iter().filter(|config| KEPT_KEYS.contains(&config.name));
+    kept.filter_map(|config| Some((config.name.to_owned(), config.value?))).collect()
+}
+
+impl Job {
+    pub(super) async fn create(&self) -> Result<Backup, BackupError> {
+        let header = self.new_header();
+        let cluster_id = &header.backup.cluster_id;
+        self.archive.mark_started(&header).await?;
+        let written = self.write(header.clone()).await;
+        // The cluster runs one job at a time, so any incomplete backup was interrupted.
+        let tidied = async {
+            let headers = self.archive.headers(cluster_id).await?;
+            self.confirm().await?;
+            for old in headers {
+                if old.backup.state == BackupState::Incomplete
+                    || written.as_ref().is_ok_and(|new| self.has_expired(&old.backup, new))
+                {
+                    self.archive.remove(&old).await?;
+                    self.forget(&old.backup).await?;
+                }
+            }
+            self.archive.sweep(cluster_id).await
+        };
+        match tidied.await {
+            Ok(note) => self.notes.lock().extend(note),
+            Err(error) => self.notes.lock().push(format!("the next backup deletes unused objects: {error}")),
+        }
+        written
+    }
+
+    fn new_header(&self) -> Header {
+        let image = self.broker.metadata.image();
+        let time_ms = self.broker.clock.wall_ms();
+        let time = millstream_api::timestamp::format(time_ms).replace(['-', ':'], "");
+        let backup = Backup {
+            id: format!("{time}-{:06x}", self.broker.clock.random_uuid().as_u128() & 0xff_ffff),
+            cluster_id: image.cluster_id().to_string(),
+            time_ms,
+            scheduled: self.is_scheduled,
+            ..Backup::default()
+        };
+        let tier_url = self.broker.tiering.bucket.as_ref().map(|bucket| bucket.url().to_owned());
+        Header {
+            format: FORMAT,
+            level: image.level(),
+            backup,
+            tier_url: tier_url.filter(|url| url != self.archive.bucket.url()),
+        }
+    }
+
+    fn has_expired(&self, old: &Backup, new: &Backup) -> bool {
+        old.scheduled
+            && new.scheduled
+            && (0..new.time_ms - old.time_ms).contains(&self.broker.config.backup_retention_ms)
+    }
+
+    async fn write(&self, header: Header) -> Result<Backup, BackupError> {
+        let mark = name_of(&header.backup, STARTED);
+        let data = self.archive.folder(&header.backup.cluster_id, Folder::BACKUP_DATA);
+        let Manifest { cluster: SavedCluster { mut files, .. }, mut partitions, .. } =
+            self.base(&header.backup, &data).await?;
+        let mut cuts = 0;
+        let cut = loop {
+            let cut = retried(|| self.cut()).await?;
+            cuts += 1;
+            let copied = async {
+                files = self.save_files(&cut.image, &data, &files).await?;
+                self.copy(&cut, &mark, &mut partitions).await
+            };
+            match copied.await {
+                Err(BackupError::Outdated(why)) if cuts < CUTS_MAX => {
+                    tracing::info!(why, "the backup takes a newer cut")
+                }
+                copied => break copied.map(|()| cut)?,
+            }
+        };
+        let mut manifest = Manifest { header, partitions, ..self.metadata_of(&cut.image, files) };
+        let tiered_bytes = manifest.partitions.values().map(|saved| bytes_of(&saved.tiered)).sum();
+        let own = manifest.partitions.values().map(|saved| bytes_of(&saved.chunks));
+        manifest.header.backup = Backup {
+            state: BackupState::Complete,
+            time_ms: cut.time_ms,
+            topics: manifest.topics.len() as u64,
+            partitions: manifest.partitions.len() as u64,
+            bytes: own.chain(manifest.cluster.files.iter().map(|file| file.bytes)).sum::<u64>()
+                + tiered_bytes,
+            tiered_bytes,
+            new_bytes: self.progress.get().0,
+            ..manifest.header.backup
+        };
+        self.complete(manifest, mark).await
+    }
+
+    /// Returns the backup to build upon, without the parts whose objects are missing.
+    async fn base(&self, new: &Backup, data: &Folder) -> Result<Manifest, BackupError> {
+        // Only one that the metadata knows: after its disks were rolled back, a cluster has other records at the offsets.
+        let listed = self.archive.names(&new.cluster_id).await?;
+        let made = self.broker.metadata.image().backups().made;
+        let base = made.iter().find_map(|made| listed.iter().find(|listed| listed.id == made.id));
+        let Some(base) = base.filter(|_| !self.request.full) else { return Ok(Manifest::default()) };
+        let mut base = match self.archive.manifest(base).await {
+            Err(BackupError::Refused(_)) => Manifest::default(),
+            base => base?,
+        };
+        let sizes = sizes_in(data).await?;
+        base.cluster.files.retain(|file| sizes.get(&file.object) == Some(&file.bytes));
+        for saved in base.partitions.values_mut() {
+            let lost = saved
+                .chunks
+                .iter()
+                .position(|chunk| sizes.get(&chunk.object) < Some(&chunk.index_range().end));
+            saved.chunks.truncate(lost.unwrap_or(usize::MAX));
+        }
+        Ok(base)
+    }
+
+    async fn save_files(
+        &self,
+        image: &Arc<MetadataImage>,
+        data: &Folder,
+        earlier: &[SavedFile],
+    ) -> Result<Vec<SavedFile>, BackupError> {
+        let node = &self.broker.hooks.backups;
+        let mut files = Vec::new();
+        for name in retried(|| async { node.files(image).map_err(BackupError::Unavailable) }).await? {
+            // A deploy may have replaced the plugin since the cut.
+            let unreadable = |why| BackupError::Outdated(format!("can't read the plugin file {name}: {why}"));
+            let bytes = node.saved_file(&name).await.map_err(unreadable)?;
+            let sha256: [u8; 32] = Sha256::digest(&bytes).into();
+            let known = earlier.iter().find(|file| file.sha256 == sha256).map(|file| file.object);
+            let object = known.unwrap_or_else(|| ObjectId::new(0, &self.broker.clock));
+            files.push(SavedFile { name, object, bytes: bytes.len() as u64, sha256 });
+            if known.is_none() {
+                self.progress.add(bytes.len() as u64);
+                data.put(&object.to_string(), vec![bytes.into()]).await?;
+            }
+        }
+        Ok(files)
+    }
+
+    fn metadata_of(&self, image: &MetadataImage, files: Vec<SavedFile>) -> Manifest {
+        let mut defaults = image.broker_configs(None).cloned().unwrap_or_default();
+        defaults.retain(|key, _| default_config(key).is_some());
+        let views = image.views().map(|view| (**view).clone()).collect();
+        let documents = image.all_documents().filter(|(kind, ..)| !OWN_KINDS.contains(kind));
+        let documents = documents.map(|(kind, name, found)| SavedDocument {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            version: found.version,
+            bytes: found.bytes.to_vec(),
+        });
+        let saved = |topic: &Arc<TopicImage>| SavedTopic {
+            name: topic.name.clone(),
+            id: topic.id,
+            partitions: topic.partition_count(),
+            replication_factor: image.factor_of(topic) as i16,
+            leader_epoch: topic
+                .partitions
+                .iter()
+                .map(|it| it.leader_epoch)
+                .max()
+                .expect("a topic has a partition"),
+            configs: (*topic.configs).clone(),
+            effective: effective(&topic.configs, self.broker.defaults_of(image, topic.name.as_str())),
+        };
+        let mut topics: Vec<_> =
+            image.topics().filter(|topic| topic.name.as_str() != TRANSACTIONS_TOPIC).map(saved).collect();
+        topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        let cluster = SavedCluster {
+            next_producer_id: image.next_producer_id(),
+            document_version: image.last_document_version(),
+            defaults,
+            views,
+            files,
+        };
+        Manifest { cluster, documents: documents.collect(), topics, ..Manifest::default() }
+    }
+
+    /// Writes the pins, and then the manifest.
+    async fn complete(&self, manifest: Manifest, mark: String) -> Result<Backup, BackupError> {
+        let header = manifest.header.clone();
+        let backup = &header.backup;
+        let tiered: BTreeSet<_> =
+            manifest.partitions.values().flat_map(|saved| &saved.tiered).map(|it| it.object).collect();
+        if !tiered.is_empty() {
+            let folder = self.broker.tiering.folder(Folder::TIERED)?;
+            let sizes = sizes_in(&folder).await?;
+            if let Some(lost) = tiered.iter().find(|object| !sizes.contains_key(object)) {
+                return Err(BackupError::Failed(format!(
+                    "tiered object {} is missing: put it back, or delete its records",
+                    folder.url(lost)
+                )));
+            }
+            let pins = codec::encode(&Pins(tiered.into_iter().collect()))?;
+            self.broker.tiering.folder(Folder::PINS)?.put(&backup.id, vec![pins.into()]).await?;
+        }
+        // Until now, nothing was compacted, and no tiered object was deleted.
+        self.confirm().await?;
+        let folder = self.archive.folder(&backup.cluster_id, Folder::BACKUPS);
+        folder.put(&name_of(backup, MANIFEST), vec![manifest.encode()?]).await?;
+        // Without the mark, a deletion may have taken the objects.
+        if let Err(error) = folder.get(&mark, 0..1).await {
+            self.archive.remove(&header).await?;
+            return Err(error.into());
+        }
+        // A mark beside a manifest does no harm.
+        let _ = folder.delete(vec![mark]).await;
+        Ok(header.backup)
+    }
+}
+
+async fn sizes_in(folder: &Folder) -> Result<HashMap<ObjectId, u64>, BackupError> {
+    let listed = folder.list().await?.into_iter().filter(|object| !object.name.contains('.'));
+    Ok(listed.filter_map(|object| Some((ObjectId::parse(&object.name)?, object.bytes))).collect())
+}

@@ -1,0 +1,197 @@
+//! The manifest of a backup: its metadata, and the chunks of each partition. It names all that a restore needs, so it
+//! depends on no earlier manifest.
+//!
+//! Buckets have these types for ever: their fields must not change, and new entries go to the end.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use millstream_api::backups::Backup;
+use serde::{Deserialize, Serialize};
+
+use crate::chunk::{Chunk, ObjectId};
+use crate::codec::{self, DecodeError, EncodeError, kinds};
+use crate::config::TopicConfigs;
+use crate::hooks::SavedDocument;
+use crate::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName};
+use crate::metadata::{LEVEL_MAX, ViewImage};
+
+pub(super) const FORMAT: u32 = 1;
+/// A list of backups reads only this much of each manifest.
+pub(super) const HEADER_BYTES_MAX: u64 = 16 << 10;
+pub(super) const MANIFEST_BYTES_MAX: u64 = 1 << 30;
+
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Manifest {
+    pub(super) header: Header,
+    pub(super) cluster: SavedCluster,
+    pub(super) documents: Vec<SavedDocument>,
+    pub(super) topics: Vec<SavedTopic>,
+    pub(super) partitions: BTreeMap<TopicIdPartition, SavedPartition>,
+}
+
+/// Stored as JSON, so that any release can tell the format of any manifest.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Header {
+    pub(super) format: u32,
+    /// The cluster level that the documents need.
+    pub(super) level: i32,
+    pub(super) backup: Backup,
+    /// The bucket of tiered storage, unless it is that of the backup.
+    pub(super) tier_url: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct SavedCluster {
+    pub(super) next_producer_id: i64,
+    pub(super) document_version: u64,
+    /// The defaults of topics that were set for the whole cluster.
+    pub(super) defaults: BTreeMap<String, String>,
+    pub(super) views: Vec<ViewImage>,
+    pub(super) files: Vec<SavedFile>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct SavedFile {
+    pub(super) name: String,
+    pub(super) object: ObjectId,
+    pub(super) bytes: u64,
+    pub(super) sha256: [u8; 32],
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct SavedTopic {
+    pub(super) name: TopicName,
+    pub(super) id: TopicId,
+    pub(super) partitions: i32,
+    pub(super) replication_factor: i16,
+    /// The highest one of its partitions.
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) configs: TopicConfigs,
+    /// The values in force for the keys that decide which records stay.
+    pub(super) effective: TopicConfigs,
+}
+
+impl SavedTopic {
+    pub(super) fn partition_ids(&self) -> impl Iterator<Item = TopicIdPartition> {
+        (0..self.partitions)
+            .map(|index| TopicIdPartition { topic_id: self.id, partition: PartitionIndex(index) })
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct SavedPartition {
+    pub(super) start: Offset,
+    pub(super) end: Offset,
+    /// The older records, in tiered storage.
+    pub(super) tiered: Vec<Chunk>,
+    /// The others. The first chunk may also have tiered or deleted records.
+    pub(super) chunks: Vec<Chunk>,
+}
+
+impl SavedPartition {
+    /// Returns the first offset that is not tiered.
+    pub(super) fn local_start(&self) -> Offset {
+        self.tiered.last().map_or(self.start, |last| last.end)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum ManifestEntry {
+    Header(String),
+    Cluster(SavedCluster),
+    Document(SavedDocument),
+    Topic(SavedTopic),
+    Partition(TopicIdPartition, SavedPartition),
+    End,
+}
+
+kinds! {
+    ManifestEntry => ManifestEntry,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ManifestError {
+    #[error("a part of the manifest is missing")]
+    Incomplete,
+    #[error(transparent)]
+    Entry(#[from] DecodeError),
+    #[error("its header can't be read")]
+    Header,
+    #[error(
+        "a newer release has written it, with format {format} and cluster level {level}: use that release"
+    )]
+    Newer { format: u32, level: i32 },
+}
+
+fn put(bytes: &mut Vec<u8>, entry: &ManifestEntry) -> Result<(), EncodeError> {
+    let entry = codec::encode(entry)?;
+    bytes.extend((entry.len() as u32).to_le_bytes());
+    bytes.extend(entry);
+    Ok(())
+}
+
+fn take(bytes: &mut &[u8]) -> Result<ManifestEntry, ManifestError> {
+    let (length, rest) = bytes.split_first_chunk().ok_or(ManifestError::Incomplete)?;
+    let (entry, rest) =
+        rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(ManifestError::Incomplete)?;
+    *bytes = rest;
+    Ok(codec::decode(entry)?)
+}
+
+impl Header {
+    pub(super) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+        let mut bytes = Vec::new();
+        put(&mut bytes, &ManifestEntry::Header(serde_json::to_string(self).expect("it has no map")))?;
+        Ok(bytes)
+    }
+
+    pub(super) fn decode(bytes: &mut &[u8]) -> Result<Self, ManifestError> {
+        let ManifestEntry::Header(json) = take(bytes)? else { return Err(ManifestError::Header) };
+        match serde_json::from_str(&json).map_err(|_| ManifestError::Header)? {
+            Self { format, level, .. } if format > FORMAT || level > LEVEL_MAX => {
+                Err(ManifestError::Newer { format, level })
+            }
+            header => Ok(header),
+        }
+    }
+}
+
+impl Manifest {
+    pub(super) fn encode(self) -> Result<Bytes, EncodeError> {
+        let mut bytes = self.header.encode()?;
+        std::iter::once(ManifestEntry::Cluster(self.cluster))
+            .chain(self.documents.into_iter().map(ManifestEntry::Document))
+            .chain(self.topics.into_iter().map(ManifestEntry::Topic))
+            .chain(self.partitions.into_iter().map(|(id, saved)| ManifestEntry::Partition(id, saved)))
+            .chain([ManifestEntry::End])
+            .try_for_each(|entry| put(&mut bytes, &entry))?;
+        Ok(bytes.into())
+    }
+
+    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, ManifestError> {
+        let mut manifest = Self { header: Header::decode(&mut bytes)?, ..Self::default() };
+        loop {
+            match take(&mut bytes)? {
+                ManifestEntry::Header(_) => return Err(ManifestError::Header),
+                ManifestEntry::Cluster(cluster) => manifest.cluster = cluster,
+                ManifestEntry::Document(document) => manifest.documents.push(document),
+                ManifestEntry::Topic(topic) => manifest.topics.push(topic),
+                ManifestEntry::Partition(id, saved) => drop(manifest.partitions.insert(id, saved)),
+                ManifestEntry::End => break,
+            }
+        }
+        let ids = || manifest.topics.iter().flat_map(SavedTopic::partition_ids);
+        if ids().all(|id| manifest.partitions.contains_key(&id)) {
+            Ok(manifest)
+        } else {
+            Err(ManifestError::Incomplete)
+        }
+    }
+
+    /// Returns the objects that the backup needs outside of tiered storage, some of them several times.
+    pub(super) fn objects(&self) -> impl Iterator<Item = ObjectId> {
+        let chunks = self.partitions.values().flat_map(|saved| &saved.chunks);
+        chunks.map(|chunk| chunk.object).chain(self.cluster.files.iter().map(|file| file.object))
+    }
+}
