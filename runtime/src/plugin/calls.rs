@@ -86,7 +86,11 @@ impl InstanceCalls {
     pub(super) fn new(capabilities: &Capabilities, plugin: &str, settings: &CallSettings) -> Self {
         let Capabilities { environment, grants, pipeline, group, .. } = capabilities;
         let caller = (!grants.http.is_empty()).then(|| environment.http.caller(pipeline, plugin, settings));
-        let owner = digest([&*environment.cluster_id, group, plugin].map(str::as_bytes));
+        // A call that is repeated after a restore keeps its idempotency key.
+        let original = environment.original_cluster_id();
+        let owner = digest(
+            [original.as_deref().unwrap_or(&environment.cluster_id), group, plugin].map(str::as_bytes),
+        );
         Self {
             caller,
             settings: settings.clone(),

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use millstream_api::stage::{PluginFigure, PluginReport};
+use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Result;
 use wasmtime::component::{HasSelf, Linker};
 
 use super::imports::partition;
 use super::{RunnerInstance, RunnerState, state_mut};
+use crate::environment::Environment;
 use crate::grants::RunnerKind;
 use crate::outputs::cut;
 use crate::plugin::{StoreData, classify, timed, within};
@@ -71,12 +73,28 @@ impl progress::Host for RunnerState {
             Ok(partition) => self.session.progress_key(partition).await,
             Err(error) => Err(error),
         };
-        key.map_err(|error| match error {
-            SessionError::Stopping => progress::Error::Stopping,
-            SessionError::NotOwned(text) => progress::Error::NotOwned(text),
-            SessionError::Invalid(text) | SessionError::NotGranted(text) => progress::Error::Invalid(text),
-            SessionError::Unavailable(text) => progress::Error::Unavailable(text),
+        key.map(|stored| key_in_cluster(stored, &self.host.capabilities.environment)).map_err(|error| {
+            match error {
+                SessionError::Stopping => progress::Error::Stopping,
+                SessionError::NotOwned(text) => progress::Error::NotOwned(text),
+                SessionError::Invalid(text) | SessionError::NotGranted(text) => {
+                    progress::Error::Invalid(text)
+                }
+                SessionError::Unavailable(text) => progress::Error::Unavailable(text),
+            }
         })
+    }
+}
+
+/// In a restored cluster, replaces the second half of a progress key by a hash of the cluster's id. It has the stored
+/// keys of the old one, but gives the offsets after the backup to other records, which a sink must not skip. By the
+/// first half, the sink finds out how far the old cluster has come.
+fn key_in_cluster(stored: String, environment: &Environment) -> String {
+    match environment.original_cluster_id() {
+        Some(_) => {
+            format!("{stored:.8}{:.8}", hex::encode(Sha256::digest(environment.cluster_id.as_bytes())))
+        }
+        None => stored,
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A key is random, and lies in the metadata of the group's committed offset. Each commit of the sink repeats it. A reset
 //! replaces the metadata, and the offset is deleted with its group or its topic. So the key is lost exactly when the
-//! offsets that were stored under it stop being true.
+//! offsets that were stored under it stop being true. Only a restore keeps the metadata, so the key that a plugin gets
+//! then also depends on the cluster's id.
 
 use std::sync::Arc;
 
