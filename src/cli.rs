@@ -5,6 +5,7 @@
 //! the exit code: 0 for success, 1 for a failure, 2 for a wrong command line, 3 if approval is pending.
 
 mod acl;
+mod backup;
 mod bench;
 mod cases;
 mod cluster;
@@ -131,6 +132,9 @@ enum Command {
     /// Set, list and delete limits on CPU, memory and state for all pipelines with a prefix
     #[command(subcommand)]
     Limits(limits::LimitsCommand),
+    /// Create, list, verify, delete and restore backups of a running cluster
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Inspect, verify and salvage the log dirs of a stopped node
     #[command(subcommand)]
     Storage(storage::StorageCommand),
@@ -152,7 +156,7 @@ impl Command {
             Self::Plugin(plugin::PluginCommand::Test(_)) | Self::Test(_) | Self::Sql(_) => "off",
             // The command reports a stage that has failed.
             Self::Run(_) => "error,plugin=warn,millstream_runtime::stage::status=off,openraft=off",
-            Self::Up(_) => "info,openraft=off",
+            Self::Up(_) => "info,openraft=off,object_store=off",
             _ => "error,librdkafka=off",
         }
     }
@@ -209,6 +213,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::User(command) => user::run(command, output),
         Command::Acl(command) => acl::run(command, output),
         Command::Limits(command) => limits::run(command, output),
+        Command::Backup(command) => backup::run(command, output),
         Command::Storage(command) => storage::run(command, output),
         Command::Completions(args) => completions::run(&args, output),
         Command::Man(args) => man::run(&args, output),

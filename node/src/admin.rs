@@ -8,6 +8,7 @@
 
 mod acls;
 mod audit;
+mod backups;
 mod body;
 mod caller_schemas;
 mod cluster;
@@ -166,6 +167,8 @@ async fn status(node: AdminParts, caller: Caller) -> Json<Status> {
         node.queries.not_running_everywhere(),
         node.queries.problems_everywhere()
     );
+    let broker = node.broker.own().filter(|_| caller.sees(Resource::Cluster));
+    let backups = broker.map(|broker| broker.backup_status());
     let mut status = Status {
         pipelines: node.pipelines.names(),
         not_running,
@@ -174,6 +177,7 @@ async fn status(node: AdminParts, caller: Caller) -> Json<Status> {
         waiting: node.deployments.waiting(),
         problems,
         silent_brokers: silent_brokers.into_iter().map(|broker| broker.0).collect(),
+        backups: backups.filter(|of| of.url.is_some() || of.last.is_some() || !of.jobs.is_empty()),
         ..node.broker.status()
     };
     Viewer::new(&node, &caller).restrict_status(&mut status);

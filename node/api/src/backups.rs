@@ -37,6 +37,14 @@ pub enum BackupState {
     Unreadable,
 }
 
+/// The query of `GET /v1/backups`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct BackupListParameters {
+    /// `s3://BUCKET/PREFIX`, or a directory. The default is `backup.url`.
+    pub url: Option<String>,
+}
+
 /// A job to start. A cluster runs one at a time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -60,7 +68,7 @@ pub struct BackupRequest {
     /// To restore: the replicas of each partition. The default is the original number, if there are enough brokers.
     #[serde(default)]
     pub replication_factor: Option<i16>,
-    /// To restore: sets `retention.ms=-1` on topics whose retention would delete restored records at once.
+    /// To restore: sets `retention.ms=-1` on the restored topics, so that their old records are not deleted at once.
     #[serde(default)]
     pub keep_expired: bool,
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::acls::{AclEntry, AclOutcomes, AclSelection};
+use crate::backups::{Backup, BackupJob, BackupListParameters, BackupRequest, BackupStatus};
 use crate::cluster::{
     ChooseRequest, ClusterHealth, Controllers, ElectRequest, Goal, Invitation, Outcomes, Plan,
     RemoveBrokerParameters, StartRequest,
@@ -436,6 +437,22 @@ routes! {
     "Creates a token with which one new broker joins"
     Invite(): Post "/v1/cluster/invitations",
         Empty, Empty => Invitation, [200];
+
+    "Lists the backups in a bucket, the oldest first"
+    ListBackups(): Get "/v1/backups",
+        BackupListParameters, Empty => Vec<Backup>, [200];
+
+    "Returns the last backup, and the last jobs with their progress"
+    GetBackupStatus(): Get "/v1/backups/jobs",
+        Empty, Empty => BackupStatus, [200];
+
+    "Starts a job that creates, verifies, deletes or restores a backup; also needs ALTER on the cluster"
+    StartBackupJob(): Post "/v1/backups/jobs",
+        Empty, BackupRequest => BackupJob, [202];
+
+    "Cancels the running backup job"
+    CancelBackupJob(): Delete "/v1/backups/jobs",
+        Empty, Empty => BackupJob, [200];
 
     "Returns the client's user and permissions, and the kind of this node"
     GetSession(): Get "/v1/session",

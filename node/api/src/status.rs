@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::backups::BackupStatus;
 use crate::error::{ClusterProblem, FileProblem};
 use crate::plugins::Waiting;
 use crate::stage::Stage;
@@ -41,6 +42,9 @@ pub struct Status {
     pub problems: Vec<ClusterProblem>,
     /// Brokers that have not answered. Their parts of the stages, and their problems, are missing.
     pub silent_brokers: Vec<i32>,
+    /// Absent if the cluster has neither `backup.url` nor a backup job, or if the client may not describe the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<BackupStatus>,
 }
 
 /// A pipeline that was applied and does not run on a broker.

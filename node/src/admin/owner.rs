@@ -60,7 +60,7 @@ impl Owner {
     fn is_open(&self, method: &Method, path: &str, has_broker: bool) -> bool {
         let segments: Vec<&str> = path.split('/').skip(1).collect();
         match segments[..] {
-            ["v1", "pipelines", _, "file"] => false,
+            ["v1", "pipelines", _, "file"] | ["v1", "backups"] => false,
             _ if method == Method::GET || method == Method::HEAD => true,
             // The Kafka listener of the node's own broker has no login, and allows the same.
             ["v1", "topics" | "group" | "sql"]

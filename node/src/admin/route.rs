@@ -21,8 +21,8 @@ use super::gate::{self, Gate};
 use super::parts::AdminParts;
 use super::typed::Handles;
 use super::{
-    acls, body, cluster, dead_letters, demo, diff, graph, groups, health, history, limits, login, logs,
-    metrics, pauses, pipeline_file, plan, records, session, sql, state, tap, topics, uploads, users,
+    acls, backups, body, cluster, dead_letters, demo, diff, graph, groups, health, history, limits, login,
+    logs, metrics, pauses, pipeline_file, plan, records, session, sql, state, tap, topics, uploads, users,
     versions,
 };
 
@@ -140,6 +140,12 @@ pub(super) fn broker_routes() -> Routes {
         .serve(api::ChooseControllers, ALTER, cluster::choose_controllers)
         // An invitation lets a new broker join, and a broker can read and change everything. So ALTER is not enough.
         .serve(api::Invite, Needs::Cluster(Operation::ClusterAction), cluster::invite)
+        .serve(api::GetBackupStatus, DESCRIBE, backups::status)
+        // A client names any bucket or directory. A backup has all data, and a restore brings users and code.
+        .serve(api::ListBackups, Needs::Cluster(Operation::ClusterAction), backups::list)
+        // The handler also requires ALTER on the cluster.
+        .serve(api::StartBackupJob, Needs::Cluster(Operation::ClusterAction), backups::start)
+        .serve(api::CancelBackupJob, ALTER, backups::cancel)
         .serve(api::LogIn, Needs::Login, login::log_in)
         .serve(api::LogOut, Needs::Login, login::log_out)
         // For tokens of other users, the handlers also require ALTER on the cluster.
@@ -379,6 +385,7 @@ mod tests {
         }
         others.sort_unstable();
         let expected = [
+            "/v1/backups/jobs",
             "/v1/cluster/invitations",
             "/v1/cluster/moves/plan",
             "/v1/demo/{pipeline}",

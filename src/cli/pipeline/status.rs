@@ -8,6 +8,7 @@ use millstream_api::stage::{PluginFigure, PluginReport, Stage, StageFailure, Sta
 use millstream_api::status::{NotDeployed, NotRunning, Status};
 
 use crate::admin::client::{AdminClient, AdminConnection};
+use crate::cli::backup;
 use crate::cli::cluster::problem_text;
 use crate::cli::state::size_in_status;
 use crate::terminal::failure::Failure;
@@ -23,6 +24,7 @@ pub(in crate::cli) fn status(connection: &AdminConnection, output: &mut Output) 
         "node {node_id} of cluster {cluster_id}, version {version}, Kafka clients on {kafka}, {topics} topics, \
          {partitions} partitions"
     ))?;
+    output.lines(status.backups.iter().map(backup::summary))?;
     output.lines(status.problems.iter().map(problem_text))?;
     output.lines(status.silent_brokers.iter().map(|broker| format!("! {}", silent(broker))))?;
     if status.pipelines.is_empty() {
