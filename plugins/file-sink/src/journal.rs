@@ -48,9 +48,9 @@ pub(crate) struct State {
     pub(crate) files: Vec<Unfinished>,
     /// The group has committed all records before this offset.
     pub(crate) committed: i64,
-    /// The id of the cluster that has written last. Empty in journals of release 0.3, which ignores it.
+    /// The progress key of the last write. Empty in journals of release 0.3, which ignores it.
     #[serde(default)]
-    pub(crate) cluster: String,
+    pub(crate) key: String,
     /// The hashes of the written records from there on, by offset.
     #[serde(skip)]
     pub(crate) uncommitted: BTreeMap<i64, u64>,

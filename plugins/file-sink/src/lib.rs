@@ -82,13 +82,12 @@ impl<'c> Writers<'c> {
     fn poll(&mut self, sink: &mut Sink, encoder: &Encoder) -> Result<()> {
         let messages = sink.poll(POLL_RECORDS_MAX, POLL_TIME)?;
         self.follow(sink.assignment().into_iter().collect())?;
+        let keys = progress_keys(sink, &messages)?;
         let (batches, rejected) = encode(sink, encoder, messages);
-        let mut is_owner = true;
         for (partition, batch) in &batches {
-            is_owner = is_owner && self.write(sink, partition, batch)?;
-        }
-        if !is_owner {
-            return Err(Error::retry("another member of the group has taken over the partitions"));
+            if !self.write(sink, partition, batch, &keys[partition])? {
+                return Err(taken_over());
+            }
         }
         let offsets: Vec<_> =
             batches.iter().map(|(partition, batch)| (partition.clone(), batch.next)).collect();
@@ -144,13 +143,10 @@ impl<'c> Writers<'c> {
     }
 
     /// Writes the records of a partition. Returns false if another member owns it by now.
-    fn write(&mut self, sink: &mut Sink, partition: &Partition, batch: &Batch) -> Result<bool> {
+    fn write(&mut self, sink: &mut Sink, partition: &Partition, batch: &Batch, key: &str) -> Result<bool> {
         for _ in 0..ATTEMPTS_MAX {
             let Some(writer) = unless_fenced(self.writer(partition))? else { continue };
-            // A new cluster that was not restored has no offsets, and writes all its records.
-            if let Some(last) = writer.last_of_other_cluster(batch.first)
-                && sink.committed(partition)?.is_some_and(|committed| committed > 0)
-            {
+            if let Some(last) = writer.last_of_old_cluster(key, batch.first) {
                 return Err(Error::stop(format!(
                     "after the backup, the old cluster wrote the offsets {} to {last} of {}-{} to files. To write this \
                      cluster's records from there on: pause the sink, remove the lines that would be duplicated, move \
@@ -166,7 +162,7 @@ impl<'c> Writers<'c> {
             {
                 return Ok(false);
             }
-            if unless_fenced(writer.write(batch))?.is_some() {
+            if unless_fenced(writer.write(batch, key))?.is_some() {
                 return Ok(true);
             }
             self.open.remove(partition);
@@ -197,6 +193,20 @@ impl<'c> Writers<'c> {
         }
         Ok(())
     }
+}
+
+fn progress_keys(sink: &mut Sink, messages: &[Message]) -> Result<BTreeMap<Partition, String>> {
+    let mut keys = BTreeMap::new();
+    for part in messages.chunk_by(|a, b| a.partition == b.partition && a.topic == b.topic) {
+        let partition = Partition { topic: part[0].topic.clone(), partition: part[0].partition };
+        let key = sink.progress_key(&partition)?.ok_or_else(taken_over)?;
+        keys.insert(partition, key);
+    }
+    Ok(keys)
+}
+
+fn taken_over() -> Error {
+    Error::retry("another member of the group has taken over the partitions")
 }
 
 /// Encodes records, and rejects the bad ones. If a rejection stops the sink, it returns that error, and the records before.

@@ -227,7 +227,7 @@ fn write_without_commit(sink: &mut Sink, config: &Config) -> Result<()> {
     };
     let messages = sink.poll(100, Duration::ZERO)?;
     for (partition, batch) in encode(sink, &Encoder::new(config)?, messages).0 {
-        writers.write(sink, &partition, &batch)?;
+        writers.write(sink, &partition, &batch, "")?;
     }
     writers.close_all()
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use millstream_sdk::prelude::*;
-use millstream_sdk::run::connector;
 use millstream_sdk::run::directory::{Directory, DirectoryError};
 
 use crate::config::Config;
@@ -100,7 +99,7 @@ impl<'c> Writer<'c> {
 
     /// Writes the rows that no earlier writer has written, and returns when they are on disk. After an error, the writer
     /// can only be closed.
-    pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), Failure> {
+    pub(crate) fn write(&mut self, batch: &Batch, key: &str) -> Result<(), Failure> {
         // Earlier records than the committed ones come only after a reset, or from another topic of the same name.
         let is_reset = batch.first < self.state.committed;
         let mut uncommitted = if is_reset { BTreeMap::new() } else { self.state.uncommitted.clone() };
@@ -129,7 +128,7 @@ impl<'c> Writer<'c> {
             numbered: self.state.numbered,
             files: files.collect(),
             committed: batch.first,
-            cluster: connector::identity().cluster,
+            key: key.to_owned(),
             uncommitted,
         };
         self.journal.save(&state, changed)?;
@@ -143,10 +142,11 @@ impl<'c> Writer<'c> {
         metrics::counter("already_written", repeated).map_err(Failure::Failed)
     }
 
-    /// Returns the last offset that another cluster has written, if the journal no longer has all from `first` on.
-    pub(crate) fn last_of_other_cluster(&self, first: i64) -> Option<i64> {
-        let State { committed, cluster, uncommitted, .. } = &self.state;
-        (first < *committed && !cluster.is_empty() && *cluster != connector::identity().cluster)
+    /// Returns the last offset that the cluster before a restore has written, if the journal no longer has all records
+    /// from `first` on. A restore changes only the second half of the progress key.
+    pub(crate) fn last_of_old_cluster(&self, key: &str, first: i64) -> Option<i64> {
+        let State { committed, key: last_key, uncommitted, .. } = &self.state;
+        (first < *committed && last_key != key && last_key.get(..8) == key.get(..8))
             .then(|| uncommitted.last_key_value().map_or(committed - 1, |(offset, _)| *offset))
     }
 

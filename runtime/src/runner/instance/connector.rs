@@ -50,8 +50,10 @@ impl identity::Host for RunnerState {
         self.begin_short_call().await;
         let spec = &self.session.shared.spec;
         let stored = spec.stored_name();
+        let environment = &self.host.capabilities.environment;
         identity::Names {
-            cluster: self.host.capabilities.environment.cluster_id.to_string(),
+            // A restored cluster takes over the slots and sessions that have this id in their names.
+            cluster: environment.original_cluster_id().unwrap_or_else(|| environment.cluster_id.to_string()),
             pipeline: stored.pipeline,
             name: stored.stage,
             group: (self.session.kind() == RunnerKind::Sink).then(|| spec.group.clone()),
