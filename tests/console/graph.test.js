@@ -247,3 +247,18 @@ test('a graph of 100 stages is usable by keyboard, and runs downwards on a phone
     assert.ok(input.bottom < stage.top && stage.bottom < output.top);
   });
 });
+
+test('the overview shows the age of the backup, and the parts that a restore has paused', async (t) => {
+  const [old, restored] = await Promise.all([startNode(), startNode()]);
+  const pages = [await openConsole(t, old), await openConsole(t, restored)];
+  t.after(() => Promise.all([old.stop(), restored.stop()]));
+  const text = `pipeline: p
+topics: {t: {partitions: 1}}
+plugins: {hook: {file: builtin:webhook, config: {url: "${old.url}"}, grants: {http: ["http://${old.admin}"]}}}
+sinks: {out: {from: t, plugin: hook}}`;
+  await old.api('POST', '/v1/pipelines', { file: 'p.yaml', text, plugins: {} });
+  await old.cli(['backup', 'create', '--to', `${old.dir}/backups`]);
+  await shows(pages[0], /last backup .* ago/);
+  await restored.cli(['backup', 'restore', '--from', `${old.dir}/backups`]);
+  await shows(pages[1], /Restored from the backup of .* The sink delivers again/);
+});

@@ -75,7 +75,7 @@ pub struct ListedTopic {
     /// The number of offsets from start to end, in all partitions. Markers of transactions have offsets too, and so do
     /// records that were compacted away. Null if the offsets of a partition are not known.
     pub records_max: Option<i64>,
-    /// The size on the leaders. Null if it is not known, for a view, and without DESCRIBE on the cluster.
+    /// The size on the leaders, without tiered storage. Null if it is not known, for a view, and without DESCRIBE on the cluster.
     pub size_bytes: Option<i64>,
     /// The parts of pipelines that use the topic, if the client may describe them.
     pub stages: Vec<TopicUse>,

@@ -1,5 +1,5 @@
 // The overview: problems with their remedies, the last hour, and the pipelines.
-import { count } from '../../lib/format.js';
+import { count, duration } from '../../lib/format.js';
 import { useGet, usePoll } from '../../lib/load.js';
 import { useSession } from '../../lib/session.js';
 import { Async, Card, Page } from '../../ui.js';
@@ -32,6 +32,7 @@ export function Overview() {
       count(status.topics, 'topic'),
       count(status.partitions, 'partition'),
       count(status.pipelines.length, 'pipeline'),
+      status.backups && (status.backups.last ? `last backup ${duration(status.backups.age_ms)} ago` : 'no backup yet'),
     ];
     const hasPipelines = status.pipelines.length > 0;
     const welcome = !hasPipelines && !worker && html`<${Welcome} kafka=${status.kafka} />`;

@@ -91,6 +91,9 @@ export function holdupOf(stage) {
   if (stage.state === 'waiting') {
     return { stage, tone: 'warning', label: 'Waiting', verb: 'is waiting', why: reason, rank: 3e15 };
   }
+  if (stage.state === 'paused' && stage.reason) {
+    return { stage, tone: 'warning', label: 'Paused', verb: 'is paused', why: reason, rank: 2e15 + stage.lag };
+  }
   if (stage.state === 'paused' && stage.lag > 0) {
     const remedy = 'Resume it to continue.';
     return { stage, tone: 'warning', label: 'Paused', verb: 'is paused', why: waiting, remedy, rank: 2e15 + stage.lag };

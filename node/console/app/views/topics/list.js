@@ -90,7 +90,7 @@ function TopicTable({ topics, ...rest }) {
     },
     { label: 'Records, at most', numeric: true, sort: 'records_max', cell: (topic) => number(topic.records_max) },
     may.describe_cluster && {
-      label: 'Size',
+      label: 'On disk',
       numeric: true,
       sort: 'size_bytes',
       cell: (topic) => bytes(topic.size_bytes),

@@ -32,7 +32,7 @@ export default function Partitions({ params: { topic: name } }) {
         }
         <${Stats}>
           <${Stat} label="Records, at most" value=${number(data.records_max)} hint="Counted by offsets" />
-          ${may.describe_cluster && data.kind !== 'view' && html`<${Stat} label="Size" value=${bytes(data.size_bytes)} hint="Of one replica" />`}
+          ${may.describe_cluster && data.kind !== 'view' && html`<${Stat} label="Size" value=${bytes(data.size_bytes)} hint="Of one replica, on its disk" />`}
           <${Stat} label="Partitions" value=${number(data.partitions.length)} />
           <${Stat} label="Replicas" value=${data.partitions[0].replicas.length} hint="Of each partition" />
         <//>
@@ -75,7 +75,7 @@ function PartitionTable({ topic: { partitions } }) {
     { label: 'End offset', numeric: true, sort: (of) => of.end_offset, cell: (of) => number(of.end_offset) },
     { label: 'Records, at most', numeric: true, sort: offsetsOf, cell: (of) => number(offsetsOf(of)) },
     partitions.some((of) => of.size_bytes != null) && {
-      label: 'Size',
+      label: 'On disk',
       numeric: true,
       sort: (of) => of.size_bytes,
       cell: (of) => bytes(of.size_bytes),

@@ -6,7 +6,7 @@ import { html, useState } from '../../vendor/preact.js';
 
 const LONG_MAX = '9223372036854775807';
 /** A change of these settings can make the broker delete records. */
-const DELETING = ['cleanup.policy', 'retention.ms', 'retention.bytes'];
+const DELETING = ['cleanup.policy', 'retention.ms', 'retention.bytes', 'remote.log.delete.on.disable'];
 const UNITS = {
   ms: { format: duration, hint: 'Milliseconds, or a time like 12h or 30d.' },
   bytes: { format: bytes, hint: 'Bytes, or a size like 50MiB.' },
@@ -18,8 +18,9 @@ const unitOf = (name) => Object.entries(UNITS).find(([word]) => name.split('.').
 /** The value as it is, and beside it as a time or a size. @param {{name: string, value?: string | null}} props */
 export function SettingValue({ name, value }) {
   if (!value) return html`<span class="muted">${NONE}</span>`;
-  const isUnlimited = value === LONG_MAX || (value === '-1' && name.startsWith('retention.'));
-  const words = isUnlimited ? 'no limit' : Number(value) >= 1000 && unitOf(name)?.format(Number(value));
+  const isUnlimited = value === LONG_MAX || (value === '-1' && /^(local\.)?retention\./.test(name));
+  const inherited = value === '-2' && name.startsWith('local.') && name.replace('local.', 'as ');
+  const words = isUnlimited ? 'no limit' : inherited || (Number(value) >= 1000 && unitOf(name)?.format(Number(value)));
   return html`<span class="mono">${value}</span>${words && html` <span class="muted nowrap">(${words})</span>`}`;
 }
 
@@ -35,7 +36,8 @@ export function EditSetting({ topic, setting, onChanged, onClose }) {
     onChanged();
   }
   const isChanged = value !== initial;
-  const mayDelete = isChanged && DELETING.includes(name);
+  const endsTiering = name === 'remote.storage.enable' && setting.value === 'true';
+  const mayDelete = isChanged && (DELETING.includes(name) || endsTiering);
   const options =
     name === 'cleanup.policy' ? [...new Set(['delete', 'compact', 'compact,delete', setting.value ?? ''])] : choices;
   const field = { label: 'Value', mono: true, value: value ?? setting.default ?? '', onChange: setValue };
