@@ -170,14 +170,15 @@ def the_grant_names_a_client_certificate(node: Node, _: Mosquitto) -> None:
         equal(("open/tls", "1"), eventually(lambda: node.records("tls"), "the retained message arrives")[0])
 
 
-with Node() as the_node, Mosquitto() as the_broker:
-    the_node.secret("mqtt", PASSWORD)
-    tests = [
-        no_message_is_lost_when_the_node_is_killed,
-        records_are_published_and_refused_ones_are_dead_letters,
-        properties_become_headers_and_properties_again,
-        a_wrong_password_is_named_and_not_shown,
-        a_lost_session_shows_in_the_status,
-        the_grant_names_a_client_certificate,
-    ]
-    run_tests(tests, the_node, the_broker)
+if __name__ == "__main__":
+    with Node() as the_node, Mosquitto() as the_broker:
+        the_node.secret("mqtt", PASSWORD)
+        tests = [
+            no_message_is_lost_when_the_node_is_killed,
+            records_are_published_and_refused_ones_are_dead_letters,
+            properties_become_headers_and_properties_again,
+            a_wrong_password_is_named_and_not_shown,
+            a_lost_session_shows_in_the_status,
+            the_grant_names_a_client_certificate,
+        ]
+        run_tests(tests, the_node, the_broker)
