@@ -153,8 +153,12 @@ fn values_stay_data_in_folders_and_bad_records_are_rejected() {
     let values = [r#""../a/'""#, r#""NULL""#, "null", r#""""#, r#""_x""#, "-5", r#""\ud800""#, "{"];
     let values: Vec<_> = (0..).zip(values.map(|value| format!("{{\"f\":\n{value}}}"))).collect();
     let done = run_on(&bucket, json!({"folder": "f={value.f}"}), &values);
-    let folders: Vec<String> =
-        bucket.borrow().keys().map(|key| key.rsplit_once('/').unwrap().0.into()).collect();
+    let folders: Vec<String> = bucket
+        .borrow()
+        .keys()
+        .filter(|key| !key.starts_with("_millstream"))
+        .map(|key| key.rsplit_once('/').unwrap().0.into())
+        .collect();
     assert_eq!(
         folders,
         ["f=%2E.%2Fa%2F%27", "f=%4EULL", "f=%5Fx", "f=-5", "f=", "f=__HIVE_DEFAULT_PARTITION__"]
