@@ -30,6 +30,7 @@ use crate::bucket::{BucketError, SharedBucket};
 use crate::chunk::{Folder, ObjectError};
 use crate::clock::SharedClock;
 use crate::config::BrokerConfig;
+use crate::hooks::TopicRules;
 use crate::ids::Offset;
 use crate::log::error::with_causes;
 use crate::log::read::ReadError;
@@ -101,8 +102,8 @@ impl Tiering {
     }
 
     /// Uploads and deletes records. Notifies `freed` when disk space can be reclaimed. Never returns.
-    pub(crate) async fn run(&self, freed: &Notify) {
-        tokio::join!(self.keep_uploading(freed), self.keep_sweeping(), self.keep_expiring());
+    pub(crate) async fn run(&self, rules: &dyn TopicRules, freed: &Notify) {
+        tokio::join!(self.keep_uploading(freed), self.keep_sweeping(), self.keep_expiring(rules));
     }
 
     async fn keep_uploading(&self, freed: &Notify) {
@@ -124,15 +125,16 @@ impl Tiering {
         }
     }
 
-    async fn keep_expiring(&self) {
+    async fn keep_expiring(&self, rules: &dyn TopicRules) {
+        let mut latest = retention::LatestTimestamps::new();
         let mut checked = Instant::now();
         loop {
             sleep(self.tick()).await;
             self.metrics.stored_bytes.set(self.metadata.image().catalog.bytes as i64);
             self.problems.set("reads of tiered storage", self.cache.tidy());
-            if checked.elapsed() >= self.interval() && !self.metadata.image().is_backing_up() {
+            if checked.elapsed() >= self.interval() && !self.metadata.image().is_retention_paused() {
                 checked = Instant::now();
-                if let Err(error) = self.expire().await {
+                if let Err(error) = self.expire(rules, &mut latest).await {
                     tracing::warn!(%error, "can't enforce the retention of tiered records yet");
                 }
             }

@@ -62,9 +62,8 @@ impl Log {
 
     /// Returns the offset before which the policy deletes records according to the index alone, which is enough for
     /// records that have a copy elsewhere.
-    pub fn due_before(&self, policy: &RetentionPolicy, now_ms: i64, upper_bound: Offset) -> Option<Offset> {
-        let due = self.inner().due(policy, now_ms, i64::MAX)?;
-        Some(Offset(due.end).min(upper_bound))
+    pub fn due_before(&self, policy: &RetentionPolicy, now_ms: i64) -> Option<Offset> {
+        Some(Offset(self.inner().due(policy, now_ms, i64::MAX)?.end))
     }
 }
 

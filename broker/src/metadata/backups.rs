@@ -102,6 +102,10 @@ impl MetadataImage {
         self.document(BackupDocument::KIND, BackupDocument::PARTIAL).is_some()
     }
 
+    pub(crate) fn is_retention_paused(&self) -> bool {
+        self.is_backing_up() || self.is_partly_restored()
+    }
+
     /// Returns the highest version that a document has ever had.
     pub(crate) fn last_document_version(&self) -> u64 {
         self.next_document_version

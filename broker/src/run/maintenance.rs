@@ -141,7 +141,7 @@ pub(super) async fn enforce_retention(broker: Arc<Broker>) {
     let mut due = Instant::now() + interval;
     loop {
         let mut wait = due.saturating_duration_since(Instant::now()).min(FULL_DISK_INTERVAL);
-        if is_retention_paused(&broker) {
+        if broker.metadata.image().is_retention_paused() {
             wait = wait.max(PAUSED_INTERVAL);
         }
         let was_deleted = tokio::select! {
@@ -149,7 +149,7 @@ pub(super) async fn enforce_retention(broker: Arc<Broker>) {
             () = broker.records_deleted.notified() => true,
             is_running = broker.sleep(wait) => if is_running { false } else { return },
         };
-        let is_due = (Instant::now() >= due && !is_retention_paused(&broker))
+        let is_due = (Instant::now() >= due && !broker.metadata.image().is_retention_paused())
             || broker.topics.log_dirs.iter().any(LogDir::is_full);
         if is_due {
             due = Instant::now() + interval;
@@ -162,15 +162,12 @@ pub(super) async fn enforce_retention(broker: Arc<Broker>) {
     }
 }
 
-/// A backup needs the records of its cut. After a restore, the pipelines say how long their results are kept.
-fn is_retention_paused(broker: &Broker) -> bool {
-    let image = broker.metadata.image();
-    image.is_backing_up() || image.is_partly_restored()
-}
-
 /// Runs tiered storage until the broker stops.
 pub(super) async fn tier(broker: Arc<Broker>) {
-    broker.stopping.run_until_cancelled(broker.tiering.run(&broker.records_deleted)).await;
+    broker
+        .stopping
+        .run_until_cancelled(broker.tiering.run(&*broker.hooks.topics, &broker.records_deleted))
+        .await;
 }
 
 /// Reclaims space. If a segment must be sealed first, reclaims again after that.

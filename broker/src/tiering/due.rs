@@ -20,6 +20,8 @@ const CHECKS_PER_SMALL_UPLOAD: u32 = 4;
 pub(super) struct Backlog<'a> {
     pub(super) id: TopicIdPartition,
     pub(super) bytes: u64,
+    /// True if the local retention waits for some of them.
+    pub(super) is_surplus: bool,
     pub(super) config: &'a TopicConfig,
 }
 
@@ -73,12 +75,11 @@ impl Waiting {
         let is_due = |backlog: &&Backlog<'_>| {
             let config = backlog.config;
             let age_ms = config.local_ms().unwrap_or(i64::MAX).min(config.segment_ms);
-            let bytes =
-                config.local_bytes().unwrap_or(u64::MAX).min(config.segment_bytes.unsigned_abs().into());
+            let bytes = u64::from(config.segment_bytes.unsigned_abs());
             let is_old =
                 now - self.since[&backlog.id] >= Duration::from_millis(age_ms.unsigned_abs()).min(AGE_MAX);
             self.is_check(now)
-                && (is_old || backlog.bytes >= bytes)
+                && (backlog.is_surplus || is_old || backlog.bytes >= bytes)
                 && (takes_small || backlog.bytes >= SMALL_BYTES)
         };
         let groups: HashSet<Group> = backlogs.iter().filter(is_due).map(group_of).collect();
@@ -125,8 +126,9 @@ mod tests {
             topic_id: TopicId(Uuid::from_u128(topic)),
             partition: PartitionIndex(0),
         };
-        let backlogs: Vec<_> =
-            (0..1000).map(|topic| Backlog { id: id(topic), bytes, config: &config }).collect();
+        let backlogs: Vec<_> = (0..1000)
+            .map(|topic| Backlog { id: id(topic), bytes, is_surplus: false, config: &config })
+            .collect();
         let interval = Duration::from_secs(30);
         let start = Instant::now();
         let mut waiting = Waiting::new(interval, start);

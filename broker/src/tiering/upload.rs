@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::due::{Backlog, Due, Waiting};
+use super::retention::wanted_local_start;
 use super::{TierError, Tiering};
 use crate::chunk::{CHUNK_BYTES, Chunk, ChunkBuilder, Folder, ObjectError, ObjectWriter, small_tail};
 use crate::config::TopicConfig;
@@ -52,10 +53,11 @@ impl Upload {
         })
     }
 
-    fn backlog(&self) -> Backlog<'_> {
+    fn backlog(&self, now_ms: i64) -> Backlog<'_> {
         let log = &self.partition.log;
         let bytes = log.bytes_from(self.from).saturating_sub(log.bytes_from(self.end));
-        Backlog { id: log.topic_id_partition(), bytes, config: &self.config }
+        let is_surplus = wanted_local_start(&self.partition, now_ms) > self.from;
+        Backlog { id: log.topic_id_partition(), bytes, is_surplus, config: &self.config }
     }
 }
 
@@ -75,7 +77,8 @@ impl Tiering {
                 self.delete_local(freed).await;
             }
             let uploads: Vec<Upload> = self.led().iter().filter_map(Upload::of).collect();
-            let backlogs: Vec<_> = uploads.iter().map(Upload::backlog).collect();
+            let backlogs: Vec<_> =
+                uploads.iter().map(|upload| upload.backlog(self.clock.wall_ms())).collect();
             self.metrics.pending_bytes.set(backlogs.iter().map(|backlog| backlog.bytes as i64).sum());
             let due = waiting.due(&backlogs, now);
             let mut queue: VecDeque<_> = due.iter().map(|due| (*due, uploads[due.place].clone())).collect();
@@ -114,7 +117,8 @@ impl Tiering {
                     upload.epoch,
                     writer.add(builder).await?,
                 ));
-                let is_due = due.takes_rest || upload.backlog().bytes >= CHUNK_BYTES as u64;
+                let is_due =
+                    due.takes_rest || upload.backlog(self.clock.wall_ms()).bytes >= CHUNK_BYTES as u64;
                 if is_due && upload.from < upload.end && upload.chunks < TURN_CHUNKS {
                     queue.push_front((due, upload));
                 }
