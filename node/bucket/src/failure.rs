@@ -24,6 +24,9 @@ impl RequestError {
     pub(crate) fn unanswered(server: &str, error: &ureq::Error) -> Self {
         let reason = match error {
             _ if millstream_http::is_unknown_host(error) => "its name can't be resolved".to_owned(),
+            ureq::Error::BodyExceedsLimit(max) => {
+                return Self::Lasting(format!("the answer has more than {max} bytes: read it in ranges"));
+            }
             ureq::Error::Timeout(_) => "it has timed out".to_owned(),
             ureq::Error::Io(error) => error.to_string(),
             other => other.to_string(),

@@ -142,7 +142,9 @@ impl<'c> Store<'c> {
     /// Sends a request once. A status that is neither one of success nor `expected` is an error.
     fn send(&self, call: Call<'_>, expected: &[u16], timeout: Duration) -> Result<Response> {
         let response = match self.request(call)?.timeout(timeout).body_bytes_max(ANSWER_BYTES_MAX).send() {
-            Err(Error::Stop(reason)) if self.config.access_key.is_none() => {
+            Err(Error::Stop(reason))
+                if self.config.access_key.is_none() && reason.contains("HttpRequestDenied") =>
+            {
                 let grant = format!("s3: s3://{}/{}", self.config.bucket, self.prefix);
                 return Err(Error::stop(format!(
                     "without keys, the sink needs the grant `{grant}` ({reason})"

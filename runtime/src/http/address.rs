@@ -55,7 +55,7 @@ impl AddressScope {
             }
             [0x2002, high, low, ..] => embedded(high, low),
             // Metadata services.
-            [0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254]
+            [0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23 | 0x254]
             | [0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254]
             | [0xfd00, 0xc1, 0, 0, 0, 0, 0xa9fe, 0xa9fe]
             | [0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42] => Self::Special,
