@@ -22,6 +22,7 @@ mod restore;
 mod schedule;
 mod step;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,9 @@ pub use self::archive::Archive;
 pub(crate) use self::job::{cancel, start, status};
 pub(crate) use self::schedule::watch;
 pub(crate) use self::step::{BackupStep, answer};
+use crate::blocking::blocking;
+use crate::broker::Broker;
+use crate::log::disk::Space;
 use crate::log::error::with_causes;
 
 /// Brokers send it to each other, and the place of a variant is its number. So add new ones at the end.
@@ -75,6 +79,12 @@ from_errors!(
 
 fn refused(reason: impl ToString) -> BackupError {
     BackupError::Refused(reason.to_string())
+}
+
+/// Returns the space of each log dir that can tell it.
+async fn disk_spaces(broker: &Broker) -> Vec<Space> {
+    let topics = Arc::clone(&broker.topics);
+    blocking(move || topics.log_dirs.iter().filter_map(|dir| dir.space().ok()).collect()).await
 }
 
 /// The bytes of a job.

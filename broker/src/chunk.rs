@@ -35,24 +35,31 @@ pub(crate) const BLOCK_BYTES: usize = 2 << 20;
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, derive_more::Display,
 )]
-#[display("{round:016x}-{random:016x}")]
+#[display("{writer:08x}-{round:016x}-{random:016x}")]
 pub(crate) struct ObjectId {
     /// The round of uploads to tiered storage; 0 for the objects of a backup or a restore.
     pub(crate) round: u64,
+    /// A random number of the process that wrote it to tiered storage; 0 for the objects of a backup.
+    pub(crate) writer: u32,
     random: u64,
 }
 
 impl ObjectId {
-    pub(crate) fn new(round: u64, clock: &SharedClock) -> Self {
+    pub(crate) fn new(clock: &SharedClock) -> Self {
         let (high, low) = clock.random_uuid().as_u64_pair();
-        Self { round, random: high ^ low }
+        Self { round: 0, writer: 0, random: high ^ low }
     }
 
     /// Also accepts the name of an unfinished file, which has a suffix. `None` for a stranger's object.
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        let (round, random) = name.split('.').next()?.split_once('-')?;
-        let number = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
-        Some(Self { round: number(round)?, random: number(random)? })
+        let (writer, rest) = name.split('.').next()?.split_once('-')?;
+        let (round, random) = rest.split_once('-')?;
+        let number = |text: &str, digits| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == digits);
+        Some(Self {
+            round: number(round, 16)?,
+            writer: number(writer, 8)? as u32,
+            random: number(random, 16)?,
+        })
     }
 }
 

@@ -286,8 +286,7 @@ impl Partition {
         if before.0 < 0 || before > high_watermark {
             return Err(DeleteRecordsError::OutOfRange { wanted: before, high_watermark });
         }
-        if before > self.log.log_start_offset() {
-            self.log.advance_log_start_offset(before).map_err(|_| DeleteRecordsError::Storage)?;
+        if self.advance_local_start(before).map_err(|_| DeleteRecordsError::Storage)? {
             let log = Arc::clone(&self.log);
             let flushed = tokio::task::spawn_blocking(move || log.flush()).await;
             flushed.map_err(|_| DeleteRecordsError::Storage)?.map_err(|_| DeleteRecordsError::Storage)?;

@@ -17,7 +17,7 @@ mod search;
 mod sweep;
 mod upload;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -27,20 +27,22 @@ use self::cache::Cache;
 use self::due::Waiting;
 pub(crate) use self::sweep::Pins;
 use crate::bucket::{BucketError, SharedBucket};
-use crate::chunk::{Folder, ObjectError};
+use crate::chunk::{Folder, ObjectError, ObjectWriter};
 use crate::clock::SharedClock;
 use crate::config::BrokerConfig;
 use crate::hooks::TopicRules;
 use crate::ids::Offset;
 use crate::log::error::with_causes;
 use crate::log::read::ReadError;
-use crate::metadata::{Metadata, ProposeError};
+use crate::metadata::{Command, Metadata, ProposeError, TierChange};
 use crate::metrics::BucketMetrics;
 use crate::own_problems::{OwnProblems, Problem};
 use crate::partition::{LocalTopics, Partition};
 
 /// A partition that fills a chunk does not wait for the next check, but for this long at most.
 const TICK: Duration = Duration::from_secs(1);
+/// The most commands in one request to the controller.
+const COMMANDS_MAX: usize = 1000;
 const UPLOADS_FAIL: &str = "uploads to tiered storage fail";
 
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +51,8 @@ pub(crate) enum TierError {
     Object(#[from] ObjectError),
     #[error(transparent)]
     Log(#[from] ReadError),
+    #[error("partition {0}")]
+    Unreadable(String, #[source] ReadError),
     #[error(transparent)]
     Catalog(#[from] ProposeError),
     #[error("remote.log.storage.url is not set")]
@@ -72,6 +76,8 @@ pub(crate) struct Tiering {
     metrics: BucketMetrics,
     problems: OwnProblems,
     cache: Arc<Cache>,
+    /// Names this process in its objects.
+    writer: OnceLock<u32>,
 }
 
 impl Tiering {
@@ -92,6 +98,7 @@ impl Tiering {
             topics: Arc::clone(topics),
             metrics: metrics.clone(),
             problems: problems.clone(),
+            writer: OnceLock::new(),
             cache: Arc::new(Cache::new(config.remote_log_cache_bytes.unsigned_abs(), metrics.clone())),
         }
     }
@@ -99,6 +106,19 @@ impl Tiering {
     pub(crate) fn folder(&self, name: &str) -> Result<Folder, TierError> {
         let bucket = self.bucket.as_ref().ok_or(TierError::NoBucket)?;
         Ok(Folder::new(bucket, self.metadata.image().cluster_id(), name))
+    }
+
+    pub(crate) async fn object_writer(
+        &self,
+        round: u64,
+        bytes_per_second: i64,
+    ) -> Result<ObjectWriter, TierError> {
+        let folder = self.folder(Folder::TIERED)?;
+        let writer = *self.writer.get_or_init(|| self.clock.random_uuid().as_u128() as u32);
+        if !self.metadata.image().catalog.rounds.writers.contains(&writer) {
+            self.metadata.propose(Command::Tier(TierChange::Register(writer))).await?;
+        }
+        Ok(ObjectWriter::new(folder, &self.clock, bytes_per_second).tiered(writer, round))
     }
 
     /// Uploads and deletes records. Notifies `freed` when disk space can be reclaimed. Never returns.

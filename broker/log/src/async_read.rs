@@ -67,14 +67,15 @@ impl Log {
         blocking(move || log.read_committed_blocking(&request, takes_files)).await
     }
 
-    /// Returns the first readable record before `upper_bound` whose timestamp is at least `timestamp`.
+    /// Returns the first readable record between the bounds whose timestamp is at least `timestamp`.
     pub async fn record_at_time(
         self: &Arc<Self>,
         decompression: &Decompression,
         timestamp: i64,
+        lower_bound: Offset,
         upper_bound: Offset,
     ) -> Result<Option<RecordAtTime>, ReadError> {
-        let (mut from, mut last) = (self.log_start_offset(), None);
+        let (mut from, mut last) = (self.log_start_offset().max(lower_bound), None);
         for _ in 0..SEARCHED_BATCHES_MAX {
             let searched = Arc::clone(self);
             let found = blocking(move || searched.offset_for_timestamp(timestamp, from)).await;
@@ -93,13 +94,15 @@ impl Log {
         Ok(last)
     }
 
-    /// Returns the readable record with the largest timestamp before `upper_bound`.
+    /// Returns the readable record with the largest timestamp between the bounds.
     pub async fn latest_record(
         self: &Arc<Self>,
         decompression: &Decompression,
+        lower_bound: Offset,
         upper_bound: Offset,
     ) -> Result<Option<RecordAtTime>, ReadError> {
-        let (mut from, mut latest): (_, Option<RecordAtTime>) = (self.log_start_offset(), None);
+        let (mut from, mut latest): (_, Option<RecordAtTime>) =
+            (self.log_start_offset().max(lower_bound), None);
         loop {
             let searched = Arc::clone(self);
             let found = blocking(move || searched.max_timestamp(from)).await;

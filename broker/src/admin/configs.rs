@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::tiered_topics::check_default_policy;
 use super::{TopicError, stored_topic};
 use crate::broker::Broker;
 use crate::config::{
@@ -74,6 +75,7 @@ impl Broker {
         if defaults().next().is_some() {
             check_level(&self.metadata.image(), "defaults of topics", CONFIGS_LEVEL)?;
         }
+        check_default_policy(&self.metadata.image(), &edit.changes)?;
         self.check_voters_config(broker, &edit.changes)?;
         if validate_only {
             return Ok(());

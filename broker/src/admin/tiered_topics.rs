@@ -1,6 +1,6 @@
 //! Checks that the settings of a tiered topic fit together.
 
-use super::configs::check_level;
+use super::configs::{ConfigChanges, check_level};
 use crate::broker::Broker;
 use crate::config::{ConfigError, TopicConfig, TopicConfigs};
 use crate::ids::TopicIdPartition;
@@ -62,5 +62,24 @@ impl Broker {
             );
         }
         Ok(())
+    }
+}
+
+/// Refuses a default of the cluster that would compact tiered topics.
+pub(super) fn check_default_policy(
+    image: &MetadataImage,
+    changes: &ConfigChanges,
+) -> Result<(), ConfigError> {
+    let name = "log.cleanup.policy";
+    let inherits = |own: &TopicConfigs| {
+        own.get(ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+            && !own.contains_key("cleanup.policy")
+    };
+    match changes.get(name).cloned().flatten().filter(|value| value.contains("compact")) {
+        Some(value) if image.topics().any(|topic| inherits(&topic.configs)) => {
+            let conflict = "does not work for tiered topics: set cleanup.policy=delete on them first";
+            Err(ConfigError::Conflict { name, value, conflict })
+        }
+        _ => Ok(()),
     }
 }

@@ -95,6 +95,7 @@ pub(super) fn of_read(error: &TierError) -> ErrorCode {
         TierError::Log(ReadError::Storage(_))
         | TierError::Object(_)
         | TierError::Catalog(_)
+        | TierError::Unreadable(..)
         | TierError::NoBucket => ErrorCode::KAFKA_STORAGE_ERROR,
     }
 }

@@ -58,8 +58,15 @@ impl Archive {
         Box::pin(async move {
             let header = self.find(Some(id), None).await?;
             self.remove(&header).await?;
-            let note = self.sweep(&header.backup.cluster_id).await?;
-            Ok((header.backup, note.into_iter().collect()))
+            let mut notes = Vec::from_iter(self.sweep(&header.backup.cluster_id).await?);
+            if header.backup.tiered_bytes > 0 && !self.owns_pins(&header) {
+                let pins = self.tier_folder(&header, Folder::PINS)?.url(id);
+                notes.push(format!(
+                    "tiered objects stay for the original in {}: if that is gone, delete {pins}",
+                    header.url
+                ));
+            }
+            Ok((header.backup, notes))
         })
     }
 
@@ -214,18 +221,26 @@ impl Archive {
         Ok(folder.put(&name_of(&header.backup, STARTED), vec![header.encode()?.into()]).await?)
     }
 
+    /// Returns false for a copy of a backup that shares its pins with the original.
+    fn owns_pins(&self, header: &Header) -> bool {
+        header.tier_url.is_none() || header.url == self.bucket.url()
+    }
+
     /// Deletes the manifest and the pins of a backup. After an interruption, the backup is listed as incomplete.
     pub(super) async fn remove(&self, header: &Header) -> Result<(), BackupError> {
         let backup = &header.backup;
         let folder = self.folder(&backup.cluster_id, Folder::BACKUPS);
-        // A full disk must not prevent a deletion.
-        if backup.tiered_bytes > 0
+        if backup.state == BackupState::Incomplete {
+            // A backup that still runs finds that its mark is gone, and withdraws its manifest.
+            folder.delete(vec![name_of(backup, STARTED)]).await?;
+        } else if backup.tiered_bytes > 0
             && let Err(error) = self.mark_started(header).await
         {
+            // A full disk must not prevent a deletion.
             tracing::debug!(%error, "deleting a backup without a mark");
         }
         folder.delete(vec![name_of(backup, MANIFEST)]).await?;
-        if backup.tiered_bytes > 0 || backup.state != BackupState::Complete {
+        if (backup.tiered_bytes > 0 || backup.state != BackupState::Complete) && self.owns_pins(header) {
             self.tier_folder(header, Folder::PINS)?.delete(vec![backup.id.clone()]).await?;
         }
         Ok(folder.delete(vec![name_of(backup, STARTED)]).await?)

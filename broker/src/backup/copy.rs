@@ -125,7 +125,8 @@ impl Job {
             mark: mark.to_owned(),
             tasks: tasks.to_vec(),
         };
-        let answers = join_all(of_leaders.iter().map(|(leader, tasks)| self.ask(*leader, step(tasks)))).await;
+        let answers =
+            join_all(of_leaders.iter().map(|(leader, tasks)| self.ask_to_copy(*leader, step(tasks)))).await;
         for (tasks, answer) in of_leaders.values().zip(answers) {
             let copied = match answer {
                 Ok(Done::Copied(copied)) => copied,
@@ -189,7 +190,7 @@ pub(super) async fn copy(
         error => error.into(),
     })?;
     let rate = broker.config.backup_max_bytes_per_second;
-    let mut writer = ObjectWriter::new(folder(Folder::BACKUP_DATA), &broker.clock, 0, rate);
+    let mut writer = ObjectWriter::new(folder(Folder::BACKUP_DATA), &broker.clock, rate);
     let mut copied = Vec::new();
     for task in tasks {
         copied.push(match copy_log(broker, task, &mut writer).await {
@@ -224,7 +225,10 @@ async fn copy_log(
     {
         return Err(outdated("was truncated"));
     }
-    if partition.bounds().high_watermark < cut.end {
+    // A cluster that has lost replicas needs its backup most.
+    let readable =
+        if partition.lacks_replicas() { log.log_end_offset() } else { partition.bounds().high_watermark };
+    if readable < cut.end {
         return Err(Unavailable(format!(
             "too few replicas have the last records of partition {}",
             partition.id
@@ -247,7 +251,9 @@ async fn copy_log(
         }
         let builder = builder?;
         // Compaction may have removed a tombstone or a marker whose records are in an earlier chunk.
-        if task.continues.is_some() && cut.is_compacted && (builder.has_holes || builder.bytes == 0) {
+        let lacks_records =
+            builder.was_compacted || builder.bytes == 0 || (cut.is_compacted && builder.has_holes);
+        if task.continues.is_some() && lacks_records {
             return Ok(Copied::Mismatch);
         }
         if builder.bytes == 0 {
@@ -271,15 +277,19 @@ async fn read_chunk(
     // Another replica takes over from a damaged one.
     let unreadable = |why| Unavailable(format!("can't read partition {}: {why}", partition.id));
     let mut builder = ChunkBuilder::new(log.topic_id_partition(), from, broker.clock.wall_ms());
+    // A throttled backup still shows progress every few seconds.
+    let bytes =
+        broker.config.backup_max_bytes_per_second.saturating_mul(2).clamp(1, CHUNK_BYTES as i64) as usize;
     // These records were tiered after the cut.
-    while builder.end < log.log_start_offset().min(upper_bound) && builder.bytes < CHUNK_BYTES {
+    while builder.end < log.log_start_offset().min(upper_bound) && builder.bytes < bytes {
         let Some(batches) = broker.tiering.read_tiered(partition, request(builder.end)).await?.data.pop()
         else {
             return Ok(builder);
         };
         builder.push(batches);
     }
-    let builder = builder.fill(log, upper_bound).await.map_err(|error| unreadable(with_causes(&error)))?;
+    let builder =
+        builder.fill(log, upper_bound, bytes).await.map_err(|error| unreadable(with_causes(&error)))?;
     if builder.bytes == 0 && !log.read(request(from)).await.is_ok_and(|again| again.bytes == 0) {
         return Err(unreadable("it keeps changing".to_owned()));
     }

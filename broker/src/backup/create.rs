@@ -6,11 +6,11 @@ use std::sync::Arc;
 use millstream_api::backups::{Backup, BackupState};
 use sha2::{Digest as _, Sha256};
 
-use super::BackupError;
 use super::archive::{MANIFEST, STARTED, name_of};
 use super::job::Job;
 use super::manifest::{FORMAT, Header, Manifest, SavedCluster, SavedFile, SavedTopic};
 use super::step::retried;
+use super::{BackupError, refused};
 use crate::chunk::{Folder, ObjectId, bytes_of};
 use crate::codec;
 use crate::config::{TopicConfigs, TopicDefaults, default_config, describe_topic};
@@ -22,16 +22,17 @@ use crate::transaction::TRANSACTIONS_TOPIC;
 /// The kinds of documents that describe the brokers of one cluster. A new cluster has its own.
 const OWN_KINDS: [&str; 5] = ["level", "listeners", "invitation", "authority", BackupDocument::KIND];
 /// A restore keeps the values of these keys, even if the new cluster has other defaults.
-const KEPT_KEYS: [&str; 6] = [
+const KEPT_KEYS: [&str; 7] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
     "delete.retention.ms",
+    "min.compaction.lag.ms",
     "max.message.bytes",
     "message.timestamp.type",
 ];
 /// Each further cut copies only what is new.
-const CUTS_MAX: usize = 10;
+const CUTS_MAX: usize = 100;
 
 /// Returns the values in force for [`KEPT_KEYS`].
 pub(super) fn effective(configs: &TopicConfigs, defaults: TopicDefaults<'_>) -> TopicConfigs {
@@ -42,6 +43,9 @@ pub(super) fn effective(configs: &TopicConfigs, defaults: TopicDefaults<'_>) -> 
 
 impl Job {
     pub(super) async fn create(&self) -> Result<Backup, BackupError> {
+        if self.broker.metadata.image().is_partly_restored() {
+            return Err(refused("the restore of this cluster is incomplete: see `millstream status`"));
+        }
         let header = self.new_header();
         let cluster_id = &header.backup.cluster_id;
         self.archive.mark_started(&header).await?;
@@ -83,6 +87,7 @@ impl Job {
             format: FORMAT,
             level: image.level(),
             backup,
+            url: self.archive.bucket.url().to_owned(),
             tier_url: tier_url.filter(|url| url != self.archive.bucket.url()),
         }
     }
@@ -167,7 +172,7 @@ impl Job {
             let bytes = node.saved_file(&name).await.map_err(unreadable)?;
             let sha256: [u8; 32] = Sha256::digest(&bytes).into();
             let known = earlier.iter().find(|file| file.sha256 == sha256).map(|file| file.object);
-            let object = known.unwrap_or_else(|| ObjectId::new(0, &self.broker.clock));
+            let object = known.unwrap_or_else(|| ObjectId::new(&self.broker.clock));
             files.push(SavedFile { name, object, bytes: bytes.len() as u64, sha256 });
             if known.is_none() {
                 self.progress.add(bytes.len() as u64);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
 use super::BackupError::{self, Unavailable};
@@ -91,9 +91,14 @@ impl Job {
             ask_all(|cut, _| Step::HoldWrites { cut }).await?;
             ask_all(|_, leader| Step::ReadEnds(leader.partitions.clone())).await
         };
+        let started = Instant::now();
         let ends = held.await;
         let time_ms = self.broker.clock.wall_ms();
         let released = ask_all(|cut, _| Step::Release { cut }).await;
+        if ends.is_err() || released.is_err() {
+            // Clients must not wait most of the time while one transaction is stuck.
+            sleep(started.elapsed().min(COMMITS_TIME_MAX) * 3).await;
+        }
         let mut logs = Vec::new();
         for done in ends? {
             let Done::Ends(ends) = done else { return Err(other_answer()) };

@@ -8,7 +8,7 @@ use millstream_api::backups::{
 };
 use millstream_api::name_of;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
 use super::step::retried;
@@ -31,6 +31,7 @@ const RETRY_MS: i64 = 60_000;
 pub(super) struct Job {
     pub(super) broker: Arc<Broker>,
     pub(super) number: u64,
+    pub(super) started: Instant,
     pub(super) request: BackupRequest,
     pub(super) is_scheduled: bool,
     pub(super) archive: Archive,
@@ -101,6 +102,7 @@ pub(crate) async fn start(
     let job = Job {
         broker: Arc::clone(broker),
         number: started.number,
+        started: Instant::now(),
         request,
         is_scheduled,
         archive,

@@ -6,23 +6,21 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::TryStreamExt as _;
+use millstream_api::backups::RESTORED_PRODUCER;
 use millstream_record::{BatchBuilder, EndTransactionMarker, HEADER_BYTES, RecordBatch};
 use serde::{Deserialize, Serialize};
 
-use super::BackupError;
+use super::{BackupError, disk_spaces};
 use crate::blocking::blocking;
 use crate::broker::Broker;
-use crate::chunk::{Aborted, Chunk, ChunkBuilder, Folder, ObjectWriter};
+use crate::chunk::{Aborted, Chunk, ChunkBuilder, Folder};
 use crate::group::only_offsets;
 use crate::ids::{LeaderEpoch, Offset, ProducerId, TopicId, TopicIdPartition};
 use crate::log::batch::BatchMeta;
+use crate::log::dir::LogDir;
 use crate::log::error::with_causes;
 use crate::log::partition::Log;
 use crate::replication::Unwritten;
-
-/// Set in the producer id of each restored batch. No live producer has such an id, so none of their batches is taken
-/// for a duplicate of a restored one, and none of their transactions for an aborted one.
-const RESTORED_PRODUCER: i64 = 1 << 52;
 
 /// The folder with the chunks of a step.
 #[derive(Clone, Serialize, Deserialize)]
@@ -99,7 +97,7 @@ pub(super) async fn load(broker: &Broker, source: &Source, tasks: &[LoadTask]) -
         let bytes: usize = metas.iter().map(|meta| meta.length as usize).sum();
         log.replicate(batches.slice(batches.len() - bytes..), metas)?;
     }
-    flush(broker).await
+    flush(broker, tasks.iter().map(|task| task.id).collect()).await
 }
 
 fn meta_of(batch: &RecordBatch<'_>, task: &LoadTask) -> BatchMeta {
@@ -115,7 +113,7 @@ pub(super) async fn load_tiered(
     tasks: &[LoadTask],
 ) -> Result<Vec<Chunk>, BackupError> {
     let folder = source.folder(broker)?;
-    let mut writer = ObjectWriter::new(broker.tiering.folder(Folder::TIERED)?, &broker.clock, 0, i64::MAX);
+    let mut writer = broker.tiering.object_writer(0, i64::MAX).await?;
     let mut blocks = folder.blocks(tasks.iter().map(|task| (task.saved, task.chunk)).collect());
     let mut chunks = Vec::new();
     for of_topic in tasks.chunk_by(|one, next| one.id.topic_id == next.id.topic_id) {
@@ -172,7 +170,7 @@ fn with_restored_producers(batches: Bytes) -> Option<Bytes> {
 pub(super) async fn end_logs(broker: &Broker, ends: &[LogEnd]) -> Result<(), BackupError> {
     let _alone = broker.restored_logs.lock().await;
     // An interrupted step may have queued markers.
-    flush(broker).await?;
+    flush(broker, ends.iter().map(|end| end.id).collect()).await?;
     for end in ends {
         let log = open_log(broker, end.id)?;
         let append = |bytes: Vec<u8>, offset| {
@@ -199,7 +197,7 @@ pub(super) async fn end_logs(broker: &Broker, ends: &[LogEnd]) -> Result<(), Bac
         }
         log.advance_log_start_offset(end.start.min(log.next_offset()))?;
     }
-    flush(broker).await
+    flush(broker, ends.iter().map(|end| end.id).collect()).await
 }
 
 fn open_log(broker: &Broker, id: TopicIdPartition) -> Result<Arc<Log>, BackupError> {
@@ -213,8 +211,26 @@ fn lost(id: TopicIdPartition) -> BackupError {
     BackupError::Failed(format!("the restored records of partition {id} are gone: run the command again"))
 }
 
-async fn flush(broker: &Broker) -> Result<(), BackupError> {
+pub(super) async fn check_room(broker: &Broker, bytes: u64) -> Result<(), BackupError> {
+    let spaces = disk_spaces(broker).await;
+    let free_bytes: u64 = spaces.iter().map(|space| space.free_bytes).sum();
+    if bytes <= free_bytes || spaces.is_empty() {
+        return Ok(());
+    }
+    Err(BackupError::Failed(format!(
+        "its disks have {} MiB free, and the restore needs {} MiB: add disks or brokers",
+        free_bytes >> 20,
+        bytes >> 20
+    )))
+}
+
+/// Flushes the log dirs that have one of these logs.
+async fn flush(broker: &Broker, logs: Vec<TopicIdPartition>) -> Result<(), BackupError> {
     let topics = Arc::clone(&broker.topics);
-    let flushed = blocking(move || topics.log_dirs.iter().try_for_each(|dir| dir.flush())).await;
+    let flushed = blocking(move || {
+        let mut used = topics.log_dirs.iter().filter(|dir| logs.iter().any(|id| dir.log(id).is_some()));
+        used.try_for_each(LogDir::flush)
+    })
+    .await;
     flushed.map_err(|error| BackupError::Failed(with_causes(&error)))
 }

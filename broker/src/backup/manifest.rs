@@ -37,6 +37,9 @@ pub(super) struct Header {
     /// The cluster level that the documents need.
     pub(super) level: i32,
     pub(super) backup: Backup,
+    /// The bucket to which the backup was written.
+    #[serde(default)]
+    pub(super) url: String,
     /// The bucket of tiered storage, unless it is that of the backup.
     pub(super) tier_url: Option<String>,
 }
@@ -193,5 +196,66 @@ impl Manifest {
     pub(super) fn objects(&self) -> impl Iterator<Item = ObjectId> {
         let chunks = self.partitions.values().flat_map(|saved| &saved.chunks);
         chunks.map(|chunk| chunk.object).chain(self.cluster.files.iter().map(|file| file.object))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Format 1. Every later release must read it.
+    const STORED: &str = "GOLD2";
+
+    fn example() -> Manifest {
+        let id = TopicId(Uuid::from_u128(1));
+        let name = TopicName::new("t").unwrap();
+        let pairs = || BTreeMap::from([("k".to_owned(), "v".to_owned())]);
+        let chunk = Chunk::example(8..9, 10);
+        let saved =
+            SavedPartition { start: Offset(8), end: Offset(9), tiered: Vec::new(), chunks: vec![chunk] };
+        Manifest {
+            header: Header { format: 1, level: 4, ..Header::default() },
+            cluster: SavedCluster {
+                next_producer_id: 1,
+                document_version: 2,
+                defaults: pairs(),
+                views: vec![ViewImage { id, name: name.clone(), source_id: id }],
+                files: vec![SavedFile { name: "f".into(), object: chunk.object, bytes: 3, sha256: [4; 32] }],
+            },
+            documents: vec![SavedDocument { kind: "k".into(), name: "n".into(), version: 2, bytes: vec![5] }],
+            topics: vec![SavedTopic {
+                name,
+                id,
+                partitions: 1,
+                replication_factor: 3,
+                leader_epoch: LeaderEpoch(6),
+                configs: pairs(),
+                effective: pairs(),
+            }],
+            partitions: [(TopicIdPartition { topic_id: id, partition: PartitionIndex(0) }, saved)].into(),
+        }
+    }
+
+    #[test]
+    fn a_stored_manifest_is_read_whole_or_not_at_all() {
+        assert_eq!(hex::encode(example().encode().unwrap()), STORED);
+        let stored = hex::decode(STORED).unwrap();
+        assert!(Manifest::decode(&stored).unwrap() == example());
+        for at in 0..stored.len() {
+            let mut changed = stored.clone();
+            changed[at] ^= 0x80;
+            assert!(
+                Manifest::decode(&changed).is_err() && Manifest::decode(&stored[..at]).is_err(),
+                "byte {at}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_newer_format_is_refused() {
+        let newer = Header { format: FORMAT + 1, ..Header::default() }.encode().unwrap();
+        assert!(matches!(Manifest::decode(&newer), Err(ManifestError::Newer { .. })));
     }
 }

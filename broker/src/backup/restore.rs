@@ -90,7 +90,8 @@ impl Job {
         manifest: &'a Manifest,
     ) -> Result<Vec<Placed<'a>>, BackupError> {
         let backup = &manifest.header.backup;
-        let is_continued = image.backups().restoring.as_ref() == Some(&backup.id);
+        let is_continued =
+            image.is_partly_restored() && image.backups().restoring.as_ref() == Some(&backup.id);
         let saved: BTreeMap<_, _> = manifest.topics.iter().map(|topic| (&topic.name, topic.id)).collect();
         let others = image.topics().filter(|topic| match saved.get(&topic.name) {
             Some(id) if *id == topic.id => !is_continued,
@@ -101,6 +102,11 @@ impl Job {
         if !others.is_empty() || backup.cluster_id == image.cluster_id().to_string() {
             let has = if others.is_empty() {
                 "has made the backup".to_owned()
+            } else if !image.is_partly_restored()
+                && image.backups().restoring.as_ref() == Some(&backup.id)
+                && manifest.topics.iter().all(|topic| image.topic_by_id(topic.id).is_some())
+            {
+                "has restored the whole backup already".to_owned()
             } else {
                 format!("has data ({})", named(others))
             };
@@ -120,6 +126,11 @@ impl Job {
             .unwrap_or(saved.replication_factor.min(image.brokers().count() as i16));
         let placed =
             place(image, saved.partitions, factor, saved.id.0.as_u128() as u32 as usize).map_err(refused)?;
+        if let Some(away) = placed.iter().flatten().find(|id| !image.is_alive(**id)) {
+            return Err(refused(format!(
+                "broker {away} is not alive: start it, or lower --replication-factor"
+            )));
+        }
         let replicas = placed.into_iter().cycle().take(saved.partitions as usize).collect();
         Ok(Placed { saved, name: saved.name.clone(), id: saved.id, replicas, configs: saved.configs.clone() })
     }
@@ -184,6 +195,15 @@ impl Job {
         let tasks =
             work.values().flat_map(|work| [&work.tier_to_tier, &work.tier_to_log, &work.backup_to_log]);
         self.progress.set_left(tasks.flatten().map(|task| u64::from(task.chunk.bytes)).sum());
+        for (id, work) in &work {
+            let bytes = work
+                .tier_to_log
+                .iter()
+                .chain(&work.backup_to_log)
+                .map(|task| u64::from(task.chunk.bytes))
+                .sum();
+            retried(|| self.ask(*id, Step::CheckRoom(bytes))).await?;
+        }
         let backup = &Source {
             url: self.archive.bucket.url().to_owned(),
             cluster_id: manifest.header.backup.cluster_id.clone(),
@@ -271,7 +291,7 @@ impl Job {
                 count += 1;
             }
             let (now, later) = tasks.split_at(count);
-            if let Done::Tiered(chunks) = retried(|| self.ask(id, step(now.to_vec()))).await? {
+            if let Done::Tiered(chunks) = retried(|| self.ask_to_copy(id, step(now.to_vec()))).await? {
                 now.iter()
                     .zip(chunks)
                     .for_each(|(task, chunk)| tiers.entry(task.id).or_default().push(chunk));

@@ -7,9 +7,11 @@ use millstream_api::backups::{BackupAction, BackupJob, BackupRequest};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
+use super::disk_spaces;
 use super::job::{fail, start};
 use crate::broker::Broker;
 use crate::ids::BrokerId;
+use crate::log::disk::Space;
 use crate::metadata::{BackupDocument, MetadataImage};
 use crate::own_problems::Problem;
 
@@ -17,12 +19,14 @@ const DAY_MS: i64 = 86_400_000;
 const TICK: Duration = Duration::from_secs(1);
 /// The controller ends a job whose broker is fenced for this long. A busy broker may be fenced for a moment.
 const FENCED_TIME_MAX: Duration = Duration::from_secs(10);
+const STALLED_TIME_MAX: Duration = Duration::from_secs(1800);
 
 /// Runs until the broker stops.
 pub(crate) async fn watch(broker: Arc<Broker>, tasks: TaskTracker) {
     let mut owner_seen = Instant::now();
     let mut tidied_restore = None;
     let mut refusal = None;
+    let mut pause = None;
     let watching = async {
         loop {
             let image = broker.metadata.image();
@@ -33,6 +37,9 @@ pub(crate) async fn watch(broker: Arc<Broker>, tasks: TaskTracker) {
             }
             if let Some(job) = document.running() {
                 end_if_dead(&broker, job, is_controller && owner_seen.elapsed() > FENCED_TIME_MAX).await;
+                if job.action == BackupAction::Create {
+                    end_if_harmful(&broker, job, &mut pause).await;
+                }
             } else if is_controller && is_due(&broker, &image, &document) {
                 refusal = start(&broker, &tasks, BackupRequest::default(), true).await.err();
             } else {
@@ -47,7 +54,8 @@ pub(crate) async fn watch(broker: Arc<Broker>, tasks: TaskTracker) {
             let failure = refusal.as_ref().map(ToString::to_string).or(document.failure.clone());
             let metrics = &broker.metrics.bucket;
             metrics.last_backup_seconds.set(document.made.first().map_or(0, |last| last.time_ms / 1000));
-            metrics.backup_interval_seconds.set(broker.config.backup_interval_ms.unwrap_or(0) / 1000);
+            let interval_ms = broker.config.backup_interval_ms.filter(|_| has_topics(&image));
+            metrics.backup_interval_seconds.set(interval_ms.unwrap_or(0) / 1000);
             metrics.backup_failing.set(failure.is_some().into());
             broker
                 .problems
@@ -65,6 +73,41 @@ async fn end_if_dead(broker: &Broker, job: &BackupJob, is_fenced: bool) {
     };
     let why = format!("broker {} stopped while it ran the job: run the command again", job.broker);
     if is_dead && fail(broker, job.number, &why).await.is_ok() {
+        tracing::error!("a backup job has failed: {why}");
+    }
+}
+
+/// The pause of retention and compaction during one backup.
+struct Pause {
+    job: u64,
+    spaces_before: Vec<Space>,
+    done_bytes: u64,
+    progressed: Instant,
+}
+
+/// Ends a backup whose pause would fill a disk of this broker.
+async fn end_if_harmful(broker: &Broker, job: &BackupJob, pause: &mut Option<Pause>) {
+    let spaces = disk_spaces(broker).await;
+    pause.take_if(|pause| pause.job != job.number);
+    let pause = pause.get_or_insert_with(|| Pause {
+        job: job.number,
+        spaces_before: spaces.clone(),
+        done_bytes: 0,
+        progressed: Instant::now(),
+    });
+    if std::mem::replace(&mut pause.done_bytes, job.done_bytes) != job.done_bytes {
+        pause.progressed = Instant::now();
+    }
+    let fills =
+        |(now, before): (&Space, &Space)| now.free_bytes < (before.free_bytes / 2).min(now.bytes / 10);
+    let why = if spaces.iter().zip(&pause.spaces_before).any(fills) {
+        format!("a disk of broker {} filled up while retention was paused", broker.metadata.node_id())
+    } else if pause.progressed.elapsed() > STALLED_TIME_MAX {
+        format!("nothing was copied for {} minutes", STALLED_TIME_MAX.as_secs() / 60)
+    } else {
+        return;
+    };
+    if fail(broker, job.number, &why).await.is_ok() {
         tracing::error!("a backup job has failed: {why}");
     }
 }

@@ -29,6 +29,9 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(3600);
 const JOB_WAIT_MAX: Duration = Duration::from_secs(2);
 /// A job fails if brokers are away for this long.
 const UNAVAILABLE_TIME_MAX: Duration = Duration::from_secs(60);
+/// The longest time for which a failed step is repeated, and the pause between two attempts.
+const OUTAGE_TIME_MAX: Duration = Duration::from_secs(600);
+const OUTAGE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BackupStep {
@@ -69,6 +72,8 @@ pub(super) enum Step {
         tasks: Vec<LoadTask>,
     },
     EndLogs(Vec<LogEnd>),
+    /// Fails unless the disks have room for this many bytes.
+    CheckRoom(u64),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -111,6 +116,7 @@ fn take(broker: &Broker, request: BackupStep) -> BoxFuture<'_, Result<Done, Back
             Step::LoadTiered { source, tasks } => {
                 return load::load_tiered(broker, &source, &tasks).await.map(Done::Tiered);
             }
+            Step::CheckRoom(bytes) => load::check_room(broker, bytes).await?,
             Step::EndLogs(ends) => load::end_logs(broker, &ends).await?,
         }
         Ok(Done::Nothing)
@@ -129,6 +135,21 @@ fn take(broker: &Broker, request: BackupStep) -> BoxFuture<'_, Result<Done, Back
 }
 
 impl Job {
+    /// Asks again after a failure, for as long as the job had run before. So a short outage of the bucket does not
+    /// waste hours of work, and a wrong URL is reported at once.
+    pub(super) async fn ask_to_copy(&self, id: BrokerId, step: Step) -> Result<Done, BackupError> {
+        let deadline = Instant::now() + self.started.elapsed().min(OUTAGE_TIME_MAX);
+        loop {
+            match self.ask(id, step.clone()).await {
+                Err(BackupError::Failed(why)) if Instant::now() + OUTAGE_INTERVAL < deadline => {
+                    tracing::warn!(why, "a step of a backup job has failed: trying again");
+                    sleep(OUTAGE_INTERVAL).await;
+                }
+                done => return done,
+            }
+        }
+    }
+
     pub(super) async fn ask(&self, id: BrokerId, step: Step) -> Result<Done, BackupError> {
         let metadata = &self.broker.metadata;
         let request = BackupStep { job: self.number, step };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millstream_record::RecordBatch;
 
-use super::{Aborted, BLOCK_BYTES, Block, CHUNK_BYTES, Chunk, ChunkIndex, ObjectId};
+use super::{Aborted, BLOCK_BYTES, Block, Chunk, ChunkIndex, ObjectId};
 use crate::blocking::blocking;
 use crate::codec;
 use crate::ids::{LeaderEpoch, Offset, TopicIdPartition};
@@ -20,7 +20,9 @@ pub(crate) struct ChunkBuilder {
     pub(crate) end: Offset,
     pub(crate) bytes: usize,
     pub(crate) written_ms: i64,
-    /// True if an offset has no record, as after a compaction.
+    /// True if an offset is in no batch, or compaction has marked a batch.
+    pub(crate) was_compacted: bool,
+    /// True if a batch has fewer records than offsets, as after a compaction or an ingest.
     pub(crate) has_holes: bool,
 }
 
@@ -34,6 +36,7 @@ impl ChunkBuilder {
             end: first,
             bytes: 0,
             written_ms,
+            was_compacted: false,
             has_holes: false,
         }
     }
@@ -47,8 +50,8 @@ impl ChunkBuilder {
         }
         let block = blocks.last_mut().expect("one was pushed if there was none");
         for batch in RecordBatch::batches(&batches).map_while(Result::ok) {
-            self.has_holes |=
-                batch.base_offset() > self.end.0 || batch.records_count() <= batch.last_offset_delta();
+            self.was_compacted |= batch.base_offset() > self.end.0 || batch.has_delete_horizon();
+            self.has_holes |= batch.records_count() <= batch.last_offset_delta();
             self.end = Offset(batch.next_offset());
             self.last_epoch = LeaderEpoch(batch.partition_leader_epoch());
             block.max_timestamp = block.max_timestamp.max(batch.max_timestamp());
@@ -64,11 +67,16 @@ impl ChunkBuilder {
         self.index.aborted.extend(aborted);
     }
 
-    /// Adds the next batches of a log, until the chunk is full or has all before `upper_bound`.
-    pub(crate) async fn fill(mut self, log: &Arc<Log>, upper_bound: Offset) -> Result<Self, ReadError> {
+    /// Adds the next batches of a log, until the chunk has this many bytes, or all before `upper_bound`.
+    pub(crate) async fn fill(
+        mut self,
+        log: &Arc<Log>,
+        upper_bound: Offset,
+        bytes: usize,
+    ) -> Result<Self, ReadError> {
         let log = Arc::clone(log);
         blocking(move || {
-            while self.bytes < CHUNK_BYTES && self.end < upper_bound {
+            while self.bytes < bytes && self.end < upper_bound {
                 let request =
                     ReadRequest { from: self.end, upper_bound, bytes_max: BLOCK_BYTES, min_one_batch: true };
                 let (outcome, aborted) = log.read_committed_blocking(&request, false)?;

@@ -19,6 +19,7 @@ const OWN_OBJECT_BYTES: usize = 8 << 20;
 pub(crate) struct ObjectWriter {
     folder: Folder,
     clock: SharedClock,
+    writer: u32,
     round: u64,
     bytes_per_second: u64,
     pub(crate) started: Instant,
@@ -36,11 +37,12 @@ struct Object {
 }
 
 impl ObjectWriter {
-    pub(crate) fn new(folder: Folder, clock: &SharedClock, round: u64, bytes_per_second: i64) -> Self {
+    pub(crate) fn new(folder: Folder, clock: &SharedClock, bytes_per_second: i64) -> Self {
         Self {
             folder,
             clock: clock.clone(),
-            round,
+            writer: 0,
+            round: 0,
             bytes_per_second: bytes_per_second.unsigned_abs(),
             started: Instant::now(),
             shared: None,
@@ -50,11 +52,16 @@ impl ObjectWriter {
         }
     }
 
+    /// Names the objects for tiered storage.
+    pub(crate) fn tiered(self, writer: u32, round: u64) -> Self {
+        Self { writer, round, ..self }
+    }
+
     /// Adds a chunk that has a batch. It is in the bucket only after [`finish`](Self::finish).
     pub(crate) async fn add(&mut self, builder: ChunkBuilder) -> Result<Chunk, BucketError> {
         let is_small = builder.bytes < OWN_OBJECT_BYTES;
         let mut object = self.shared.take_if(|_| is_small).unwrap_or_else(|| Object {
-            id: ObjectId::new(self.round, &self.clock),
+            id: ObjectId { writer: self.writer, round: self.round, ..ObjectId::new(&self.clock) },
             parts: Vec::new(),
             bytes: 0,
         });

@@ -77,7 +77,7 @@ config_table! {
     remote_log_delete_on_disable: bool, "remote.log.delete.on.disable" = "false", Valid::Any, Served, [],
         "If true, tiered data is deleted when tiered storage is switched off.";
     remote_storage_enable: bool, "remote.storage.enable" = "false", Valid::Any, Served, [],
-        "If true, records are copied to [tiered storage](../guides/tiered-storage.md).";
+        "If true, records are copied to tiered storage.";
     retention_bytes: i64, "retention.bytes" = "-1", Valid::AtLeast(-1), Served,
         ["log.retention.bytes" Same], "Bytes that a partition keeps before the oldest are removed; -1 is no limit.";
     retention_ms: i64, "retention.ms" = "604800000", Valid::AtLeast(-1), Served,

@@ -37,6 +37,11 @@ pub trait BackupParts: Send + Sync + 'static {
         Box::pin(async { Err("this broker keeps no files".to_owned()) })
     }
 
+    /// Returns true if this image has restored pipelines whose ingests are not bound yet. Must be cheap.
+    fn lacks_ingests(&self, _image: &MetadataImage) -> bool {
+        false
+    }
+
     /// Changes the documents of a backup for their new cluster, and returns notes for the operator. They are restored
     /// in this order, after the topics. A document that the cluster has already stays as it is.
     fn prepare_documents(

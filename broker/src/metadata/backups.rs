@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millstream_api::backups::{Backup, BackupAction, BackupJob, BackupJobState};
+use millstream_api::backups::{Backup, BackupAction, BackupJob, BackupJobState, PARTIAL_RESTORE};
 use serde::{Deserialize, Serialize};
 
 use super::apply::Applied;
@@ -34,10 +34,9 @@ pub(crate) struct BackupDocument {
 }
 
 impl BackupDocument {
-    pub(crate) const KIND: &str = "backup";
+    pub(crate) const KIND: &str = PARTIAL_RESTORE.0;
     pub(crate) const NAME: &str = "jobs";
-    /// An empty document that exists from the first command of a restore to its last.
-    pub(crate) const PARTIAL: &str = "partial";
+    pub(crate) const PARTIAL: &str = PARTIAL_RESTORE.1;
 
     pub(crate) fn running(&self) -> Option<&BackupJob> {
         self.jobs.first().filter(|job| job.state == BackupJobState::Running)

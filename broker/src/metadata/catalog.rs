@@ -4,7 +4,7 @@
 //! counts only in an open round, in the current leader epoch, and at the end of its tier. So an object is garbage for
 //! good once its round has ended and no chunk is in it, whatever any clock says.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,8 @@ pub(crate) struct Rounds {
     pub(crate) open: BTreeMap<BrokerId, u64>,
     /// Counts the changes that may have left garbage in the bucket.
     pub(crate) discards: u64,
+    /// The processes that have uploaded. An object of another one belongs to a copy of this cluster.
+    pub(crate) writers: BTreeSet<u32>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -76,6 +78,8 @@ pub enum TierChange {
     Trim { partition: TopicIdPartition, epoch: LeaderEpoch, start: Offset },
     /// Deletes all chunks, unless the topic is tiered again. Local records stay.
     Clear(TopicIdPartition),
+    /// Adds a process to the writers.
+    Register(u32),
 }
 
 impl Catalog {
@@ -139,7 +143,7 @@ impl Catalog {
         delta.rows.insert(RowKey::Tier(id));
         let tier = self.tier_mut(id);
         match (tier.end(), tier.place_of(chunk.first)) {
-            (None, _) if chunk.end > tier.start => tier.start = tier.start.max(chunk.first),
+            (None, _) if (chunk.first..chunk.end).contains(&tier.start) => {}
             (Some(end), _) if chunk.first == end => {}
             (Some(end), Some(place)) if chunk.end >= end => self.discard(id, place.., delta),
             _ => return false,
@@ -186,6 +190,10 @@ impl MetadataImage {
                 true => self.catalog.trim(*partition, *start, delta),
                 false => return Err(Rejection::StaleLeaderEpoch),
             },
+            TierChange::Register(writer) => {
+                self.catalog.rounds.writers.insert(*writer);
+                delta.rows.insert(RowKey::Rounds);
+            }
             TierChange::Clear(id) => {
                 if self.catalog.tier(id).is_some() && !self.is_set(id, "remote.storage.enable") {
                     self.catalog.discard(*id, .., delta);

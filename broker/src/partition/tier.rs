@@ -36,6 +36,11 @@ impl Partition {
         self.log.advance_log_start_offset(start).map(|()| true)
     }
 
+    /// Returns true if the high watermark stands still until more replicas are in sync.
+    pub(crate) fn lacks_replicas(&self) -> bool {
+        matches!(&self.state().role, Role::Leader(leader) if !leader.has_enough_replicas())
+    }
+
     /// Takes the producers that the leader knows from before this log's start, if the log is empty. Without them, this
     /// replica would append a retried batch again.
     pub(crate) fn adopt_producers(&self, epoch: LeaderEpoch, producers: &[u8]) {
@@ -59,8 +64,10 @@ impl State {
         let log = &partition.log;
         let end = self.tier.end().unwrap_or(self.tier.start);
         let has_diverged = self.tier.chunks.last().is_some_and(|last| {
+            let epochs = log.leader_epochs();
             (log.log_start_offset() < end && end <= log.log_end_offset())
-                && log.leader_epochs().latest().is_some_and(|latest| latest < last.last_epoch)
+                && (epochs.latest().is_some_and(|latest| latest < last.last_epoch)
+                    || (image.replicas.len() > 1 && epochs.epoch_at(end.plus(-1)) > Some(last.last_epoch)))
         });
         let Role::Follower(follower) = &mut self.role else { return false };
         if !(log.next_offset() < end || has_diverged) {
@@ -70,6 +77,7 @@ impl State {
         if let Err(error) = log.truncate_fully_and_start_at(end) {
             tracing::error!(partition = %partition.id, %error, "can't truncate the log");
         }
+        follower.limit_high_watermark(end);
         follower.is_truncating = true;
         follower.skips_to = Some(end);
         follower.next_image = Some(image.clone());

@@ -25,8 +25,10 @@ const DOWNLOADS_MAX: usize = 32;
 const PIECE_BYTES_MIN: u64 = 4096;
 /// After this time without a reader, a piece may be evicted for one that a reader waits for.
 const NEEDED_TIME: Duration = Duration::from_secs(2);
-/// After this time without a reader, a piece is evicted.
-const IDLE_TIME: Duration = Duration::from_secs(20);
+/// After this time without a reader, a piece may be evicted for read-ahead.
+const WANTED_TIME: Duration = Duration::from_secs(20);
+/// After this time without a reader, a piece is evicted. A consumer may poll only once in five minutes.
+const IDLE_TIME: Duration = Duration::from_secs(360);
 /// Readers get the error of a download for this long, before it is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// `status` shows a failed download for this long, unless its retry succeeds.
@@ -62,7 +64,8 @@ struct State {
     bytes: u64,
     /// The pieces that were read to their end. They stay for other readers until their room is needed.
     finished: Vec<Key>,
-    last_eviction: Option<Instant>,
+    /// For each [`Need`].
+    last_evictions: [Option<Instant>; 2],
     tasks: JoinSet<()>,
     downloads: usize,
     failure: Option<(Key, Instant, Problem)>,
@@ -183,10 +186,11 @@ impl State {
         if self.bytes > bytes {
             self.evict_finished();
         }
-        let may_search = self.last_eviction.is_none_or(|at| at.elapsed() > NEEDED_TIME / 10);
-        if self.bytes > bytes && need == Need::Now && may_search {
-            self.last_eviction = Some(Instant::now());
-            self.evict_unused(NEEDED_TIME);
+        let last = &mut self.last_evictions[need as usize];
+        let may_search = last.is_none_or(|at| at.elapsed() > NEEDED_TIME / 10);
+        if self.bytes > bytes && may_search {
+            *last = Some(Instant::now());
+            self.evict_unused(if need == Need::Now { NEEDED_TIME } else { WANTED_TIME });
         }
         self.bytes <= bytes
     }

@@ -93,10 +93,13 @@ impl TierReader<'_> {
         let chunks = tier.from(request.from);
         let chunk = chunks.first().filter(|chunk| chunk.first <= request.from);
         let chunk = chunk.ok_or(TierError::NotInCatalog(request.from))?;
-        let Some(index) = self.index(chunk, Need::Now)? else { return Ok(None) };
+        // The rest of a full response may have no room for any batch.
+        let has_room = request.min_one_batch || request.bytes_max >= FETCH_BYTES_PER_BLOCK_AHEAD;
+        let need = if has_room { Need::Now } else { Need::Ahead };
+        let Some(index) = self.index(chunk, need)? else { return Ok(None) };
         let block =
             index.blocks.iter().find(|block| block.end > request.from).expect("the last one ends the chunk");
-        let batches = self.block(chunk, block, Need::Now)?;
+        let batches = self.block(chunk, block, need)?;
         self.read_ahead(tier.from(block.end), block.end, request.bytes_max);
         let Some(batches) = batches else { return Ok(None) };
         let outcome = select(&batches, request);

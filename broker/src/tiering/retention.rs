@@ -6,7 +6,7 @@ use futures_util::TryStreamExt as _;
 use millstream_record::RecordBatch;
 use tokio::sync::Notify;
 
-use super::{TierError, Tiering};
+use super::{COMMANDS_MAX, TierError, Tiering};
 use crate::blocking::blocking;
 use crate::chunk::{Chunk, Folder, bytes_of};
 use crate::hooks::TopicRules;
@@ -17,8 +17,6 @@ use crate::log::retention::RetentionPolicy;
 use crate::metadata::{Command, TierChange};
 use crate::partition::{DeleteRecordsError, Partition};
 
-/// The most commands in one request to the controller.
-const COMMANDS_MAX: usize = 1000;
 /// The most chunks of a partition that one check downloads.
 const OPENED_CHUNKS_MAX: usize = 16;
 

@@ -25,10 +25,10 @@ impl Tiering {
     ) -> Result<Option<RecordAtTime>, TierError> {
         // The log comes first: records that leave it meanwhile are in the tier.
         let local = loop {
-            let start = partition.log.log_start_offset();
+            let start = partition.log.log_start_offset().max(partition.tier().start);
             let local = match timestamp {
-                Some(time) => partition.log.record_at_time(decompression, time, upper_bound).await,
-                None => partition.log.latest_record(decompression, upper_bound).await,
+                Some(time) => partition.log.record_at_time(decompression, time, start, upper_bound).await,
+                None => partition.log.latest_record(decompression, start, upper_bound).await,
             };
             match local {
                 Err(ReadError::OffsetOutOfRange { log_start_offset, .. }) if log_start_offset > start => {}

@@ -77,13 +77,17 @@ impl Tiering {
             return Ok(None);
         }
         let rounds = &image.catalog.rounds;
-        if let Some((_, name)) = listed.iter().find(|(object, _)| object.round > rounds.last) {
+        let is_foreign =
+            |object: &ObjectId| object.round > rounds.last || !rounds.writers.contains(&object.writer);
+        if let Some((_, name)) = listed.iter().find(|(object, _)| is_foreign(object)) {
             let what = format!(
-                "tiered object {} is newer than the metadata, so no garbage is deleted",
+                "tiered object {} is unknown to the metadata, so no garbage is deleted",
                 folder.url(name)
             );
             let remedy =
-                "a copy of this cluster's disks uses the same bucket: give each copy its own".to_owned();
+                "a copy of this cluster's disks uses the same bucket: give each copy its own. If the \
+                          disks were rolled back, move the objects from after that moment away"
+                    .to_owned();
             self.problems.set(CONTENTS, Some(Problem { what, remedy }));
             return Ok(Some(count));
         }

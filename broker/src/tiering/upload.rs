@@ -10,10 +10,11 @@ use tokio::time::Instant;
 
 use super::due::{Backlog, Due, Waiting};
 use super::retention::wanted_local_start;
-use super::{TierError, Tiering};
-use crate::chunk::{CHUNK_BYTES, Chunk, ChunkBuilder, Folder, ObjectError, ObjectWriter, small_tail};
+use super::{COMMANDS_MAX, TierError, Tiering};
+use crate::chunk::{CHUNK_BYTES, Chunk, ChunkBuilder, Folder, ObjectError, small_tail};
 use crate::config::TopicConfig;
 use crate::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use crate::log::read::ReadError;
 use crate::metadata::{Command, ProposeError, Response, TierChange};
 use crate::partition::Partition;
 
@@ -25,6 +26,8 @@ const ROUND_TIME: Duration = Duration::from_secs(20);
 const TURN_CHUNKS: usize = 8;
 /// This many small chunks are merged with the next one.
 const MERGED_CHUNKS_MIN: usize = 16;
+/// Merging needs downloads. It delays the uploads of one check for about this long at most.
+const MERGE_TIME: Duration = Duration::from_secs(30);
 
 /// The records of a partition that the bucket lacks.
 #[derive(Clone)]
@@ -35,6 +38,7 @@ struct Upload {
     from: Offset,
     end: Offset,
     chunks: usize,
+    due_since: Instant,
 }
 
 impl Upload {
@@ -50,7 +54,25 @@ impl Upload {
             from,
             end: bounds.last_stable,
             chunks: 0,
+            due_since: Instant::now(),
         })
+    }
+
+    /// Returns false if the catalog would refuse the next chunk.
+    fn is_current(&self) -> bool {
+        Self::of(&self.partition).is_some_and(|now| now.epoch == self.epoch && now.from == self.from)
+    }
+
+    /// Returns the command that lets an empty tier start where the log starts.
+    fn tier_start(&self) -> Option<Command> {
+        let tier = self.partition.tier();
+        let start = self.partition.bounds().log_start;
+        let partition = self.partition.log.topic_id_partition();
+        (tier.chunks.is_empty() && tier.start < start).then_some(Command::Tier(TierChange::Trim {
+            partition,
+            epoch: self.epoch,
+            start,
+        }))
     }
 
     fn backlog(&self, now_ms: i64) -> Backlog<'_> {
@@ -75,6 +97,10 @@ impl Tiering {
             let now = Instant::now();
             if waiting.is_check(now) {
                 self.delete_local(freed).await;
+                // Followers have deleted what their leaders have.
+                if self.metadata.image().catalog.bytes > 0 {
+                    freed.notify_one();
+                }
             }
             let uploads: Vec<Upload> = self.led().iter().filter_map(Upload::of).collect();
             let backlogs: Vec<_> =
@@ -82,10 +108,21 @@ impl Tiering {
             self.metrics.pending_bytes.set(backlogs.iter().map(|backlog| backlog.bytes as i64).sum());
             let due = waiting.due(&backlogs, now);
             let mut queue: VecDeque<_> = due.iter().map(|due| (*due, uploads[due.place].clone())).collect();
+            let starts: Vec<_> = queue.iter().filter_map(|(_, upload)| upload.tier_start()).collect();
+            for starts in starts.chunks(COMMANDS_MAX) {
+                self.metadata.propose_all(starts.to_vec()).await?;
+            }
+            let mut unreadable = None;
             while !queue.is_empty() {
-                self.upload_round(&mut queue).await?;
+                self.upload_round(&mut queue, &mut unreadable).await?;
+                queue.retain(|(_, upload)| upload.is_current());
                 self.problems.set(super::UPLOADS_FAIL, None);
                 self.delete_local(freed).await;
+            }
+            if !due.is_empty() || uploads.is_empty() {
+                let remedy =
+                    "they stay on the disk: move the partition's leader to a broker with a sound copy";
+                self.report("can't read records for tiered storage", unreadable.as_ref(), remedy);
             }
             waiting.done(&backlogs, &due, now);
             if !uploads.iter().any(|upload| upload.partition.tier().end() > Some(upload.from)) {
@@ -94,7 +131,12 @@ impl Tiering {
         }
     }
 
-    async fn upload_round(&self, queue: &mut VecDeque<(Due, Upload)>) -> Result<(), TierError> {
+    /// A log that can't be read sets `unreadable`, and does not keep the others waiting.
+    async fn upload_round(
+        &self,
+        queue: &mut VecDeque<(Due, Upload)>,
+        unreadable: &mut Option<TierError>,
+    ) -> Result<(), TierError> {
         let folder = self.folder(Folder::TIERED)?;
         let me = self.metadata.node_id();
         let Response::Round(round) = self.metadata.propose(Command::Tier(TierChange::Begin(me))).await?
@@ -102,14 +144,18 @@ impl Tiering {
             unreachable!("apply answers with the round");
         };
         let rate = self.config.remote_log_manager_copy_max_bytes_per_second;
-        let mut writer = ObjectWriter::new(folder.clone(), &self.clock, round, rate);
+        let mut writer = self.object_writer(round, rate).await?;
         let mut chunks = Uploaded::new();
         while writer.bytes < ROUND_BYTES
             && chunks.len() < ROUND_CHUNKS
             && writer.started.elapsed() < ROUND_TIME
             && let Some((due, mut upload)) = queue.pop_front()
         {
-            if let Some(builder) = self.next_chunk(&folder, &upload).await? {
+            let next = self.next_chunk(&folder, &upload).await.unwrap_or_else(|error| {
+                *unreadable = Some(TierError::Unreadable(upload.partition.id.to_string(), error));
+                None
+            });
+            if let Some(builder) = next {
                 upload.from = builder.end;
                 upload.chunks += 1;
                 chunks.push((
@@ -144,26 +190,18 @@ impl Tiering {
         Ok(())
     }
 
-    /// Reads the next chunk. `None` if that partition can't be uploaded now, which must not keep the others waiting.
-    async fn next_chunk(&self, folder: &Folder, upload: &Upload) -> Result<Option<ChunkBuilder>, TierError> {
+    /// Reads the next chunk. `None` if its records were deleted meanwhile.
+    async fn next_chunk(&self, folder: &Folder, upload: &Upload) -> Result<Option<ChunkBuilder>, ReadError> {
         let log = &upload.partition.log;
-        let mut builder = match self.merged_tail(folder, upload).await {
-            Err(error) if error.is_loss() => {
-                ChunkBuilder::new(log.topic_id_partition(), upload.from, self.clock.wall_ms())
-            }
-            builder => builder?,
-        };
+        let unmerged = |_| ChunkBuilder::new(log.topic_id_partition(), upload.from, self.clock.wall_ms());
+        let mut builder = self.merged_tail(folder, upload).await.unwrap_or_else(unmerged);
         let before = builder.bytes;
-        // A client may have deleted records meanwhile.
         builder.end = builder.end.max(log.log_start_offset());
-        match builder.fill(log, upload.end).await {
+        match builder.fill(log, upload.end, CHUNK_BYTES).await {
             Ok(builder) => Ok(Some(builder).filter(|builder| builder.bytes > before)),
-            Err(error) => {
-                let error = &error as &dyn std::error::Error;
-                tracing::warn!(partition = %upload.partition.id, error, "can't read records for tiered storage");
-                self.metrics.errors.inc();
-                Ok(None)
-            }
+            Err(ReadError::OffsetOutOfRange { .. }) => Ok(None),
+            Err(_) if upload.partition.is_deleted() => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
@@ -178,6 +216,7 @@ impl Tiering {
         let mergeable = tier.chunks.windows(2).rev().take(4 * MERGED_CHUNKS_MIN).take_while(|pair| {
             bytes += i64::from(pair[1].bytes);
             tier.end() == Some(upload.from)
+                && upload.due_since.elapsed() < MERGE_TIME
                 && (retention_ms < 0 || now_ms - pair[0].written_ms < retention_ms / 4)
                 && (retention_bytes < 0 || bytes < retention_bytes / 4)
         });
@@ -187,13 +226,21 @@ impl Tiering {
             ChunkBuilder::new(id, tail.first().map_or(upload.from, |chunk| chunk.first), now_ms);
         let mut blocks = folder.blocks(tail.iter().map(|chunk| (id, *chunk)).collect());
         while let Some(block) = blocks.try_next().await? {
-            builder.add_aborted(block.index.into_iter().flat_map(|index| index.aborted));
-            builder.push(block.batches);
+            let chunk = &tail[block.place];
+            let aborted = block.index.map(|index| index.aborted).unwrap_or_default();
+            // An unclean election may have lost such a marker. Then the producer's later records would count as aborted.
+            if chunk.last_epoch != upload.epoch && aborted.iter().any(|it| it.marker_offset >= chunk.end) {
+                builder = ChunkBuilder::new(id, chunk.end, now_ms);
+            }
+            if builder.end < chunk.end {
+                builder.add_aborted(aborted);
+                builder.push(block.batches);
+            }
         }
         Ok(builder)
     }
 
-    /// Returns true if this broker can read an object of another leader, and false if there is none yet. A
+    /// Returns true if this broker can read an object of another leader, and false if it can't tell yet. A
     /// broker with a bucket of its own would keep records where the next leader can't find them.
     pub(super) async fn sees_others_objects(&self) -> Result<bool, TierError> {
         let image = self.metadata.image();
@@ -205,6 +252,9 @@ impl Tiering {
         let folder = self.folder(Folder::TIERED)?;
         // One lost object must not stop all uploads.
         if folder.get(&newest.to_string(), 0..1).await.is_err() {
+            if oldest == newest {
+                return Ok(false);
+            }
             folder.get(&oldest.to_string(), 0..1).await?;
         }
         Ok(true)

@@ -3,6 +3,13 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// Set in the producer id of each restored batch. No live producer has such an id, so none of their batches is taken
+/// for a duplicate of a restored one, and none of their transactions for an aborted one.
+pub const RESTORED_PRODUCER: i64 = 1 << 52;
+
+/// The kind and the name of an empty document that exists from the first command of a restore to its last.
+pub const PARTIAL_RESTORE: (&str, &str) = ("backup", "partial");
+
 /// A backup in a bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

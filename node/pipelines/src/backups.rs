@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use millstream_api::backups::Backup;
+use millstream_api::backups::{Backup, PARTIAL_RESTORE};
 use millstream_api::timestamp;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
@@ -18,8 +18,8 @@ use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument};
 use crate::stored::{pauses_of, unit_of, used_hashes};
 
 /// The kind and the name of the document that marks a restored cluster. It has the id of the first cluster.
-const RESTORED: &str = "restored";
-const ORIGINAL_CLUSTER: &str = "original-cluster";
+pub const RESTORED: &str = "restored";
+pub const ORIGINAL_CLUSTER: &str = "original-cluster";
 
 /// A document of a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,12 @@ pub fn plugin_files(snapshot: &Snapshot) -> Option<BTreeSet<String>> {
 /// Returns the id that the cluster had before its first restore; `None` if it was not restored.
 pub fn original_cluster_id(snapshot: &Snapshot) -> Option<String> {
     Some(String::from_utf8_lossy(snapshot.document(RESTORED, ORIGINAL_CLUSTER)?.bytes).into_owned())
+}
+
+/// Returns true if the snapshot has all pipelines of a restore.
+pub(crate) fn is_restored(snapshot: &Snapshot) -> bool {
+    let (kind, name) = PARTIAL_RESTORE;
+    snapshot.document(RESTORED, ORIGINAL_CLUSTER).is_some() && snapshot.document(kind, name).is_none()
 }
 
 /// Pauses the parts that reach other systems, and returns a note for each. Moves the pipelines to the end, because a

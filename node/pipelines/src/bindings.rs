@@ -23,6 +23,7 @@ pub struct Bindings(Arc<RwLock<State>>);
 struct State {
     /// True once the applied pipelines have been read.
     is_known: bool,
+    knows_restore: bool,
     /// The bound ingests and views, by their position and the name of the topic or the view.
     bound: BTreeMap<(&'static str, String), Bound>,
     /// The views without `on_error`.
@@ -69,6 +70,15 @@ impl Bindings {
         let mut state = self.0.write();
         state.bound.retain(|key, bound| bound.pipeline != pipeline || kept.contains(key));
         state.expect(applied);
+    }
+
+    /// Returns true once the pipelines of a restore have been read.
+    pub fn knows_restore(&self) -> bool {
+        self.0.read().knows_restore
+    }
+
+    pub(crate) fn set_knows_restore(&self) {
+        self.0.write().knows_restore = true;
     }
 
     /// Returns the pipelines whose ingests or views are pending.

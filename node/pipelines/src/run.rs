@@ -34,6 +34,7 @@ use millstream_runtime::runtime::Applied;
 
 use crate::attempts::{ChangeLock, RETRY_WAIT_MAX, RETRY_WAIT_MIN};
 use crate::backend::Snapshot;
+use crate::backups::is_restored;
 use crate::check::Checker;
 use crate::dependencies::Dependencies;
 use crate::pauses::Pauser;
@@ -129,6 +130,9 @@ impl Runner {
             // No record passes an ingest or a view whose plugin does not run here yet.
             self.node.bindings.expect(&applied_specs(&snapshot));
             changes.into_iter().for_each(|(name, wanted)| self.run_state.request(name, Some(wanted)));
+        }
+        if is_restored(&snapshot) {
+            self.node.bindings.set_knows_restore();
         }
         let known_here =
             running.into_keys().chain(self.run_state.pending()).chain(self.node.bindings.expected());

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_api::backups::RESTORED_PRODUCER;
 use millstream_client::{ClientError, Cluster, each_batch, retry, transactional_ids};
 use millstream_record::RecordBatch;
 
@@ -21,7 +22,8 @@ pub(crate) const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
 pub(crate) enum Writers {
     OnlyParts,
     AlsoProducers,
-    /// A part writes without transactions, so its batches look like those of any idempotent producer.
+    /// A part writes without transactions, so its batches look like those of any idempotent producer. Or batches
+    /// were restored, and their transactional ids were not.
     Unknown,
 }
 
@@ -54,7 +56,7 @@ pub(crate) async fn find_writers(
             if id < 0 || producers.contains(&id) || (is_transactional && !batch.is_transactional()) {
                 return Ok(ControlFlow::Break(()));
             }
-            if !batch.is_transactional() {
+            if !batch.is_transactional() || id & RESTORED_PRODUCER != 0 {
                 writers = Writers::Unknown;
             }
             Ok(ControlFlow::Continue(()))

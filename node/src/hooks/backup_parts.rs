@@ -8,7 +8,9 @@ use millstream_base::blocking::blocking;
 use millstream_broker::hooks::{BackupParts, SavedDocument};
 use millstream_broker::metadata::MetadataImage;
 use millstream_pipelines::backend::Peers as _;
-use millstream_pipelines::backups::{RestoredDocument, plugin_files, prepare_restore};
+use millstream_pipelines::backups::{
+    ORIGINAL_CLUSTER, RESTORED, RestoredDocument, plugin_files, prepare_restore,
+};
 
 use super::{NodeHooks, STARTING};
 use crate::admin::TOKEN;
@@ -52,6 +54,10 @@ impl BackupParts for NodeHooks {
             }
             Ok(())
         })
+    }
+
+    fn lacks_ingests(&self, image: &MetadataImage) -> bool {
+        image.document(RESTORED, ORIGINAL_CLUSTER).is_some() && !self.bindings.knows_restore()
     }
 
     fn prepare_documents(

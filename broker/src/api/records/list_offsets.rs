@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use millstream_wire::ErrorCode;
 use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest};
 use millstream_wire::list_offsets_response::{
@@ -40,6 +41,8 @@ const READ_COMMITTED: i8 = 1;
 const UNKNOWN: i64 = -1;
 /// How long one request searches by time. Each partition may wait for a bucket.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(25);
+/// This many partitions of a tiered topic are searched at a time.
+const TIERED_SEARCHES_MAX: usize = 16;
 
 /// An offset. It has its record's timestamp if the request was about time.
 struct Found {
@@ -68,54 +71,61 @@ pub(in crate::api) async fn handle(
         // A view has the offsets of its source.
         let local = broker.readable(&topic.name).map(|readable| readable.topic);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for wanted in &topic.partitions {
-            let partition_index = wanted.partition_index;
-            let key = (&*topic.name, partition_index);
-            let is_repeated = repeated.contains(&key);
-            if is_repeated && !refused.insert(key) {
-                continue;
-            }
-            let found = match denied {
-                Some(denied) => Err(denied),
-                None if is_repeated => Err(ErrorCode::INVALID_REQUEST),
-                None if !is_served(wanted.timestamp, context.version) => Err(ErrorCode::UNSUPPORTED_VERSION),
-                None => find(broker, local.as_deref(), wanted, &request, deadline).await,
-            };
-            let found = match found {
-                Ok(found)
-                    if wanted.timestamp == LATEST && broker.hooks.topics.needs_current_end(&topic.name) =>
-                {
-                    let current = current.get_or_init(|| broker.metadata.current_image()).await;
-                    confirm(
-                        found,
-                        current.as_deref().ok(),
-                        &topic.name,
-                        partition_index,
-                        broker.metadata.node_id(),
-                    )
-                }
-                found => found,
-            };
-            partitions.push(match found {
-                Ok(found) => ListOffsetsPartitionResponse {
-                    partition_index,
-                    error_code: ErrorCode::NONE,
-                    timestamp: found.timestamp,
-                    offset: found.offset,
-                    leader_epoch: if context.version >= 4 { found.leader_epoch } else { -1 },
-                },
-                Err(code) => {
-                    // Clients of older versions don't know this code, and may not retry.
-                    let is_known = code != ErrorCode::OFFSET_NOT_AVAILABLE || context.version >= 5;
-                    let code = if is_known { code } else { ErrorCode::LEADER_NOT_AVAILABLE };
-                    context.count_error(code);
-                    ListOffsetsPartitionResponse { partition_index, error_code: code, ..Default::default() }
-                }
-            });
+        let key = |wanted: &ListOffsetsPartition| (&*topic.name, wanted.partition_index);
+        let is_tiered = local.as_ref().is_some_and(|local| local.config.remote_storage_enable);
+        for some in topic.partitions.chunks(if is_tiered { TIERED_SEARCHES_MAX } else { 1 }) {
+            let some =
+                some.iter().filter(|wanted| !repeated.contains(&key(wanted)) || refused.insert(key(wanted)));
+            let answers = join_all(some.map(|wanted| async {
+                let found = match denied {
+                    Some(denied) => Err(denied),
+                    None if repeated.contains(&key(wanted)) => Err(ErrorCode::INVALID_REQUEST),
+                    None if !is_served(wanted.timestamp, context.version) => {
+                        Err(ErrorCode::UNSUPPORTED_VERSION)
+                    }
+                    None => find(broker, local.as_deref(), wanted, &request, deadline).await,
+                };
+                let found = match found {
+                    Ok(found)
+                        if wanted.timestamp == LATEST
+                            && broker.hooks.topics.needs_current_end(&topic.name) =>
+                    {
+                        let current = current.get_or_init(|| broker.metadata.current_image()).await;
+                        let me = broker.metadata.node_id();
+                        confirm(found, current.as_deref().ok(), &topic.name, wanted.partition_index, me)
+                    }
+                    found => found,
+                };
+                answer(context, wanted.partition_index, found)
+            }));
+            partitions.extend(answers.await);
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name.clone().into_owned().into(), partitions });
     }
     ListOffsetsResponse { topics, ..Default::default() }
+}
+
+fn answer(
+    context: &RequestContext,
+    partition_index: i32,
+    found: Result<Found, ErrorCode>,
+) -> ListOffsetsPartitionResponse {
+    match found {
+        Ok(found) => ListOffsetsPartitionResponse {
+            partition_index,
+            error_code: ErrorCode::NONE,
+            timestamp: found.timestamp,
+            offset: found.offset,
+            leader_epoch: if context.version >= 4 { found.leader_epoch } else { -1 },
+        },
+        Err(code) => {
+            // Clients of older versions don't know this code, and may not retry.
+            let is_known = code != ErrorCode::OFFSET_NOT_AVAILABLE || context.version >= 5;
+            let code = if is_known { code } else { ErrorCode::LEADER_NOT_AVAILABLE };
+            context.count_error(code);
+            ListOffsetsPartitionResponse { partition_index, error_code: code, ..Default::default() }
+        }
+    }
 }
 
 /// Returns the end of a partition if this broker still led it after the request arrived, as `current` shows.

@@ -170,7 +170,7 @@ pub(in crate::api) fn start(
             None => find_topic(context, &topic),
             Some(code) => Err(code.into()),
         };
-        let bound = local.map(|local| match broker.metadata.image().is_partly_restored() {
+        let bound = local.map(|local| match awaits_restore(broker) {
             true => (IngestBinding::Pending, local),
             false => (broker.hooks.batches.ingest(local.image()), local),
         });
@@ -211,6 +211,12 @@ pub(in crate::api) fn start(
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let confirm = if names_transaction { context.peer.in_transactions } else { Confirm::Committed };
     Ok(Pending { acks, timeout, confirm, topics })
+}
+
+/// Returns true while a record could bypass the ingest of a restored topic.
+fn awaits_restore(broker: &crate::broker::Broker) -> bool {
+    let image = broker.metadata.image();
+    image.is_partly_restored() || broker.hooks.backups.lacks_ingests(&image)
 }
 
 /// Checks that the request may have such a batch. One that can't be read is refused later.

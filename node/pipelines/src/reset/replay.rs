@@ -204,7 +204,9 @@ pub(crate) async fn plan_replay(
         match timeout_at(deadline, find_writers(documents, cluster, &replay.parts, &topic)).await {
             Ok(Ok(Writers::OnlyParts)) => {}
             Ok(Ok(Writers::AlsoProducers)) => replay.keep_writers(&topic),
-            Ok(Ok(Writers::Unknown)) => replay.unsearched.push((topic, "is written at least once")),
+            Ok(Ok(Writers::Unknown)) => {
+                replay.unsearched.push((topic, "is written at least once or was restored"))
+            }
             Ok(Err(error)) => {
                 return Err(ResetError::Unavailable {
                     stage: pipeline.to_owned(),
