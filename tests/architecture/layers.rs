@@ -31,7 +31,7 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     ),
     (
         "tiering",
-        "partition metadata chunk metrics memory log config codec bucket own_problems clock blocking ids",
+        "hooks partition metadata chunk metrics memory log config codec bucket own_problems clock blocking ids",
     ),
     ("quotas", "security metadata config ids"),
     // Authenticates clients and brokers, and decides what clients may do.

@@ -311,7 +311,7 @@ def test_a_damaged_or_missing_object_is_named_and_nothing_is_restored(store: Sto
                 expect_failure(new.node, "restore", naming=key.rpartition("/")[2])
                 equal(set(), new.topics())
         with bucket.damaged(bucket.largest("backups"), "flipped"):
-            equal([backup], listed(new.node, state="unreadable"))
+            expect_failure(old.node, "verify", naming=f"{backup}.manifest")
             expect_failure(new.node, "restore", backup, naming=backup)
         job(new.node, "restore")
         topic.check(new)

@@ -1,6 +1,7 @@
 //! Tests that apply commands to an image and compare the result.
 
 mod answers;
+mod catalog;
 mod cluster;
 mod disk;
 mod encoding;

@@ -2,6 +2,7 @@
 
 mod access;
 mod administration;
+mod backups;
 mod consumer_groups;
 mod disks;
 mod fakes;
@@ -24,6 +25,7 @@ mod racks;
 mod records;
 mod sent_files;
 mod shared_commits;
+mod tiering;
 mod topics;
 mod transactions;
 mod view_fetch;
