@@ -54,7 +54,7 @@ s3:
   region: ""
   # By default, AWS.
   endpoint: ""
-  # The key for SSE-KMS.
+  # The SSE-KMS key of backups and tiered storage. `builtin:s3` has its own option.
   kmsKeyId: ""
   # A Secret whose key `ca.crt` has the store's certificate authority.
   caSecret: ""
