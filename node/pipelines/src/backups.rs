@@ -13,8 +13,7 @@ use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runtime::Pauses;
 
 use crate::backend::Snapshot;
-use crate::flows::FLUSH;
-use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument};
+use crate::stored::document::{FLUSH, PAUSES, PIPELINE, PipelineDocument};
 use crate::stored::{pauses_of, unit_of, used_hashes};
 
 /// The kind and the name of the document that marks a restored cluster. It has the id of the first cluster.

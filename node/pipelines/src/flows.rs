@@ -29,12 +29,9 @@ use self::faults::Faults;
 use crate::backend::{Documents, Snapshot, Topics};
 use crate::client_ids::PRINCIPAL;
 use crate::offsets::{group_client, partitions_of};
-use crate::stored::document::PIPELINE;
+use crate::stored::document::{FLUSH, PIPELINE};
 use crate::stored::{applied_specs, pauses_of, unit_of};
 
-/// The kind of the document that asks a stage to close its windows. Its name is `PIPELINE/STAGE`, and its version is the number
-/// of the flush.
-pub(crate) const FLUSH: &str = "pipeline-flush";
 const CLIENT_ID: &str = "millstream-event-time";
 /// How long a stage that starts waits for its notes.
 const NOTES_TIME_MAX: Duration = Duration::from_secs(30);

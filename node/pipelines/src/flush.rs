@@ -15,9 +15,10 @@ use tokio::time::Instant;
 use crate::attempts::run_to_completion;
 use crate::check::level::BelowLevel2;
 use crate::error::{FlushError, PipelineError};
-use crate::flows::{FLUSH, FlushDocument};
+use crate::flows::FlushDocument;
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
+use crate::stored::document::FLUSH;
 use crate::stored::{applied_spec, has_changelog, rebuilding_of};
 
 /// The longest time of a flush. The admin listener ends a connection after ten minutes.

@@ -20,6 +20,9 @@ use crate::versions::{Content, PluginVersions, Versions};
 pub const PIPELINE: &str = "pipeline";
 /// The kind of the document with a pipeline's pauses. It has the name of the pipeline.
 pub const PAUSES: &str = "pipeline-pauses";
+/// The kind of the document that asks a stage to close its windows. Its name is `PIPELINE/STAGE`, and its version is the number
+/// of the flush.
+pub(crate) const FLUSH: &str = "pipeline-flush";
 /// The first line of a text that was applied as YAML 1.2. Older releases read YAML 1.1, and stored the text without
 /// this line. It is a comment, because they refuse documents with additional fields.
 const YAML_1_2: &str = "# applied as YAML 1.2\n";
