@@ -72,7 +72,6 @@ def test_cold_records_are_read_by_offset_and_by_time(store: Store) -> None:
         bucket.wait_until_empty()
 
 
-@not_in_gate
 def test_ten_times_the_local_limit_outlasts_kills_and_a_reassignment(store: Store) -> None:
     bucket = Bucket(store)
     chance = random.Random(SEED)

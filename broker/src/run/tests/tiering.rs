@@ -251,3 +251,19 @@ async fn tiered_records_are_deleted_only_on_request() {
     assert_eq!(node.all_committed("orders").await, [at(1, "b")]);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_sweep_keeps_the_objects_of_a_cloned_cluster() {
+    let bucket = Bucket::new();
+    let node = bucket.start().await;
+    node.create_topic("orders", 1, &TIERED).await;
+    node.produce("orders", batch(&["a"])).await;
+    node.until_cold("orders").await;
+    let writer = *node.running.metadata().image().catalog.rounds.writers.first().unwrap();
+    let name = format!("{:08x}-{:016x}-{:016x}", !writer, 1, 1);
+    let foreign = bucket.objects(&node, "tiered")[0].with_file_name(name);
+    fs::write(&foreign, "records").unwrap();
+    eventually("the sweep reports it", || node.running.problems().list().len() == 1).await;
+    assert!(foreign.exists());
+    node.stop().await;
+}
