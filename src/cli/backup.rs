@@ -12,7 +12,7 @@ use millstream_api::route;
 pub(super) use self::text::summary;
 use crate::admin::client::{AdminClient, AdminConnection};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::Output;
+use crate::terminal::output::{Output, remark};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -139,6 +139,12 @@ impl ArchiveArgs {
 
 /// Makes the path of a directory absolute, because brokers have another working directory.
 fn bucket_url(text: &str) -> std::io::Result<String> {
+    let text = text.trim();
+    if text.starts_with("file://") && text.contains('%') {
+        return Err(std::io::Error::other(
+            "escapes like %20 are not decoded: write the path without file://",
+        ));
+    }
     if text.contains(":/") {
         return Ok(text.to_owned());
     }
@@ -191,6 +197,9 @@ fn list(args: ArchiveArgs, output: &mut Output) -> Result<(), Failure> {
             AdminClient::new(&args.connection).call(&request)?
         }
     };
+    if backups.is_empty() && !output.json() {
+        remark("no backups found: the URL must be exactly that of `backup create`");
+    }
     output.result(&backups, text::backup_table(&backups))
 }
 

@@ -267,6 +267,27 @@ def test_tiered_data_is_not_copied_and_stays_as_long_as_its_backup(store: Store)
 
 
 @not_in_gate
+def test_a_restore_finds_tiered_data_that_was_moved(_store: Store) -> None:
+    with tempfile.TemporaryDirectory() as root:
+        backups = {"backup.url": f"{root}/backups"}
+        with Brokers(1, backups | {"remote.log.storage.url": f"{root}/tier"}) as old:
+            topic = Topic(old, "orders", TIERED)
+            topic.write(5)
+            topic.wait_until_tiered()
+            assert f"a restore also needs {root}/tier/" in old.node.run("backup", "create")
+        (cluster,) = os.listdir(f"{root}/tier")
+        os.rename(f"{root}/tier", f"{root}/moved")
+        with Brokers(1, backups | {"remote.log.storage.url": f"{root}/moved"}) as new:
+            job(new.node, "restore")
+            topic.check(new)
+        os.rename(f"{root}/moved/{cluster}/tiered", f"{root}/backups/{cluster}/tiered")
+        with Brokers(1, backups) as new:
+            job(new.node, "verify")
+            job(new.node, "restore")
+            topic.check(new)
+
+
+@not_in_gate
 def test_jobs_outlast_a_slow_or_flaky_bucket(store: Store) -> None:
     bucket = Bucket(store)
     with Brokers(1, bucket.backups) as old:

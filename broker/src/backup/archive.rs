@@ -79,6 +79,27 @@ impl Archive {
         Ok(Folder::new(other.as_ref().unwrap_or(&self.bucket), &header.backup.cluster_id, name))
     }
 
+    /// Finds the tiered objects of a backup. After a disaster, a copy may lie beside the backup, or in `own`.
+    pub(super) async fn find_tiered(
+        &self,
+        manifest: &Manifest,
+        own: Option<&SharedBucket>,
+    ) -> Result<Folder, BackupError> {
+        let objects =
+            || manifest.partitions.values().flat_map(|saved| &saved.tiered).map(|chunk| chunk.object);
+        for bucket in std::iter::once(&self.bucket).chain(own) {
+            let folder = Folder::new(bucket, &manifest.header.backup.cluster_id, Folder::TIERED);
+            let mut is_there = true;
+            for object in [objects().min(), objects().max()].into_iter().flatten() {
+                is_there = is_there && folder.get(&object.to_string(), 0..1).await.is_ok();
+            }
+            if is_there {
+                return Ok(folder);
+            }
+        }
+        self.tier_folder(&manifest.header, Folder::TIERED)
+    }
+
     async fn all_headers(&self) -> Result<Vec<Header>, BackupError> {
         let mut headers = Vec::new();
         for cluster_id in self.bucket.folders().await? {
@@ -147,7 +168,7 @@ impl Archive {
         }
         if headers.iter().any(|header| header.backup.cluster_id != headers[0].backup.cluster_id) {
             return Err(refused(format!(
-                "{url} has backups of several clusters: name one of `millstream backup list`"
+                "{url} has backups of several clusters: name an id from `millstream backup list`"
             )));
         }
         // An id begins with its second. A damaged manifest has no time, and an older backup must not take its place.
@@ -199,7 +220,7 @@ impl Archive {
             tiered.extend(saved.tiered.iter().map(|chunk| (*id, *chunk)));
         }
         let data = self.folder(&backup.cluster_id, Folder::BACKUP_DATA);
-        for (folder, chunks) in [(data, own), (self.tier_folder(&manifest.header, Folder::TIERED)?, tiered)] {
+        for (folder, chunks) in [(data, own), (self.find_tiered(&manifest, None).await?, tiered)] {
             let mut blocks = folder.blocks(chunks);
             while let Some(block) = blocks.next().await {
                 let block = block.map_err(|error| match error.is_loss() {

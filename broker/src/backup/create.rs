@@ -247,6 +247,12 @@ impl Job {
             self.archive.remove(&header).await?;
             return Err(error.into());
         }
+        if let Some(url) = header.tier_url.filter(|_| backup.tiered_bytes > 0) {
+            self.notes.lock().push(format!(
+                "tiered records were not copied: a restore also needs {url}/{}/tiered, or a copy of it",
+                backup.cluster_id
+            ));
+        }
         // A mark beside a manifest does no harm.
         let _ = folder.delete(vec![mark]).await;
         Ok(header.backup)

@@ -215,7 +215,8 @@ impl Job {
                 .find(|topic| topic.name.as_str() == OFFSETS_TOPIC)
                 .map(|topic| topic.id),
         };
-        let url = manifest.header.tier_url.clone().unwrap_or_else(|| backup.url.clone());
+        let tiered = self.archive.find_tiered(manifest, self.broker.tiering.bucket.as_ref()).await?;
+        let url = tiered.bucket.url().to_owned();
         let tier = &Source { url, is_tiered: true, ..backup.clone() };
         let loads = work.iter().map(|(&id, work)| async move {
             let tiers = self
