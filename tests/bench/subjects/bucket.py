@@ -162,7 +162,7 @@ def with_store(start: Callable[[Lab], AbstractContextManager[Store]], lab: Lab) 
         return speeds(lab, store) | costs(lab, store)
 
 
-def memory(lab: Lab, records: int) -> float:
+def memory(lab: Lab, records: int, reads: int) -> float:
     with directory_store(lab) as store, lab.directory() as directory:
         env = environment(store, remote_log_cache_bytes=32 << 20)
         with node_in(lab, directory, env=env) as node:
@@ -171,7 +171,8 @@ def memory(lab: Lab, records: int) -> float:
             await_local_deletion(node)
             node.process.stop()
         with node_in(lab, directory, env=env) as node:
-            read(node, records, is_cold=True)
+            for _ in range(reads):
+                read(node, records, is_cold=True)
             return node.peak_megabytes()
 
 
@@ -197,7 +198,8 @@ def puts_an_hour(lab: Lab) -> float:
 
 def growth(lab: Lab) -> Figures:
     records = lab.size(SMALL_RECORDS, 25_000)
-    return {SMALL: memory(lab, records), LARGE: memory(lab, lab.size(10, 2) * records), PUTS: puts_an_hour(lab)}
+    times = lab.size(10, 2)
+    return {SMALL: memory(lab, records, times), LARGE: memory(lab, times * records, 1), PUTS: puts_an_hour(lab)}
 
 
 def ratios(side: str) -> Iterator[Quantity]:
@@ -226,8 +228,8 @@ page cache. So the ratios include the store's own work, and say little about S3;
 - **Producers.** One sends {PRODUCED_RECORDS:,} prepared records as fast as it can, while another topic is copied at
   full speed or at a limited rate. The *overlap* is the part of its time in which the copy ran: below 100 %, the cost is
   understated. A limit below the producers' rate can't keep up for ever.
-- **Memory** is that of a restarted node with a cache of 32 MiB, which serves {SMALL_RECORDS:,} cold records, or ten
-  times as many.
+- **Memory** is that of a restarted node with a cache of 32 MiB, which serves {SMALL_RECORDS:,} cold records ten
+  times, or ten times as many once. Both read the same amount, because the allocator keeps more after a longer read.
 - **PUTs** are extrapolated. Each of {SLOW_PARTITIONS:,} partitions gets a record a minute for half an hour, and keeps
   it locally for a minute. These times and `remote.log.manager.task.interval.ms` are divided by {TIME_LAPSE}.
 
