@@ -19,6 +19,9 @@ use crate::chunk::Folder;
 use crate::metadata::{BUCKET_LEVEL, BackupDocument, MetadataImage, ProposeError, Rejection};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// The start of a job waits this long for a new controller.
+const START_TIME_MAX: Duration = Duration::from_secs(15);
+const START_INTERVAL: Duration = Duration::from_millis(200);
 /// The document remembers this many jobs and backups, and this much of each job's notes.
 const JOBS_MAX: usize = 8;
 const MADE_MAX: usize = 50;
@@ -73,32 +76,22 @@ pub(crate) async fn start(
     check_level(&broker.metadata.image(), "backups", BUCKET_LEVEL).map_err(refused)?;
     let archive = Archive::of(broker, request.url.as_deref())?;
     let running_here = Arc::clone(&broker.backup_jobs).read_owned().await;
-    // An older image may show a job that has ended.
-    broker
-        .metadata
-        .current_image()
-        .await
-        .map_err(|_| BackupError::Unavailable("no controller answers".to_owned()))?;
-    let started = update(broker, |document| {
-        if let Some(BackupJob { action, broker, .. }) = document.running() {
-            let action = name_of(action);
-            return Err(BackupError::Busy(format!(
-                "`backup {action}` is running on broker {broker}: wait until it has ended"
-            )));
+    let wanted = BackupJob {
+        action: request.action,
+        url: archive.bucket.url().to_owned(),
+        broker: broker.metadata.node_id().0,
+        started_ms: broker.clock.wall_ms(),
+        ..BackupJob::default()
+    };
+    let deadline = Instant::now() + START_TIME_MAX;
+    let mut is_retry = false;
+    let started = loop {
+        match register(broker, &wanted, is_retry).await {
+            Err(BackupError::Unavailable(_)) if Instant::now() < deadline => sleep(START_INTERVAL).await,
+            registered => break registered?,
         }
-        let job = BackupJob {
-            number: document.jobs.first().map_or(1, |last| last.number + 1),
-            action: request.action,
-            url: archive.bucket.url().to_owned(),
-            broker: broker.metadata.node_id().0,
-            started_ms: broker.clock.wall_ms(),
-            ..BackupJob::default()
-        };
-        document.jobs.insert(0, job.clone());
-        document.jobs.truncate(JOBS_MAX);
-        Ok(job)
-    });
-    let started = started.await?;
+        is_retry = true;
+    };
     let job = Job {
         broker: Arc::clone(broker),
         number: started.number,
@@ -114,6 +107,37 @@ pub(crate) async fn start(
         drop(running_here);
     })));
     Ok(started)
+}
+
+/// Adds a job to the document, with the next number.
+async fn register(broker: &Broker, wanted: &BackupJob, is_retry: bool) -> Result<BackupJob, BackupError> {
+    // An older image may show a job that has ended.
+    broker
+        .metadata
+        .current_image()
+        .await
+        .map_err(|_| BackupError::Unavailable("no controller answers".to_owned()))?;
+    let registered = update(broker, |document| {
+        let last = document.jobs.first().map_or(0, |last| last.number);
+        match document.running() {
+            // The controller died before it could confirm the last attempt.
+            Some(job) if is_retry && *job == (BackupJob { number: last, ..wanted.clone() }) => {
+                drop(document.jobs.remove(0))
+            }
+            Some(BackupJob { action, broker, .. }) => {
+                let action = name_of(action);
+                return Err(BackupError::Busy(format!(
+                    "`backup {action}` is running on broker {broker}: wait until it has ended"
+                )));
+            }
+            None => {}
+        }
+        let job = BackupJob { number: last + 1, ..wanted.clone() };
+        document.jobs.insert(0, job.clone());
+        document.jobs.truncate(JOBS_MAX);
+        Ok(job)
+    });
+    registered.await
 }
 
 fn check(request: &BackupRequest) -> Result<(), BackupError> {
