@@ -32,7 +32,7 @@ export default function Partitions({ params: { topic: name } }) {
         }
         <${Stats}>
           <${Stat} label="Records, at most" value=${number(data.records_max)} hint="Counted by offsets" />
-          ${may.describe_cluster && data.kind !== 'view' && html`<${Stat} label="Size" value=${bytes(data.size_bytes)} hint="Of one replica, on its disk" />`}
+          ${may.describe_cluster && data.kind !== 'view' && html`<${Stat} label="On disk" value=${bytes(data.size_bytes)} hint="Of one replica" />`}
           <${Stat} label="Partitions" value=${number(data.partitions.length)} />
           <${Stat} label="Replicas" value=${data.partitions[0].replicas.length} hint="Of each partition" />
         <//>
