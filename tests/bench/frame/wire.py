@@ -11,6 +11,7 @@ from frame.lab import PATIENCE_SECONDS, require
 
 # The key and the version of each API. These versions have no tagged fields.
 PRODUCE = (0, 7)
+FETCH = (1, 4)
 DESCRIBE_LOG_DIRS = (35, 1)
 
 
@@ -67,6 +68,12 @@ def produce_request(topic: str, partition: int, batch: bytes) -> bytes:
     return request(PRODUCE, head + string(topic) + struct.pack(">ii", 1, partition) + sized(batch))
 
 
+def fetch_request(topic: str, partition: int, offset: int, bytes_max: int) -> bytes:
+    # No replica, the longest wait, the fewest and the most bytes, read_uncommitted, one topic.
+    head = struct.pack(">iiiibi", -1, 500, 1, bytes_max, 0, 1)
+    return request(FETCH, head + string(topic) + struct.pack(">iiqi", 1, partition, offset, bytes_max))
+
+
 class Response(io.BytesIO):
     def numbers(self, layout: str) -> tuple[int, ...]:
         return struct.unpack(f">{layout}", self.read(struct.calcsize(f">{layout}")))
@@ -101,6 +108,16 @@ class Connection:
         partition, error, offset = response.numbers("ihq")
         require(error == 0, f"{topic}-{partition} has refused a batch with the error code {error}")
         return partition, offset
+
+    def fetched(self, buffer: memoryview) -> tuple[int, memoryview]:
+        """Reads the response to a `fetch_request`. Returns the high watermark, and the batches in the buffer."""
+        # Skips the size, the correlation id, the throttle time and the number of topics.
+        topic = self.read(*struct.unpack(">16xh", self.read(18))).decode()
+        partition, error, end, _stable, _aborted, size = struct.unpack(">4xihqqii", self.read(34))
+        require(error == 0, f"{topic}-{partition} has refused a fetch with the error code {error}")
+        batches = buffer[: max(size, 0)]
+        require(self.reader.readinto(batches) >= size, "the response is incomplete")
+        return end, batches
 
     def topic_bytes(self) -> Counter[str]:
         """Returns the size of the batches that this broker has of each topic."""
