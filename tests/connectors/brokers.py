@@ -262,14 +262,4 @@ class Topic:
         def local_records() -> int:
             return max(self.offset(LATEST, at) - self.offset(EARLIEST_LOCAL, at) for at in range(len(self.logs)))
 
-        def wait(seconds: int) -> None:
-            what = f"{self.name} is within twice its local limit"
-            eventually(lambda: local_records() <= 2 * RECORDS_PER_MIB, what, seconds)
-
-        try:
-            wait(10)
-        except AssertionError:
-            # The last records may be in a sealed segment. That stays whole until newer records fill the limit.
-            print(f"  {self.name} has {local_records()} local records: writing one more MiB")
-            self.write(1)
-            wait(120)
+        eventually(lambda: local_records() <= 2 * RECORDS_PER_MIB, f"{self.name} is within twice its local limit")

@@ -3,7 +3,7 @@
 mod unexpired;
 mod written;
 
-use std::ops::RangeInclusive;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use millstream_base::ids::Offset;
@@ -61,9 +61,33 @@ impl Log {
     }
 
     /// Returns the offset before which the policy deletes records according to the index alone, which is enough for
-    /// records that have a copy elsewhere.
-    pub fn due_before(&self, policy: &RetentionPolicy, now_ms: i64) -> Option<Offset> {
-        Some(Offset(self.inner().due(policy, now_ms, i64::MAX)?.end))
+    /// records that have a copy elsewhere. The size also cuts a sealed segment, at an estimated offset.
+    pub fn due_before(&self, policy: &RetentionPolicy, now_ms: i64) -> Offset {
+        let inner = self.inner();
+        let end = inner.due(policy, now_ms, i64::MAX).map_or(inner.state.log_start_offset.0, |due| due.end);
+        let rest: u64 = inner.spans.iter().map(|span| span.live_bytes(end)).sum();
+        let surplus = policy.retention_bytes.map_or(0, |keep| rest.saturating_sub(keep));
+        let next = inner.spans.iter().find(|span| span.end_offset > end);
+        let offsets = next.filter(|span| matches!(span.index, SpanIndex::Sealed)).and_then(|span| {
+            (i128::from(span.end_offset - end) * i128::from(surplus)).checked_div(span.live_bytes(end).into())
+        });
+        Offset(end + offsets.unwrap_or(0) as i64)
+    }
+
+    /// Returns the first offset of the batch that has `offset`, or an earlier one if its index can't be read. Blocks.
+    pub fn batch_start(&self, Offset(offset): Offset) -> Offset {
+        let Some((mut start, segment)) = self.segments_with(&(offset..offset)).pop() else {
+            return Offset(offset);
+        };
+        // Readers and the scrub report a damaged index.
+        let _ = self.each_entry(&segment, offset, &mut |_, entry| {
+            if entry.last_offset < offset {
+                return Ok(ControlFlow::Continue(()));
+            }
+            start = entry.base_offset.min(offset);
+            Ok(ControlFlow::Break(()))
+        });
+        Offset(start)
     }
 }
 

@@ -155,6 +155,8 @@ fn trim_log(partition: &Partition, now_ms: i64) -> Result<bool, AppendError> {
     let tier = partition.tier();
     let end = tier.end().filter(|_| partition.config().remote_storage_enable);
     let start = end.map(|end| end.min(wanted_local_start(partition, now_ms)));
+    let log = &partition.log;
+    let start = start.filter(|start| *start > log.log_start_offset()).map(|start| log.batch_start(start));
     partition.advance_local_start(start.unwrap_or_default().max(tier.start))
 }
 
@@ -166,5 +168,5 @@ pub(super) fn wanted_local_start(partition: &Partition, now_ms: i64) -> Offset {
         retention_bytes: config.local_bytes(),
         ..RetentionPolicy::default()
     };
-    partition.log.due_before(&policy, now_ms).unwrap_or_default()
+    partition.log.due_before(&policy, now_ms)
 }

@@ -58,6 +58,24 @@ fn retention_deletes_by_age_and_by_size() {
 }
 
 #[test]
+fn records_with_a_copy_are_due_batch_by_batch_in_sealed_segments_too() {
+    let dir = open(&FaultyDisk::new(1), &small_segments()).unwrap();
+    let log = dir.create_log(tp(0)).unwrap();
+    for _ in 0..60 {
+        append(&log, 10, 1_000, None);
+        dir.flush().unwrap();
+        wait_for_seals(&dir);
+    }
+    for kept in (1..60).rev() {
+        let policy = RetentionPolicy { retention_bytes: Some(kept * 1_061 - 500), ..Default::default() };
+        let start = log.batch_start(log.due_before(&policy, 0));
+        assert_eq!(start, Offset(600 - 10 * kept as i64));
+        log.advance_log_start_offset(start).unwrap();
+        dir.flush().unwrap();
+    }
+}
+
+#[test]
 fn sealed_segments_are_deleted_as_a_whole() {
     let disk = FaultyDisk::new(1);
     let (dir, log, batches) = filled(&disk, &small_segments());
