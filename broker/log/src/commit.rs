@@ -123,7 +123,7 @@ fn appended(touched: &LogChanges) -> Option<Vec<IndexEntry>> {
     for (change, position) in &touched.changes {
         match change {
             Change::Append(meta) => entries.push(IndexEntry::new(meta, *position)),
-            Change::AdvanceLogStart(_) => {}
+            Change::AdvanceLogStart(_) | Change::Producers(_) => {}
             Change::Truncate(_) | Change::Restart(_) => return None,
         }
     }

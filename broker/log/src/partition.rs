@@ -271,14 +271,16 @@ impl Log {
     }
 
     /// Takes the result of another replica's [`producers_before`](Self::producers_before), if this log is empty and
-    /// starts there. They reach the disk with the next checkpoint.
-    pub fn adopt_producers(&self, producers: &[u8]) -> bool {
-        let Ok((_, known)) = decode_checkpoint(producers) else { return false };
-        let fits = [self.log_start_offset(), self.next_offset()] == [known.log_end_offset; 2];
-        if fits {
-            self.inner_mut().state.producer_states = known.producer_states;
+    /// starts there, and returns them. They reach the disk no later than the next batch.
+    pub fn adopt_producers(self: &Arc<Self>, producers: &[u8]) -> Option<ProducerStates> {
+        let (_, known) = decode_checkpoint(producers).ok()?;
+        let start = self.log_start_offset();
+        let assigned = self.lock_assigned();
+        if [start, assigned.next_offset] != [known.log_end_offset; 2] {
+            return None;
         }
-        fits
+        self.queue(&assigned, self.change(Change::Producers(known.producer_states.clone().into()))).ok()?;
+        Some(known.producer_states)
     }
 
     /// Returns the leader epochs of the flushed records.
@@ -450,6 +452,7 @@ impl LogInner {
                 self.spans.clear();
                 self.first_dirty_offset = 0;
             }
+            Change::Producers(_) => {}
         }
     }
 

@@ -33,6 +33,8 @@ pub(crate) enum Change {
     AdvanceLogStart(Offset),
     /// Removes all records. The next record gets this offset.
     Restart(Offset),
+    /// Sets the producers of an empty log, whose earlier batches are tiered.
+    Producers(Box<ProducerStates>),
 }
 
 impl LogState {
@@ -65,6 +67,7 @@ impl LogState {
             Change::Restart(offset) => {
                 *self = Self { log_start_offset: *offset, log_end_offset: *offset, ..Self::default() };
             }
+            Change::Producers(producers) => self.producer_states.clone_from(producers),
         }
         None
     }

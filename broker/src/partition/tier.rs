@@ -45,9 +45,10 @@ impl Partition {
     /// replica would append a retried batch again.
     pub(crate) fn adopt_producers(&self, epoch: LeaderEpoch, producers: &[u8]) {
         let mut state = self.state();
-        if super::replica::following(&mut state.role, epoch).is_some() && self.log.adopt_producers(producers)
+        if super::replica::following(&mut state.role, epoch).is_some()
+            && let Some(adopted) = self.log.adopt_producers(producers)
         {
-            state.producers.truncated(self.log.producer_states(), self.log.next_offset());
+            state.producers.truncated(adopted, self.log.next_offset());
         }
     }
 }

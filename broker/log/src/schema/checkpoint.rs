@@ -6,7 +6,7 @@ use millstream_base::ids::{
 use uuid::Uuid;
 
 use super::packed::{MalformedRow, PackedReader, PackedWriter, add};
-use crate::producer_states::{AppendedBatch, PRODUCER_BATCHES_MAX, ProducerState};
+use crate::producer_states::{AppendedBatch, PRODUCER_BATCHES_MAX, ProducerState, ProducerStates};
 use crate::recent_markers::{RecentMarker, RecentMarkers};
 use crate::state::LogState;
 
@@ -30,8 +30,16 @@ pub(crate) fn encode_checkpoint(tp: &TopicIdPartition, state: &LogState) -> Vec<
         row.signed(i64::from(epoch.0));
         row.signed(start.0);
     }
-    row.varint(state.producer_states.len() as u64);
-    for (id, producer) in state.producer_states.iter() {
+    encode_producers(&mut row, &state.producer_states);
+    encode_markers(&mut row, &state.recent_markers);
+    row.signed(state.recent_markers.forgotten.map_or(NO_MARKER, |offset| offset.0));
+    row.u8(u8::from(state.lacks_transactions));
+    row.finish()
+}
+
+pub(super) fn encode_producers(row: &mut PackedWriter, producers: &ProducerStates) {
+    row.varint(producers.len() as u64);
+    for (id, producer) in producers.iter() {
         row.signed(id.0);
         row.signed(i64::from(producer.epoch.0));
         row.signed(producer.last_append_ms);
@@ -45,10 +53,6 @@ pub(crate) fn encode_checkpoint(tp: &TopicIdPartition, state: &LogState) -> Vec<
         row.signed(producer.transaction_start.map_or(NO_TRANSACTION, |first_offset| first_offset.0));
         row.signed(i64::from(producer.coordinator_epoch));
     }
-    encode_markers(&mut row, &state.recent_markers);
-    row.signed(state.recent_markers.forgotten.map_or(NO_MARKER, |offset| offset.0));
-    row.u8(u8::from(state.lacks_transactions));
-    row.finish()
 }
 
 fn encode_markers(row: &mut PackedWriter, markers: &RecentMarkers) {
@@ -78,10 +82,7 @@ pub(crate) fn decode_checkpoint(row: &[u8]) -> Result<(TopicIdPartition, LogStat
     for _ in 0..row.varint()? {
         state.leader_epochs.assign(LeaderEpoch(row.narrow_signed()?), Offset(row.signed()?));
     }
-    for _ in 0..row.varint()? {
-        let id = ProducerId(row.signed()?);
-        state.producer_states.insert(id, decode_producer(&mut row, has_transactions)?);
-    }
+    state.producer_states = decode_producers(&mut row, has_transactions)?;
     if has_transactions {
         state.recent_markers = decode_markers(&mut row)?;
         state.recent_markers.forgotten = Some(row.signed()?).filter(|offset| *offset >= 0).map(Offset);
@@ -89,6 +90,18 @@ pub(crate) fn decode_checkpoint(row: &[u8]) -> Result<(TopicIdPartition, LogStat
     }
     row.end()?;
     Ok((TopicIdPartition { topic_id, partition }, state))
+}
+
+pub(super) fn decode_producers(
+    row: &mut PackedReader<'_>,
+    has_transactions: bool,
+) -> Result<ProducerStates, MalformedRow> {
+    let mut producers = ProducerStates::default();
+    for _ in 0..row.varint()? {
+        let id = ProducerId(row.signed()?);
+        producers.insert(id, decode_producer(row, has_transactions)?);
+    }
+    Ok(producers)
 }
 
 fn decode_producer(

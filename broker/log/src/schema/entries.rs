@@ -5,6 +5,7 @@ use millstream_base::ids::{
 };
 use uuid::Uuid;
 
+use super::checkpoint::{decode_producers, encode_producers};
 use super::packed::{MalformedRow, PackedReader, PackedWriter, add};
 use crate::LogNumber;
 use crate::batch::{BatchMeta, Marker, ProducerBatch};
@@ -21,6 +22,7 @@ const TAG_LOG_START: u8 = 5;
 const TAG_RESTART: u8 = 6;
 const TAG_REMOVE_SEGMENT: u8 = 7;
 const TAG_ADD_SEGMENT: u8 = 8;
+const TAG_PRODUCERS: u8 = 9;
 
 const FLAG_PRODUCER: u8 = 1;
 const FLAG_TRANSACTIONAL: u8 = 2;
@@ -77,6 +79,10 @@ impl EntriesEncoder {
             Entry::Change(log, Change::Truncate(offset)) => self.offset(TAG_TRUNCATE, *log, *offset),
             Entry::Change(log, Change::AdvanceLogStart(offset)) => self.offset(TAG_LOG_START, *log, *offset),
             Entry::Change(log, Change::Restart(offset)) => self.offset(TAG_RESTART, *log, *offset),
+            Entry::Change(log, Change::Producers(producers)) => {
+                self.tag(TAG_PRODUCERS, log.0);
+                encode_producers(&mut self.row, producers);
+            }
         }
         self.run = None;
     }
@@ -176,6 +182,7 @@ pub(crate) fn decode_entries(row: &[u8], mut each: impl FnMut(Entry, u64)) -> Re
             TAG_TRUNCATE => Entry::Change(log, Change::Truncate(Offset(row.signed()?))),
             TAG_LOG_START => Entry::Change(log, Change::AdvanceLogStart(Offset(row.signed()?))),
             TAG_RESTART => Entry::Change(log, Change::Restart(Offset(row.signed()?))),
+            TAG_PRODUCERS => Entry::Change(log, Change::Producers(decode_producers(&mut row, true)?.into())),
             tag => return Err(MalformedRow::Tag(tag)),
         };
         run = None;

@@ -299,3 +299,24 @@ fn only_followers_can_read_batches_that_are_being_written() {
     assert_eq!(log.read_in_flight(&request(0, usize::MAX)), None, "the batches are flushed");
     assert_eq!(read(&log, 0, usize::MAX).data.concat(), [small, large].concat());
 }
+
+#[test]
+fn adopted_producers_are_known_after_a_restart() {
+    let disk = FaultyDisk::new(1);
+    let dir = open(&disk, &LogDirConfig::default()).unwrap();
+    let [leader, replica] = [0, 1].map(|partition| dir.create_log(tp(partition)).unwrap());
+    append(
+        &leader,
+        3,
+        10,
+        Some(ProducerBatch { id: ProducerId(7), epoch: ProducerEpoch(0), base_sequence: 0 }),
+    );
+    replica.truncate_fully_and_start_at(Offset(3)).unwrap();
+    dir.flush().unwrap();
+    assert_eq!(replica.adopt_producers(&leader.producers_before(Offset(2))), None);
+    let adopted = replica.adopt_producers(&leader.producers_before(Offset(3))).unwrap();
+    assert_eq!((adopted.len(), &adopted), (1, &leader.producer_states()));
+    dir.close().unwrap();
+    let dir = open(&disk, &LogDirConfig::default()).unwrap();
+    assert_eq!(dir.log(&tp(1)).unwrap().producer_states(), adopted);
+}

@@ -45,7 +45,7 @@ impl ModelLog {
                 self.batches.clear();
                 self.aborted.clear();
             }
-            Change::AdvanceLogStart(_) => {}
+            Change::AdvanceLogStart(_) | Change::Producers(_) => {}
         }
     }
 
