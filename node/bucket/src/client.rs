@@ -27,6 +27,8 @@ use crate::settings::{Settings, SettingsError, Tls, aws_url};
 const REQUESTS_MAX: usize = 64;
 const IDLE_CONNECTIONS_MAX: usize = 32;
 const BUFFER_BYTES: usize = 256 * 1024;
+/// A larger answer gets its memory as it arrives, whatever length it announces.
+const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// The longest time without progress.
@@ -249,10 +251,13 @@ fn download(body: ureq::Body, bytes_max: u64, caller: &Caller) -> Result<Bytes, 
         return Err(ureq::Error::BodyExceedsLimit(bytes_max));
     }
     let mut reader = body.into_with_config().limit(bytes_max + 1).reader();
-    let mut bytes = vec![0; announced as usize];
-    for chunk in bytes.chunks_mut(4 * BUFFER_BYTES) {
+    let announced = announced as usize;
+    let mut bytes = Vec::with_capacity(announced.min(RESERVED_BYTES_MAX));
+    while bytes.len() < announced {
         ensure_waits(caller)?;
-        reader.read_exact(chunk)?;
+        let filled = bytes.len();
+        bytes.resize(announced.min(filled + BUFFER_BYTES), 0);
+        reader.read_exact(&mut bytes[filled..])?;
     }
     // A listing has no length. The end of any body returns its connection to the pool.
     reader.read_to_end(&mut bytes)?;
