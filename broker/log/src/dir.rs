@@ -114,6 +114,7 @@ impl LogDir {
             next_segment_id: AtomicU64::new(0),
             logs: RwLock::default(),
             segments: RwLock::default(),
+            write_load: Mutex::default(),
             reclaiming: Mutex::default(),
             has_skipped_segments: AtomicBool::new(false),
             notifying: Mutex::default(),

@@ -59,6 +59,7 @@ mod places;
 mod roll;
 mod segment_builder;
 mod space_guard;
+mod write_load;
 mod writer;
 
 pub mod backend;

@@ -117,6 +117,11 @@ impl Log {
         self.dir.space.is_low()
     }
 
+    /// Returns true if a copy of this log should pause, because its log dir is busy with appends.
+    pub fn appends_have_priority(&self) -> bool {
+        self.dir.write_load.lock().has_priority(self.dir.space.free_bytes(), self.dir.clock.monotonic())
+    }
+
     /// Returns true if a read has found that the disk has lost data of the log.
     pub fn has_lost_data(&self) -> bool {
         self.is_damaged.load(Ordering::Relaxed)

@@ -21,6 +21,7 @@ const CHECK_BYTES: u64 = 1 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct SpaceGuard {
     is_low: AtomicBool,
+    free_bytes: AtomicU64,
     /// Bytes committed since the last check.
     unchecked_bytes: AtomicU64,
 }
@@ -39,6 +40,7 @@ impl SpaceGuard {
     pub(crate) fn check(&self, disk: &dyn Disk, dir: &Path) -> Option<Space> {
         // If the disk has a problem, the next write reports it.
         let space = disk.space(dir).ok()?;
+        self.free_bytes.store(space.free_bytes.saturating_sub(reserve_bytes(&space)), Ordering::Relaxed);
         let is_low = space.is_low();
         if self.is_low.swap(is_low, Ordering::AcqRel) != is_low {
             let (dir, free_bytes) = (dir.display(), space.free_bytes);
@@ -52,6 +54,11 @@ impl SpaceGuard {
             }
         }
         Some(space)
+    }
+
+    /// Returns the room for appends, according to the last check.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        self.free_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns true if appends are refused, according to the last check.

@@ -261,6 +261,7 @@ async fn copy_log(
         }
         end = builder.end;
         chunks.push(writer.add(builder).await?);
+        writer.give_way(log).await?;
     }
     Ok(Copied::Chunks { chunks, end })
 }

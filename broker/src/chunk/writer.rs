@@ -4,17 +4,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{CHUNK_BYTES, Chunk, ChunkBuilder, Folder, ObjectId};
 use crate::blocking::joined;
 use crate::bucket::BucketError;
 use crate::clock::SharedClock;
+use crate::log::partition::Log;
 
 /// The uploads that are under way. Each has its object in memory.
 const UPLOADS_MAX: usize = 2;
 /// From this size on, a chunk has an object of its own, which no other partition keeps from being deleted.
 const OWN_OBJECT_BYTES: usize = 8 << 20;
+/// A copy that gives way pauses this many times as long as it has worked.
+const PAUSE_FACTOR: u32 = 4;
+/// A chunk that takes longer has waited for the bucket, which costs producers nothing.
+const CHUNK_WORK_TIME_MAX: Duration = Duration::from_millis(500);
+const PAUSE_STEP: Duration = Duration::from_millis(100);
 
 pub(crate) struct ObjectWriter {
     folder: Folder,
@@ -23,6 +29,7 @@ pub(crate) struct ObjectWriter {
     round: u64,
     bytes_per_second: u64,
     pub(crate) started: Instant,
+    works_since: Instant,
     /// The object that small chunks share.
     shared: Option<Object>,
     uploads: JoinSet<Result<(), BucketError>>,
@@ -45,6 +52,7 @@ impl ObjectWriter {
             round: 0,
             bytes_per_second: bytes_per_second.unsigned_abs(),
             started: Instant::now(),
+            works_since: Instant::now(),
             shared: None,
             uploads: JoinSet::new(),
             bytes: 0,
@@ -78,6 +86,23 @@ impl ObjectWriter {
             sleep_until(due).await;
         }
         Ok(chunk)
+    }
+
+    /// Pauses after a chunk of this log while producers need the machine, unless a rate is configured.
+    pub(crate) async fn give_way(&mut self, log: &Log) -> Result<(), BucketError> {
+        if self.bytes_per_second == i64::MAX.unsigned_abs() && log.appends_have_priority() {
+            self.wait_for_uploads(0).await?;
+            let worked = self.works_since.elapsed();
+            if worked < PAUSE_STEP / PAUSE_FACTOR {
+                return Ok(());
+            }
+            let end = self.works_since + worked.min(CHUNK_WORK_TIME_MAX) * (1 + PAUSE_FACTOR);
+            while Instant::now() < end && log.appends_have_priority() {
+                sleep(PAUSE_STEP).await;
+            }
+        }
+        self.works_since = Instant::now();
+        Ok(())
     }
 
     /// Later chunks will not share an object with earlier ones.

@@ -163,6 +163,7 @@ impl Tiering {
                     upload.epoch,
                     writer.add(builder).await?,
                 ));
+                writer.give_way(&upload.partition.log).await?;
                 let is_due =
                     due.takes_rest || upload.backlog(self.clock.wall_ms()).bytes >= CHUNK_BYTES as u64;
                 if is_due && upload.from < upload.end && upload.chunks < TURN_CHUNKS {

@@ -22,6 +22,7 @@ use crate::piece_buffers::PieceBuffers;
 use crate::segment::{Segment, SegmentId};
 use crate::space_guard::SpaceGuard;
 use crate::tail_cache::TailCache;
+use crate::write_load::WriteLoad;
 
 /// State that a log dir shares with its logs, its writer and its readers.
 pub(crate) struct DirShared {
@@ -40,6 +41,7 @@ pub(crate) struct DirShared {
     pub(crate) next_segment_id: AtomicU64,
     pub(crate) logs: RwLock<HashMap<TopicIdPartition, Arc<Log>>>,
     pub(crate) segments: RwLock<BTreeMap<u32, Arc<Segment>>>,
+    pub(crate) write_load: Mutex<WriteLoad>,
     pub(crate) reclaiming: Mutex<()>,
     /// True if the last call of `reclaim` skipped a segment, because it wasn't sealed when the call began.
     pub(crate) has_skipped_segments: AtomicBool,

@@ -58,6 +58,7 @@ impl UnsyncedCommit {
             log.inner_mut().clear();
         }
         shared.metrics.committed(&stats);
+        shared.write_load.lock().committed(&stats, started + stats.duration);
         shared.space.committed(stats.bytes, &*shared.disk, &shared.path);
         Ok(())
     }
