@@ -284,7 +284,7 @@ def apply_pins_a_signed_plugin(_: Registry) -> None:
 
         # The console's editor sends these requests.
         applied = call(node, "/v1/pipelines/p/file")
-        request = {"file": "p.yaml", "text": applied["text"].replace("400", "500"), "plugins": applied["plugins"]}
+        request = {"file": "p.yaml", "text": json.dumps(pipeline(reference, 500)), "plugins": applied["plugins"]}
         call(node, "/v1/pipelines", request)
         check_output(node, kept() * 2 + kept(500))
         other = request | {"text": applied["text"].replace("filter:1", "filter:2")}
