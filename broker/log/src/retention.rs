@@ -61,12 +61,13 @@ impl Log {
     }
 
     /// Returns the offset before which the policy deletes records according to the index alone, which is enough for
-    /// records that have a copy elsewhere. The size also cuts a sealed segment, at an estimated offset.
+    /// records that have a copy elsewhere. A sealed segment is cut, at an estimated offset, only if the log would
+    /// otherwise exceed its size by more than half: the rest of the segment may have to be rewritten.
     pub fn due_before(&self, policy: &RetentionPolicy, now_ms: i64) -> Offset {
         let inner = self.inner();
         let end = inner.due(policy, now_ms, i64::MAX).map_or(inner.state.log_start_offset.0, |due| due.end);
         let rest: u64 = inner.spans.iter().map(|span| span.live_bytes(end)).sum();
-        let surplus = policy.retention_bytes.map_or(0, |keep| rest.saturating_sub(keep));
+        let surplus = policy.retention_bytes.filter(|keep| rest / 3 > keep / 2).map_or(0, |keep| rest - keep);
         let next = inner.spans.iter().find(|span| span.end_offset > end);
         let offsets = next.filter(|span| matches!(span.index, SpanIndex::Sealed)).and_then(|span| {
             (i128::from(span.end_offset - end) * i128::from(surplus)).checked_div(span.live_bytes(end).into())

@@ -58,7 +58,7 @@ fn retention_deletes_by_age_and_by_size() {
 }
 
 #[test]
-fn records_with_a_copy_are_due_batch_by_batch_in_sealed_segments_too() {
+fn a_sealed_segment_with_a_copy_is_cut_between_batches_if_it_is_far_too_large() {
     let dir = open(&FaultyDisk::new(1), &small_segments()).unwrap();
     let log = dir.create_log(tp(0)).unwrap();
     for _ in 0..60 {
@@ -66,10 +66,11 @@ fn records_with_a_copy_are_due_batch_by_batch_in_sealed_segments_too() {
         dir.flush().unwrap();
         wait_for_seals(&dir);
     }
-    for kept in (1..60).rev() {
-        let policy = RetentionPolicy { retention_bytes: Some(kept * 1_061 - 500), ..Default::default() };
+    // A segment has 19 batches.
+    for (limit, kept) in [(45, 60), (30, 41), (25, 25), (16, 22), (9, 9), (8, 9), (4, 4), (2, 2)] {
+        let policy = RetentionPolicy { retention_bytes: Some(limit * 1_061 - 500), ..Default::default() };
         let start = log.batch_start(log.due_before(&policy, 0));
-        assert_eq!(start, Offset(600 - 10 * kept as i64));
+        assert_eq!(start, Offset(600 - 10 * kept));
         log.advance_log_start_offset(start).unwrap();
         dir.flush().unwrap();
     }
