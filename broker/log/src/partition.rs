@@ -276,9 +276,12 @@ impl Log {
     }
 
     /// Takes the result of another replica's [`producers_before`](Self::producers_before), if this log is empty and
-    /// starts there, and returns them. They reach the disk no later than the next batch.
+    /// starts there, and returns them. `None` if there are none, or if this log has its own.
     pub fn adopt_producers(self: &Arc<Self>, producers: &[u8]) -> Option<ProducerStates> {
         let (_, known) = decode_checkpoint(producers).ok()?;
+        if known.producer_states.is_empty() || !self.inner().state.producer_states.is_empty() {
+            return None;
+        }
         let start = self.log_start_offset();
         let assigned = self.lock_assigned();
         if [start, assigned.next_offset] != [known.log_end_offset; 2] {

@@ -42,14 +42,13 @@ impl Partition {
     }
 
     /// Takes the producers that the leader knows from before this log's start, if the log is empty. Without them, this
-    /// replica would append a retried batch again.
-    pub(crate) fn adopt_producers(&self, epoch: LeaderEpoch, producers: &[u8]) {
+    /// replica would append a retried batch again. Returns true if they are queued for the disk.
+    pub(crate) fn adopt_producers(&self, epoch: LeaderEpoch, producers: &[u8]) -> bool {
         let mut state = self.state();
-        if super::replica::following(&mut state.role, epoch).is_some()
-            && let Some(adopted) = self.log.adopt_producers(producers)
-        {
-            state.producers.truncated(adopted, self.log.next_offset());
-        }
+        let follower = super::replica::following(&mut state.role, epoch);
+        let Some(adopted) = follower.and_then(|_| self.log.adopt_producers(producers)) else { return false };
+        state.producers.truncated(adopted, self.log.next_offset());
+        true
     }
 }
 

@@ -143,6 +143,8 @@ impl Fetcher {
                 let (slot, part, data) = part?;
                 match self.following.receive(ready, slot, part, data, Instant::now()) {
                     PartOutcome::Nothing => continue,
+                    // The log dir reports its own failure.
+                    PartOutcome::Flush(partition) => drop(blocking(move || partition.log.flush()).await),
                     PartOutcome::Retry => {}
                     PartOutcome::Truncate(truncation) => {
                         let truncations = self.truncations.clone();

@@ -29,6 +29,8 @@ pub(super) enum PartOutcome {
     /// When this truncation has ended, the caller calls [`Following::refusal_handled`], which schedules the next
     /// subscription.
     Truncate(Truncation),
+    /// The next part must wait until the partition's log is flushed.
+    Flush(Arc<Partition>),
 }
 
 impl Following {
@@ -85,8 +87,8 @@ impl Following {
                 return PartOutcome::Retry;
             }
             Part::Producers { .. } => {
-                partition.adopt_producers(epoch, &data);
-                return PartOutcome::Nothing;
+                let is_queued = partition.adopt_producers(epoch, &data);
+                return if is_queued { PartOutcome::Flush(partition) } else { PartOutcome::Nothing };
             }
             Part::Refused(FollowError::NotLeader) => None,
             Part::Refused(FollowError::Diverged { epoch: leader_epoch, end }) => {

@@ -38,7 +38,8 @@ struct Subscribed {
     epoch: LeaderEpoch,
     /// The offset of the next record to ship.
     next: Offset,
-    /// True until a follower whose log starts after tiered records has got their producers.
+    /// True until a follower whose log starts after tiered records has got their producers. It is accepted after
+    /// them, so it can't join the ISR without them.
     lacks_producers: bool,
 }
 
@@ -113,12 +114,12 @@ impl Shipping {
                 state
                     .subscriptions
                     .insert(slot, Subscribed { partition, epoch, next: offset, lacks_producers });
-                Part::Accepted
+                (!lacks_producers).then_some(Part::Accepted)
             }
-            (Err(refusal), _) => Part::Refused(refusal),
+            (Err(refusal), _) => Some(Part::Refused(refusal)),
             (Ok(()), None) => unreachable!("a missing replica is refused"),
         };
-        state.answers.push((slot, answer));
+        state.answers.extend(answer.map(|answer| (slot, answer)));
         drop(state);
         notifier.notify();
     }
@@ -182,6 +183,7 @@ impl Shipping {
             load.shipment.parts.push((slot, Part::Producers { bytes: producers.len() as u32 }));
             load.bytes += producers.len();
             load.records.push(producers.into());
+            load.shipment.parts.push((slot, Part::Accepted));
         }
         let bytes = u32::try_from(outcome.bytes).expect("a frame's length fits");
         let (log_start, high_watermark) = (bounds.log_start, bounds.high_watermark);

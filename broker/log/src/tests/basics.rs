@@ -313,7 +313,7 @@ fn adopted_producers_are_known_after_a_restart() {
     );
     replica.truncate_fully_and_start_at(Offset(3)).unwrap();
     dir.flush().unwrap();
-    assert_eq!(replica.adopt_producers(&leader.producers_before(Offset(2))), None);
+    assert_eq!(replica.adopt_producers(&leader.producers_before(Offset(4))), None);
     let adopted = replica.adopt_producers(&leader.producers_before(Offset(3))).unwrap();
     assert_eq!((adopted.len(), &adopted), (1, &leader.producer_states()));
     dir.close().unwrap();

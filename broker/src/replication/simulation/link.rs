@@ -319,6 +319,7 @@ impl World {
             match following.receive(&ready, slot, part, data, now) {
                 PartOutcome::Nothing => {}
                 PartOutcome::Retry => self.follower_sends_soon(id),
+                PartOutcome::Flush(_) => unreachable!("no partition is tiered"),
                 PartOutcome::Truncate(truncation) => {
                     note!(
                         self,
