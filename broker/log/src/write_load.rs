@@ -10,6 +10,8 @@ const LARGE_COMMIT_BYTES: u64 = 256 << 10;
 const WINDOW: Duration = Duration::from_millis(100);
 /// After this time without a question, the copies have caught up.
 const CAUGHT_UP_TIME: Duration = Duration::from_secs(60);
+/// Followers keep the same records, and may have smaller disks.
+const GROWTH_BYTES_MAX: u64 = 16 << 30;
 
 /// All times are monotonic.
 #[derive(Default)]
@@ -42,7 +44,8 @@ impl WriteLoad {
     pub(crate) fn has_priority(&mut self, free_bytes: u64, now: Duration) -> bool {
         let has_caught_up = now.saturating_sub(std::mem::replace(&mut self.asked, now)) > CAUGHT_UP_TIME;
         self.free_bytes_max = if has_caught_up { free_bytes } else { self.free_bytes_max.max(free_bytes) };
-        now < self.busy_until && free_bytes > self.free_bytes_max / 10 * 9
+        now < self.busy_until
+            && self.free_bytes_max - free_bytes < GROWTH_BYTES_MAX.min(self.free_bytes_max / 10)
     }
 }
 
