@@ -12,6 +12,7 @@ import socketserver
 import subprocess
 import tempfile
 import threading
+import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -163,8 +164,11 @@ def check_output(node: Node, expected: list[str]) -> None:
 def call(node: Node, path: str, body: dict[str, Any] | None = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"http://{node.admin}{path}", data, {"content-type": "application/json"})
-    with urllib.request.urlopen(request, timeout=600) as response:
-        return json.load(response)
+    try:
+        with urllib.request.urlopen(request, timeout=600) as response:
+            return json.load(response)
+    except urllib.error.HTTPError as error:
+        raise AssertionError(f"{path} answers {error.code}: {error.read().decode()}") from None
 
 
 def skopeo_reads_and_copies_what_push_writes(registry: Registry) -> None:
