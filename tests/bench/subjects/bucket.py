@@ -11,24 +11,23 @@ from functools import partial
 from confluent_kafka import Producer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
-from frame import prepared
+from frame import fetcher, prepared
 from frame.lab import PATIENCE_SECONDS, Lab, require, until
 from frame.model import Benchmark, Figures, Quantity, simple_side
 from frame.node import Node, new_node, node_in
 from frame.stores import DOWNLOADS, Store, directory_store, minio_store
 
 RECORDS = 500_000
-PRODUCED_RECORDS = 250_000
-LIMITED_RECORDS = 100_000
+PRODUCED_RECORDS = 1_000_000
 SMALL_RECORDS = 100_000
-LIMIT_MEGABYTES = 50
 SLOW_PARTITIONS = 1000
 # The periodic work of tiered storage runs this many times as often as by default.
 TIME_LAPSE = 200
 INTERVAL_MS = 30_000 // TIME_LAPSE
 STORES = {"MinIO": minio_store, "a directory": directory_store}
 GROWTH = "growth, in a directory"
-RATES = {"at full speed": None, f"at {LIMIT_MEGABYTES} MB/s": LIMIT_MEGABYTES * 1_000_000}
+# A configured rate turns the pauses off.
+RATES = {"with pauses": None, "at full speed": 10**12}
 SMALL = "peak MB with a small bucket"
 LARGE = "peak MB with ten times the bytes"
 PUTS = "PUTs an hour"
@@ -40,10 +39,10 @@ def environment(store: Store, **more: object) -> dict[str, str]:
     return store.env | {f"MILLSTREAM_CONFIG_{key.upper()}": str(value) for key, value in settings.items() if value}
 
 
-def pause(lab: Lab) -> None:
+def pause(lab: Lab, records: int = RECORDS) -> None:
     """A shorter `Lab.pause`, because a run has many steps."""
     os.sync()
-    size = lab.size(RECORDS * prepared.VALUE_BYTES, 1)
+    size = lab.size(records * prepared.VALUE_BYTES, 1)
     mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
 
 
@@ -88,6 +87,13 @@ def read(node: Node, records: int, is_cold: bool) -> float:
     return report["seconds"] + report["first_record_ms"] / 1000
 
 
+def fetch(node: Node, records: int) -> None:
+    before = node.counter("tiered_downloaded_bytes_total")
+    require(fetcher.read_topic(node, "old", DOWNLOADS) == records, "a cold fetch lacks records")
+    share = (node.counter("tiered_downloaded_bytes_total") - before) / (records * prepared.VALUE_BYTES)
+    require(share > 0.95, f"only {share:.0%} of a cold fetch came from the bucket")
+
+
 def speeds(lab: Lab, store: Store) -> Figures:
     records = lab.size(RECORDS, 25_000)
     size = records * prepared.VALUE_BYTES
@@ -115,6 +121,9 @@ def speeds(lab: Lab, store: Store) -> Figures:
         measure("upload", node, lambda: upload(node, records))
         await_local_deletion(node)
         measure("cold read", node, lambda: read(node, records, is_cold=True))
+        # The cache drops the blocks that were read.
+        time.sleep(3 * INTERVAL_MS / 1000)
+        measure("cold fetch", node, lambda: fetch(node, records))
     return figures
 
 
@@ -129,7 +138,7 @@ def produce_during(node: Node, topic: str, copy: Callable[[], None]) -> tuple[fl
     node.create(topic)
     with prepared.producer(node, topic, records) as send, ThreadPoolExecutor(1) as pool:
         node.settle()
-        pause(node.lab)
+        pause(node.lab, 2 * PRODUCED_RECORDS)
         copying = pool.submit(copy_until)
         time.sleep(INTERVAL_MS / 1000)
         started = time.monotonic()
@@ -145,7 +154,7 @@ def costs(lab: Lab, store: Store) -> Figures:
     alone = []
     overlaps = []
     for rate, limit in RATES.items():
-        records = lab.size(LIMITED_RECORDS if limit else RECORDS, 25_000)
+        records = lab.size(PRODUCED_RECORDS if limit else RECORDS, 25_000)
         env = environment(store, backup_max_bytes_per_second=limit, remote_log_manager_copy_max_bytes_per_second=limit)
         with new_node(lab, env=env) as node:
             fill(node, records)
@@ -210,6 +219,7 @@ def ratios(side: str) -> Iterator[Quantity]:
         yield ratio(f"producer, backup {rate}", "producer alone", 85)
         yield ratio(f"producer, upload {rate}", "producer alone", 85)
     yield ratio("cold read", "download", 70)
+    yield ratio("cold fetch", "download", 70)
     yield ratio("cold read", "local read")
     yield ratio("restore", "download to disk", 70)
     yield ratio("restore", "download")
@@ -224,10 +234,12 @@ page cache. So the ratios include the store's own work, and say little about S3;
 
 - **Speed.** A topic of {RECORDS:,} records of 1 KB is backed up, restored, uploaded, and read by one consumer. Times
   include the start of each job. The *download* is curl with up to {DOWNLOADS} of the backup's objects at a time. It
-  discards them, or writes them *to disk* and syncs.
-- **Producers.** One sends {PRODUCED_RECORDS:,} prepared records as fast as it can, while another topic is copied at
-  full speed or at a limited rate. The *overlap* is the part of its time in which the copy ran: below 100 %, the cost is
-  understated. A limit below the producers' rate can't keep up for ever.
+  discards them, or writes them *to disk* and syncs. A *read* uses librdkafka. A *fetch* has as many connections as
+  curl, and discards the batches.
+- **Producers.** One sends {PRODUCED_RECORDS:,} prepared records as fast as it can, while another topic is copied.
+  By default, the copy makes [pauses](docs/guides/tiered-storage.md#uploads), and runs *at full speed* when the disk has
+  grown too much. The *overlap* is the part of the producer's time in which the copy ran: below 100 %, the cost is
+  understated.
 - **Memory** is that of a restarted node with a cache of 32 MiB, which serves {SMALL_RECORDS:,} cold records ten
   times, or ten times as many once. Both read the same amount, because the allocator keeps more after a longer read.
 - **PUTs** are extrapolated. Each of {SLOW_PARTITIONS:,} partitions gets a record a minute for half an hour, and keeps
