@@ -17,9 +17,9 @@ const UPLOADS_MAX: usize = 2;
 /// From this size on, a chunk has an object of its own, which no other partition keeps from being deleted.
 const OWN_OBJECT_BYTES: usize = 8 << 20;
 /// A copy that gives way pauses this many times as long as it has worked.
-const PAUSE_FACTOR: u32 = 4;
+const PAUSE_FACTOR: u32 = 7;
 /// A chunk that takes longer has waited for the bucket, which costs producers nothing.
-const CHUNK_WORK_TIME_MAX: Duration = Duration::from_millis(500);
+const CHUNK_WORK_TIME_MAX: Duration = Duration::from_millis(400);
 const PAUSE_STEP: Duration = Duration::from_millis(100);
 
 pub(crate) struct ObjectWriter {
