@@ -12,8 +12,8 @@ use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsReq
 use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::{ApiKey, ErrorCode, encode_request};
 
-use crate::node::{Node, Settings};
-use crate::wire_client::{TIMESTAMP, WireClient, batch_of};
+use crate::node::{Node, PATIENCE, Settings};
+use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 
 /// Memory limit for the node: half of the size of a decompressed bomb. It has room for caches, frames of 50 MB, and two
 /// batches at a time that are decompressed to 64 MiB at most.
@@ -238,9 +238,15 @@ fn many_bombs_are_decompressed_a_few_at_a_time() {
     client.create_topic("compacted", &[("cleanup.policy", "compact"), LARGE_MESSAGES]);
     std::thread::scope(|scope| {
         for compression in [Compression::Gzip, Compression::Zstd].into_iter().cycle().take(16) {
-            let mut client = WireClient::new(node.connect());
+            // The last request waits for all others.
+            let stream = node.connect();
+            stream.set_read_timeout(Some(5 * PATIENCE)).expect("a timeout can be set");
             scope.spawn(move || {
-                let partition = client.produce("compacted", batch_around(compression, &bomb(compression)));
+                let mut request =
+                    produce_request("compacted", 0, ACKS_ALL, batch_around(compression, &bomb(compression)));
+                request.timeout_ms *= 10;
+                let response = WireClient::new(stream).call(&request, PRODUCE_BY_NAME);
+                let partition = &response.responses[0].partition_responses[0];
                 assert_eq!(partition.error_code, ErrorCode::INVALID_RECORD, "{compression}");
             });
         }
