@@ -98,6 +98,27 @@ def overtaken_sink(first: Node, pipeline: Row) -> Iterator[str]:
             third.stop()
 
 
+@contextmanager
+def sink_without_progress(old: Node, pipeline: Row) -> Iterator[str]:
+    """Like `overtaken_sink`, but the sink has read nothing before the backup."""
+    old.apply(pipeline)
+    back_up(old)
+    for start in (0, 10):
+        send(old, range(start, start + 10))
+        has_committed(old, "p/out", start + 10)
+    old.stop()
+    with restored(old) as new:
+        send(new, range(20, 30))
+        new.run("pipeline", "resume", "p/out")
+        reason = in_state(new, "p/out", "failed")["reason"]
+        assert "the old cluster wrote the offsets 0 to 19 of in-0" in reason, reason
+        new.run("pipeline", "pause", "p/out")
+        yield reason
+        new.run("pipeline", "resume", "p/out")
+        has_committed(new, "p/out", 10)
+        new.stop()
+
+
 def numbers_in(directory: Path) -> list[int]:
     return sorted(
         json.loads(line)["n"] for path in directory.rglob("*.jsonl") for line in path.read_text().splitlines()
@@ -105,35 +126,38 @@ def numbers_in(directory: Path) -> list[int]:
 
 
 def test_the_postgres_sink_skips_no_record_at_an_offset_that_the_old_cluster_wrote() -> None:
-    with Postgres() as server, Node() as old:
-        old.secret("postgres", server.PASSWORD)
-        server.sql("CREATE TABLE t (n int)")
-        pipeline = sink("postgres", {"connection": server.connection(), "table": "t"}, server.grants())
-        with overtaken_sink(old, pipeline) as reason:
-            equal("20", server.sql("SELECT count(*) FROM t"))
-            server.sql(reason.split("`")[1])
-        equal([{"n": n} for n in range(30)], server.rows("TABLE t ORDER BY n"))
+    for history in (overtaken_sink, sink_without_progress):
+        with Postgres() as server, Node() as old:
+            old.secret("postgres", server.PASSWORD)
+            server.sql("CREATE TABLE t (n int)")
+            pipeline = sink("postgres", {"connection": server.connection(), "table": "t"}, server.grants())
+            with history(old, pipeline) as reason:
+                equal("20", server.sql("SELECT count(*) FROM t"))
+                server.sql(reason.split("`")[1])
+            equal([{"n": n} for n in range(30)], server.rows("TABLE t ORDER BY n"))
 
 
 @not_in_gate
 def test_the_s3_sink_neither_skips_nor_replaces_objects_of_the_old_cluster() -> None:
-    with Store() as store, Node() as old:
-        old.secret("s3", store.SECRET_KEY)
-        config = store.config("out") | {"format": "jsonl", "compression": "none", "roll_ms": 200}
-        with overtaken_sink(old, sink("s3", config, store.grants())):
-            for found in store.client.list_objects_v2(Bucket="lake", Prefix="out/_millstream/keys/")["Contents"]:
-                store.client.delete_object(Bucket="lake", Key=found["Key"])
-        equal(list(range(30)), numbers_in(store.download("out")))
+    for history in (overtaken_sink, sink_without_progress):
+        with Store() as store, Node() as old:
+            old.secret("s3", store.SECRET_KEY)
+            config = store.config("out") | {"format": "jsonl", "compression": "none", "roll_ms": 200}
+            with history(old, sink("s3", config, store.grants())):
+                for found in store.client.list_objects_v2(Bucket="lake", Prefix="out/_millstream/keys/")["Contents"]:
+                    store.client.delete_object(Bucket="lake", Key=found["Key"])
+            equal(list(range(30)), numbers_in(store.download("out")))
 
 
 @not_in_gate
 def test_the_file_sink_names_the_offsets_that_its_files_have() -> None:
-    with tempfile.TemporaryDirectory() as directory, Node({"plugin.write.dirs": directory}) as old:
-        out = Path(directory, "out")
-        out.mkdir()
-        with overtaken_sink(old, sink("file-sink", {}, {"write": {"out": "out"}})) as reason:
-            shutil.rmtree(out / re.findall(r"move (\S+) away", reason)[0])
-        equal(list(range(30)), numbers_in(out))
+    for history in (overtaken_sink, sink_without_progress):
+        with tempfile.TemporaryDirectory() as directory, Node({"plugin.write.dirs": directory}) as old:
+            out = Path(directory, "out")
+            out.mkdir()
+            with history(old, sink("file-sink", {}, {"write": {"out": "out"}})) as reason:
+                shutil.rmtree(out / re.findall(r"move (\S+) away", reason)[0])
+            equal(list(range(30)), numbers_in(out))
 
 
 @not_in_gate

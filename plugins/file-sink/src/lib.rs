@@ -148,7 +148,7 @@ impl<'c> Writers<'c> {
             let Some(writer) = unless_fenced(self.writer(partition))? else { continue };
             if let Some(last) = writer.last_of_old_cluster(key, batch.first) {
                 return Err(Error::stop(format!(
-                    "after the backup, the old cluster wrote the offsets {} to {last} of {}-{} to files. To write this \
+                    "before the restore, the old cluster wrote the offsets {} to {last} of {}-{} to files. To write this \
                      cluster's records from there on: pause the sink, remove the lines that would be duplicated, move \
                      {} away, and resume it",
                     batch.first, partition.topic, partition.partition, self.home

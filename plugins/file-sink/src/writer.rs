@@ -143,10 +143,11 @@ impl<'c> Writer<'c> {
     }
 
     /// Returns the last offset that the cluster before a restore has written, if the journal no longer has all records
-    /// from `first` on. A restore changes only the second half of the progress key.
+    /// from `first` on. All progress keys of a restored cluster end alike, after an `F`.
     pub(crate) fn last_of_old_cluster(&self, key: &str, first: i64) -> Option<i64> {
         let State { committed, key: last_key, uncommitted, .. } = &self.state;
-        (first < *committed && last_key != key && last_key.get(..8) == key.get(..8))
+        let (_, cluster) = key.split_once('F')?;
+        (first < *committed && !last_key.ends_with(cluster))
             .then(|| uncommitted.last_key_value().map_or(committed - 1, |(offset, _)| *offset))
     }
 

@@ -127,7 +127,7 @@ impl Offsets {
     }
 
     /// Stops the sink if this cluster was restored from a backup, and the old cluster has written the offset `first` of
-    /// the partition. Its key has the same first half. Its records at these offsets may have been other ones.
+    /// the partition. Its records there may have been other ones. Any of its keys counts: the backup may lack the last one.
     pub(crate) fn check_restore(
         &self,
         connection: &mut Connection,
@@ -137,19 +137,21 @@ impl Offsets {
     ) -> Result {
         let Partition { topic, partition } = of;
         let table = &self.table;
-        let (shared, cluster) = key.split_at(key.len() / 2);
+        let Some((shared, cluster)) = key.split_once('F') else { return Ok(()) };
         let [name, shared, cluster, group] = [topic.as_str(), shared, cluster, &self.group].map(literal);
-        let of_others = format!("right(progress_key, 8) <> {cluster}");
+        let of_sink = format!("(consumer_group = {group} OR left(progress_key, 8) = {shared})");
+        let of_others = format!("right(progress_key, 7) <> {cluster}");
+        // If this cluster has written the partition, the key is new because of a reset.
         let sql = format!(
-            "SELECT next_offset - 1 FROM {table} WHERE topic = {name} AND partition = {partition} \
-             AND left(progress_key, 8) = {shared} AND {of_others} AND next_offset > {first} ORDER BY 1 DESC"
+            "SELECT max(next_offset) - 1 FROM {table} WHERE topic = {name} AND partition = {partition} \
+             AND {of_sink} AND next_offset > 0 HAVING bool_and({of_others}) AND max(next_offset) > {first}"
         );
         let rows = connection.query(&sql).map_err(not_a_row)?;
         let Some(last) = rows.first().map(|row| row.text(0)) else { return Ok(()) };
         Err(Failure::stop(format!(
-            "after the backup, the old cluster wrote the offsets {first} to {last} of {topic}-{partition} to PostgreSQL. \
+            "before the restore, the old cluster wrote the offsets {first} to {last} of {topic}-{partition} to PostgreSQL. \
              To write this cluster's records from there on: pause the sink, delete the rows that would be duplicated, \
-             run `DELETE FROM {table} WHERE consumer_group = {group} AND partition >= 0 AND {of_others}`, and resume it"
+             run `DELETE FROM {table} WHERE {of_sink} AND partition >= 0 AND {of_others}`, and resume it"
         )))
     }
 

@@ -7,8 +7,8 @@
 //! A claim is deleted once the next range is committed. A former owner could then create it again, with another end. So a
 //! writer proves that it still owns the partition after it has the claim, and before it writes an object.
 //!
-//! The last claim stays, and tells a restored cluster how far the old one has come. A restore changes only the second
-//! half of a key, so the objects `_millstream/keys/TOPIC-PARTITION-HALF/KEY` lead to that claim.
+//! The last claim stays, and tells a restored cluster how far the old one has come. The objects
+//! `_millstream/keys/TOPIC-PARTITION/KEY` lead to that claim.
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::run::Partition;
@@ -81,18 +81,21 @@ impl<'a> Claims<'a> {
     /// `offset`. It may have had other records there, so these can't be skipped.
     pub(crate) fn register(&self, sink: &mut Sink, key: &str, offset: i64) -> Result<()> {
         let Partition { topic, partition } = self.partition;
-        let folder =
-            format!("{HIDDEN}/keys/{}-{partition}-{key:.8}/", path_template::escaped(topic.as_bytes()));
+        let folder = format!("{HIDDEN}/keys/{}-{partition}/", path_template::escaped(topic.as_bytes()));
         let known = self.store.list(Some(sink), &folder)?;
         if known.iter().any(|known| known == key) {
             return Ok(());
         }
-        for old_key in known {
+        // If this cluster has written the partition, the key is new because of a reset.
+        let takes_over = key
+            .split_once('F')
+            .is_some_and(|(_, cluster)| !known.iter().any(|known| known.ends_with(cluster)));
+        for old_key in known.into_iter().filter(|_| takes_over) {
             let old = Claims::new(self.store, self.partition, &old_key);
             let Some(start) = old.starts(sink)?.into_iter().max() else { continue };
             let Some(claim) = old.read(sink, start)?.filter(|claim| claim.next > offset) else { continue };
             return Err(Error::stop(format!(
-                "after the backup, the old cluster wrote the offsets {offset} to {} of {topic}-{partition}, to objects \
+                "before the restore, the old cluster wrote the offsets {offset} to {} of {topic}-{partition}, to objects \
                  named *-{old_key}.*. To write this cluster's records from there on: pause the sink, delete the objects \
                  of all partitions that would be duplicated, delete {HIDDEN}/keys/ below the prefix, and resume it",
                 claim.next - 1

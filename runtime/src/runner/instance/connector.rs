@@ -88,13 +88,13 @@ impl progress::Host for RunnerState {
     }
 }
 
-/// In a restored cluster, replaces the second half of a progress key by a hash of the cluster's id. It has the stored
-/// keys of the old one, but gives the offsets after the backup to other records, which a sink must not skip. By the
-/// first half, the sink finds out how far the old cluster has come.
+/// In a restored cluster, replaces the second half of a progress key by `F` and a hash of the cluster's id. It has the
+/// stored keys of the old one, but gives the offsets after the backup to other records, which a sink must not skip. No
+/// other key has a capital letter, so the sink knows that it must look for the old cluster's progress.
 fn key_in_cluster(stored: String, environment: &Environment) -> String {
     match environment.original_cluster_id() {
         Some(_) => {
-            format!("{stored:.8}{:.8}", hex::encode(Sha256::digest(environment.cluster_id.as_bytes())))
+            format!("{stored:.8}F{:.7}", hex::encode(Sha256::digest(environment.cluster_id.as_bytes())))
         }
         None => stored,
     }
