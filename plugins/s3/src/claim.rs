@@ -8,10 +8,10 @@
 //! writer proves that it still owns the partition after it has the claim, and before it writes an object.
 //!
 //! The last claim stays, and tells a restored cluster how far the old one has come. The objects
-//! `_millstream/keys/TOPIC-PARTITION/KEY` lead to that claim.
+//! `_millstream/keys/GROUP/TOPIC-PARTITION/KEY` lead to that claim.
 
 use millstream_sdk::prelude::*;
-use millstream_sdk::run::Partition;
+use millstream_sdk::run::{Partition, connector};
 use serde::{Deserialize, Serialize};
 
 use crate::store::{HIDDEN, Store};
@@ -81,7 +81,9 @@ impl<'a> Claims<'a> {
     /// `offset`. It may have had other records there, so these can't be skipped.
     pub(crate) fn register(&self, sink: &mut Sink, key: &str, offset: i64) -> Result<()> {
         let Partition { topic, partition } = self.partition;
-        let folder = format!("{HIDDEN}/keys/{}-{partition}/", path_template::escaped(topic.as_bytes()));
+        let group = path_template::escaped(connector::identity().group.unwrap_or_default().as_bytes());
+        let folder =
+            format!("{HIDDEN}/keys/{group}/{}-{partition}/", path_template::escaped(topic.as_bytes()));
         let known = self.store.list(Some(sink), &folder)?;
         if known.iter().any(|known| known == key) {
             return Ok(());
@@ -90,15 +92,20 @@ impl<'a> Claims<'a> {
         let takes_over = key
             .split_once('F')
             .is_some_and(|(_, cluster)| !known.iter().any(|known| known.ends_with(cluster)));
+        let mut ahead = Vec::new();
         for old_key in known.into_iter().filter(|_| takes_over) {
             let old = Claims::new(self.store, self.partition, &old_key);
             let Some(start) = old.starts(sink)?.into_iter().max() else { continue };
             let Some(claim) = old.read(sink, start)?.filter(|claim| claim.next > offset) else { continue };
+            let last = claim.next - 1;
+            ahead.push(format!("{offset} to {last} of {topic}-{partition}, to objects named *-{old_key}.*"));
+        }
+        if !ahead.is_empty() {
             return Err(Error::stop(format!(
-                "before the restore, the old cluster wrote the offsets {offset} to {} of {topic}-{partition}, to objects \
-                 named *-{old_key}.*. To write this cluster's records from there on: pause the sink, delete the objects \
-                 of all partitions that would be duplicated, delete {HIDDEN}/keys/ below the prefix, and resume it",
-                claim.next - 1
+                "before the restore, the old cluster wrote the offsets {}. \
+                 To write this cluster's records from there on: pause the sink, delete the objects \
+                 of all partitions that would be duplicated, delete {HIDDEN}/keys/{group}/ below the prefix, and resume it",
+                ahead.join(", and ")
             )));
         }
         self.store.create(Some(sink), (&format!("{folder}{key}"), "application/json"), b"{}", false).map(drop)
