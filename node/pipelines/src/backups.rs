@@ -140,8 +140,8 @@ fn reason(pipeline: &str, part: &StageDefinition, backup_ms: i64) -> String {
             "The source continues from its position at that time, and misses data that its system has dropped since"
         }
         Some(RunnerKind::Sink) => {
-            "The sink delivers again what it delivered after that time, and its target may hold results that this \
-             cluster lacks"
+            "The sink delivers again what it delivered after that time, or stops if it finds that in its target. The \
+             target may hold results that this cluster lacks"
         }
         None => "The stage repeats the HTTP calls that it made after that time",
     };
