@@ -288,7 +288,8 @@ def apply_pins_a_signed_plugin(_: Registry) -> None:
 
         # The console's editor sends these requests.
         applied = call(node, "/v1/pipelines/p/file")
-        request = {"file": "p.yaml", "text": json.dumps(pipeline(reference, 500)), "plugins": applied["plugins"]}
+        edited = applied["text"].replace('"gte": 400', '"gte": 500')
+        request = {"file": "p.yaml", "text": edited, "plugins": applied["plugins"]}
         call(node, "/v1/pipelines", request)
         check_output(node, kept() * 2 + kept(500))
         other = request | {"text": applied["text"].replace("filter:1", "filter:2")}
