@@ -55,6 +55,8 @@ impl Broker {
 pub(super) async fn follow_metadata(broker: Arc<Broker>) {
     let mut watch = broker.metadata.watch();
     let mut before = watch.image();
+    // This image may be newer than the one that the start has applied, and the watch does not report it.
+    broker.reconcile();
     loop {
         let image = tokio::select! {
             biased;

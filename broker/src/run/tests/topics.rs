@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use millstream_wire::create_topics_response::CreateTopicsResponse;
 use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 
 use super::*;
+use crate::run::maintenance::follow_metadata;
 
 /// `ConfigResource.Type` of Kafka.
 const BROKER: i8 = 4;
@@ -94,5 +96,20 @@ async fn the_topics_of_coordinators_are_compacted_if_a_client_creates_them() {
         let policy = image.topic(name).unwrap().configs.get("cleanup.policy").cloned();
         assert_eq!(policy.as_deref(), Some("compact"));
     }
+    node.stop().await;
+}
+
+/// Regression: a broker missed the metadata that arrived while it started, and a replica stayed out of the ISR.
+#[tokio::test]
+async fn a_starting_broker_applies_metadata_that_has_arrived_before_it_watches() {
+    let node = Node::start().await;
+    let broker = &node.running.broker;
+    let at_start = broker.metadata.image();
+    node.create_topic("late", 1, &[]).await;
+    // Nothing is awaited from here on, so the broker's own task can't apply the image.
+    broker.topics.reconcile(|| at_start, |_, _| {});
+    assert!(broker.topics.by_name("late").is_none());
+    assert_eq!(follow_metadata(Arc::clone(broker)).now_or_never(), None);
+    assert!(broker.topics.by_name("late").is_some());
     node.stop().await;
 }
