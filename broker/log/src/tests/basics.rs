@@ -4,6 +4,7 @@ use millstream_base::ids::{ProducerEpoch, ProducerId};
 
 use super::*;
 use crate::state::LogState;
+use crate::testing::Faults;
 
 #[test]
 fn flushed_batches_can_be_read() {
@@ -319,4 +320,36 @@ fn adopted_producers_are_known_after_a_restart() {
     dir.close().unwrap();
     let dir = open(&disk, &LogDirConfig::default()).unwrap();
     assert_eq!(dir.log(&tp(1)).unwrap().producer_states(), adopted);
+}
+
+#[test]
+fn a_replica_that_crashes_while_it_adopts_producers_has_them_or_adopts_them_again() {
+    for step in 0.. {
+        let disk = FaultyDisk::new(step);
+        let dir = open(&disk, &LogDirConfig::default()).unwrap();
+        let [leader, replica] = [0, 1].map(|partition| dir.create_log(tp(partition)).unwrap());
+        let producer = ProducerBatch { id: ProducerId(7), epoch: ProducerEpoch(0), base_sequence: 0 };
+        append(&leader, 3, 10, Some(producer));
+        replica.truncate_fully_and_start_at(Offset(3)).unwrap();
+        dir.flush().unwrap();
+        let producers = leader.producers_before(Offset(3));
+        disk.set_faults(Faults { crash_after: Some(step), ..Faults::default() });
+        let adopted = replica.adopt_producers(&producers).unwrap();
+        let is_flushed = dir.flush().is_ok();
+        disk.set_faults(Faults { crash_after: Some(0), ..Faults::default() });
+        drop((leader, replica, dir));
+        disk.restart();
+
+        let dir = open(&disk, &LogDirConfig::default()).unwrap();
+        let replica = dir.log(&tp(1)).unwrap();
+        if !is_flushed {
+            replica.adopt_producers(&producers);
+            dir.flush().unwrap();
+        }
+        assert_eq!(replica.producer_states(), adopted, "step {step}");
+        if is_flushed {
+            assert!(step > 0, "no crash was tried");
+            break;
+        }
+    }
 }
