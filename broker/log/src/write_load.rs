@@ -71,6 +71,9 @@ mod tests {
             (100, 1 << 20, 8, 890, false),
             (200, 1 << 20, 8, 890, true),
             (201, 0, 0, 890, false),
+            (300, 1 << 20, 8, 1_000 << 30, true),
+            (301, 1 << 20, 8, 985 << 30, true),
+            (302, 1 << 20, 8, 984 << 30, false),
         ] {
             let now = Duration::from_secs(second);
             write(&mut load, now, bytes, took_ms);
