@@ -287,3 +287,17 @@ impl Read for Upload<'_> {
         Ok(filled)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_announced_length_is_not_allocated() {
+        let (caller, _waiting) = oneshot::channel();
+        let body = ureq::Body::builder().limit(1 << 60).data("short");
+        assert_eq!(body.content_length(), Some(1 << 60));
+        let error = download(body, 1 << 60, &caller).unwrap_err();
+        assert_eq!(error.into_io().kind(), io::ErrorKind::UnexpectedEof);
+    }
+}
