@@ -52,8 +52,8 @@ def in_state(node: Node, name: str, state: str) -> Row:
     return found
 
 
-def send(node: Node, numbers: Iterable[int]) -> None:
-    node.run("produce", "-t", "in", stdin="".join(f'{{"n":{n}}}\n' for n in numbers))
+def send(node: Node, numbers: Iterable[int], *flags: str) -> None:
+    node.run("produce", "-t", "in", *flags, stdin="".join(f'{{"n":{n}}}\n' for n in numbers))
 
 
 def has_committed(node: Node, name: str, count: int) -> None:
@@ -119,6 +119,36 @@ def sink_without_progress(old: Node, pipeline: Row) -> Iterator[str]:
         new.stop()
 
 
+@contextmanager
+def sink_of_three_partitions(old: Node, pipeline: Row) -> Iterator[str]:
+    """Like `overtaken_sink`, but the new cluster first writes a partition that has not changed since the backup."""
+    old.apply(pipeline | {"topics": {"in": {"partitions": 3}}})
+    send(old, range(5), "-p0")
+    send(old, range(5, 8), "-p1")
+    has_committed(old, "p/out", 8)
+    back_up(old)
+    send(old, range(8, 12), "-p1")
+    send(old, range(12, 15), "-p2")
+    has_committed(old, "p/out", 15)
+    old.stop()
+    with restored(old) as new:
+        send(new, range(15, 20), "-p0")
+        new.run("pipeline", "resume", "p/out")
+        has_committed(new, "p/out", 5)
+        send(new, range(20, 25), "-p1")
+        reason = in_state(new, "p/out", "failed")["reason"]
+        assert "the old cluster wrote the offsets 3 to 6 of in-1" in reason, reason
+        new.run("pipeline", "pause", "p/out")
+        yield reason
+        send(new, range(25, 30), "-p2")
+        new.run("pipeline", "resume", "p/out")
+        has_committed(new, "p/out", 15)
+        new.stop()
+
+
+HISTORIES = (overtaken_sink, sink_without_progress, sink_of_three_partitions)
+
+
 def numbers_in(directory: Path) -> list[int]:
     return sorted(
         json.loads(line)["n"] for path in directory.rglob("*.jsonl") for line in path.read_text().splitlines()
@@ -126,7 +156,7 @@ def numbers_in(directory: Path) -> list[int]:
 
 
 def test_the_postgres_sink_skips_no_record_at_an_offset_that_the_old_cluster_wrote() -> None:
-    for history in (overtaken_sink, sink_without_progress):
+    for history in HISTORIES:
         with Postgres() as server, Node() as old:
             old.secret("postgres", server.PASSWORD)
             server.sql("CREATE TABLE t (n int)")
@@ -139,7 +169,7 @@ def test_the_postgres_sink_skips_no_record_at_an_offset_that_the_old_cluster_wro
 
 @not_in_gate
 def test_the_s3_sink_neither_skips_nor_replaces_objects_of_the_old_cluster() -> None:
-    for history in (overtaken_sink, sink_without_progress):
+    for history in HISTORIES:
         with Store() as store, Node() as old:
             old.secret("s3", store.SECRET_KEY)
             config = store.config("out") | {"format": "jsonl", "compression": "none", "roll_ms": 200}
@@ -150,8 +180,29 @@ def test_the_s3_sink_neither_skips_nor_replaces_objects_of_the_old_cluster() -> 
 
 
 @not_in_gate
+def test_an_s3_sink_ignores_the_progress_of_another_one_with_the_same_prefix() -> None:
+    with Store() as store, Node() as old:
+        old.secret("s3", store.SECRET_KEY)
+        config = store.config("out") | {"format": "jsonl", "compression": "none", "roll_ms": 200}
+        pipeline = sink("s3", config, store.grants())
+        pipeline["sinks"]["ahead"] = pipeline["sinks"]["out"]
+        old.apply(pipeline)
+        back_up(old)
+        old.run("pipeline", "pause", "p/out")
+        send(old, range(10))
+        has_committed(old, "p/ahead", 10)
+        with restored(old) as new:
+            send(new, range(10, 20))
+            new.run("pipeline", "resume", "p/out")
+            has_committed(new, "p/out", 10)
+            new.run("pipeline", "resume", "p/ahead")
+            assert "the offsets 0 to 9 of in-0" in in_state(new, "p/ahead", "failed")["reason"]
+        equal(list(range(20)), numbers_in(store.download("out")))
+
+
+@not_in_gate
 def test_the_file_sink_names_the_offsets_that_its_files_have() -> None:
-    for history in (overtaken_sink, sink_without_progress):
+    for history in HISTORIES:
         with tempfile.TemporaryDirectory() as directory, Node({"plugin.write.dirs": directory}) as old:
             out = Path(directory, "out")
             out.mkdir()
