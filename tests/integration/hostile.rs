@@ -235,15 +235,21 @@ fn a_search_by_timestamp_does_not_inflate_a_bomb() {
 fn many_bombs_are_decompressed_a_few_at_a_time() {
     let node = start();
     let mut client = WireClient::new(node.connect());
-    client.create_topic("compacted", &[("cleanup.policy", "compact"), LARGE_MESSAGES]);
+    // The batches of one partition would wait for each other anyway.
+    let topics: Vec<String> = (0..16).map(|index| format!("compacted-{index}")).collect();
+    for topic in &topics {
+        client.create_topic(topic, &[("cleanup.policy", "compact"), LARGE_MESSAGES]);
+    }
     std::thread::scope(|scope| {
-        for compression in [Compression::Gzip, Compression::Zstd].into_iter().cycle().take(16) {
+        for (topic, compression) in
+            topics.iter().zip([Compression::Gzip, Compression::Zstd].into_iter().cycle())
+        {
             // The last request waits for all others.
             let stream = node.connect();
             stream.set_read_timeout(Some(5 * PATIENCE)).expect("a timeout can be set");
             scope.spawn(move || {
                 let mut request =
-                    produce_request("compacted", 0, ACKS_ALL, batch_around(compression, &bomb(compression)));
+                    produce_request(topic, 0, ACKS_ALL, batch_around(compression, &bomb(compression)));
                 request.timeout_ms *= 10;
                 let response = WireClient::new(stream).call(&request, PRODUCE_BY_NAME);
                 let partition = &response.responses[0].partition_responses[0];
@@ -255,7 +261,7 @@ fn many_bombs_are_decompressed_a_few_at_a_time() {
             assert_eq!(client.produce(TOPIC, batch_of(&[value])).base_offset, i64::from(value));
         }
     });
-    assert_eq!(client.produce("compacted", batch_of(b"harmless")).base_offset, 0);
+    assert_eq!(client.produce(&topics[0], batch_of(b"harmless")).base_offset, 0);
     assert_unharmed(node);
 }
 
