@@ -68,7 +68,8 @@ test('a stage is completed, corrected and tried, and then writes what the trial 
   await complete(page, 'prog', 'program');
   await page.keyboard.insertText('select(.n > 0) | .n *= $bye');
 
-  await page.getByRole('list', { name: 'Problems' }).getByText('Line 11').waitFor();
+  // The half-typed line has had problems, too.
+  await page.getByRole('list', { name: 'Problems' }).filter({ hasText: '$bye' }).getByText('Line 11').waitFor();
   assert.match(await page.locator('.cm-line:has(.cm-lintRange-error)').innerText(), /program:/);
   await screenshots(page, 'editor-error');
   await editorOf(page).press('Backspace');

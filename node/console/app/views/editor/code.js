@@ -1,7 +1,7 @@
 // The text area of the editor: CodeMirror with YAML or a query, completion, and problems in place.
 import { Icon, Prose } from '../../ui.js';
 import * as cm from '../../vendor/codemirror.js';
-import { html, useEffect, useLayoutEffect, useRef } from '../../vendor/preact.js';
+import { html, useLayoutEffect, useRef } from '../../vendor/preact.js';
 import { isError, problemText } from './problems.js';
 
 /**
@@ -119,7 +119,7 @@ export function Code(props) {
     if (view && view.state.doc.toString() !== text)
       view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: text } });
   }, [text]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const view = editor.current;
     if (!view || !problems) return;
     /** @param {Api<'FileProblem'>} problem */
