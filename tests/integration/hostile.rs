@@ -240,16 +240,15 @@ fn many_bombs_are_decompressed_a_few_at_a_time() {
     for topic in &topics {
         client.create_topic(topic, &[("cleanup.policy", "compact"), LARGE_MESSAGES]);
     }
+    let bombs =
+        [Compression::Gzip, Compression::Zstd].map(|codec| (codec, batch_around(codec, &bomb(codec))));
     std::thread::scope(|scope| {
-        for (topic, compression) in
-            topics.iter().zip([Compression::Gzip, Compression::Zstd].into_iter().cycle())
-        {
+        for (topic, (compression, batch)) in topics.iter().zip(bombs.iter().cycle()) {
             // The last request waits for all others.
             let stream = node.connect();
             stream.set_read_timeout(Some(5 * PATIENCE)).expect("a timeout can be set");
             scope.spawn(move || {
-                let mut request =
-                    produce_request(topic, 0, ACKS_ALL, batch_around(compression, &bomb(compression)));
+                let mut request = produce_request(topic, 0, ACKS_ALL, batch.clone());
                 request.timeout_ms *= 10;
                 let response = WireClient::new(stream).call(&request, PRODUCE_BY_NAME);
                 let partition = &response.responses[0].partition_responses[0];
