@@ -7,6 +7,7 @@ import tempfile
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from mqtt import PASSWORD, Mosquitto, source
@@ -120,7 +121,7 @@ def sink_without_progress(old: Node, pipeline: Row) -> Iterator[str]:
 
 
 @contextmanager
-def sink_of_three_partitions(old: Node, pipeline: Row) -> Iterator[str]:
+def sink_of_three_partitions(stops_in: int, offsets: str, old: Node, pipeline: Row) -> Iterator[str]:
     """Like `overtaken_sink`, but the new cluster first writes a partition that has not changed since the backup."""
     old.apply(pipeline | {"topics": {"in": {"partitions": 3}}})
     send(old, range(5), "-p0")
@@ -135,18 +136,23 @@ def sink_of_three_partitions(old: Node, pipeline: Row) -> Iterator[str]:
         send(new, range(15, 20), "-p0")
         new.run("pipeline", "resume", "p/out")
         has_committed(new, "p/out", 5)
-        send(new, range(20, 25), "-p1")
+        send(new, range(20, 25), f"-p{stops_in}")
         reason = in_state(new, "p/out", "failed")["reason"]
-        assert "the old cluster wrote the offsets 3 to 6 of in-1" in reason, reason
+        assert f"the old cluster wrote the offsets {offsets} of in-{stops_in}" in reason, reason
         new.run("pipeline", "pause", "p/out")
         yield reason
-        send(new, range(25, 30), "-p2")
+        send(new, range(25, 30), "-p2" if stops_in == 1 else "-p1")
         new.run("pipeline", "resume", "p/out")
         has_committed(new, "p/out", 15)
         new.stop()
 
 
-HISTORIES = (overtaken_sink, sink_without_progress, sink_of_three_partitions)
+HISTORIES = (
+    overtaken_sink,
+    sink_without_progress,
+    partial(sink_of_three_partitions, 1, "3 to 6"),
+    partial(sink_of_three_partitions, 2, "0 to 2"),
+)
 
 
 def numbers_in(directory: Path) -> list[int]:
