@@ -51,6 +51,7 @@ impl PortFactory for LocalPorts {
                     self.0.node_id,
                 )),
                 changelog: request.changelog.clone(),
+                shares_state: request.changelog.is_some(),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
                 fetch_bytes_max: request.fetch_bytes_max,

@@ -76,6 +76,8 @@ pub struct PortConfig {
     pub topics: Vec<Arc<str>>,
     /// The changelog of a stage with state. Its replicas decide which broker gets a partition.
     pub changelog: Option<Arc<str>>,
+    /// True if partitions with the same number must go to one member, because they share a state.
+    pub shares_state: bool,
     pub skips: SkipReporter,
     /// True if a view without `on_error` must fail at a rejected record, and not leave it out.
     pub is_strict: bool,
@@ -98,6 +100,7 @@ impl PortConfig {
             is_sole: false,
             topics,
             changelog: None,
+            shares_state: false,
             skips: SkipReporter::default(),
             is_strict: false,
             fetch_bytes_max: None,

@@ -218,12 +218,21 @@ impl GroupClient {
         let topics: BTreeSet<String> =
             subscribers.iter().flat_map(|subscriber| subscriber.topics.iter().cloned()).gather();
         let described = self.describe(topics).await?;
-        let count = |topic: &str| described.counts.get(topic).copied();
+        // Both assignors keep equal numbers together if all topics seem to have as many partitions as the widest.
+        let widest = described.counts.values().copied().max().unwrap_or(0);
+        let count_min = if self.config.shares_state { widest } else { 0 };
+        let count = |topic: &str| described.counts.get(topic).map(|count| count_min.max(*count));
         let by_replicas = self.config.changelog.as_ref();
         let shares =
             by_replicas.and_then(|_| replica_assignor::assign(&subscribers, count, &described.replicas));
         let mut assignments = Vec::new();
-        for (member_id, partitions) in shares.unwrap_or_else(|| range_assignor::assign(&subscribers, count)) {
+        for (member_id, mut partitions) in
+            shares.unwrap_or_else(|| range_assignor::assign(&subscribers, count))
+        {
+            partitions.retain(|topic, numbers| {
+                numbers.retain(|number| described.counts.get(topic).is_some_and(|count| number < count));
+                !numbers.is_empty()
+            });
             assignments.push((member_id, encode_assignment(&partitions)?));
         }
         Ok((assignments, Some(described)))

@@ -34,6 +34,7 @@ impl PortFactory for KafkaPorts {
             // Without `changelog`, the group assigns ranges. The replicas of a changelog say nothing about workers.
             let config = PortConfig {
                 group_instance_id: Some(instance_id(&client_id, None, request.task, backend.own_id())),
+                shares_state: request.changelog.is_some(),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
                 fetch_bytes_max: request.fetch_bytes_max,
