@@ -57,6 +57,7 @@ pub use output::repartition::{
 };
 pub use shadow::{Shadow, ShadowSample, add_diff};
 pub(crate) use spec::COMMIT_INTERVAL_MAX;
+pub(crate) use spec::has_bit;
 pub use spec::{
     Deletes, KeyUse, Numbering, Numbers, OnError, PLUGINS_MAX, PieceUse, Previous, RetryPolicy, RunnerSpec,
     StagePlugin, StageSpec, TOPICS_MAX, plugin_principal,

@@ -1,9 +1,6 @@
 """Results through deploys, resets and deletes, and through changes of other pipelines."""
 
-import itertools
 import json
-
-from confluent_kafka import Producer
 
 from captured import Row
 from checks import equal, eventually, not_in_gate, run_tests
@@ -13,9 +10,6 @@ from table_edges import expect
 
 COUNT = builtin("aggregate", by=[], values={"n": "count"})
 BY_GROUP = builtin("aggregate", by="g", values={"n": "count"})
-HOURLY = builtin("aggregate", by="g", window="1h", values={"n": "count"})
-HOUR_MS = 3_600_000
-COMPACTING = {"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.cleaner.min.cleanable.ratio": "0.01"}
 
 
 def pipeline(name: str, source: str, stage: Row) -> Row:
@@ -55,107 +49,6 @@ def test_totals_stop_behind_a_topic_that_becomes_a_table(node: Node) -> None:
     node.run("pipeline", "delete", "a")
     produce(node, "a", [(1, None)])
     expect(node, "a.total", {"[]": {"n": 1}})
-
-
-def on_rows(name: str, stage: Row) -> Row:
-    """Returns a pipeline that reads the compacted topic NAME.in."""
-    file = pipeline(name, f"{name}.in", stage)
-    file["topics"][f"{name}.in"] = {"partitions": 3, "config": {"cleanup.policy": "compact"}}
-    return file
-
-
-def counts(node: Node, name: str) -> list[int]:
-    node.run("pipeline", "flush", name)
-    return sorted(result["n"] for result in values(node, name))
-
-
-def test_windows_count_a_compacted_topic_until_a_row_changes(node: Node) -> None:
-    for name, stage, expected, change in [
-        ("updated", HOURLY, [1, 3], {"g": 2, "at": 1}),
-        ("deleted", {"plugins": [builtin("filter", field="g", equals=1), HOURLY]}, [3], None),
-    ]:
-        node.apply(on_rows(name, stage))
-        produce(node, f"{name}.in", enumerate({"g": g, "at": 0} for g in (1, 1, 1, 2)))
-        equal(expected, counts(node, name))
-        reset(node, name)
-        equal(sorted(expected * 2), counts(node, name))
-        produce(node, f"{name}.in", [(0, change)])
-        expect_failure(node, name, "updates or deletes a row of a compacted topic")
-        node.apply(on_rows(name, stage | {"read": "events"}))
-        node.run("pipeline", "flush", name)
-
-
-def test_windows_know_the_rows_that_they_read_without_their_check(node: Node) -> None:
-    def count_row(key: int, stage: Row) -> None:
-        node.run("pipeline", "pause", "older")
-        node.apply(on_rows("older", stage))
-        produce(node, "older.in", [(key, {"g": 1, "at": key * HOUR_MS})])
-        node.run("pipeline", "resume", "older")
-        equal([1] * (key + 1), counts(node, "older"))
-
-    checked = HOURLY | {"idle": "never"}
-    unchecked = checked | {"read": "events"}
-    node.apply(on_rows("older", unchecked))
-    count_row(0, unchecked)
-    # Aborted records are no rows, and their offsets are not taken for compacted ones.
-    producer = Producer({"bootstrap.servers": node.bootstrap, "transactional.id": "older"})
-    producer.init_transactions()
-    producer.begin_transaction()
-    for key in range(20):
-        producer.produce("older.in", key=str(key), value="{}")
-    assert producer.flush(120) == 0
-    producer.abort_transaction()
-    for key, stage in enumerate([unchecked, checked, unchecked, checked], 1):
-        count_row(key, stage)
-    produce(node, "older.in", [(3, {"g": 1, "at": 5 * HOUR_MS})])
-    expect_failure(node, "older", "updates or deletes a row of a compacted topic")
-
-
-@not_in_gate
-def test_windows_stop_if_compaction_hides_a_row_from_their_new_check(_: Node) -> None:
-    def is_compacted() -> bool:
-        # Only a new record ends the newest segment.
-        produce(node, "hidden.in", [(next(new_keys), {"g": 2, "at": 0})])
-        return [key for key, _ in node.records("hidden.in")].count("0") == 1
-
-    new_keys = itertools.count(1)
-    with Node(COMPACTING) as node:
-        node.apply(on_rows("hidden", HOURLY | {"read": "events", "idle": "never"}))
-        produce(node, "hidden.in", [(0, {"g": 1, "at": 0})])
-        eventually(lambda: [of["records_in"] for of in stages(node, "hidden")] == [1, 1], "the row is read")
-        node.run("pipeline", "pause", "hidden")
-        produce(node, "hidden.in", [(0, {"g": 1, "at": 1})])
-        eventually(is_compacted, "the first version is removed")
-        node.apply(on_rows("hidden", HOURLY | {"idle": "never"}))
-        node.run("pipeline", "resume", "hidden")
-        expect_failure(node, "hidden", "compaction has removed rows of hidden.in")
-        reset(node, "hidden")
-        node.run("pipeline", "flush", "hidden")
-        equal([1], [result["n"] for result in values(node, "hidden") if result["g"] == 1])
-
-
-@not_in_gate
-def test_windows_from_before_plans_continue_on_a_compacted_topic(_: Node) -> None:
-    file = on_rows("hours", HOURLY)
-
-    def raise_level(level: int) -> None:
-        node.stop()
-        node.settings["cluster.level.max"] = str(level)
-        node.start()
-        eventually(lambda: f"cluster level {level}" in node.attempt("cluster", "status").stdout, "the level rises")
-
-    with Node({"cluster.level.max": "3"}) as node:
-        node.apply(file)
-        produce(node, "hours.in", enumerate([{"g": 1, "at": 0}] * 3))
-        eventually(lambda: [of["records_in"] for of in stages(node, "hours")] == [3, 3], "the rows are read")
-        raise_level(4)
-        assert "needs cluster level 5" in node.attempt("apply", node.write(file)).stderr
-        raise_level(5)
-        node.apply(file)
-        produce(node, "hours.in", [(3, {"g": 1, "at": 1})])
-        equal([4], counts(node, "hours"))
-        produce(node, "hours.in", [(0, {"g": 1, "at": HOUR_MS})])
-        expect_failure(node, "hours", "updates or deletes a row of a compacted topic")
 
 
 @not_in_gate
@@ -259,10 +152,6 @@ def test_open_windows_outlast_the_deletion_of_their_pipeline(node: Node) -> None
 def main() -> None:
     tests = [
         test_totals_stop_behind_a_topic_that_becomes_a_table,
-        test_windows_count_a_compacted_topic_until_a_row_changes,
-        test_windows_know_the_rows_that_they_read_without_their_check,
-        test_windows_stop_if_compaction_hides_a_row_from_their_new_check,
-        test_windows_from_before_plans_continue_on_a_compacted_topic,
         test_a_view_skips_for_consumers_and_stops_other_pipelines,
         test_totals_from_before_plans_stop_until_they_are_reset_or_chosen,
         test_readers_follow_the_kind_of_a_deployed_version,

@@ -2,8 +2,6 @@
 //!
 //! It remembers the group of each row. A row that is deleted, or that moves to another group, leaves a tombstone in its old
 //! one. All records of a row come from one partition, so each group sees them in their order.
-//!
-//! Before a plugin that can't take a row back, it only checks that no row changes.
 
 use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::description::{Description, GroupField, Groups, Keys, Kind};
@@ -20,9 +18,6 @@ struct Config {
     /// The fields of a group, as in `by` of builtin:aggregate. Default: each row is a group.
     #[schema(Option<Vec<serde_json::Value>>)]
     groups: Option<Vec<GroupField>>,
-    /// True passes new rows on unchanged, and stops at an update or a delete. Default: `false`.
-    #[serde(default)]
-    only_inserts: bool,
 }
 
 struct Regroup {
@@ -34,8 +29,6 @@ struct Regroup {
     groups: State<Bytes>,
     /// The number of equal rows without a key, by their hash.
     copies: State<u64>,
-    /// With `only_inserts`: the key of each row.
-    inserted: Option<State<Bytes>>,
 }
 
 #[describe]
@@ -66,15 +59,11 @@ impl Transform for Regroup {
             envelopes: Envelopes::new()?,
             groups: State::open("groups")?,
             copies: State::open("copies")?,
-            inserted: config.only_inserts.then(|| State::open("inserted")).transpose()?,
         })
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         let Change { envelope, mark, is_truncate, exists } = Change::of(&record, &self.envelopes);
-        if let Some(inserted) = &mut self.inserted {
-            return pass_insert(inserted, &record, exists, out);
-        }
         if is_truncate {
             return shuffle::output(&record, None, false, out.record(&record)).emit();
         }
@@ -149,25 +138,6 @@ impl Regroup {
         let values = parts.iter().map(value).collect::<Result<Vec<_>>>()?;
         Ok(format!("[{}]", values.join(",").trim_matches('"')).into_bytes())
     }
-}
-
-fn pass_insert(
-    inserted: &mut State<Bytes>,
-    record: &Record<'_>,
-    exists: bool,
-    out: &mut Output<'_>,
-) -> Result<()> {
-    if let Some(key) = record.key() {
-        if !exists || inserted.get(key)?.is_some() {
-            return Err(Error::stop(
-                "the record updates or deletes a row of a compacted topic, and this stage can't take the old row out of \
-                 its results: write `read: events` in the stage, to count each record",
-            ));
-        }
-        inserted.put(key, Bytes(Vec::new()))?;
-    }
-    out.keep(record);
-    Ok(())
 }
 
 fn send(record: &Record<'_>, row: &[u8], group: &[u8], exists: bool, out: &mut Output<'_>) -> Result<()> {

@@ -21,7 +21,8 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     // Records that got their own keys back must not stay in the partitions of their groups.
     let mut keys = KeyUse { is_always_hashed: stage.reading.is_regrouped, is_compacted, ..KeyUse::default() };
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
-    keys.checks_inserts = stage.reading.takes_only_inserts && stage.repartition == Some(Repartition::Writer);
+    keys.only_inserts = stage.reading.only_inserts;
+    keys.guards_old_totals = stage.checks_inserts() && feeds_old_totals(spec, stage, &mut BTreeSet::new());
     keys.is_planned = spec.plan.is_some();
     keys.fuses = keys.is_planned && spec.optimize.fuse;
     keys.commit_interval = commit_interval(spec, stage);
@@ -75,6 +76,16 @@ fn commit_interval(spec: &PipelineSpec, stage: &StageDefinition) -> Duration {
     } else {
         interval
     }
+}
+
+/// True if the rows that a part reads reach totals that release 0.3 has begun.
+fn feeds_old_totals<'a>(
+    spec: &'a PipelineSpec,
+    part: &'a StageDefinition,
+    seen: &mut BTreeSet<&'a str>,
+) -> bool {
+    spec.plan.as_ref().is_some_and(|plan| plan.has_old_totals(&part.name))
+        || (seen.insert(&part.name) && readers(spec, part).any(|reader| feeds_old_totals(spec, reader, seen)))
 }
 
 /// True if the rows that a part reads reach a sink that keeps them.

@@ -34,9 +34,10 @@ pub(super) use self::queries::PlannedQuery;
 pub use self::queries::{FoundColumns, Original, input_kind, known_columns};
 pub use self::shuffle::Shuffle;
 pub use self::upstream::{Upstream, upstream};
+use super::order::bits;
 use super::problem::Problems;
 use super::spec::PipelineSpec;
-use crate::stage::Deletes;
+use crate::stage::{Deletes, has_bit};
 
 /// The version of the rules by which a plan splits the stages of its file.
 const VERSION: u32 = 1;
@@ -74,6 +75,9 @@ struct Facts {
     compacted: BTreeSet<String>,
     /// The stages whose state was made of events.
     on_events: BTreeSet<String>,
+    /// The stages that have counted the rows of a compacted topic as events without a plan, and continue so behind a check.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    old_totals: BTreeSet<String>,
     /// The sinks that have run without a plan.
     old_sinks: BTreeSet<String>,
     /// By the names of their stages, which have no descriptions.
@@ -91,9 +95,9 @@ struct PartPlan {
     deletes: Vec<Deletes>,
     deletes_behind_compaction: bool,
     is_regrouped: bool,
-    /// See [`Reading::takes_only_inserts`]. It needs cluster level 5.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    takes_only_inserts: bool,
+    /// The inputs in which it stops at an update or a delete. They need cluster level 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    only_inserts: BTreeSet<String>,
     writes: Edge,
     /// Only in earlier plans, and without effect.
     #[serde(default, skip_serializing)]
@@ -128,11 +132,21 @@ pub struct Reading {
     pub(super) changes_keys: bool,
     /// True if the rows of a table are brought to the partitions of their groups.
     pub is_regrouped: bool,
-    /// True if it reads the rows of a compacted topic as events, and so stops at an update or a delete.
-    pub takes_only_inserts: bool,
+    /// A bit for each input whose rows it takes as events, so that it stops at an update or a delete.
+    pub(super) only_inserts: u64,
 }
 
 impl super::StageDefinition {
+    /// True if the host remembers the keys of one of its inputs, to stop at an update or a delete.
+    pub fn checks_inserts(&self) -> bool {
+        self.reading.only_inserts != 0
+    }
+
+    pub fn takes_only_inserts(&self, topic: &str) -> bool {
+        let at = self.from.iter().position(|(input, _)| input == topic);
+        at.is_some_and(|at| has_bit(self.reading.only_inserts, at))
+    }
+
     /// True if it treats its input as the rows of a table.
     pub fn reads_rows(&self) -> bool {
         self.reading.is_regrouped
@@ -157,6 +171,9 @@ impl super::StageDefinition {
     pub fn state_grows_with(&self) -> Option<&str> {
         if let Some(piece) = &self.piece {
             return piece.get().grows_with.as_deref();
+        }
+        if self.checks_inserts() {
+            return Some("rows");
         }
         let plugin = self.descriptions().find(|plugin| plugin.has_state)?;
         if self.reading.is_regrouped || plugin.looks_up.is_some() {
@@ -230,8 +247,15 @@ impl Plan {
         self.parts.get(part).is_some_and(|part| part.is_regrouped)
     }
 
-    pub(super) fn takes_only_inserts(&self, part: &str) -> bool {
-        self.parts.get(part).is_some_and(|part| part.takes_only_inserts)
+    /// Returns [`Reading::only_inserts`] of a stage that is not split yet.
+    pub(super) fn only_inserts(&self, stage: &super::StageDefinition) -> u64 {
+        let Some(part) = self.parts.get(&stage.name) else { return 0 };
+        bits(stage.from.iter().map(|(topic, _)| part.only_inserts.contains(topic)))
+    }
+
+    /// True if a stage continues totals in which release 0.3 has counted rows as events.
+    pub fn has_old_totals(&self, part: &str) -> bool {
+        self.facts.old_totals.contains(part)
     }
 
     pub(super) fn planned_query(&self, part: &str) -> Option<&PlannedQuery> {
@@ -283,7 +307,7 @@ impl Plan {
         self.parts.values().zip(self.facts.descriptions.values()).any(|(part, plugins)| {
             let mut steps = part.deletes.iter().zip(plugins);
             part.is_regrouped
-                || part.takes_only_inserts
+                || !part.only_inserts.is_empty()
                 || steps.any(|(deletes, plugin)| *deletes != Deletes::Ignored && !plugin.keeps_records)
         })
     }

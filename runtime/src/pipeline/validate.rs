@@ -275,7 +275,7 @@ fn check_state(stage: &StageDefinition, plugins: &[StagePlugin], problems: &mut 
     }
     let with_state: Vec<&str> =
         plugins.iter().filter(|link| link.plugin.has_state()).map(|link| link.name.as_str()).collect();
-    if with_state.is_empty() && stage.standby > 0 {
+    if with_state.is_empty() && !stage.checks_inserts() && stage.standby > 0 {
         let message = format!("no plugin of stage {:?} keeps state, so it has no standbys", stage.name);
         problems.warning(stage.place, message, Some("delete \"standby\"".to_owned()));
     }
@@ -404,7 +404,7 @@ fn check_configs(
     for (definition, stage) in stages {
         let what = part_name(definition.runner, stage.position);
         let mut kinds = BTreeMap::new();
-        let mut is_slow = definition.reading.is_regrouped || definition.reading.takes_only_inserts;
+        let mut is_slow = definition.reading.is_regrouped;
         let canary = stage.canary.iter().map(|canary| (&canary.plugin, &definition.plugins[canary.index]));
         for (plugin, used) in stage.plugins.iter().zip(&definition.plugins).chain(canary) {
             let started = async {

@@ -16,7 +16,7 @@ use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
 use crate::partitioner::{Partitioner, fnv1a};
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
-use crate::state::{CopiedRows, KeyCheck, KeysFrom, StageTable, StateBackend};
+use crate::state::{CopiedRows, InsertCheck, KeyCheck, KeysFrom, StageTable, StateBackend};
 use crate::time::StageTime;
 
 /// The most topics that a stage may read, and the most that it may write.
@@ -162,8 +162,10 @@ pub struct KeyUse {
     pub is_compacted: bool,
     /// True for the shuffle of a table: an output without a key goes to all partitions.
     pub broadcasts: bool,
-    /// True if its first plugin stores the key of each record, to stop at an update.
-    pub checks_inserts: bool,
+    /// A bit for each input whose keys the host stores, to stop at an update or a delete.
+    pub only_inserts: u64,
+    /// True if that check protects totals that were begun without it.
+    pub guards_old_totals: bool,
     /// Set if it may commit in the transactions of the stage before it: the id of the chain's first stage.
     pub follows: Option<u32>,
     /// False for a stage that release 0.3 has applied.
@@ -202,7 +204,7 @@ pub struct PieceUse {
     pub(crate) needs_outputs: bool,
 }
 
-pub(super) fn has_bit(plugins: u64, index: usize) -> bool {
+pub(crate) fn has_bit(plugins: u64, index: usize) -> bool {
     index < u64::BITS as usize && plugins & (1 << index) != 0
 }
 
@@ -354,8 +356,13 @@ impl StageSpec {
         }
     }
 
-    /// True if one of the plugins keeps state.
+    /// True if it has a changelog.
     pub fn has_state(&self) -> bool {
+        self.has_plugin_state() || self.keys.only_inserts != 0
+    }
+
+    /// True if one of the plugins keeps state. All inputs then need the same number of partitions.
+    pub fn has_plugin_state(&self) -> bool {
         self.runner.is_none()
             && self.position == Position::Stream
             && self.plugins.iter().any(|plugin| plugin.plugin.has_state())
@@ -378,6 +385,13 @@ impl StageSpec {
         check.is_before_shuffle = self.to.iter().any(|topic| topic.starts_with(REPARTITION_PREFIX));
         check.refuses_merged_keys = self.keys.is_planned && keys_from == KeysFrom::Plugin;
         check
+    }
+
+    /// Creates a check for each input from which the stage takes only inserts.
+    pub(super) fn insert_checks(&self, backend: &StateBackend, clock: &SharedClock) -> Vec<InsertCheck> {
+        let inputs = self.from.iter().enumerate().filter(|(at, _)| has_bit(self.keys.only_inserts, *at));
+        let inputs = inputs.map(|(_, topic)| Changelog { topic: Arc::clone(topic), ..self.changelog() });
+        inputs.map(|input| InsertCheck::new(backend, clock, input, self.keys.guards_old_totals)).collect()
     }
 
     fn principal(&self, plugin: Option<&StagePlugin>) -> String {

@@ -27,7 +27,7 @@ use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginError,
     PluginLog, PluginLogs, PluginMetrics, PluginUsage,
 };
-use crate::state::{KeyCheck, RowOrder, StageStates, StateBackend};
+use crate::state::{InsertCheck, KeyCheck, RowOrder, StageStates, StateBackend};
 
 /// The state of a stage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -163,6 +163,7 @@ pub(crate) struct StageShared {
     pub(crate) event_time: Option<EventTime>,
     /// Set together with `states`.
     pub(crate) key_check: Option<Arc<KeyCheck>>,
+    pub(crate) insert_checks: Vec<InsertCheck>,
     pub(crate) row_order: Option<Arc<RowOrder>>,
     /// Reads the originals of a narrow shuffle, and has the node's budget.
     pub(super) backend: Option<StateBackend>,
@@ -226,6 +227,7 @@ impl StageShared {
             states: None,
             event_time: None,
             key_check: None,
+            insert_checks: Vec::new(),
             row_order: None,
             backend: None,
             status: Mutex::new(status),
@@ -240,7 +242,7 @@ impl StageShared {
         Self::new(spec, &metrics, Arc::clone(clock), mpsc::channel(1).0, logs, environment)
     }
 
-    /// Lets the stage keep state, if one of its plugins does so.
+    /// Lets the stage keep state, if it needs any.
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
         let order = |rows| Arc::new(RowOrder::new(backend.clone(), self.spec.changelog(), rows));
         self.row_order = self.spec.keys.copied_rows.map(order);
@@ -250,6 +252,7 @@ impl StageShared {
             check.offsets =
                 self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
             self.key_check = Some(Arc::new(check));
+            self.insert_checks = self.spec.insert_checks(backend, &self.clock);
             let (backend, clock) = (backend.clone(), Arc::clone(&self.clock));
             let states = StageStates::new(backend, clock, self.spec.changelog(), self.spec.tables.clone());
             self.states = Some(Arc::new(states));
@@ -475,6 +478,7 @@ impl StageShared {
         let (mut warnings, refuted_warnings) = self.warnings.list(&deployment.plugins);
         warnings.extend(deployment.plugins.iter().filter_map(|plugin| self.call_warning(plugin)));
         warnings.extend(self.key_check.as_ref().and_then(|check| check.warning()));
+        warnings.extend(self.insert_checks.iter().filter_map(InsertCheck::warning));
         warnings.extend(self.states.as_ref().and_then(|states| states.warning()));
         warnings
             .extend(self.prefixes.cpu_warning(self.clock.monotonic()).filter(|_| !self.usages.is_empty()));

@@ -391,7 +391,7 @@ impl<'a> Session<'a> {
         if let Some(states) = &self.shared.states
             && !assigned.is_empty()
         {
-            check_partitions(states, &self.topology, &assigned)?;
+            check_partitions(&self.shared.spec, states, &self.topology, &assigned)?;
             assigned.iter().for_each(|partition| self.port.seek(partition, SeekTo::Paused));
             // The partitions are read again from their committed offsets.
             fetched.clear();

@@ -117,8 +117,7 @@ impl KeyCheck {
     pub(crate) async fn check(&self, input: &InputBatch, call: &StateChanges) -> Result<(), String> {
         let stage = call.changelog();
         let Some(partitions @ 2..) = self.backend.placement.partitions(&stage.topic) else { return Ok(()) };
-        // Two readers of one partition need two names.
-        let reader = Changelog { stage: format!("{}{TABLE_SEPARATOR}", stage.stage), ..stage.clone() };
+        let reader = reader_beside(stage);
         for table in &self.tables {
             if call.looked_up(&table.name).next().is_none() {
                 continue;
@@ -136,6 +135,14 @@ impl KeyCheck {
             self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");
         }
         self.check_input(input, call, &reader, partitions).await
+    }
+
+    /// Does the same for the keys that the host stores for one input, which may have fewer partitions than the state.
+    pub(super) async fn check_rows(&self, input: &InputBatch, keys: &StateChanges) -> Result<(), String> {
+        let Some(partitions @ 2..) = self.backend.placement.partitions(&input.topic) else { return Ok(()) };
+        // Such an input can grow without outgrowing the state.
+        self.surveys.lock().await.retain(|_, survey| survey.sample.partitions == partitions);
+        self.check_input(input, keys, &reader_beside(keys.changelog()), partitions).await
     }
 
     async fn check_input(
@@ -277,6 +284,11 @@ impl KeyCheck {
             describe(key, other.partition, &table.topic, partitions),
         )
     }
+}
+
+/// Two readers of one partition need two names.
+fn reader_beside(stage: &Changelog) -> Changelog {
+    Changelog { stage: format!("{}{TABLE_SEPARATOR}", stage.stage), ..stage.clone() }
 }
 
 /// Returns the place of a key for a message, with the partitioner that explains it.

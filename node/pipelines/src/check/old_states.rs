@@ -10,7 +10,7 @@ use crate::offsets::has_records;
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::{change_history, state_id};
 use crate::stored::parts::{Flow, Part};
-use crate::stored::read_document;
+use crate::stored::{find_spec, read_document};
 
 impl Checker {
     /// Call it before the topics of `spec` are created.
@@ -22,6 +22,7 @@ impl Checker {
         let snapshot = self.node.snapshot();
         let cluster = self.node.cluster(RESET_CLIENT_ID);
         let before = read_document(&snapshot, &spec.name).ok();
+        let applied = find_spec(&snapshot, &spec.name).map(|applied| applied.stages).unwrap_or_default();
         for stage in &spec.stages {
             let Some(id) = state_id(&snapshot, &spec.name, stage).filter(|_| stage.piece.is_none()) else {
                 continue;
@@ -32,7 +33,11 @@ impl Checker {
                     && writer.descriptions().any(|plugin| plugin.has_state)
                     && state_id(&snapshot, &spec.name, writer).is_none()
             };
-            let is_of_events = stage.reading.is_regrouped && spec.stages.iter().any(is_new_shuffle);
+            // So has a shuffle that checks inserts, which is why its stage is noted before it reads a table.
+            let checks_inserts =
+                |writer: &StageDefinition| writer.repartitions_for(stage) && writer.checks_inserts();
+            let is_of_events = (stage.reading.is_regrouped && spec.stages.iter().any(is_new_shuffle))
+                || spec.stages.iter().chain(&applied).any(checks_inserts);
             let mut topics = vec![stage.stored_name(&spec.name).changelog()];
             topics.extend(stage.repartition_topic().map(str::to_owned));
             let has_other_groups = spec.plan.as_ref().is_some_and(|plan| plan.computes_table(&stage.name))

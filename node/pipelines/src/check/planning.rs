@@ -107,7 +107,7 @@ impl Checker {
 }
 
 fn check_inserts(spec: &PipelineSpec, level: i32, remedy: &str) -> Result<(), Vec<Problem>> {
-    let stage = spec.stages.iter().find(|stage| stage.reading.takes_only_inserts);
+    let stage = spec.stages.iter().find(|stage| stage.checks_inserts());
     let Some(stage) = stage.filter(|_| level < INSERTS_LEVEL) else { return Ok(()) };
     let message = format!(
         "stage {:?} needs cluster level {INSERTS_LEVEL} to read a compacted topic, and the cluster has level {level}",

@@ -78,7 +78,7 @@ pub(super) fn has_state(stage: &StageDefinition, checked: Option<&Pipeline>) -> 
     if let Some(checked) = checked {
         return checked.stages.iter().any(|of| of.name == stage.name && of.has_state());
     }
-    stage.descriptions().any(|plugin| plugin.has_state)
+    stage.checks_inserts() || stage.descriptions().any(|plugin| plugin.has_state)
 }
 
 /// True if only the compiled plugins of a stage can show whether it has state.

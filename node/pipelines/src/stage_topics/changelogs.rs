@@ -188,8 +188,12 @@ pub(crate) fn check_changelog(
         snapshot.partition_count(topic).or_else(definition)
     };
     let mut counts = stage.from.iter().filter_map(|topic| Some((topic, count(topic)?)));
-    let Some((first, partitions)) = counts.next() else { return Ok(None) };
-    if let Some((topic, other)) = counts.find(|(_, other)| *other != partitions) {
+    let Some((first, mut partitions)) = counts.next() else { return Ok(None) };
+    if !stage.has_plugin_state() {
+        // The host's own state keeps the topics apart, so it only needs room for the widest.
+        let others = counts.map(|(_, count)| count).chain(snapshot.partition_count(&changelog));
+        partitions = others.fold(partitions, i32::max);
+    } else if let Some((topic, other)) = counts.find(|(_, other)| *other != partitions) {
         let message = format!(
             "stage {name:?} has state, but the topics that it reads have different numbers of partitions: \
              {first} has {partitions}, {topic} has {other}"
@@ -233,7 +237,7 @@ pub(crate) async fn delete_state(
 ) -> Result<(), TopicError> {
     let (snapshot, name) = (node.snapshot(), stage.stored_name(pipeline).changelog());
     let Some(before) = snapshot.topic(&name) else { return Ok(()) };
-    let input = stage.from.first().and_then(|(topic, _)| snapshot.partition_count(topic));
+    let input = stage.from.iter().filter_map(|(topic, _)| snapshot.partition_count(topic)).max();
     let partitions = input.unwrap_or(before.partitions);
     node.topics.delete(&name).await?;
     node.topics.ensure(&name, Some(partitions), config()).await.map(drop)

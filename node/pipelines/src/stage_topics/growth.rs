@@ -181,6 +181,7 @@ pub fn grows_with_input(snapshot: &Snapshot, pipeline: &str, stage: &str) -> boo
 fn only_reads_tables(stage: &StageDefinition) -> bool {
     // Only one plugin of a stage can have state.
     stage.descriptions().any(|plugin| plugin.looks_up.is_some())
+        && !stage.checks_inserts()
         && !stage.tables.iter().any(|table| table.is_partitioned)
 }
 

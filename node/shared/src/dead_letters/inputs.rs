@@ -4,7 +4,7 @@
 use millstream_pipelines::backend::Snapshot;
 use millstream_pipelines::dead_letters::{Error, Letter};
 use millstream_pipelines::{FormerInput, old_letters};
-use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Repartition, StageDefinition};
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, StageDefinition};
 
 /// A topic that a stage, a sink or an ingest with the dead letter topic reads.
 #[derive(Debug, Clone, Hash)]
@@ -206,9 +206,7 @@ pub fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
             topic: topic.clone(),
             sources: sources.clone(),
             has_rows: stage.reads_rows(),
-            // The check runs before the shuffle, so a letter can still return to the repartition topic.
-            checks_inserts: stage.reading.takes_only_inserts
-                && stage.repartition == Some(Repartition::Writer),
+            checks_inserts: stage.takes_only_inserts(topic),
             writer: Some(Writer::Caller),
             is_own: true,
             trust: Trust::Full,

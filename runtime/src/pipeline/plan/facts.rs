@@ -1,6 +1,6 @@
 //! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_description::{Description, Takes};
@@ -16,7 +16,7 @@ use super::edge::{Edge, may_drop};
 use super::lost_order::check_lost_order;
 use super::optional_state::remove_impossible_state;
 use super::outdated::{missing_deletes, outdated_stages};
-use super::planner::{decide, kinds, writes};
+use super::planner::{continued_totals, decide, kinds, writes};
 use super::queries::{check_compacted_results, plan_queries};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::{Facts, Plan, VERSION};
@@ -77,6 +77,7 @@ pub fn make_plan(
     facts.found.extend(found);
     plan_queries(spec, world.others, &mut facts, &mut problems);
     check_compacted_results(spec, &facts, config_of, &mut problems);
+    facts.old_totals = continued_totals(spec, &facts, &old_totals(spec, world.others));
     hash_new_keys(spec, world.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);
     // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
@@ -181,6 +182,19 @@ pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &
             .extend(spec.stages.iter().filter(|part| continues(part, old)).map(|part| part.name.clone()));
     }
     facts
+}
+
+/// Returns the stages of a file whose states have been made of events since before there were plans.
+fn old_totals(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let Some(applied) = all.iter().find(|other| other.name == spec.name) else { return names };
+    for old in applied.stages.iter().filter(|old| adds_events(old)) {
+        if applied.plan.as_ref().is_none_or(|plan| plan.has_old_totals(&old.name)) {
+            names
+                .extend(spec.stages.iter().filter(|part| continues(part, old)).map(|part| part.name.clone()));
+        }
+    }
+    names
 }
 
 /// True if the results of a planned stage are right only on events.
@@ -327,7 +341,7 @@ pub(in super::super) async fn check_description(
             || pairs.any(|(new, old)| {
                 new.deletes != old.deletes
                     || new.is_regrouped != old.is_regrouped
-                    || new.takes_only_inserts != old.takes_only_inserts
+                    || new.only_inserts != old.only_inserts
             })
         {
             return refusal("treats tables in another way than the one that was applied", APPLY);

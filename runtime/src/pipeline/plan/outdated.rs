@@ -77,8 +77,12 @@ fn compare(
     let mut found = BTreeMap::new();
     for part in spec.stages.iter().filter(|part| part.runner.is_none()) {
         let Some(new) = parts.get(&part.name).or(parts.get(part.name_in_file())) else { continue };
+        let lacks_check = part
+            .from
+            .iter()
+            .any(|(topic, _)| new.only_inserts.contains(topic) && !part.takes_only_inserts(topic));
         let misreads = new.is_regrouped != part.reading.is_regrouped
-            || (new.takes_only_inserts && !part.reading.takes_only_inserts)
+            || lacks_check
             || part.plugins.iter().any(is_refused);
         let fault = match (misreads, part.reading.is_regrouped) {
             _ if part.piece.is_some() && part.from.iter().any(|(_, place)| has_error(*place)) => {

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use millstream_base::gather::Gather as _;
 use millstream_description::{Description, Groups, Keys, Kind, Takes};
 
+pub(super) use self::inserts::continued_totals;
+use self::inserts::{Checks, find_checks};
 pub(super) use self::sql::query_input;
 use super::super::problem::Problems;
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition, builtin_of};
@@ -23,6 +25,9 @@ struct Planner<'a> {
     spec: &'a PipelineSpec,
     facts: &'a Facts,
     parts: BTreeMap<String, PartPlan>,
+    checks: Checks,
+    /// The stages that were refused because they would take updates as new records.
+    lacks_events: BTreeSet<String>,
     problems: &'a mut Problems,
 }
 
@@ -32,10 +37,8 @@ pub(super) fn decide(
     problems: &mut Problems,
 ) -> BTreeMap<String, PartPlan> {
     let facts = with_stated_tables(spec, facts);
-    let mut planner = Planner { spec, facts: &facts, parts: BTreeMap::new(), problems };
-    for part in &spec.stages {
-        planner.output_of(part);
-    }
+    let mut planner = Planner { checks: find_checks(spec, &facts), ..Planner::new(spec, &facts, problems) };
+    planner.plan_all();
     planner.parts
 }
 
@@ -58,7 +61,8 @@ pub(super) fn kinds(
     facts: &Facts,
     parts: &BTreeMap<String, PartPlan>,
 ) -> BTreeMap<String, Kind> {
-    let mut planner = Planner { spec, facts, parts: parts.clone(), problems: &mut Problems::new("") };
+    let mut ignored = Problems::new("");
+    let mut planner = Planner { parts: parts.clone(), ..Planner::new(spec, facts, &mut ignored) };
     let topics = spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to));
     topics.filter_map(|(topic, _)| Some((topic.clone(), planner.topic(topic).kind?))).gather()
 }
@@ -89,6 +93,23 @@ fn sink_keeps_rows(sink: &Description, edge: &Edge) -> bool {
 }
 
 impl<'a> Planner<'a> {
+    fn new(spec: &'a PipelineSpec, facts: &'a Facts, problems: &'a mut Problems) -> Self {
+        Self {
+            spec,
+            facts,
+            parts: BTreeMap::new(),
+            checks: Checks::new(),
+            lacks_events: BTreeSet::new(),
+            problems,
+        }
+    }
+
+    fn plan_all(&mut self) {
+        for part in &self.spec.stages {
+            self.output_of(part);
+        }
+    }
+
     fn plugins_of(&self, part: &StageDefinition) -> &'a [Description] {
         self.facts.descriptions.get(&part.name).map_or(&[], Vec::as_slice)
     }
@@ -166,7 +187,7 @@ impl<'a> Planner<'a> {
         let versions = self.plugins_of(part).iter().find_map(|plugin| plugin.versions_of.as_ref());
         let mut edges = Vec::new();
         for (topic, place) in inputs {
-            let edge = self.topic(topic);
+            let edge = self.checked_input(part, topic);
             if versions != Some(topic) {
                 edges.push(edge);
             } else if edge.is_compacted && part.reading.stated.is_none() {
@@ -209,11 +230,7 @@ impl<'a> Planner<'a> {
             self.problems.error(part.place, message, Some("put them into two stages".to_owned()));
         }
         let mut edge = self.input_of(part);
-        let mut plan =
-            PartPlan { takes_only_inserts: self.takes_only_inserts(part, &edge), ..PartPlan::default() };
-        if plan.takes_only_inserts {
-            edge = edge.stated(Kind::Events, String::new());
-        }
+        let mut plan = PartPlan { only_inserts: self.report_checks(part), ..PartPlan::default() };
         for (at, (used, plugin)) in part.plugins.iter().zip(self.plugins_of(part)).enumerate() {
             let who = format!("plugin {:?} of {}", used.name, self.label(part));
             let mut deletes = Deletes::Ignored;
@@ -293,10 +310,11 @@ impl<'a> Planner<'a> {
         Edge { kind: Some(Kind::Updates), dropped_by: Some(stage), cause, ..edge }
     }
 
-    /// A stage that has counted a captured table as events continues so: it is right until it stops at a change.
+    /// A stage that has counted rows as events continues so if it notices each change: it is right until it stops at one.
     fn regroups(&self, part: &StageDefinition, plugin: &Description, edge: &Edge) -> bool {
-        let continues =
-            edge.is_marked && part.reading.stated.is_none() && self.facts.on_events.contains(&part.name);
+        let has_counted_captured = edge.is_marked && self.facts.on_events.contains(&part.name);
+        let continues = part.reading.stated.is_none()
+            && (has_counted_captured || self.facts.old_totals.contains(&part.name));
         let has_groups =
             matches!(plugin.groups, Some(Groups::Key | Groups::Fields(_) | Groups::Tables { .. }));
         edge.is_table() && plugin.takes == Takes::Rows && has_groups && !continues
@@ -419,6 +437,7 @@ impl<'a> Planner<'a> {
                 .to_owned(),
         };
         if !edge.is_marked || part.reading.stated.is_some() {
+            self.lacks_events.insert(part.name.clone());
             self.problems.error(used.place, message, Some(remedy));
         } else if plugin.takes == Takes::Rows && !edge.is_table() {
             self.problems.warning(used.place, message, Some(remedy));

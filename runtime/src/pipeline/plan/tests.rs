@@ -44,7 +44,7 @@ fn check(parts: &str, expected: &str) {
             part.deletes.iter().filter(|of| **of != Deletes::Ignored).map(|of| format!("{name} {of:?}")),
         );
         found.extend(part.is_regrouped.then(|| format!("{name} regroups")));
-        found.extend(part.takes_only_inserts.then(|| format!("{name} takes inserts")));
+        found.extend(part.only_inserts.iter().map(|topic| format!("{name} checks {topic}")));
     }
     found.extend(problems.list.iter().map(|problem| format!("{:?}", problem.severity)));
     assert_eq!(found.join(", "), expected, "{:?}", problems.list);
@@ -57,13 +57,15 @@ fn totals_regroup_a_table_or_refuse_it() {
         ("from: in, read: table, plugin: sum", "s regroups"),
         ("from: rows, read: events, plugin: sum", ""),
         ("from: rows, plugins: [drop, sum]", "s Checked, s regroups"),
-        ("from: rows, plugins: [move, sum]", "s takes inserts, Warning"),
+        ("from: rows, plugins: [move, sum]", "s checks rows, Warning"),
         ("from: rows, read: table, plugins: [move, sum]", "Error"),
-        ("from: [rows, in], plugin: sum", "Error"),
-        ("from: rows, time: at, plugin: sum", "s takes inserts, Warning"),
+        ("from: [rows, in], plugin: sum", "s checks rows, Warning"),
+        ("from: [rows, in], read: table, plugin: sum", "Error"),
+        ("from: rows, time: at, plugin: sum", "s checks rows, Warning"),
         ("from: rows, read: table, time: at, plugin: sum", "Error"),
-        ("from: rows, plugin: window", "Error"),
-        ("from: rows, by: a, plugin: window", "s takes inserts, Warning"),
+        ("from: rows, plugin: window", "s checks rows, Warning"),
+        ("from: rows, read: table, plugin: window", "Error"),
+        ("from: rows, by: a, plugin: window", "s checks rows, Warning"),
         ("from: rows, read: table, by: a, plugin: window", "Error"),
         ("from: rows, plugin: tally", "Warning"),
         ("from: rows, read: table, plugin: tally", "Error"),
@@ -110,20 +112,41 @@ fn rows_are_deleted_only_for_readers_that_keep_them() {
 }
 
 #[test]
+fn inserts_are_checked_where_keys_last_identify_their_rows() {
+    for (before, expected) in [
+        ("a: {from: rows, to: x}", "w checks x, Warning"),
+        ("a: {from: rows, plugin: drop, to: x}", "a checks rows, Warning"),
+        ("a: {from: rows, to: y}, b: {from: y, plugin: move, to: x}", "b checks y, Warning"),
+        ("a: {from: rows, to: x}, b: {from: in, to: x}", "a checks rows, Warning"),
+        // Other readers of the table still get its changes.
+        (
+            "a: {from: rows, plugin: drop, to: x}, b: {from: x, plugin: sum, to: y}",
+            "a Checked, b regroups, w checks x, Warning",
+        ),
+        ("a: {from: rows, read: table, to: x}", "Error"),
+        ("a: {from: in, plugin: sum, to: rows}, b: {from: rows, to: x}", "Error"),
+        ("a: {from: rows, plugin: drop, delivery: at-least-once, to: x}", "Error"),
+    ] {
+        check(&format!("stages: {{{before}, w: {{from: x, plugin: window, to: out}}}}"), expected);
+    }
+}
+
+#[test]
 fn events_that_are_made_of_changes_count_only_on_purpose() {
-    for (read, expected) in [("", "Warning, Error"), ("read: events,", "")] {
-        check(
-            &format!(
-                "stages: {{a: {{from: rows, {read} plugin: pair, to: x}}, b: {{from: x, plugin: sum, to: y}}}}"
-            ),
-            expected,
-        );
+    for (input, expected) in [
+        ("from: sums", "Warning, Error"),
+        ("from: sums, read: events", ""),
+        ("from: rows", "a checks rows, Warning"),
+        ("from: rows, read: events", ""),
+    ] {
+        let stages = format!("a: {{{input}, plugin: pair, to: x}}, b: {{from: x, plugin: sum, to: y}}");
+        check(&format!("stages: {{s: {{from: in, plugin: sum, to: sums}}, {stages}}}"), expected);
     }
 }
 
 #[test]
 fn events_stay_events_behind_a_look_up_in_the_versions_of_a_table() {
-    for (from, expected) in [("paid", ""), ("rows", "Warning, Error")] {
+    for (from, expected) in [("paid", ""), ("rows", "s checks rows, Warning")] {
         let stages = format!(
             "s: {{from: [{from}, rates], plugin: as_of, to: mid}}, t: {{from: mid, plugin: sum, to: out}}"
         );

@@ -18,7 +18,7 @@ use serde_json::{Value as Json, json};
 
 use super::super::fields::strings;
 use super::super::node::{Node, Value};
-use super::super::plan::Step;
+use super::super::plan::{Reading, Step};
 use super::super::problem::{Place, Problems, did_you_mean};
 use super::builtin::builtin_of;
 use super::planning::Planning;
@@ -117,7 +117,7 @@ impl Splitter<'_> {
                 Planning::Release0_3 => {}
                 Planning::Planned(plan) => {
                     stage.reading.is_regrouped = plan.is_regrouped(&stage.name);
-                    stage.reading.takes_only_inserts = plan.takes_only_inserts(&stage.name);
+                    stage.reading.only_inserts = plan.only_inserts(&stage);
                 }
             }
             self.writing(&stage, by, problems)
@@ -238,14 +238,13 @@ impl Splitter<'_> {
         let name = if has_state { REGROUP } else { REKEY }.to_owned();
         let rekey =
             PluginUse { name, place, config: Some(rekey), step: Step { description, ..Step::default() } };
-        let check = stage.reading.takes_only_inserts.then(|| insert_check(place));
-        let plugins = check.into_iter().chain(stage.plugins.drain(..plugins)).chain([rekey]).collect();
+        let plugins = stage.plugins.drain(..plugins).chain([rekey]).collect();
         let topic = (repartition_topic(self.pipeline, &stage.name), place);
         let writer = StageDefinition {
             name: format!("{}{SUFFIX}", stage.name),
             plugins,
             tables,
-            standby: if has_state || stage.reading.takes_only_inserts { stage.standby } else { 0 },
+            standby: if has_state || stage.checks_inserts() { stage.standby } else { 0 },
             to: vec![topic.clone()],
             repartition: Some(Repartition::Writer),
             ..stage.clone()
@@ -264,26 +263,12 @@ impl Splitter<'_> {
             from: vec![topic],
             group,
             time,
+            reading: Reading { only_inserts: 0, ..stage.reading },
             repartition: Some(Repartition::Reader),
             ..stage
         };
         vec![writer, reader]
     }
-}
-
-/// Returns the step that stops at an update or a delete. It comes first, because other plugins may drop such a change.
-fn insert_check(place: Place) -> PluginUse {
-    let description = Description {
-        groups: Some(Groups::Key),
-        keeps_records: true,
-        keeps_values: true,
-        keeps_time: true,
-        has_state: true,
-        reads: Reads::Bytes,
-        ..Description::default()
-    };
-    let config = Some(json!({ "only_inserts": true }));
-    PluginUse { name: REGROUP.to_owned(), place, config, step: Step { description, ..Step::default() } }
 }
 
 fn report_by_of_gate(stage: &StageDefinition, plugin: &str, place: Place, problems: &mut Problems) {

@@ -83,7 +83,12 @@ impl Topics {
             }
         }
         for stage in stages.iter().filter(|stage| stage.has_state()) {
-            like(&stage.stored_name().changelog(), &stage.from[0], TopicRules::default());
+            let widest = stage.from.iter().max_by_key(|input| topics.cluster.end_offsets(input).len());
+            like(
+                &stage.stored_name().changelog(),
+                widest.expect("a stage has an input"),
+                TopicRules::default(),
+            );
         }
         topics
     }

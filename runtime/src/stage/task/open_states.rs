@@ -9,6 +9,7 @@ use millstream_port::{AnyPort, PortError, TopicPartition};
 
 use super::Ended;
 use super::checked_poll::with_table_waits;
+use crate::stage::spec::StageSpec;
 use crate::stage::status::StageShared;
 use crate::stage::worker::Topology;
 use crate::state::StageStates;
@@ -58,10 +59,15 @@ async fn open_state(
 
 /// Returns an error if equal keys of several topics would not meet in one state.
 pub(super) fn check_partitions(
+    spec: &StageSpec,
     states: &StageStates,
     topology: &Topology,
     assigned: &[TopicPartition],
 ) -> Result<(), Ended> {
+    // The host's own state keeps the topics apart.
+    if !spec.has_plugin_state() {
+        return check_numbers(topology, assigned);
+    }
     let mut sources = topology.sources.iter();
     let Some((first, partitions)) = sources.next() else { return Ok(()) };
     let Some((other, others)) = sources.find(|(_, others)| *others != partitions) else {
@@ -81,7 +87,8 @@ fn check_numbers(topology: &Topology, assigned: &[TopicPartition]) -> Result<(),
     for number in partition_numbers(assigned) {
         let is_assigned =
             |topic: &Arc<str>| assigned.iter().any(|of| of.partition == number && of.topic == *topic);
-        if let Some(missing) = topology.sources.keys().find(|topic| !is_assigned(topic)) {
+        let mut topics = topology.sources.iter().filter(|(_, partitions)| number < **partitions);
+        if let Some((missing, _)) = topics.find(|(topic, _)| !is_assigned(topic)) {
             let reason =
                 format!("partition {number} of {missing} is assigned to a member that reads other topics");
             return Err(Ended::Lost(PortError::Unavailable(reason)));

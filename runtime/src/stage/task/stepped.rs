@@ -63,7 +63,7 @@ impl SteppedStage {
         let Polled { assigned, .. } = port.poll(Duration::ZERO).await.map_err(port_failure)?;
         let (notes, partitions) = (shared.committed_notes(&assigned).await, partition_numbers(&assigned));
         if let Some(states) = &shared.states {
-            match check_partitions(states, &topology, &assigned) {
+            match check_partitions(&shared.spec, states, &topology, &assigned) {
                 Ok(()) | Err(Ended::Stopped) => {}
                 Err(Ended::Failed(failure)) => return Err(failure),
                 Err(Ended::Lost(error)) => return Err(port_failure(error)),

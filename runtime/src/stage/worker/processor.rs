@@ -26,7 +26,7 @@ use crate::stage::narrowing::reader::call_size;
 use crate::stage::observe::consumer_lag::consumer_lag;
 use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::task::event_time::Moment;
-use crate::state::{EarlierKeys, TimerClock};
+use crate::state::TimerClock;
 
 /// The number of waits for memory after which a stage releases everything, including the memory of its other plugins,
 /// and starts again.
@@ -302,7 +302,9 @@ impl BatchProcessor {
         if let Some(order) = &self.shared.row_order {
             order.check(&input).await.map_err(|reason| self.input_failure(&reason, first))?;
         }
-        let is_whole = self.work_parts(fetched, &input, batch.size_in_bytes() + later_bytes, first).await?;
+        let input = self.take_inserts(input, position).await?;
+        let is_whole = input.is_empty()
+            || self.work_parts(fetched, &input, batch.size_in_bytes() + later_bytes, first).await?;
         Ok(is_whole.then_some(end.max(later_end)))
     }
 
@@ -356,8 +358,8 @@ impl BatchProcessor {
         self.move_to(partition, position);
         if let Some(state) = self.state_of(partition.partition) {
             self.unit.include(&state);
-            if self.shared.spec.keys.checks_inserts {
-                EarlierKeys::note_passed(&state, &partition.topic, position);
+            for check in self.shared.insert_checks.iter().filter(|check| *check.topic() == partition.topic) {
+                check.note_passed(&state, position);
             }
             state.make_room().map_err(|error| {
                 Halt::NoRoom(format!("can't write the state to the disk of this node: {error}"))

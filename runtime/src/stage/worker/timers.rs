@@ -146,7 +146,7 @@ impl BatchProcessor {
             self.start_partition(partition).await?;
             // The keys don't wait for a record, because compaction may remove an old row once its update is there. They wait
             // for the partition's time note, which their commit would otherwise erase.
-            if self.shared.spec.keys.checks_inserts && self.clocks.notes(partition).next().is_some() {
+            if !self.shared.insert_checks.is_empty() && self.clocks.notes(partition).next().is_some() {
                 self.complete_keys(partition).await?;
             }
             // The node's budget counts changes from here on, even if the partition gets no more records.

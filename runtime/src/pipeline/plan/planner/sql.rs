@@ -1,7 +1,5 @@
 //! The kinds of records before and behind a query.
 
-use std::collections::BTreeMap;
-
 use millstream_description::Kind;
 use millstream_sql::InputKind;
 
@@ -20,9 +18,7 @@ pub(in crate::pipeline::plan) fn query_input(
         return Some(InputKind::StatedEvents);
     }
     let facts = &super::with_stated_tables(spec, facts);
-    Planner { spec, facts, parts: BTreeMap::new(), problems: &mut Problems::new("") }
-        .read_by(sql, topic)
-        .for_query()
+    Planner::new(spec, facts, &mut Problems::new("")).read_by(sql, topic).for_query()
 }
 
 impl Planner<'_> {
