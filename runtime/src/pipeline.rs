@@ -31,6 +31,7 @@ mod schema_files;
 mod spec;
 mod topics;
 mod validate;
+mod whole_arrays;
 mod yaml;
 
 pub use diagnostics::{

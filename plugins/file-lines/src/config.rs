@@ -28,6 +28,10 @@ pub(crate) struct Config {
     /// If true, each element of a JSON array is a record; if false, each line, even a blank one. Default: the file's
     /// beginning decides.
     pub(crate) json: Option<bool>,
+    /// Without `json`, an array that is a file's only line stays one record.
+    /// Default: true if a `jq` program of the pipeline needs that.
+    #[serde(default)]
+    pub(crate) keep_array: bool,
     /// The longest line, like 64KiB, from 1 byte to 8MiB. Default: `1000000`.
     #[serde(default = "max_line_bytes", deserialize_with = "millstream_sdk::units::bytes")]
     pub(crate) max_line_bytes: usize,
@@ -46,7 +50,8 @@ fn max_line_bytes() -> usize {
 
 impl Config {
     pub(crate) fn options(&self) -> Options {
-        let Self { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines, .. } = *self;
-        Options { follow, skip_lines, header, json, quotes, max_line_bytes, long_lines }
+        let Self { follow, skip_lines, header, json, keep_array, quotes, max_line_bytes, long_lines, .. } =
+            *self;
+        Options { follow, skip_lines, header, json, keep_array, quotes, max_line_bytes, long_lines }
     }
 }

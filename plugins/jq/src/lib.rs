@@ -56,7 +56,7 @@ fn description(config: Config) -> Result<Description> {
         keys: if reads("emit") { Keys::Changed } else { Keys::Kept },
         takes: if handles_changes { Takes::Changes } else { Takes::Any },
         reads: if config.raw_input { Reads::Unknown } else { Reads::Json },
-        // Small calls would tear arrays apart.
+        // Small calls would tear arrays apart. From this, the host also knows that its sources must not split them.
         is_slow: !Jq::new(config).is_ok_and(|jq| jq.takes_whole_arrays()),
         ..Description::default()
     })

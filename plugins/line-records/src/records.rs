@@ -20,6 +20,7 @@ pub struct Options {
     pub skip_lines: u64,
     pub header: Option<bool>,
     pub json: Option<bool>,
+    pub keep_array: bool,
     pub quotes: Option<bool>,
     pub max_line_bytes: usize,
     pub long_lines: LongLines,
@@ -101,6 +102,7 @@ impl Records {
         if self.framing.is_some() {
             return true;
         }
+        let one_line = if self.options.keep_array { OneLineArray::Keep } else { one_line };
         self.framing = match self.options {
             Options { json: Some(is_json), .. } => Some(Framing::stated(is_json)),
             Options { header: Some(true), .. } => Some(Framing::Lines),

@@ -23,6 +23,7 @@ use super::spec::{
     InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, StageDefinition, TableDefinition,
 };
 use super::topics::{TopicCatalogue, check_topics};
+use super::whole_arrays;
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::engine::PluginForm;
@@ -461,6 +462,7 @@ fn check_configs(
                 }
             }
         }
+        runtime.block_on(whole_arrays::configure_source(spec, definition, stage, environment, clock));
         stage.keys.call_records_max = is_slow.then_some(SLOW_RECORDS_MAX);
     }
     plan.filter(|_| has_changed).map(|plan| Box::new(plan.with_deployed_outputs(spec)))

@@ -51,7 +51,9 @@ impl Stdin {
         let described = kafka.runtime.block_on(port.describe_topics(std::slice::from_ref(&topic)));
         let info = described.map_err(|error| not_written(&topic, error))?.pop().flatten();
         let info = TopicInfo::require(&topic, info).map_err(|error| not_written(&topic, error))?;
-        let one_line = if Path::new("/dev/stdin").is_file() {
+        let one_line = if part.keeps_array {
+            OneLineArray::Keep
+        } else if Path::new("/dev/stdin").is_file() {
             OneLineArray::SplitIfObjects
         } else {
             OneLineArray::SplitIfUnended

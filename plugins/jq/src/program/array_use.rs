@@ -65,9 +65,15 @@ fn takes_array(function: &str, arity: usize) -> bool {
                 | "reverse"
                 | "sort"
                 | "unique"
+                | "transpose"
+                | "implode"
+                | "@csv"
+                | "@tsv"
                 | "from_entries",
             0
-        ) | ("map" | "join" | "group_by" | "min_by" | "max_by" | "sort_by" | "unique_by" | "INDEX", 1)
-            | ("any" | "all" | "flatten", 0 | 1)
+        ) | (
+            "map" | "nth" | "join" | "group_by" | "min_by" | "max_by" | "sort_by" | "unique_by" | "INDEX",
+            1
+        ) | ("any" | "all" | "flatten", 0 | 1)
     )
 }

@@ -126,6 +126,18 @@ fn for_warnings(name: &str, config: &Value) -> Description {
     }
 }
 
+/// For `jq`, returns whether its program needs a one-line array as one record, as sources sent it up to release 0.3.
+///
+/// Only such a program asks for large calls. Brokers of 0.4 would refuse a description with a field of its own for this.
+pub(in super::super) fn needs_whole_arrays(name: &str, description: &Description) -> Option<bool> {
+    (name == "jq").then_some(description.reads == Reads::Json && !description.is_slow)
+}
+
+/// Returns the option with which a source sends such an array in that way.
+pub(in super::super) fn array_option(name: &str) -> Option<&'static str> {
+    matches!(name, "file-lines" | "files").then_some("keep_array")
+}
+
 /// Returns the `grants: {subjects: …}` for which the name of a plugin is short. A description can't grant them.
 pub(in super::super) fn subjects(
     name: &str,

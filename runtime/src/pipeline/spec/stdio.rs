@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::super::problem::{Place, Problem, Problems, Severity};
+use super::super::whole_arrays;
 use super::{BUILTIN, OnErrorSpec, PipelineSpec, PluginSpec, StageDefinition, builtin_of};
 use crate::grants::RunnerKind;
 
@@ -23,6 +24,8 @@ pub struct StdioPart {
     /// Empty for the source.
     pub group: String,
     pub config: StdioConfig,
+    /// True if the source's readers need an array that is its only line as one record.
+    pub keeps_array: bool,
 }
 
 /// The `config` of `builtin:stdin` and `builtin:stdout`.
@@ -108,6 +111,7 @@ pub(super) fn take(
         };
         let is_csv = stages.iter().any(reads_csv);
         input.config.csv.get_or_insert(is_csv);
+        input.keeps_array = whole_arrays::are_wanted(&input.topics[0].0, stages, plugins);
     }
     parts
 }
@@ -150,6 +154,7 @@ fn part(
         topics: if is_input { stage.to.clone() } else { stage.from.clone() },
         group: stage.group.clone(),
         config,
+        keeps_array: false,
     })
 }
 
