@@ -113,6 +113,10 @@ def test_dates_and_numbers_sort_as_such_or_get_a_note(node: Node) -> None:
     equal([["2016-01-10", "2016-10-01"]], rows(node, f"SELECT max(day), max(slashed) FROM '{days}'"))
     converted = f"SELECT max(to_date(day, 'DD Mon YYYY')), max(slashed) FROM '{days}'"
     equal([["2016-01-10", "2016-10-01"]], rows(node, converted))
+    for text in ["day || ''", "'' || d.day", "concat('', day)", "day::text", "CAST(day AS varchar)"]:
+        equal([["9 Jan 2016", "2016-09-01"]], rows(node, f"SELECT {text} AS a, slashed FROM '{days}' d LIMIT 1"))
+    equal([["2016-01-10!"]], rows(node, f"SELECT concat(max(day), '!') FROM '{days}'"))
+    equal([["2016-01-10!"]], rows(node, f"SELECT day || '!' FROM '{days}' WHERE extract(day FROM day) = 10"))
     assert "column unclear is text, because line 2" in node.attempt("sql", "--describe", days).stderr
     values = [{"n": n, "m": m, "code": "7"} for n, m in [(9, 9), (100, 100), ("20", "n/a")]]
     done = node.attempt("sql", "--describe", file(node, "mixed.jsonl", "\n".join(map(json.dumps, values))))

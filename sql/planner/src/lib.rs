@@ -16,6 +16,7 @@ mod inputs;
 mod query;
 mod rewrite;
 mod syntax;
+mod text_uses;
 mod tree;
 
 pub use catalog::{Catalog, Column, Columns, Input, InputKind, Lags, Options, Purpose, Signature};
@@ -26,6 +27,7 @@ pub use millstream_sql_program::{ERROR_HEADER, Late, SORT_HEADER};
 pub use millstream_sql_scalar::{Place, SqlError};
 pub use millstream_sql_value::{Type, Value, time_type};
 pub use query::{Finish, Link, Piece, PieceInput, Query};
+pub use text_uses::converts_to_text;
 
 /// Returns the pieces of a query, and warnings.
 pub fn plan(text: &str, catalog: &Catalog, options: &Options) -> Result<(Query, Vec<SqlError>), SqlError> {

@@ -3,7 +3,8 @@
 use millstream_api::sql::{SqlColumns, SqlInput};
 use millstream_runtime::trial::TrialRecord;
 use millstream_sql::{
-    Catalog, Column, Columns, Input, InputKind, Options, Place, Query, SqlError, Type, parse_columns,
+    Catalog, Column, Columns, Input, InputKind, Options, Place, Query, SqlError, Type, converts_to_text,
+    parse_columns,
 };
 
 use super::QueryError;
@@ -83,10 +84,12 @@ pub fn plan(
     inputs: &mut [OpenInput],
     options: &Options,
 ) -> Result<(Query, Vec<SqlError>), QueryError> {
-    let refusal = match plan_as_typed(text, inputs, options) {
-        Ok(planned) => return Ok(planned),
-        Err(refusal) => refusal,
-    };
+    // A date would become text in the form of ISO 8601, and not in that of the input.
+    let needs_spelling = |column: &Column| !column.ty.is_number() && converts_to_text(text, &column.name);
+    let as_typed = plan_as_typed(text, inputs, options);
+    if as_typed.is_ok() && !inputs.iter().flat_map(|open| &open.interpreted).any(needs_spelling) {
+        return as_typed;
+    }
     let mut guesses = Vec::new();
     for (input, open) in inputs.iter_mut().enumerate() {
         for (index, column) in open.input.columns.columns.iter_mut().enumerate() {
@@ -98,13 +101,18 @@ pub fn plan(
             }
         }
     }
-    let mut planned = plan_as_typed(text, inputs, options).map_err(|_| refusal)?;
+    let Ok(mut planned) = plan_as_typed(text, inputs, options) else {
+        for (input, index, ty) in guesses {
+            inputs[input].input.columns.columns[index].ty = ty;
+        }
+        return as_typed;
+    };
     let mut warnings = Vec::new();
     for (input, index, ty) in guesses {
         inputs[input].input.columns.columns[index].ty = ty;
         match plan_as_typed(text, inputs, options) {
-            Ok(better) => planned = better,
-            Err(_) => {
+            Ok(better) if !needs_spelling(&inputs[input].input.columns.columns[index]) => planned = better,
+            _ => {
                 let column = &mut inputs[input].input.columns.columns[index];
                 column.ty = Type::Text;
                 let message = format!(
