@@ -68,8 +68,12 @@ _plain_set_locale = vars(locale)["_setlocale"]
 
 
 def _set_locale(category: int, name: str | None = None) -> Any:
-    """The engine's C library would accept any name, and go on with the rules of C."""
-    if not set((name or "").split(";")) <= {"", "C", "POSIX", "C.UTF-8", "C.utf8"}:
+    """The engine's C library would accept any name, and go on with the rules of C.
+
+    English has the same names of months and days, which is the usual reason to ask for it. The build names the rest.
+    """
+    others = set((name or "").split(";")) - {"", "C", "POSIX", "C.UTF-8", "C.utf8"}
+    if any(other.partition("_")[0] != "en" for other in others):
         raise locale.Error(f"unsupported locale setting: a plugin has only the locale C, not {name}")
     return _plain_set_locale(category, name)
 

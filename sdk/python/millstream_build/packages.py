@@ -32,11 +32,15 @@ def install(venv: Path, requirements: Path, target: Path) -> Path:
             tools.pip_install(venv, f"install {requirements.name}", *options)
             if native := sorted(set(native_modules(directory).values())):
                 tools.say(f"note: the native code of {', '.join(native)} is left out: only their Python code can run")
-            modules = (file for file in directory.rglob("*.py") if b"sys.maxsize" in file.read_bytes())
+            modules = (file for file in directory.rglob("*.py") if uses_maxsize(file))
             if users := sorted({file.relative_to(directory).parts[0] for file in modules}):
                 tools.say(f"note: sys.maxsize is only 2**31 - 1 in a plugin, and is used by {', '.join(users)}")
 
     return tools.cached(target, tools.digest(tools.PLUGIN_PYTHON, *wanted), fill)
+
+
+def uses_maxsize(file: Path) -> bool:
+    return bool(re.search(rb"sys\.maxsize|from sys import (\([^)]*|.*)\bmaxsize", file.read_bytes()))
 
 
 def requirement_lines(file: Path, seen: set[Path]) -> list[str]:

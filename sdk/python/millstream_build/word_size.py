@@ -1,4 +1,4 @@
-"""Finds code whose result differs in a plugin, because its CPython has 32 bits.
+"""Finds code whose result differs in a plugin, because its CPython has 32 bits and no locales.
 
 `sys.maxsize` can't be raised: correct code passes it to functions in C, such as `islice`, which would then fail.
 """
@@ -10,18 +10,26 @@ from collections.abc import Iterator
 _NAMES = {
     "sys.maxsize": "sys.maxsize is 2**31 - 1 in a plugin, below a timestamp in milliseconds: use math.inf or 2**63 - 1",
     "sys.hash_info": "sys.hash_info describes hashes of 32 bits in a plugin",
+    "locale.setlocale": "numbers, sorting, %c, %x and %X keep the rules of the locale C in a plugin, even in English",
 }
 _HASH = "hash() has 32 bits in a plugin, and may change with the next build: use zlib.crc32 or hashlib"
 _LONG = "a native long or pointer has 4 bytes in a plugin: use the format q or Q for 8 bytes"
+_WORDS = {
+    **{rf"\b{name.partition('.')[2]}\b(?!=)": text for name, text in _NAMES.items()},
+    r"(?<![.\w])hash\(": _HASH,
+    r"""(pack\w*|Struct|calcsize|array)\(["'][@\w ?]*[lLnNP]""": _LONG,
+}
 
 
 def warnings(file: str, source: bytes) -> list[str]:
     try:
         tree = ast.parse(source)
-    except (SyntaxError, ValueError):
-        # If the plugin imports this file, the build has already reported that.
-        return []
-    return [f"{file}:{line}: {text}" for line, text in sorted(set(_find(tree, _imports(tree))))]
+        found = set(_find(tree, _imports(tree)))
+    except (SyntaxError, ValueError, RecursionError):
+        # The plugin's Python may know syntax that this one lacks.
+        lines = enumerate(source.decode(errors="replace").splitlines(), 1)
+        found = {(number, text) for number, line in lines for words, text in _WORDS.items() if re.search(words, line)}
+    return [f"{file}:{line}: {text}" for line, text in sorted(found)]
 
 
 def _imports(tree: ast.AST) -> dict[str, str]:

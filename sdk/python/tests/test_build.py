@@ -74,6 +74,10 @@ def test_pip_resolves_for_the_python_of_the_plugin(tmp_path, monkeypatch):
         ("from sys import *; maxsize", 1),
         ("import sys; getattr(sys, 'maxsize')", 1),
         ("from struct import pack; pack('2L', 1, 2); hash(1) % 4", 2),
+        ("from locale import setlocale; setlocale(0, 'en_US')", 1),
+        ("a later syntax: sys.maxsize, hash(1), pack('2L', 1, 2)", 3),
+        ("a later syntax: cache(maxsize=1), x.hash(), pack('<L', 1)", 0),
+        pytest.param("sys.maxsize" + " + 1" * 1500, 1, id="deep"),
         ("import array; array.array('l')", 1),
         ("import struct; struct.pack('<L', queue.maxsize)", 0),
         ("def __hash__(self): return hash(self.id)", 0),
@@ -81,6 +85,12 @@ def test_pip_resolves_for_the_python_of_the_plugin(tmp_path, monkeypatch):
 )
 def test_code_that_depends_on_64_bits_is_named(source, count):
     assert [warning[:7] for warning in word_size.warnings("a.py", source.encode())] == ["a.py:1:"] * count
+
+
+def test_a_package_may_import_maxsize_by_its_name(tmp_path):
+    for source, is_used in [("from sys import (\n  argv,\n  maxsize)", True), ("from sys import argv\nmaxsize", False)]:
+        (tmp_path / "a.py").write_text(source)
+        assert packages.uses_maxsize(tmp_path / "a.py") == is_used
 
 
 def test_a_native_package_is_named(tmp_path):

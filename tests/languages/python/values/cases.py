@@ -38,6 +38,9 @@ random.Random(2**40).randrange(2**50), random.Random('a').random(), range(2**50)
 expressions = [call.format(pattern) for call in CALLS for pattern in PATTERNS] + OTHERS.strip().splitlines()
 records = [{"key": expression, "value": evaluate(expression)} for expression in expressions]
 records.append({"key": "platform.python_version()", "value": repr(PLUGIN_PYTHON)})
+# This machine may lack the locale.
+ENGLISH = "locale.setlocale(locale.LC_ALL, 'en_US.UTF-8') and time.strptime('March', '%B').tm_mon"
+records.append({"key": ENGLISH, "value": "3"})
 # Few records in each call keep it below its time limit.
 batches = [records[start : start + 100] for start in range(0, len(records), 100)]
 print(json.dumps([{"name": batch[0]["key"], "input": batch, "output": []} for batch in batches], indent=1))
