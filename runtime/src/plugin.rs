@@ -52,7 +52,10 @@ pub use log::{LogLevel, PluginLog, TracingLog};
 pub use log_buffer::{ANSWER_LINES_MAX, LineFilter, LineOrigin, LogLine, LogLines, PluginLogs};
 
 pub(crate) use call::{classify, timed, within};
-pub(crate) use calls::keys::{CallCause, CallKeys, add_idempotency_key};
+pub(crate) use calls::keys::{
+    CallCause, CallKeys, FAILED_CALL_HEADER, NumberedCall, add_idempotency_key, first_place, needs_key,
+    whole_digest,
+};
 pub(crate) use capabilities::{OpenFile, SecretHandle};
 pub(crate) use cpu_share::{CpuAccount, CpuAccounts};
 pub(crate) use description::describe;

@@ -261,7 +261,7 @@ impl Service {
     }
 }
 
-fn is_temporary(response: &Response<Bytes>) -> bool {
+pub(crate) fn is_temporary<B>(response: &Response<B>) -> bool {
     let headers = response.headers();
     match response.status().as_u16() {
         // Some APIs report their rate limit with 403.

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::{HeaderValue, Request, Response, Uri, header};
 use http_body_util::BodyExt as _;
 use hyper::client::conn::http1;
@@ -77,6 +78,22 @@ pub(super) fn watch(stop: CancellationToken, total: Duration) -> Watch {
 }
 
 impl HttpClient {
+    /// Waits until the plugin has written the announced bytes of a request's body.
+    pub(crate) async fn take_body(&self, call: &mut Call, length: usize) -> Result<Bytes, Error> {
+        let mut watch = watch(call.stop.clone(), self.limits.total);
+        let mut whole = Vec::with_capacity(length);
+        // A plugin may finish its body only after the response, so this does not wait for the end.
+        while whole.len() < length {
+            let frame = tokio::select! {
+                reason = &mut watch => return Err(reason.error()),
+                frame = call.request.body_mut().frame() => frame,
+            };
+            let Some(Ok(frame)) = frame else { return Err(Error::HttpRequestBodySize(None)) };
+            whole.extend_from_slice(&frame.into_data().unwrap_or_default());
+        }
+        Ok(whole.into())
+    }
+
     /// Sends a request. Returns when the head of the response has been received.
     pub(crate) async fn send(self, call: Call) -> Result<Exchanged, Failure> {
         let Call { origin, mut request, options, share, slot, stop } = call;

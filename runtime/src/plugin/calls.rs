@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use wasmtime::{Result, bail};
 
 use self::kept::KeptAnswers;
-use self::keys::{CallCause, CallKeys, NumberedCall, add_idempotency_key};
+use self::keys::{CallCause, CallKeys, NumberedCall, add_idempotency_key, needs_key, whole_digest};
 use super::bindings::calls;
 use super::capabilities::Capabilities;
 use super::host::HostState;
@@ -25,7 +25,9 @@ use crate::batch::{InputBatch, Position};
 use crate::environment::Recorder;
 use crate::grants::Origin;
 use crate::http::HEAD_BYTES_MAX;
-use crate::http::calls::{CallError, Caller, Digest, Job, Outcome, Permits, digest, given, granted_proxy};
+use crate::http::calls::{
+    CallError, Caller, Digest, IDEMPOTENCY_KEY, Job, Outcome, Permits, digest, given, granted_proxy,
+};
 use crate::http::request::{OWN_HEADERS, checked_request};
 use crate::limits::CallSettings;
 use crate::state::timers_of;
@@ -124,6 +126,11 @@ impl InstanceCalls {
 
     /// Keeps the answer of a call, or prepares for the plugin to retry the call.
     fn note_outcome(&mut self, call: &OpenCall, outcome: &Outcome) {
+        if let Some(numbered) = &call.numbered
+            && !outcome.as_ref().is_ok_and(|answer| answer.status() < StatusCode::BAD_REQUEST)
+        {
+            self.keys.lock().note_failure(numbered);
+        }
         // After a 401, a plugin gets a new token and retries.
         match (
             outcome.as_ref().ok().filter(|answer| answer.status() != StatusCode::UNAUTHORIZED),
@@ -274,6 +281,11 @@ impl HostState {
         let origin = self.granted_origin(&request)?;
         let is_transform = self.calls.batch.is_some();
         let named = CallCause::take_from(request.headers_mut()).map_err(CallError::Invalid)?;
+        if named.is_some() || request.headers().contains_key(IDEMPOTENCY_KEY) {
+            self.calls.keys.lock().names_records.get_or_insert(true);
+        } else if cause.is_some() && needs_key(&request) {
+            self.calls.keys.lock().names_records = Some(false);
+        }
         let cause = named.filter(|_| !is_transform).map(|(named, _)| named).or(cause);
         let secrets = &self.capabilities.environment.secrets;
         let used = self.references.resolve(request.headers_mut(), secrets, HEAD_BYTES_MAX);
@@ -286,12 +298,11 @@ impl HostState {
             request.headers().values().filter(|value| value.is_sensitive()).map(HeaderValue::len).sum();
         call.bytes += hidden;
         self.calls.open_bytes += hidden;
-        let headers =
-            request.headers().iter().flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
-        let whole = digest([method.as_bytes(), url.as_bytes(), request.body()].into_iter().chain(headers));
-        call.numbered =
-            cause.as_ref().and_then(|cause| self.calls.keys.lock().number(cause, &request, whole));
-        call.identity = call.numbered.as_ref().map(NumberedCall::identity);
+        let whole = whole_digest(&method, &url, request.headers(), request.body());
+        call.numbered = cause
+            .as_ref()
+            .and_then(|cause| self.calls.keys.lock().number(cause, &request, request.body(), whole));
+        call.identity = call.numbered.as_ref().map(|numbered| numbered.identity);
         call.kept_as =
             call.identity.filter(|_| is_transform).map(|identity| digest([&identity[..], &whole[..]]));
         add_idempotency_key(&mut request, call.identity);

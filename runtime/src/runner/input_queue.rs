@@ -1,11 +1,14 @@
 //! The partitions that are assigned to a sink: batches that are fetched but not delivered to the plugin, and positions
 //! that are not committed. This module holds state only; the session does the waiting.
 
+mod repeatable;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use millstream_record::{BatchError, RecordBatch};
 
+use self::repeatable::Bounds;
 use super::held_letters::HeldLetters;
 use crate::batch::{InputBatch, InputError, Position};
 use crate::plugin::message_bytes;
@@ -41,6 +44,8 @@ struct AssignedPartition {
     last_stable_offset: i64,
     /// None until it is known, and if the plugin has no progress keys.
     progress: Option<ProgressKey>,
+    /// The offset after the last repeatable poll, or 0; none until it is read from the group.
+    poll_end: Option<i64>,
     /// They are dropped when their records are to be read again, by this member or another one.
     letters: HeldLetters,
 }
@@ -169,17 +174,27 @@ impl InputQueue {
         records_max: usize,
         typed_bytes_max: Option<usize>,
     ) -> Result<Taken, Unreadable> {
+        self.take_within(records_max, typed_bytes_max, None)
+    }
+
+    fn take_within(
+        &mut self,
+        records_max: usize,
+        typed_bytes_max: Option<usize>,
+        bounds: Option<&Bounds>,
+    ) -> Result<Taken, Unreadable> {
         let mut taken = Taken::default();
         let mut bytes_left = POLL_BYTES_MAX;
         // The other half is left for the plugin's own data.
         let mut typed_left = typed_bytes_max.map(|max| max / 2);
         while let Some(incoming) = self.inbox.front_mut() {
             let left = records_max - usize::try_from(taken.records).unwrap_or(usize::MAX).min(records_max);
-            if left == 0 || bytes_left == 0 {
+            if left == 0 || bytes_left == 0 || bounds.is_some_and(|bounds| bounds.excludes(incoming, &taken))
+            {
                 break;
             }
             let room = Limits { records: left, bytes: bytes_left, typed: typed_left, whole: typed_bytes_max };
-            let part = match incoming.take(room, taken.batches.is_empty()) {
+            let part = match incoming.take(room, bounds, taken.batches.is_empty()) {
                 Ok(part) => part,
                 // The records before it are delivered first. Otherwise their offsets would be committed although the
                 // plugin never saw them.
@@ -374,6 +389,9 @@ impl InputQueue {
             (reader.next, reader.is_uncommitted, reader.records_end) = (next, false, 0);
             (reader.is_paused, reader.sought) = (false, None);
             reader.letters = HeldLetters::default();
+            // A commit that has failed may have taken effect.
+            reader.committed = next.or(reader.committed);
+            reader.poll_end = None;
         }
     }
 
@@ -414,7 +432,12 @@ struct Limits {
 impl Incoming {
     /// Takes records of the batch: at least one, if they are the first of a poll. Returns none if no record fits or
     /// none is left.
-    fn take(&mut self, room: Limits, is_first: bool) -> Result<Option<InputBatch>, InputError> {
+    fn take(
+        &mut self,
+        mut room: Limits,
+        bounds: Option<&Bounds>,
+        is_first: bool,
+    ) -> Result<Option<InputBatch>, InputError> {
         let TopicPartition { topic, partition } = &self.partition;
         let opened = match self.opened.take() {
             Some(opened) => Some(opened),
@@ -427,6 +450,9 @@ impl Incoming {
             self.from = self.next;
             return Ok(None);
         };
+        if let Some(bounds) = bounds {
+            room.records = bounds.count(&opened, self.taken, room.records, is_first);
+        }
         let end = match fitting(&opened, self.taken, room, is_first) {
             Ok(fits) => self.taken + fits,
             Err(error) => {

@@ -141,6 +141,19 @@ impl PoisonSearch {
         &self.outstanding
     }
 
+    /// Returns the batch and the offset of the first outstanding record of the first partition, if it is kept.
+    pub(super) fn first_outstanding(&self) -> Option<(&InputBatch, i64)> {
+        let (partition, (first, _)) = self.outstanding.first_key_value()?;
+        if self.dropped.contains_key(partition) {
+            return None;
+        }
+        // A committed offset may have no record.
+        self.kept.iter().filter(|batch| partition_of(batch) == *partition).find_map(|batch| {
+            let at = batch.records.partition_point(|record| batch.offset(record) < *first);
+            Some((batch, batch.offset(batch.records.get(at)?)))
+        })
+    }
+
     /// Returns the batches with the latest outstanding records.
     pub(super) fn kept(&self) -> impl Iterator<Item = &InputBatch> {
         self.kept.iter()

@@ -5,6 +5,7 @@ mod consuming;
 mod producing;
 mod progress;
 mod rejecting;
+mod repeating;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,6 +92,10 @@ pub(crate) struct Session {
     is_ahead: bool,
     /// True if the plugin may ask for progress keys. Then each commit repeats them.
     has_progress_keys: bool,
+    /// True if the next instance must get the same poll, unless this one commits it.
+    pub(super) repeats_polls: bool,
+    /// True if the group has refused the plugin's commit since its last poll.
+    is_fenced: bool,
 }
 
 impl Session {
@@ -125,6 +130,8 @@ impl Session {
             position_place: None,
             is_ahead: false,
             has_progress_keys: false,
+            repeats_polls: false,
+            is_fenced: false,
         }
     }
 

@@ -49,6 +49,29 @@ fn taken(queue: &mut InputQueue, max: usize) -> Vec<(i32, usize)> {
 }
 
 #[test]
+fn a_repeated_poll_waits_for_all_its_records_and_takes_no_others() {
+    let poll = |queue: &mut InputQueue| -> Vec<(i32, usize)> {
+        let Ok(taken) = queue.take_repeatable(3, 100, None) else { panic!("every batch can be opened") };
+        taken.batches.iter().map(|batch| (batch.partition, batch.len())).collect()
+    };
+    let mut queue = queue(&[0, 1]);
+    queue.set_poll_end(&partition(0), 5);
+    assert!(queue.accept(FetchedPartition { last_stable_offset: 9, ..fetched(0, 0, &[2], b"v") }).is_ok());
+    assert!(queue.accept(fetched(1, 0, &[1], b"v")).is_ok());
+    assert_eq!(poll(&mut queue), [(1, 1)]);
+    assert_eq!(poll(&mut queue), []);
+    assert!(queue.accept(fetched(1, 1, &[1], b"v")).is_ok());
+    assert!(queue.accept(fetched(0, 2, &[7], b"v")).is_ok());
+    for expected in [&[(0, 2), (0, 3)][..], &[(0, 3)], &[(0, 1)], &[(1, 1)]] {
+        assert_eq!(poll(&mut queue), expected);
+    }
+    // The log ends before the stored poll does.
+    queue.set_poll_end(&partition(1), 50);
+    assert!(queue.accept(fetched(1, 2, &[1], b"v")).is_ok());
+    assert_eq!(poll(&mut queue), [(1, 1)]);
+}
+
+#[test]
 fn polls_cut_batches_where_they_are_full() {
     let mut queue = queue(&[0, 1]);
     assert!(queue.accept(fetched(0, 10, &[3, 2], b"v")).is_ok());

@@ -5,14 +5,15 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request};
 use millstream_description::{RECORD_HTTP_HEADER, REPLAY_HEADER, RecordPlace};
 
-use crate::batch::InputBatch;
+use crate::batch::{InputBatch, InputRecord};
 use crate::http::calls::{Digest, IDEMPOTENCY_KEY, digest};
 use crate::state::timers_of;
 
+/// In the dead letter of a sink that names no record: a hash of the record and its failed request, and that request's identity.
+pub(crate) const FAILED_CALL_HEADER: &str = "millstream.replay.key";
 /// The most calls, and the most replayed records, that an instance remembers until their records are done.
 const ENTRIES_MAX: usize = 65_536;
 /// Headers that begin like these change the meaning of a request. Others may only have a new token or date.
@@ -22,6 +23,7 @@ const MEANINGFUL_HEADERS: [&str; 5] = ["accept", "content-", "if-", "prefer", "r
 type ReadAt = (String, i32, i64);
 
 /// The record for which a call is made.
+#[derive(Clone)]
 pub(crate) struct CallCause {
     pub(crate) place: RecordPlace,
     /// Replaces the offset in the hash, if that does not identify the cause.
@@ -55,15 +57,22 @@ impl CallCause {
 }
 
 /// A call, with its number among the similar ones of its record.
-pub(super) struct NumberedCall {
+#[derive(Clone)]
+pub(crate) struct NumberedCall {
     similar: (ReadAt, Digest),
     number: u32,
+    pub(crate) identity: Digest,
+    /// The hash of its method, URL and body, if it has a key that does not follow from the place of one record.
+    content: Option<Digest>,
 }
 
-impl NumberedCall {
-    pub(super) fn identity(&self) -> Digest {
-        digest([&self.similar.1[..], &self.number.to_le_bytes()])
-    }
+/// A record that was replayed from a dead letter.
+struct Replayed {
+    /// The timestamp that it has now.
+    timestamp: i64,
+    first: RecordPlace,
+    /// The two parts of its [`FAILED_CALL_HEADER`].
+    failed_call: Option<[Digest; 2]>,
 }
 
 /// A number, and the request that had it last.
@@ -84,10 +93,13 @@ struct Numbers {
 pub(crate) struct CallKeys {
     /// Stands for the plugin in its stage.
     owner: Digest,
-    /// The timestamp that each replayed record has now, and its first place.
-    replayed: HashMap<ReadAt, (i64, RecordPlace)>,
+    replayed: HashMap<ReadAt, Replayed>,
     numbers: HashMap<(ReadAt, Digest), Numbers>,
     holders: usize,
+    /// The calls for several records that have failed since the last poll or rejection, by their identity.
+    failed: HashMap<Digest, NumberedCall>,
+    /// True if a sink's keys have not depended on its polls. None before its first call.
+    pub(crate) names_records: Option<bool>,
 }
 
 impl CallKeys {
@@ -101,11 +113,16 @@ impl CallKeys {
             return false;
         }
         let replays = input.records.iter().filter_map(|record| {
-            let header = input.fields(record).fields().2.last_of(REPLAY_HEADER.as_bytes())?;
-            let first = RecordPlace::of_replay(header.value?, &input.topic)?;
+            let first = first_place(input, record)?;
+            let header = input.fields(record).fields().2.last_of(FAILED_CALL_HEADER.as_bytes());
+            let failed_call = header.and_then(|header| {
+                let mut parts = [Digest::default(); 2];
+                hex::decode_to_slice(header.value?, parts.as_flattened_mut()).ok()?;
+                Some(parts)
+            });
             Some((
                 (input.topic.to_string(), input.partition, input.offset(record)),
-                (record.timestamp, first),
+                Replayed { timestamp: record.timestamp, first, failed_call },
             ))
         });
         let mut replays = replays.peekable();
@@ -119,6 +136,7 @@ impl CallKeys {
         self.replayed.retain(|(topic, partition, offset), _| is_open(topic, *partition, *offset));
         self.numbers.retain(|((topic, partition, offset), _), _| is_open(topic, *partition, *offset));
         self.holders = self.numbers.values().map(|of| of.used.len() + of.free.len()).sum();
+        self.failed.clear();
     }
 
     /// Begins an attempt at a batch, in which all calls may be repeated.
@@ -133,12 +151,14 @@ impl CallKeys {
         }
     }
 
-    /// Hashes a call without its number. `content` is its body, or stands for it.
-    pub(crate) fn hash<B>(&self, cause: &CallCause, request: &Request<B>, content: &[u8]) -> Digest {
+    /// Hashes a call without its number.
+    fn hash<B>(&self, cause: &CallCause, request: &Request<B>, body: &[u8]) -> Digest {
         let (place, timestamp) = match self.replayed.get(&cause.read_at()) {
-            Some((stored, first)) if *stored == cause.place.timestamp => (first, first.timestamp),
+            Some(Replayed { timestamp, first, .. }) if *timestamp == cause.place.timestamp => {
+                (first, first.timestamp)
+            }
             // The stage has set another timestamp, as it did the first time.
-            Some((_, first)) => (first, cause.place.timestamp),
+            Some(Replayed { first, .. }) => (first, cause.place.timestamp),
             None => (&cause.place, cause.place.timestamp),
         };
         digest([
@@ -149,18 +169,20 @@ impl CallKeys {
             &timestamp.to_le_bytes(),
             request.method().as_str().as_bytes(),
             request.uri().to_string().as_bytes(),
-            content,
+            body,
         ])
     }
 
-    /// Numbers a call, unless there are too many. `whole` is the digest of the request with its headers.
-    pub(super) fn number(
+    /// Numbers a call, unless there are too many. `body` may only stand for the body. `whole` is the digest of the request
+    /// with its headers.
+    pub(crate) fn number<B>(
         &mut self,
         cause: &CallCause,
-        request: &Request<Bytes>,
+        request: &Request<B>,
+        body: &[u8],
         whole: Digest,
     ) -> Option<NumberedCall> {
-        let similar = (cause.read_at(), self.hash(cause, request, request.body()));
+        let similar = (cause.read_at(), self.hash(cause, request, body));
         let has_room = self.holders < ENTRIES_MAX;
         let Numbers { used, free } = match has_room {
             true => self.numbers.entry(similar.clone()).or_default(),
@@ -178,17 +200,67 @@ impl CallKeys {
             None => return None,
         };
         used.push(Holder { number, request: whole, meaning });
-        Some(NumberedCall { similar, number })
+        let content =
+            || digest([request.method().as_str().as_bytes(), request.uri().to_string().as_bytes(), body]);
+        let replayed = self.replayed.get(&similar.0).filter(|_| number == 1 && cause.name.is_none());
+        let inherited = replayed.and_then(|Replayed { first, failed_call, .. }| {
+            let [failed, identity] = (*failed_call)?;
+            (failed == self.hash_failed(first, &content())).then_some(identity)
+        });
+        let identity = inherited.unwrap_or_else(|| digest([&similar.1[..], &number.to_le_bytes()]));
+        self.failed.remove(&identity);
+        let content = (cause.name.is_some() && needs_key(request)).then(content);
+        Some(NumberedCall { similar, number, identity, content })
+    }
+
+    /// Notes that a call has no answer, or a refusal.
+    pub(crate) fn note_failure(&mut self, call: &NumberedCall) {
+        if call.content.is_some() {
+            self.failed.insert(call.identity, call.clone());
+        }
+    }
+
+    /// Notes that a sink rejects a record. If one call has failed before that, it was for this record: returns the
+    /// [`FAILED_CALL_HEADER`] with which a replay of the record repeats its key.
+    pub(crate) fn note_rejection(&mut self, record: &RecordPlace) -> Option<String> {
+        let mut failed = std::mem::take(&mut self.failed).into_values();
+        let (Some(call), None) = (failed.next(), failed.next()) else { return None };
+        // An equal request is now that of another record, and not a retry.
+        let Numbers { used, free } = self.numbers.get_mut(&call.similar)?;
+        let at = free.iter().position(|holder| holder.number == call.number);
+        used.extend(at.and_then(|at| free.remove(at)));
+        Some(hex::encode([self.hash_failed(record, &call.content?), call.identity].as_flattened()))
+    }
+
+    fn hash_failed(&self, record: &RecordPlace, content: &Digest) -> Digest {
+        digest([&self.owner[..], record.to_string().as_bytes(), &content[..]])
     }
 
     /// Notes that a call has failed. If the plugin sends it again, that is a retry, and gets the same number.
-    pub(super) fn release(&mut self, call: &NumberedCall) {
+    pub(crate) fn release(&mut self, call: &NumberedCall) {
         if let Some(Numbers { used, free }) = self.numbers.get_mut(&call.similar)
             && let Some(at) = used.iter().position(|holder| holder.number == call.number)
         {
             free.push_back(used.swap_remove(at));
         }
     }
+}
+
+/// Returns the place at which a record first arrived, if it was replayed from a dead letter.
+pub(crate) fn first_place(input: &InputBatch, record: &InputRecord) -> Option<RecordPlace> {
+    let header = input.fields(record).fields().2.last_of(REPLAY_HEADER.as_bytes())?;
+    RecordPlace::of_replay(header.value?, &input.topic)
+}
+
+/// Hashes a request with its headers.
+pub(crate) fn whole_digest(method: &str, url: &str, headers: &HeaderMap, body: &[u8]) -> Digest {
+    let headers = headers.iter().flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
+    digest([method.as_bytes(), url.as_bytes(), body].into_iter().chain(headers))
+}
+
+/// True if a request may change something, and has no key.
+pub(crate) fn needs_key<B>(request: &Request<B>) -> bool {
+    !matches!(request.method().as_str(), "GET" | "HEAD") && !request.headers().contains_key(IDEMPOTENCY_KEY)
 }
 
 fn meaning_of(headers: &HeaderMap) -> Digest {
@@ -201,10 +273,10 @@ fn meaning_of(headers: &HeaderMap) -> Digest {
     digest(lines.into_iter().flatten())
 }
 
-/// Gives a key to a request that may change something, unless it has one. Without an identity the key is random, and so lasts
-/// only through the host's retries.
+/// Gives a key to a request that needs one. Without an identity the key is random, and so lasts only through
+/// the host's retries.
 pub(crate) fn add_idempotency_key<B>(request: &mut Request<B>, identity: Option<Digest>) {
-    if matches!(request.method().as_str(), "GET" | "HEAD") {
+    if !needs_key(request) {
         return;
     }
     let mut bytes = identity.unwrap_or_default();
@@ -212,7 +284,7 @@ pub(crate) fn add_idempotency_key<B>(request: &mut Request<B>, identity: Option<
         getrandom::fill(&mut bytes).expect("the system has random bytes");
     }
     let key = HeaderValue::try_from(hex::encode(&bytes[..16])).expect("digits fit into a header");
-    request.headers_mut().entry(IDEMPOTENCY_KEY).or_insert(key);
+    request.headers_mut().insert(IDEMPOTENCY_KEY, key);
 }
 
 #[cfg(test)]
@@ -222,14 +294,14 @@ mod tests {
 
     fn post(keys: &mut CallKeys, cause: &CallCause, language: &str, token: &str) -> NumberedCall {
         let request = Request::post("http://a.test/pay").header("accept-language", language);
-        let request = request.header("authorization", token).body(Bytes::from("5")).unwrap();
-        keys.number(cause, &request, digest([language, token].map(str::as_bytes))).unwrap()
+        let request = request.header("authorization", token).body(()).unwrap();
+        keys.number(cause, &request, b"5", digest([language, token].map(str::as_bytes))).unwrap()
     }
 
     #[test]
     fn the_key_is_that_of_release_0_4() {
         let cause = CallCause { place: RecordPlace::parse(b"in 1 2 3").unwrap().0, name: None };
-        let identity = post(&mut CallKeys::default(), &cause, "en", "a").identity();
+        let identity = post(&mut CallKeys::default(), &cause, "en", "a").identity;
         assert_eq!(hex::encode(&identity[..16]), "6aa749653e2a09aacd92ed6ba53f38eb");
     }
 

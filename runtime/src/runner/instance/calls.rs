@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millstream_description::{RECORD_HTTP_HEADER, REPLAY_HEADER};
+use millstream_description::RECORD_HTTP_HEADER;
 use wasmtime::Result;
 
 use super::RunnerState;
@@ -10,7 +10,8 @@ use crate::batch::InputBatch;
 use crate::grants::RunnerKind;
 use crate::plugin::CallCause;
 use crate::plugin::bindings::calls;
-use crate::runner::poison::{first_offset, partition_of};
+use crate::runner::poison::first_offset;
+use crate::stage::TopicPartition;
 
 impl RunnerState {
     /// Forgets the calls of records that are committed, and of those that are delivered again, which must get the same keys.
@@ -37,25 +38,43 @@ impl RunnerState {
         }
     }
 
-    /// Returns the cause of a call that does not name its record: the only record with its offset, or else the position from
-    /// which the sink would read again after a crash.
-    fn implied_cause(&self, offset: Option<i64>) -> Option<CallCause> {
+    /// True if the keys of the sink's requests may depend on the records that a poll has.
+    pub(super) fn needs_repeatable_polls(&self) -> bool {
+        self.host.calls.is_granted() && self.host.calls.keys.lock().names_records != Some(true)
+    }
+
+    /// Returns the header with which the dead letter of a record keeps the key of its failed request.
+    pub(super) async fn failed_call_of(&mut self, partition: &TopicPartition, offset: i64) -> Option<String> {
+        if !self.needs_repeatable_polls() {
+            return None;
+        }
+        // A request that the plugin has just given up ends only when its task gets a turn.
+        tokio::task::yield_now().await;
+        let record = self.session.poison.find(partition, offset).ok()??;
+        self.host.calls.keys.lock().note_rejection(&CallCause::in_batch(&record, offset)?.place)
+    }
+
+    /// Returns the cause of a request that does not name its record: the only record with its offset, or else all records
+    /// that are not committed.
+    pub(super) fn implied_cause(&self, offset: Option<i64>) -> Option<CallCause> {
+        if !self.host.calls.is_granted() {
+            return None;
+        }
         let records = &self.session.poison;
         let mut at_offset = records.kept().filter_map(|batch| CallCause::in_batch(batch, offset?));
         if let (Some(only), None) = (at_offset.next(), at_offset.next()) {
             return Some(only);
         }
-        let outstanding = records.outstanding();
-        let (partition, (first, next)) = outstanding.first_key_value()?;
-        let mut batches = records.kept().filter(|batch| partition_of(batch) == *partition);
-        let (batch, cause) = batches.find_map(|batch| Some((batch, CallCause::in_batch(batch, *first)?)))?;
-        // No record may get the key of another. Partitions can be mixed differently the next time, and a replayed record is
-        // followed by other records than the first time.
-        let is_mixed = outstanding.len() > 1 || (next - first > 1 && batch.may_have_header(REPLAY_HEADER));
-        let ranges = outstanding
-            .iter()
-            .map(|(of, (first, next))| format!("{} {} {first} {next} ", of.topic, of.partition));
-        Some(CallCause { name: is_mixed.then(|| ranges.collect::<String>().into_bytes()), ..cause })
+        let (batch, first) = records.first_outstanding()?;
+        let mut ranges = records.outstanding().iter();
+        let (_, (_, next)) = ranges.next()?;
+        let others =
+            ranges.map(|(of, (first, next))| format!(" {} {} {first} {next}", of.topic, of.partition));
+        let others: String = others.collect();
+        // The request may be for any of several records, so it must not get the key of the first one.
+        let is_alone = first + 1 == *next && others.is_empty();
+        let name = (!is_alone).then(|| format!("records {first} {next}{others}").into_bytes());
+        Some(CallCause { name, ..CallCause::in_batch(batch, first)? })
     }
 }
 

@@ -1,6 +1,8 @@
 //! `wasi:http` for sources and sinks: checks that a request may be sent, inserts its secrets, and counts it.
 //! `crate::http` sends it.
 
+mod keys;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +15,15 @@ use wasmtime_wasi_http::{
     Error, RequestOptions, WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpHooks, WasiHttpView,
 };
 
+use self::keys::RequestKeys;
 use super::{RunnerState, state_mut};
 use crate::environment::Environment;
 use crate::grants::{HostGrant, Origin, S3Url};
-use crate::http::calls::{KeyedRequest, OpenAttempt};
+use crate::http::calls::OpenAttempt;
 use crate::http::{
     Call, Exchanged, Failure, HEAD_BYTES_MAX, INSTANCE_REQUESTS_MAX, S3_HOST, STOPPING, Share, outcome,
 };
-use crate::plugin::{
-    CallCause, CallKeys, GuardedLog, HostState, LogLevel, PluginMetrics, References, StoreData,
-    add_idempotency_key,
-};
+use crate::plugin::{GuardedLog, HostState, LogLevel, PluginMetrics, References, StoreData};
 use crate::runner::round::Rounds;
 use crate::runner::session::Session;
 
@@ -47,7 +47,7 @@ pub(super) struct Requests {
     log: Arc<Mutex<GuardedLog>>,
     metrics: Arc<PluginMetrics>,
     rounds: Rounds,
-    keys: Arc<Mutex<CallKeys>>,
+    pub(super) keys: RequestKeys,
     /// Cancelled when no more requests may begin.
     pub(super) stop: CancellationToken,
     /// False during `init`, which may send no requests.
@@ -70,7 +70,7 @@ impl Http {
             log: Arc::clone(&host.log),
             metrics: Arc::clone(&host.capabilities.metrics),
             rounds: session.rounds.clone(),
-            keys: Arc::clone(&host.calls.keys),
+            keys: RequestKeys::new(Arc::clone(&host.calls.keys)),
             stop: session.stop.clone(),
             has_begun: false,
         };
@@ -80,7 +80,9 @@ impl Http {
 
 impl WasiHttpView for StoreData {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
-        let RunnerState { http: Http { ctx, requests }, host, .. } = state_mut(self);
+        let state = state_mut(self);
+        state.http.requests.keys.implied = state.implied_cause(None);
+        let RunnerState { http: Http { ctx, requests }, host, .. } = state;
         WasiHttpCtxView { hooks: requests, table: &mut host.table, ctx }
     }
 }
@@ -94,16 +96,24 @@ impl WasiHttpHooks for Requests {
         options: Option<RequestOptions>,
         _response_read: Box<dyn Future<Output = Result<(), Error>> + Send>,
     ) -> Sent {
-        let (keyed, call) = match self.add_key(&mut request) {
-            Ok(keyed) => (keyed, self.call(request, options)),
+        let (mut key, mut call) = match self.keys.prepare(&mut request) {
+            Ok(key) => (key, self.call(request, options)),
             Err(why) => (None, Err(Failure { error: Error::HttpRequestDenied, line: Some(why) })),
         };
         let client = self.environment.http.clone();
         let (log, metrics) = (Arc::clone(&self.log), Arc::clone(&self.metrics));
         let rounds = self.rounds.clone();
         let folders = Arc::clone(&self.folders);
+        let unanswered = Arc::clone(&self.environment.unanswered);
         Box::new(async move {
-            let attempt = OpenAttempt::begin(keyed.as_ref().filter(|_| call.is_ok()));
+            let mut keyed = None;
+            if let (Some(key), Ok(granted)) = (&mut key, &mut call) {
+                match key.add_to(granted, &client).await {
+                    Ok(()) => keyed = unanswered.track(&granted.request, Some(key.cause.place.timestamp)),
+                    Err(error) => call = Err(error.into()),
+                }
+            }
+            let attempt = OpenAttempt::begin(keyed.as_ref());
             let mut sent = match call {
                 Ok(call) if is_for_s3(&call.request) => client.send_to_s3(call, &folders).await,
                 Ok(call) => client.send(call).await,
@@ -119,6 +129,9 @@ impl WasiHttpHooks for Requests {
                     response.headers_mut().entry(header::RETRY_AFTER).or_insert(HeaderValue::from(1));
                 } else {
                     rounds.answered(response.status().as_u16());
+                }
+                if let Some(key) = key {
+                    key.note_response(response);
                 }
             }
             sent.map_err(|Failure { error, line }| {
@@ -141,15 +154,6 @@ fn is_for_s3(request: &Request<WasiBody>) -> bool {
 }
 
 impl Requests {
-    /// Replaces the header that names a record by an `Idempotency-Key`. The body is not written yet, so the text after the
-    /// record's place stands for it.
-    fn add_key(&self, request: &mut Request<WasiBody>) -> Result<Option<KeyedRequest>, String> {
-        let Some((cause, label)) = CallCause::take_from(request.headers_mut())? else { return Ok(None) };
-        let identity = self.keys.lock().hash(&cause, request, label.as_bytes());
-        add_idempotency_key(request, Some(identity));
-        Ok(self.environment.unanswered.track(request, Some(cause.place.timestamp)))
-    }
-
     fn call(&self, mut request: Request<WasiBody>, options: Option<RequestOptions>) -> Result<Call, Failure> {
         let refused = |why: &str| Error::InternalError(Some(why.to_owned()));
         if !self.has_begun {

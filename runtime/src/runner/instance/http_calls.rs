@@ -55,6 +55,7 @@ impl RunnerState {
             }
         };
         let mut deadline = pin!(deadline);
+        self.http.requests.keys.implied = self.implied_cause(None);
         let sent = self.http.requests.send_request(request, None, Box::new(async { Ok(()) }));
         let (response, moving) = tokio::select! {
             biased;

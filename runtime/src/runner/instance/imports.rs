@@ -176,6 +176,7 @@ impl RunnerState {
         self.session
             .poll_size
             .passed(self.session.last_poll, computed.div_duration_f64(self.host.ticks.budget));
+        self.session.repeats_polls = max_records > 1 && self.needs_repeatable_polls();
         let polled = self.session.poll(max_records, timeout, typed_bytes_max).await;
         self.cpu_at_poll = self.turn.clock.thread_cpu();
         self.host.schemas.polled();
@@ -243,7 +244,9 @@ impl consumer::Host for RunnerState {
     ) -> Result<(), consumer::Error> {
         self.begin_call().await;
         let reason = self.host.mask(&reason);
-        Ok(self.session.reject(partition(&of.topic, of.partition)?, offset, &reason).await?)
+        let partition = partition(&of.topic, of.partition)?;
+        let failed_call = self.failed_call_of(&partition, offset).await;
+        Ok(self.session.reject(partition, offset, &reason, failed_call.as_deref()).await?)
     }
 
     async fn committed(

@@ -57,7 +57,7 @@ impl Session {
         typed_bytes_max: Option<usize>,
     ) -> Result<Vec<InputBatch>> {
         self.end_round();
-        let fitting = self.poll_size.records_max().min(self.rounds.records_max());
+        let fitting = self.poll_size.records_max();
         let polled = self.next_records(fitting.min(records_max as usize), timeout, typed_bytes_max).await;
         self.last_poll = polled.iter().flatten().map(InputBatch::len).sum();
         // A plugin that has asked for time to stop finishes its work after it is told.
@@ -90,6 +90,7 @@ impl Session {
         if self.input.finish_revocation() {
             self.poison.forget_all();
         }
+        self.rewind_after_fence().await?;
         loop {
             let now = self.shared.clock.monotonic();
             self.poison.expire(now);
@@ -103,7 +104,16 @@ impl Session {
                 true => usize::from(!awaits_commit),
                 false => records_max,
             };
-            let Taken { batches, records, bytes } = match self.input.take(records_max, typed_bytes_max) {
+            let timely_max = records_max.min(self.rounds.records_max());
+            // A plugin that gathers several polls cuts its batches itself.
+            let is_repeatable = self.repeats_polls && self.poison.outstanding().is_empty();
+            let taken = if is_repeatable && !self.input.is_empty() {
+                self.find_poll_ends().await?;
+                self.input.take_repeatable(timely_max, records_max, typed_bytes_max)
+            } else {
+                self.input.take(timely_max, typed_bytes_max)
+            };
+            let Taken { batches, records, bytes } = match taken {
                 Ok(taken) => taken,
                 Err(unreadable) => {
                     self.reject_undeliverable(unreadable).await?;
@@ -111,16 +121,12 @@ impl Session {
                 }
             };
             if records > 0 {
+                if is_repeatable && !self.store_poll_end(&batches).await? {
+                    return Ok(Vec::new());
+                }
                 self.check_order(&batches).await?;
                 self.poison.polled(&batches, now);
-                self.counts.records_in += records;
-                self.counts.batches_in += batches.len() as u64;
-                self.counts.bytes_in += bytes;
-                // A sink that is slow or stuck may not commit for a long time.
-                for (partition, lag) in self.input.uncommitted_lags() {
-                    let end = self.input.end_of(&partition);
-                    self.shared.metrics.set_lag(partition, lag, end);
-                }
+                self.count_poll(&batches, records, bytes);
                 return Ok(batches);
             }
             self.flush().await?;
@@ -148,6 +154,17 @@ impl Session {
             if self.accept(polled)? || (nothing && left <= max_wait) {
                 return Ok(Vec::new());
             }
+        }
+    }
+
+    fn count_poll(&mut self, batches: &[InputBatch], records: u64, bytes: u64) {
+        self.counts.records_in += records;
+        self.counts.batches_in += batches.len() as u64;
+        self.counts.bytes_in += bytes;
+        // A sink that is slow or stuck may not commit for a long time.
+        for (partition, lag) in self.input.uncommitted_lags() {
+            let end = self.input.end_of(&partition);
+            self.shared.metrics.set_lag(partition, lag, end);
         }
     }
 
@@ -224,7 +241,9 @@ impl Session {
 
     async fn commit_for_plugin(&mut self, offsets: Vec<(TopicPartition, i64)>) -> Result<()> {
         let has_offsets = !offsets.is_empty();
-        self.write(None, offsets).await?;
+        let written = self.write(None, offsets).await;
+        self.is_fenced = matches!(written, Err(SessionError::NotOwned(_)));
+        written?;
         if has_offsets {
             self.rejections_in_a_row = 0;
         }

@@ -7,12 +7,13 @@
 
 use std::sync::Arc;
 
+use super::repeating::POLL_MARK;
 use super::{Result, Session, SessionError};
 use crate::runner::input_queue::ProgressKey;
 use crate::runner::port_task::Request;
 use crate::stage::{Commit, CommittedOffset, TopicPartition};
 
-/// Stands between the plugin's version and the key, in the metadata.
+/// Stands before the key, with which the metadata ends.
 const MARK: &str = " progress=";
 
 impl Session {
@@ -54,12 +55,15 @@ impl Session {
         Ok(())
     }
 
-    /// Returns an offset with its metadata: the plugin's version, and the partition's key if it has one.
+    /// Returns an offset with its metadata: the plugin's version, and the partition's unfinished poll and key if it has them.
     pub(super) fn offset_to_commit(&self, of: &TopicPartition, next_offset: i64) -> CommittedOffset {
-        let metadata = match self.input.progress(of) {
-            Some(ProgressKey { key, .. }) => format!("{}{MARK}{key}", self.label).into(),
-            None => Arc::clone(&self.label),
-        };
+        let mut metadata = Arc::clone(&self.label);
+        if let Some(end) = self.input.poll_end(of).filter(|end| *end > next_offset) {
+            metadata = format!("{metadata}{POLL_MARK}{end}").into();
+        }
+        if let Some(ProgressKey { key, .. }) = self.input.progress(of) {
+            metadata = format!("{metadata}{MARK}{key}").into();
+        }
         CommittedOffset { topic: Arc::clone(&of.topic), partition: of.partition, next_offset, metadata }
     }
 }

@@ -24,6 +24,7 @@ impl Session {
         partition: TopicPartition,
         offset: i64,
         reason: &str,
+        failed_call: Option<&str>,
     ) -> Result<()> {
         self.check_begun()?;
         self.check_owned(&partition)?;
@@ -53,7 +54,7 @@ impl Session {
             let failure = StageFailure { plugin, ..StageFailure::without_batch("rejected", &said) };
             return Err(self.stop_at(partition, offset, failure));
         }
-        self.reject_records(&record, &reason, true).await?;
+        self.reject_records(&record, &reason, true, failed_call).await?;
         self.poison.rejected(partition, offset);
         self.counts.records_rejected += 1;
         Ok(())
@@ -101,7 +102,7 @@ impl Session {
         let mut offsets: Vec<(TopicPartition, i64)> = Vec::new();
         for batch in batches {
             let (partition, Some(last)) = (partition_of(batch), last_offset(batch)) else { continue };
-            self.reject_records(batch, reason, true).await?;
+            self.reject_records(batch, reason, true, None).await?;
             self.counts.records_in += batch.len() as u64;
             self.counts.records_rejected += batch.len() as u64;
             offsets.retain(|(other, _)| *other != partition);
@@ -153,7 +154,7 @@ impl Session {
         let reason = cut(&error.to_string());
         let records = match what {
             Undeliverable::Record(record) => {
-                self.reject_records(&record, &reason, false).await?;
+                self.reject_records(&record, &reason, false, None).await?;
                 1
             }
             Undeliverable::Batch(bytes) => {
@@ -177,10 +178,18 @@ impl Session {
 
     /// Applies the pipeline's `on_error` to rejected records. `by_plugin` is false for a record that was never
     /// delivered.
-    async fn reject_records(&mut self, input: &InputBatch, reason: &str, by_plugin: bool) -> Result<()> {
+    async fn reject_records(
+        &mut self,
+        input: &InputBatch,
+        reason: &str,
+        by_plugin: bool,
+        failed_call: Option<&str>,
+    ) -> Result<()> {
         if self.shared.spec.on_error.dead_letter().is_some() {
             for record in &input.records {
-                self.put_letter(&Original::record(input, record), reason, by_plugin).await?;
+                let mut original = Original::record(input, record);
+                original.failed_call = failed_call;
+                self.put_letter(&original, reason, by_plugin).await?;
             }
         }
         self.shared.set_last_rejection(reason);

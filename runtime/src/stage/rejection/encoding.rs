@@ -9,6 +9,7 @@ use super::headers::{
     TIMESTAMP, TOPIC, TRUNCATED,
 };
 use crate::batch::{InputBatch, InputRecord, put_body};
+use crate::plugin::FAILED_CALL_HEADER;
 use crate::stage::spec::{StagePlugin, StageSpec};
 
 /// The offset in the headers of a record that was never stored.
@@ -29,6 +30,8 @@ pub(crate) struct Original<'a> {
     /// The partition and the offset in a repartition topic, if `topic` is the source of the record there.
     repartitioned: Option<(i32, i64)>,
     pub(in crate::stage) is_in_state: bool,
+    /// The value of [`FAILED_CALL_HEADER`].
+    pub(crate) failed_call: Option<&'a str>,
 }
 
 impl<'a> Original<'a> {
@@ -46,6 +49,7 @@ impl<'a> Original<'a> {
             batch_records: None,
             repartitioned: input.source.as_ref().map(|_| (input.partition, input.offset(record))),
             is_in_state: false,
+            failed_call: None,
         }
     }
 
@@ -75,6 +79,7 @@ impl<'a> Original<'a> {
             batch_records: Some(batch.records_count()),
             repartitioned: None,
             is_in_state: false,
+            failed_call: None,
         }
     }
 }
@@ -115,7 +120,9 @@ pub(in crate::stage) fn body(
     let value_bytes = original.value.map_or(0, <[u8]>::len).to_string();
     let batch_records = original.batch_records.map(|records| records.to_string());
     let repartitioned = original.repartitioned.map(|(partition, offset)| format!("{partition} {offset}"));
-    let mut added = vec![header(REASON, cause.reason)];
+    // Before the reason, a header is one of the record's own, which a replay keeps.
+    let mut added = Vec::from_iter(original.failed_call.map(|call| header(FAILED_CALL_HEADER, call)));
+    added.push(header(REASON, cause.reason));
     added.extend(cause.plugin.as_ref().map(|plugin| header(PLUGIN, plugin)));
     added.extend(cause.plugin_sha256.as_ref().map(|sha256| header(PLUGIN_SHA256, sha256)));
     added.push(header(STAGE, &cause.stage));
