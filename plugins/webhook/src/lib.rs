@@ -96,14 +96,15 @@ fn webhook(sink: &mut Sink, config: &Config) -> Result<()> {
     let max_records = if config.format == Format::Value { 1 } else { config.max_records };
     loop {
         let messages = sink.poll(max_records, Duration::from_secs(1))?;
-        // A dead letter was refused alone, so its replay has the same key only alone.
-        let mut batches =
-            messages.chunk_by(|a, b| a.before_replay().is_none() && b.before_replay().is_none()).peekable();
-        while let Some(batch) = batches.next() {
-            deliver(sink, config, batch)?;
-            if batches.peek().is_some() {
-                sink.commit_offsets(&offsets_after(batch))?;
+        let mut rest = &messages[..];
+        // After a crash, the host repeats the uncommitted rest of the poll. The next request must depend on nothing else, or
+        // its records would get another key.
+        while !rest.is_empty() {
+            let (done, left) = rest.split_at(deliver_first(sink, config, rest)?);
+            if !left.is_empty() {
+                sink.commit_offsets(&offsets_after(done))?;
             }
+            rest = left;
         }
         if !messages.is_empty() {
             sink.commit()?;
@@ -111,23 +112,20 @@ fn webhook(sink: &mut Sink, config: &Config) -> Result<()> {
     }
 }
 
-/// Delivers records in their order, in halves if the server refuses them together.
-fn deliver(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<()> {
+/// Delivers the records, or their first half if the server refuses them together, and so on. Returns how many are done.
+fn deliver_first(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<usize> {
     match send(sink, config, messages)? {
-        Outcome::Accepted => metrics::counter("delivered", messages.len() as u64),
+        Outcome::Accepted => metrics::counter("delivered", messages.len() as u64)?,
         Outcome::Refused(_) if messages.len() > 1 => {
-            let (first, second) = messages.split_at(messages.len() / 2);
-            deliver(sink, config, first)?;
-            // If the sink stops in the second half, the server must not get the first half again.
-            sink.commit_offsets(&offsets_after(first))?;
-            deliver(sink, config, second)
+            return deliver_first(sink, config, &messages[..messages.len() / 2]);
         }
         Outcome::Refused(reason) if config.on_refused == OnRefused::Stop => {
             metrics::counter("refused", 1)?;
-            sink.reject(&messages[0], reason)
+            sink.reject(&messages[0], reason)?;
         }
-        Outcome::Refused(reason) | Outcome::Failed(reason) => give_up(config.on_refused, messages, &reason),
+        Outcome::Refused(reason) | Outcome::Failed(reason) => give_up(config.on_refused, messages, &reason)?,
     }
+    Ok(messages.len())
 }
 
 fn offsets_after(messages: &[Message]) -> Vec<(Partition, i64)> {

@@ -163,10 +163,10 @@ fn a_batch_that_is_too_large_is_halved() {
 fn accepted_halves_are_committed_before_the_sink_stops() {
     let (done, accepted) = run_hundred(&config("{}"), |offsets| match offsets {
         _ if offsets.len() > 25 => 413,
-        [75, ..] => 401,
+        [78, ..] => 401,
         _ => 200,
     });
-    assert_eq!((done.result.is_err(), done.committed("in", 0), accepted.len()), (true, Some(75), 75));
+    assert_eq!((done.result.is_err(), done.committed("in", 0), accepted.len()), (true, Some(78), 78));
 }
 
 #[test]
