@@ -4,6 +4,7 @@ The gate has no time for their builds. $LANGUAGES names some of them.
 """
 
 import asyncio
+import functools
 import json
 import os
 import random
@@ -14,13 +15,14 @@ from pathlib import Path
 from confluent_kafka import Producer
 from service import Service
 
+from batch_keys import Ledger, check_letters, check_restarts
 from call_keys import check_kill, check_replays
 from checks import IS_GATE, equal, eventually, run_tests
 from node import Node
 from platforms import Cluster, Workers
 
 LANGUAGES = os.environ.get("LANGUAGES", "rust js python go").split()
-ROLES = {"window": "count", "consumer": "sink", "posts": "sink"}
+ROLES = {"window": "count", "consumer": "sink", "posts": "sink", "unnamed": "sink"}
 
 
 def project(node, language, job):
@@ -126,6 +128,38 @@ def test_the_posts_of_sinks_keep_their_keys(node):
     sinks = {one: ("sinks", build(node, project(node, one, "posts")), {}, {}) for one in LANGUAGES}
     check_replays(node, sinks)
     check_kill(node, sinks)
+
+
+@functools.cache
+def unnamed_sink(node):
+    return build(node, project(node, "rust", "unnamed"))
+
+
+def test_unnamed_records_keep_their_keys(node):
+    def sinks(name, **config):
+        return {
+            f"{name}-calls": {"file": unnamed_sink(node), "config": config, "calls": {"retries": 0}},
+            f"{name}-wasi": {"file": unnamed_sink(node), "config": config | {"uses_wasi": True}},
+        }
+
+    def check(nodes):
+        check_letters(nodes, sinks("single", size=1, rejects=True))
+        check_restarts(nodes, sinks("single", size=1) | sinks("batch", size=100))
+
+    check(node)
+    with Cluster() as cluster:
+        check(cluster)
+
+
+def test_the_cache_answers_no_post_for_an_unnamed_record(node):
+    # After the commit, the host knows no record for which the sink could post.
+    plugin = {"file": unnamed_sink(node), "config": {"size": 1, "commits_first": True}, "calls": {"cache_ms": "1h"}}
+    Ledger(node, "cached", {"post": plugin}, None).check_booked_once()
+
+
+def test_equal_requests_for_one_record_have_different_keys(node):
+    plugin = {"file": unnamed_sink(node), "config": {"size": 1, "names_first": True, "uses_wasi": True}}
+    Ledger(node, "equal", {"post": plugin}, None).check_booked_once()
 
 
 def test_an_answer_is_reused_only_while_it_is_right(node):
