@@ -10,11 +10,15 @@ const LINES_BEFORE = 20_000;
 /** By line of the script: columns, and the places that begin there. A place outside of the author's files is empty. */
 let places: Record<number, [column: number, place: string][]> | undefined;
 
-function readText(path: string): string {
+export function readText(path: string): string {
   return platform.decode(readFile(path)) as string;
 }
 
+/** They run when an instance starts, which may take much longer than a call of an ingest. */
+export const preparations: (() => unknown)[] = [];
+
 export function loadPlugin(): Plugin {
+  for (const prepare of preparations) prepare();
   const source = `(function (module, require) {${"\n".repeat(LINES_BEFORE)}${readText(".millstream/plugin.js")}\n})`;
   const module: { exports: { default?: Plugin } } = { exports: {} };
   // biome-ignore lint/security/noGlobalEval: the script is the plugin

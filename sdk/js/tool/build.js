@@ -17,11 +17,13 @@ try {
   install(".");
   const { bundle } = await import("./bundle.js");
   const { dataFile } = await import("./component.js");
-  const { engineFor } = await import("./engine.js");
+  const { dateFiles, engineFor } = await import("./engine.js");
   const { worldOf } = await import("./world.js");
   const { script, lines } = await bundle(entry);
   const files = [dataFile(".millstream/plugin.js", script), dataFile(".millstream/lines.json", lines)];
-  writeFileSync("plugin.wasm", Buffer.concat([await engineFor(worldOf(script)), ...files]));
+  const world = worldOf(script);
+  files.push(...(await dateFiles(world.locales, script)));
+  writeFileSync("plugin.wasm", Buffer.concat([await engineFor(world), ...files]));
 } catch (error) {
   // esbuild has shown its errors.
   if (!(error instanceof Error && "errors" in error))

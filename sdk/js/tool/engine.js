@@ -15,8 +15,10 @@ import { basename, dirname, join } from "node:path";
 import { build } from "esbuild";
 import { FOR_ENGINE } from "./bundle.js";
 import { alphabet } from "./collation.js";
-import { linkText } from "./component.js";
+import { dataFile, linkText } from "./component.js";
+import { datePatterns } from "./date-patterns.js";
 import { digest, install, readIfThere, SDK } from "./install.js";
+import { zoneNames } from "./zone-names.js";
 
 /** @import { World } from "./world.js" */
 
@@ -29,6 +31,18 @@ const INTL_PACKAGES = {
   "@formatjs/intl-pluralrules": "7.2.1",
   "@formatjs/intl-numberformat": "10.2.1",
   "@formatjs/intl-datetimeformat": "8.2.2",
+};
+
+/**
+ * FormatJS follows a proposal by which the text "1.50" keeps its zero. Node.js writes 1.5, and no option chooses that.
+ * @type {import("esbuild").Plugin}
+ */
+const NO_TRAILING_ZEROS = {
+  name: "no-trailing-zeros",
+  setup: (bundler) =>
+    bundler.onLoad({ filter: /intl-(numberformat|pluralrules).polyfill-force\.js$/ }, ({ path }) => ({
+      contents: readIfThere(path).replace(/record\?\.string\w*DigitCount \|\| 0/g, "0"),
+    })),
 };
 
 /** @param {World} world */
@@ -118,6 +132,7 @@ async function engineScript({ imports, exports, locales, collates }) {
       LOCALES: JSON.stringify(locales),
       ALPHABET: collates ? JSON.stringify(alphabet()) : "undefined",
     },
+    plugins: [NO_TRAILING_ZEROS],
     tsconfigRaw: {},
     format: "esm",
     minifyWhitespace: true,
@@ -125,12 +140,46 @@ async function engineScript({ imports, exports, locales, collates }) {
   return outputFiles[0].text;
 }
 
-/** @param {string[]} locales */
-async function intlFiles(locales) {
-  const directory = await cached(`intl-${digest(INTL_PACKAGES)}`, (scratch) => {
+/**
+ * Returns the data files of engine/web/date-format.ts. In the engine's snapshot, they would be five times as large.
+ * @param {string[]} locales
+ * @param {string} script
+ */
+export async function dateFiles(locales, script) {
+  const tools = ["date-patterns.js", "zone-names.js"].map((name) => readIfThere(join(SDK, "tool", name)));
+  const parts = ["zones", "gregory", ...(/["'`-]iso8601/.test(script) ? ["iso8601"] : [])];
+  const files = [];
+  for (const locale of new Set(locales.map((name) => name.toLowerCase().replace(/^en$/, "en-us")))) {
+    for (const part of parts) {
+      const version = digest([locale, part, tools, INTL_PACKAGES, process.versions]);
+      const directory = await cached(`dates-${version}`, async (scratch) => {
+        console.error(`reading date formats from Node.js (${locale}, ${part}); later builds reuse them`);
+        const data = part === "zones" ? zoneNames(await zoneIds(), locale) : datePatterns(locale, part);
+        writeFileSync(join(scratch, "data.json"), JSON.stringify(data));
+      });
+      files.push(dataFile(`.millstream/dates/${locale}/${part}.json`, readIfThere(join(directory, "data.json"))));
+    }
+  }
+  return files;
+}
+
+/** Node.js does not list aliases like US/Eastern, so this adds all strings in FormatJS that could be one. */
+async function zoneIds() {
+  const root = join(await intlPackages(), "node_modules/@formatjs/intl-datetimeformat");
+  const strings = readIfThere(join(root, "polyfill-force.js")).match(/(?<=")[A-Z][\w/+-]+(?=")/g) ?? [];
+  return [...new Set([...Intl.supportedValuesOf("timeZone"), ...strings])];
+}
+
+function intlPackages() {
+  return cached(`intl-${digest(INTL_PACKAGES)}`, (scratch) => {
     writeFileSync(join(scratch, "package.json"), JSON.stringify({ dependencies: INTL_PACKAGES }));
     install(scratch);
   });
+}
+
+/** @param {string[]} locales */
+async function intlFiles(locales) {
+  const directory = await intlPackages();
   const roots = Object.keys(INTL_PACKAGES).map((name) => join(directory, "node_modules", name));
   const localeDirectories = roots.map((root) => join(root, "locale-data")).filter((path) => existsSync(path));
   return [

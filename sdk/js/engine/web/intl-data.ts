@@ -1,18 +1,12 @@
 // Keeps the data of FormatJS small, because it is part of the snapshot. The build loads that data after this file.
 
-import { unsupported } from "../unsupported.ts";
-
 /** A global of componentize-qjs. */
 declare const __cqjs: { runGc(): void };
 
-type Patterns = Record<string, string>;
-
-const NO_RANGES = {};
 const service = Intl.DateTimeFormat as unknown as {
   tzData: Record<string, unknown>;
   __addTZData(data: { zones: string[] }): void;
-  localeData: Record<string, { formats: { gregory: object[] } }>;
-  __addLocaleData(entry: { locale: string; data: { formats: { gregory: Patterns }; timeFormat: Patterns } }): void;
+  __addLocaleData(entry: { data: object }): void;
 };
 const { tzData, __addTZData: addZones, __addLocaleData: addLocale } = service;
 
@@ -29,25 +23,15 @@ service.__addTZData = (data) => {
   }
 };
 
-// A locale keeps only the Gregorian calendar, and no patterns for ranges.
+// date-format.ts has its own patterns and names. It asks FormatJS only for hour cycles and offsets.
 service.__addLocaleData = (entry) => {
-  const { data } = entry;
-  const { gregory } = data.formats;
-  // As in Node.js, the space before AM and PM is a plain one, and a short year has no apostrophe.
-  for (const patterns of [gregory, data.timeFormat]) {
-    for (const name in patterns) patterns[name] = patterns[name].replaceAll("\u202f", " ").replace("’yy", "yy");
-  }
-  const intervalFormats = { intervalFormatFallback: "{0} - {1}" };
-  Object.assign(data, { formats: { gregory }, calendarData: {}, intervalFormats, intervalFormatTemplates: undefined });
-  addLocale(entry);
-  // Reading the formats parses them, which would take a second in an instance.
-  const formats = service.localeData[entry.locale].formats.gregory;
-  formats.forEach((format, index) => {
-    const read = (field: string) => (field.startsWith("range") ? NO_RANGES : Reflect.get(format, field));
-    formats[index] = Object.fromEntries(Object.keys(format).map((field) => [field, read(field)]));
+  Object.assign(entry.data, {
+    formats: { gregory: { Hv: "H v", hv: "h a v" } },
+    timeZoneName: {},
+    calendarData: {},
+    intervalFormats: { intervalFormatFallback: "{0} - {1}" },
+    intervalFormatTemplates: undefined,
   });
+  addLocale(entry);
   __cqjs.runGc();
 };
-for (const name of ["formatRange", "formatRangeToParts"] as const) {
-  Intl.DateTimeFormat.prototype[name] = unsupported(name, "format each of the two dates");
-}

@@ -1,6 +1,9 @@
 // Completes the Intl of FormatJS, which the build loads before this file if the plugin uses it.
 
+import { preparations } from "../script.ts";
 import { unsupported } from "../unsupported.ts";
+import { DateTimeFormat, load } from "./date-format.ts";
+import { correct } from "./number-format.ts";
 
 type Service = new (locales?: unknown, options?: object) => object;
 
@@ -10,11 +13,11 @@ const known = LOCALES.map((locale) => locale.toLowerCase());
 
 const intl = Intl as unknown as Record<string, Service>;
 const FORMATS_MAX = 1000;
-const FIELDS = ["year", "month", "day", "hour", "minute", "second"] as const;
-const USUAL_CALENDARS: Record<string, string> = { AF: "persian", IR: "persian", TH: "buddhist" };
 
 // The first format of a locale fills caches, which the snapshot keeps.
-for (const locale of LOCALES) new Intl.DateTimeFormat(locale, { hour: "numeric", day: "numeric" }).format(0);
+for (const locale of LOCALES) new Intl.DateTimeFormat(locale, { hour: "numeric", timeZoneName: "long" }).format(0);
+Object.assign(Intl, { DateTimeFormat });
+for (const locale of LOCALES) preparations.push(() => [load(locale, "gregory"), load(locale, "zones")]);
 
 for (const name of ["DateTimeFormat", "NumberFormat", "PluralRules"]) {
   const service = intl[name];
@@ -33,7 +36,7 @@ for (const name of ["DateTimeFormat", "NumberFormat", "PluralRules"]) {
     if (formats.size > FORMATS_MAX) formats.clear();
     if (!formats.has(key)) {
       const made = new service(wanted, options as object);
-      if (name === "DateTimeFormat") checkDateFormat(made as Intl.DateTimeFormat, wanted, options ?? {});
+      if (name === "NumberFormat") correct(made as Intl.NumberFormat);
       formats.set(key, made);
     }
     return formats.get(key) as object;
@@ -45,20 +48,6 @@ for (const name of ["Collator", "DisplayNames", "ListFormat", "RelativeTimeForma
   Object.assign(Intl, {
     [name]: unsupported(`Intl.${name}`, "there are DateTimeFormat, NumberFormat and PluralRules"),
   });
-}
-
-/** FormatJS silently takes the nearest calendar and pattern that it has. */
-function checkDateFormat(made: Intl.DateTimeFormat, locale: string, options: Intl.DateTimeFormatOptions): void {
-  const chosen = made.resolvedOptions();
-  const parsed = new Intl.Locale(locale).maximize();
-  const calendar = options.calendar ?? parsed.calendar ?? USUAL_CALENDARS[parsed.region ?? ""] ?? "gregory";
-  if (calendar !== "gregory" && calendar !== "iso8601") {
-    unsupported(`The calendar ${calendar}`, 'set calendar: "gregory"')();
-  }
-  const added = FIELDS.find((field) => chosen[field] && !options[field]);
-  if (added && [...FIELDS, "weekday" as const].some((field) => options[field])) {
-    unsupported(`This date format without ${added}`, "add that field, or format the parts one by one")();
-  }
 }
 
 function format(name: string, value: unknown, locales: unknown, options?: object): string {

@@ -40,15 +40,35 @@ const times = product(
     ${each('timeZone: "Europe/Berlin", timeZoneName', "short long")}; timeZoneName: "short"; numberingSystem: "arab"`),
 );
 
+const mixes = product(
+  ["new Date(1704164645678).toLocaleString(", "new Date(1720094430000).toLocaleDateString("],
+  LOCALES,
+  [", { ", ', { weekday: "long", ', ', { era: "short", '],
+  ["", 'year: "2-digit", ', 'month: "short", day: "2-digit", ', 'year: "numeric", month: "long", day: "numeric", '],
+  ["", 'minute: "2-digit", ', 'hour: "numeric", minute: "2-digit", ', 'hour: "numeric", dayPeriod: "short", '],
+  ["})", 'timeZoneName: "short" })'],
+);
+
+const zones = product(
+  ["new Date(-2e11)", "new Date(8.75e11)", "new Date(1.7e12)"],
+  [".toLocaleTimeString("],
+  LOCALES,
+  "US/Eastern asia/kolkata Asia/Vientiane America/Indiana/Winamac Europe/London Europe/Istanbul Africa/Monrovia Etc/UTC"
+    .split(" ")
+    .map((zone) => `, { timeZone: "${zone}", timeZoneName: `),
+  ['"short" })', '"long" })', '"shortGeneric" })', '"longGeneric" })'],
+);
+
 const numbers = product(
-  ["(0)", "(-0.0001)", "(1.005)", "(2.5)", "(-1234567.891)", "(999999)", "(1e21)", "(2n ** 64n)"],
+  ["(0)", "(-0.0001)", "(1.005)", "(2.5)", "(-1234567.891)", "(999999)", "(1e21)", "(2n ** 64n)", "(NaN)"],
   [".toLocaleString("],
   LOCALES,
   options(`; maximumFractionDigits: 0; maximumFractionDigits: 2; minimumFractionDigits: 2; maximumSignificantDigits: 3;
     minimumIntegerDigits: 2; useGrouping: false; style: "percent"; ${each('style: "currency", currency', "USD EUR JPY CHF")};
     ${each('style: "currency", currency: "USD", currencyDisplay', "code name")}; signDisplay: "exceptZero";
     style: "currency", currency: "USD", currencySign: "accounting"; ${each("notation", "compact scientific")};
-    notation: "compact", compactDisplay: "long"; ${each('style: "unit", unit', "megabyte kilometer-per-hour")}`),
+    notation: "compact", compactDisplay: "long"; ${each('style: "unit", unit', "megabyte kilometer-per-hour percent")};
+    style: "percent", notation: "compact"; style: "currency", currency: "EUR", notation: "compact", compactDisplay: "long"`),
 );
 
 const others = lines(String.raw`
@@ -66,6 +86,15 @@ const others = lines(String.raw`
   [1, 2, 3, 11, 22].map((n) => new Intl.PluralRules("en", { type: "ordinal" }).select(n))
   [2040, 2200, 1960, 1880].map((year) => new Date(year, 6).toLocaleString("en-US", { timeZone: "America/New_York" }))
   [{ minute: "2-digit", second: "2-digit" }, { second: "numeric" }, { era: "short" }].map((o) => new Date(0).toLocaleString("en", o))
+  [8.64e15, -1e14].map((time) => new Date(time).toLocaleString("en", { era: "short", timeZone: "Asia/Tokyo" }))
+  [{}, { hour: "numeric" }, { timeStyle: "long" }].map((o) => Intl.DateTimeFormat("en", o)).map((f) => [f.formatToParts(0), f.resolvedOptions()])
+  [new Date(0).toLocaleString("en", { calendar: "iso8601" }), new Date(0).toLocaleString("en-u-hc-h23")]
+  [true, false].flatMap((hour12) => ["en", "de-DE"].map((locale) => new Date(5e7).toLocaleString(locale, { hour12 })))
+  new Date(0).toLocaleString("en", { month: "wide" })
+  new Intl.DateTimeFormat().format(NaN)
+  ["1.50", "0.99999", "12345678901234567890.10"].map(new Intl.NumberFormat().format)
+  ["1.0", "1"].map((text) => new Intl.PluralRules().select(text))
+  [1, 2].flatMap((n) => [undefined, "numeric"].map((minute) => new Date(4056).toLocaleString("en", { minute, second: "numeric", fractionalSecondDigits: n })))
   [new Intl.DateTimeFormat().format(0), Intl.DateTimeFormat().resolvedOptions().timeZone]
 `);
 
@@ -77,12 +106,9 @@ const refused = lines(`
   new Intl.Collator()
   new Date(0).toLocaleDateString("en", { calendar: "buddhist" })
   new Date(0).toLocaleDateString("en-u-ca-japanese")
-  new Date(0).toLocaleDateString("en", { minute: "2-digit" })
 `);
 
-// FormatJS has another pattern for these: "01:04 MEZ" for "1:04 MEZ", and "January, 1:04" for "January at 1:04".
-const OTHER_PATTERN = /de-DE.*(timeZoneName|fractional)|TimeString.*{ month: "long" }/;
-const compared = [...dates, ...times.filter((key) => !OTHER_PATTERN.test(key)), ...numbers, ...others];
+const compared = [...dates, ...times, ...mixes, ...zones, ...numbers, ...others];
 const input = [
   ...compared.map((key) => ({ key, value: evaluate(key) })),
   ...refused.map((key) => ({ key, value: "error" })),

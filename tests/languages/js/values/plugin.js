@@ -4,7 +4,7 @@ import { transform } from "millstream-sdk";
 import { evaluate } from "./evaluate.js";
 
 // The build includes only the data whose use it sees.
-Object.assign(globalThis, { used: [Intl, "".localeCompare] });
+Object.assign(globalThis, { used: [Intl, "".localeCompare, "iso8601"] });
 
 export default transform((record) => {
   const result = evaluate(record.keyText());
