@@ -91,6 +91,14 @@ impl TopicRules for NodeHooks {
         use_of_topic(&snapshot_of(Arc::new(image.clone())), topic.name.as_str())
     }
 
+    fn before_deletion<'a>(&'a self, topic: &'a TopicImage) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Some(queries) = self.queries.get().and_then(Weak::upgrade) {
+                queries.before_deletion(topic.name.as_str()).await;
+            }
+        })
+    }
+
     /// Results have the timestamps of their data, which may be years old.
     fn retained_from_write(&self, image: &MetadataImage) -> BTreeSet<String> {
         written_topics(&snapshot_of(Arc::new(image.clone())))

@@ -3,13 +3,16 @@
 $PLATFORMS chooses among `node`, `cluster` and `workers`. The gate has only the node.
 """
 
+import asyncio
 import json
 import os
+import threading
 import time
 from contextlib import closing
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from service import Request, Service
 
 from captured import Row
 from changing_rows import builtin
@@ -17,6 +20,7 @@ from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
 from joins import produce, values
 from node import Node
 from platforms import Cluster, Workers
+from restored_pipelines import back_up, restored
 from servers import Postgres, free_port
 
 EAGER = {
@@ -110,7 +114,7 @@ class Table:
 def test_a_tombstone_waits_for_a_paused_pipeline(node: Node, server: Postgres) -> None:
     table = Table(node, server, "held")
     node.run("pipeline", "pause", "held")
-    node.run("topic", "create", "unread", "-p", "1", *(f"--config={key}={value}" for key, value in EAGER.items()))
+    create(node, "unread", EAGER)
     for topic in (table.rows, "unread"):
         produce(node, topic, [("1", None)])
     node.kill()
@@ -155,6 +159,164 @@ def test_a_delete_that_expires_while_the_pipeline_is_away_can_be_acknowledged(no
     node.run("pipeline", "acknowledge", "away")
     table.expect(106, "1 2 3")
     assert not check_fails(node, table.rows)
+
+
+@not_in_gate
+def test_a_reset_to_the_end_ends_a_stop_and_keeps_the_loss(node: Node, server: Postgres) -> None:
+    table = Table(node, server, "skip")
+    node.run("pipeline", "pause", "skip")
+    table.lose_the_delete()
+    node.run("pipeline", "resume", "skip")
+    table.expect_stops()
+    node.run("pipeline", "pause", "skip")
+    for name, to, effect in (("skip/copy", "2", "stays stopped"), ("skip", "end", "continues with the rows")):
+        done = node.attempt("pipeline", "reset", name, "--to", to)
+        assert f'"copy" may have missed deletes, and {effect}' in done.stderr, done
+    node.run("pipeline", "resume", "skip")
+    produce(node, table.rows, [("4", {"id": 4, "amount": 20})])
+    table.expect(125, "1 2 4")
+    assert check_fails(node, table.rows)
+    node.run("pipeline", "acknowledge", "skip")
+    eventually(lambda: not check_fails(node, table.rows), "the loss is gone")
+
+
+def create(node: Node, topic: str, config: dict[str, str]) -> None:
+    node.run("topic", "create", topic, "-p", "1", *(f"--config={key}={value}" for key, value in config.items()))
+
+
+def commit(node: Node, group: str, topic: str, offset: int) -> None:
+    with closing(Consumer({"bootstrap.servers": node.bootstrap, "group.id": group})) as consumer:
+        consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+
+
+def expect_stop(node: Node, pipeline: str, name: str, text: str) -> None:
+    def has_stopped() -> bool:
+        found = stage(node, pipeline, name)
+        return found["state"] == "failed" and text in found["reason"]
+
+    eventually(has_stopped, f"{pipeline}/{name} stops with: {text}")
+
+
+@not_in_gate
+def test_a_new_reader_that_fails_at_a_bad_record_misses_no_delete(node: Node, _: Postgres) -> None:
+    """The tombstone is older than the reader. The long segment keeps the deleted row until the reader has it."""
+    config = EAGER | {"delete.retention.ms": "2000"}
+    create(node, "bad.rows", config | {"segment.ms": "3600000", "max.compaction.lag.ms": "3600000"})
+    produce(node, "bad.rows", [("1", {"id": 1, "amount": 100}), ("2", {"id": 2, "amount": 5})])
+    # These keep the bad record out of the first commit.
+    produce(node, "bad.rows", [("0", {"id": 0, "amount": 0, "text": "x" * 500_000})] * 10)
+    node.run("produce", "-t", "bad.rows", "--key-separator", "|", stdin="0|{\n")
+    produce(node, "bad.rows", [("1", None)])
+    keep = builtin("filter", field="amount", gte=1) | {"from": "bad.rows", "to": "bad.kept", "on_error": "stop"}
+    stages = {"keep": keep, "sum": SUM | {"from": "bad.kept", "to": "bad.sum"}}
+    topics = {"bad.kept": {"partitions": 1, "config": {"cleanup.policy": "compact"}}, "bad.sum": {}}
+    node.apply({"pipeline": "bad", "topics": topics, "stages": stages})
+    expect_stop(node, "bad", "keep", "offset 12")
+    eventually(lambda: total(node, "bad.sum") == 105, "the first rows are counted")
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in config.items()]
+    topic = ConfigResource("topic", "bad.rows", incremental_configs=entries)
+    admin.incremental_alter_configs([topic])[topic].result(60)
+    eventually(lambda: not has_tombstone(node, "bad.rows"), "the tombstone expires", 300)
+    produce(node, "bad.rows", [("3", {"id": 3, "amount": 1})])
+    node.run("pipeline", "pause", "bad")
+    node.run("pipeline", "resume", "bad")
+    expect_stop(node, "bad", "keep", "tombstones of topic bad.rows")
+    equal(105, total(node, "bad.sum"))
+    node.run("pipeline", "pause", "bad")
+    recreate(node, "bad.kept", "-p", "1", "--config", "cleanup.policy=compact")
+    node.run("pipeline", "reset", "bad", "--to", "beginning", "--force")
+    node.run("pipeline", "resume", "bad")
+    eventually(lambda: total(node, "bad.sum") == 6, "the sum is 6")
+
+
+@not_in_gate
+def test_an_unwatched_group_stops_only_at_an_old_gap(node: Node, _: Postgres) -> None:
+    """After an upgrade from 0.4, groups have offsets and no progress, as these do."""
+    times = {"old": {"at": 0}, "young": {}}
+    for name, at in times.items():
+        create(node, name, EAGER | {"delete.retention.ms": "86400000"})
+        for key in (1, 2, 2):
+            produce(node, name, [(key, {"id": key} | at)])
+        commit(node, f"unwatched.{name}", name, 1)
+
+    def has_gap(topic: str) -> bool:
+        produce(node, topic, [(0, {"id": 0})])
+        return [key for key, _value in node.records(topic)].count("2") == 1
+
+    eventually(lambda: has_gap("old") and has_gap("young"), "both topics are compacted", 300)
+    stages = {name: {"from": name, "to": f"{name}.copy"} for name in times}
+    node.apply({"pipeline": "unwatched", "topics": {f"{name}.copy": {} for name in times}, "stages": stages})
+    expect_stop(node, "unwatched", "old", "tombstones of topic old")
+    eventually(lambda: {"id": 2} in values(node, "young.copy"), "the other stage passes its gap")
+
+
+def recreate(node: Node, topic: str, *flags: str) -> None:
+    node.run("topic", "delete", topic)
+    eventually(lambda: node.attempt("topic", "create", topic, *flags).returncode == 0, "the topic is created")
+
+
+def wait_for_workers(node: Node, pipeline: str, name: str, lag: int) -> None:
+    """Kafka tells nobody of a deletion, so workers know only the records that they have seen waiting."""
+    if isinstance(node, Workers):
+        eventually(lambda: stage(node, pipeline, name)["lag"] == lag, "the workers see the records")
+
+
+@not_in_gate
+def test_a_recreated_input_is_a_loss_only_with_unread_records(node: Node, _: Postgres) -> None:
+    node.apply(events("again"))
+    node.run("pipeline", "pause", "again")
+    write_events(node, "again.in", 30, [0, 1, 2])
+    wait_for_workers(node, "again", "sum.by", 30)
+    node.run("pipeline", "resume", "again")
+    eventually(lambda: total(node, "again.sum") == 30, "the first topic is read")
+    recreate(node, "again.in", "-p", "3")
+    write_events(node, "again.in", 60, [0, 1, 2])
+    eventually(lambda: total(node, "again.sum") == 90, "the second topic is read")
+    assert not check_fails(node, "again.in")
+
+    node.run("pipeline", "pause", "again")
+    write_events(node, "again.in", 7, [0, 1])
+    wait_for_workers(node, "again", "sum.by", 7)
+    recreate(node, "again.in", "-p", "3")
+    write_events(node, "again.in", 300, [0, 1, 2])
+    node.run("pipeline", "resume", "again")
+    eventually(lambda: total(node, "again.sum") == 390, "the third topic is read")
+    node.stop()
+    node.start()
+    eventually(lambda: stage(node, "again", "sum.by")["records_lost"] == 7, "the loss is shown")
+    node.run("topic", "delete", "again.in")
+    eventually(lambda: check_fails(node, "topic again.in was deleted with unread records"), "the loss stays")
+    node.run("pipeline", "acknowledge", "again")
+    eventually(lambda: stage(node, "again", "sum.by")["records_lost"] == 0, "the loss is gone")
+
+
+@not_in_gate
+def test_a_table_that_is_recreated_with_an_unread_delete_stops_its_readers(node: Node, server: Postgres) -> None:
+    table = Table(node, server, "swap")
+    node.run("pipeline", "pause", "swap")
+    produce(node, table.rows, [("1", None)])
+    for name in ("sum.by", "copy"):
+        wait_for_workers(node, "swap", name, 1)
+    recreate(node, table.rows, "-p", "1", "--config", "cleanup.policy=compact")
+    produce(node, table.rows, [("2", {"id": 2, "amount": 5}), ("3", {"id": 3, "amount": 1})])
+    node.run("pipeline", "resume", "swap")
+    for name in ("sum.by", "copy"):
+        expect_stop(node, "swap", name, "topic swap.rows was deleted with unread records")
+    equal((105, "1 2"), (total(node, "swap.sum"), table.copied()))
+    node.run("pipeline", "pause", "swap")
+    server.sql("TRUNCATE swap")
+    node.run("pipeline", "reset", "swap", "--to", "beginning", "--force")
+    node.run("pipeline", "resume", "swap")
+    table.expect(6, "2 3")
+    assert not check_fails(node, "swap")
+
+
+def test_a_view_has_nothing_to_acknowledge(node: Node, _: Postgres) -> None:
+    view = builtin("filter", field="n", gte=1) | {"from": "seen.in"}
+    node.apply({"pipeline": "seen", "topics": {"seen.in": {}}, "views": {"some": view}})
+    for name in ("seen", "seen/some"):
+        equal(f"{name} has no lost input to acknowledge\n", node.run("pipeline", "acknowledge", name))
 
 
 def write_events(node: Node, topic: str, count: int, partitions: list[int], age_ms: int = 0) -> None:
@@ -237,6 +399,50 @@ def test_a_stage_that_waits_has_the_lag_of_its_group(node: Node, _: Postgres) ->
     equal(50, len(node.records("blocked.sum")))
 
 
+@not_in_gate
+def test_records_behind_the_call_of_a_timer_are_lag(node: Node, _: Postgres) -> None:
+    may_answer = threading.Event()
+
+    async def answer(request: Request) -> None:
+        await asyncio.to_thread(may_answer.wait, 240)
+        request.reply(1)
+
+    service = Service(answer)
+    ask = {"file": "builtin:http", "config": {"url": service.url}, "grants": {"http": [service.url]}}
+    chain = [builtin("aggregate", window="1s", values={"n": "count"}), "ask"]
+    stages = {"count": {"from": "timed.in", "plugins": chain, "to": "timed.out", "idle": "500ms"}}
+    topics = {"timed.in": {"partitions": 1}, "timed.out": {}}
+    node.apply({"pipeline": "timed", "topics": topics, "plugins": {"ask": ask}, "stages": stages})
+    produce(node, "timed.in", [("a", {"id": 0})])
+    eventually(lambda: service.requests, "the window's timer makes its call")
+    produce(node, "timed.in", [("a", {"id": 1})] * 50)
+    eventually(lambda: stage(node, "timed", "count")["lag"] == 50, "the lag has all records")
+    may_answer.set()
+    eventually(lambda: stage(node, "timed", "count")["lag"] == 0, "the lag ends")
+
+
+@not_in_gate
+def test_a_restore_keeps_a_loss_and_adds_none(node: Node, _: Postgres) -> None:
+    with type(node)() as old:
+        old.apply(events("saved"))
+        write_events(old, "saved.in", 30, [0, 1, 2])
+        eventually(lambda: total(old, "saved.sum") == 30, "the first records are counted")
+        old.run("pipeline", "pause", "saved")
+        write_events(old, "saved.in", 7, [0, 1, 2])
+        delete_all(old, "saved.in")
+        write_events(old, "saved.in", 30, [0, 1, 2])
+        old.run("pipeline", "resume", "saved")
+        eventually(lambda: total(old, "saved.sum") == 60, "the offsets no longer show the loss")
+        old.run("pipeline", "pause", "saved")
+        write_events(old, "saved.in", 30, [0, 1, 2])
+        back_up(old)
+        with restored(old, type(node)()) as new:
+            new.run("pipeline", "resume", "saved")
+            eventually(lambda: total(new, "saved.sum") == 90, "the unread records are counted")
+            equal(7, stage(new, "saved", "sum.by")["records_lost"])
+            assert check_fails(new, "records of topic saved.in were deleted")
+
+
 def test_a_sink_has_no_lag_behind_an_aborted_transaction(node: Node, _: Postgres) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     plugin = {"file": "builtin:http-sink", "config": {"url": url}, "grants": {"http": [url]}}
@@ -254,10 +460,22 @@ def test_a_sink_has_no_lag_behind_an_aborted_transaction(node: Node, _: Postgres
 
 
 def main() -> None:
-    held = [test_a_tombstone_waits_for_a_paused_pipeline]
-    away = [test_a_delete_that_expires_while_the_pipeline_is_away_can_be_acknowledged]
+    held = [
+        test_a_tombstone_waits_for_a_paused_pipeline,
+        test_a_view_has_nothing_to_acknowledge,
+        test_a_restore_keeps_a_loss_and_adds_none,
+    ]
+    away = [
+        test_a_delete_that_expires_while_the_pipeline_is_away_can_be_acknowledged,
+        test_an_unwatched_group_stops_only_at_an_old_gap,
+    ]
     others = [
         test_a_missed_delete_stops_its_readers_until_a_reset,
+        test_a_reset_to_the_end_ends_a_stop_and_keeps_the_loss,
+        test_a_new_reader_that_fails_at_a_bad_record_misses_no_delete,
+        test_a_recreated_input_is_a_loss_only_with_unread_records,
+        test_a_table_that_is_recreated_with_an_unread_delete_stops_its_readers,
+        test_records_behind_the_call_of_a_timer_are_lag,
         test_records_that_expire_get_a_warning_and_their_loss_stays,
         test_a_stage_that_waits_has_the_lag_of_its_group,
         test_a_sink_has_no_lag_behind_an_aborted_transaction,

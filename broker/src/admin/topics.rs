@@ -247,6 +247,7 @@ impl Broker {
         if let Some(reason) = self.hooks.topics.use_of(topic, &self.metadata.image()) {
             return Err(TopicError::InUse { topic: topic.name.clone(), reason });
         }
+        self.hooks.topics.before_deletion(topic).await;
         self.delete_own_topic(topic).await
     }
 

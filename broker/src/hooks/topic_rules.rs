@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
+
 use super::NoHooks;
 use crate::ids::TopicId;
 use crate::metadata::{ManagedTopics, MetadataImage, TopicImage};
@@ -16,6 +18,11 @@ pub trait TopicRules: Send + Sync + 'static {
     /// Returns why no client may delete the topic now, and what to do instead.
     fn use_of(&self, _topic: &TopicImage, _image: &MetadataImage) -> Option<String> {
         None
+    }
+
+    /// Runs before a client deletes the topic, and with it the offsets of its groups. It may take some seconds.
+    fn before_deletion<'a>(&'a self, _topic: &'a TopicImage) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
     }
 
     /// Returns the topics whose records stay for `retention.ms` after they were written, even with older timestamps.

@@ -6,10 +6,10 @@ use futures_util::future::BoxFuture;
 use millstream_api::pipelines::AcknowledgeOutcome;
 
 use crate::backend::DocumentError;
-use crate::error::PipelineError;
+use crate::error::{PauseError, PipelineError};
 use crate::pauses::stages;
 use crate::pipelines::Pipelines;
-use crate::stored::{applied_spec, effective_pauses};
+use crate::stored::{applied_spec, effective_pauses, unit_of};
 
 impl Pipelines {
     /// Accepts the losses of a stage or a sink, or of a whole pipeline. Starts those again that a loss has stopped.
@@ -20,7 +20,11 @@ impl Pipelines {
     ) -> BoxFuture<'a, Result<AcknowledgeOutcome, PipelineError>> {
         Box::pin(async move {
             let spec = applied_spec(&self.node.snapshot(), pipeline)?;
-            let named = stages(&spec, stage)?;
+            let named = match stages(&spec, stage) {
+                // These have no position, and so no loss. The readers of a view have their own.
+                Err(PauseError::Ingest(_) | PauseError::View(_) | PauseError::NoStages(_)) => Vec::new(),
+                named => named?,
+            };
             // A stage with `by` has two halves, and either can have the loss.
             let is_meant = |name: &str| named.iter().any(|named| named.name_in_file() == name);
             let mut outcome =
@@ -30,18 +34,20 @@ impl Pipelines {
                 if inputs.topics_with_losses(part).is_empty() {
                     continue;
                 }
-                let has_stopped = inputs.may_lack_deletes(part);
+                let restarts = inputs.is_stopped(part)
+                    && !effective_pauses(&self.node.snapshot(), pipeline).0?.is_paused(unit_of(part));
+                // This comes first, because a task that ends later would end the new time to load.
+                if restarts {
+                    self.pauser.pause(pipeline, Some(&part.name), true).await?;
+                }
                 let acknowledged = inputs.acknowledge(part).await;
+                if restarts {
+                    let resumed = self.pauser.pause(pipeline, Some(&part.name), false).await?;
+                    outcome.warnings.extend(resumed.warnings);
+                }
                 acknowledged
                     .map_err(|error| PipelineError::Write(DocumentError::Unavailable(error.to_string())))?;
                 outcome.acknowledged.push(part.name.clone());
-                if has_stopped && !effective_pauses(&self.node.snapshot(), pipeline).0?.is_paused(&part.name)
-                {
-                    self.pauser.pause(pipeline, Some(&part.name), true).await?;
-                    outcome
-                        .warnings
-                        .extend(self.pauser.pause(pipeline, Some(&part.name), false).await?.warnings);
-                }
             }
             Ok(outcome)
         })

@@ -57,6 +57,11 @@ impl ClusterQueries {
         self.run_state.not_running(self.node.peers.own_id())
     }
 
+    /// Notes the records that stages and sinks have not read in a topic that is about to be deleted.
+    pub async fn before_deletion(&self, topic: &str) {
+        self.node.inputs.before_deletion(topic, &self.stages()).await;
+    }
+
     /// Waits until the node begins to stop.
     pub async fn stopping(&self) {
         self.node.stop.cancelled().await;

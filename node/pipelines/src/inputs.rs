@@ -3,6 +3,7 @@
 //! ```text
 //! watch      compares each group with the log: the lag, the records that expire soon, the losses of halted stages
 //! port       sees the offsets that a running stage skips, and stops one that may have missed a delete
+//! deletion   notes the unread records of a topic that a client deletes
 //! progress   the rules, for one group and one topic
 //! stored     keeps that progress in documents, from which the brokers also learn which tombstones to keep
 //! report     the warnings, metrics and problems that follow from it
@@ -10,6 +11,7 @@
 //!
 //! **Invariant**: no offset behind a loss is committed before the loss is stored. So a restart can't hide one.
 
+mod deletion;
 mod port;
 mod progress;
 mod report;
@@ -33,7 +35,7 @@ pub(crate) use self::progress::UnreadDeletes;
 use self::progress::{Bounds, Progress, Retention};
 pub use self::report::InputReport;
 pub use self::stored::unread_tombstones;
-use crate::backend::{DocumentError, Documents, Snapshot, Topics};
+use crate::backend::{DocumentError, Documents, Snapshot, TopicError, Topics};
 use crate::client_ids::PRINCIPAL;
 use crate::flows::NodeFlows;
 use crate::offsets::{RETRY_TIME_MAX, group_client, partitions_of};
@@ -76,6 +78,8 @@ pub(crate) enum InputError {
     Offsets(#[from] ClientError),
     #[error(transparent)]
     Document(#[from] DocumentError),
+    #[error(transparent)]
+    Topics(#[from] TopicError),
 }
 
 impl Inputs {
@@ -97,14 +101,13 @@ impl Inputs {
     }
 
     /// True if the stage has stopped, or will stop, because it may have missed a delete.
-    pub(crate) fn may_lack_deletes(&self, stage: &StageDefinition) -> bool {
-        stage.needs_deletes(true)
-            && self.losses_of(stage).iter().any(|progress| progress.loss.may_lack_deletes)
+    pub(crate) fn is_stopped(&self, stage: &StageDefinition) -> bool {
+        stage.needs_deletes(true) && self.losses_of(stage).iter().any(|progress| progress.loss.stops_stage())
     }
 
     /// Looks for tombstones that the stage has not read. It would notice their loss only when it reads on.
     pub(crate) async fn unread_deletes(&self, stage: &StageDefinition) -> Result<UnreadDeletes, ClientError> {
-        if self.may_lack_deletes(stage) {
+        if stage.needs_deletes(true) && self.losses_of(stage).iter().any(|of| of.loss.may_lack_deletes) {
             return Ok(UnreadDeletes::MayHaveExpired);
         }
         let (snapshot, cluster) = (self.documents.snapshot(), self.cluster());
@@ -125,9 +128,14 @@ impl Inputs {
 
     /// Accepts the losses of a stage, which may then run again.
     pub(crate) async fn acknowledge(&self, stage: &StageDefinition) -> Result<(), InputError> {
+        self.topics.refresh().await?;
         let (snapshot, cluster) = (self.documents.snapshot(), self.cluster());
-        let topics = self.topics_with_losses(stage);
-        for input in self.inputs_of(&snapshot, stage).iter().filter(|input| topics.contains(&input.key.1)) {
+        let inputs = self.inputs_of(&snapshot, stage);
+        for key in self.losses_of(stage).iter().map(Progress::key) {
+            let Some(input) = inputs.iter().find(|input| input.key == key) else {
+                stored::restart(&*self.documents, &key).await?;
+                continue;
+            };
             let now_ms = self.clock.wall_ms();
             let bounds = read_bounds(&cluster, &input.key.0, &input.partitions(&snapshot)).await?;
             let accept = |progress: &mut Progress| progress.acknowledge(now_ms, &bounds, input);
@@ -139,17 +147,35 @@ impl Inputs {
     /// Forgets the progress and the losses of a stage that begins anew.
     pub(crate) async fn forget(&self, stage: &StageDefinition) -> Result<(), DocumentError> {
         for (topic, _) in &stage.from {
-            stored::update(&*self.documents, &(stage.group.clone(), topic.clone()), |_| None).await?;
+            stored::restart(&*self.documents, &(stage.group.clone(), topic.clone())).await?;
         }
         Ok(())
+    }
+
+    /// Notes that a reset has moved a stage to the end of its inputs.
+    pub(crate) async fn skip_to_end(&self, stage: &StageDefinition) -> Result<(), InputError> {
+        self.topics.refresh().await?;
+        let (snapshot, cluster) = (self.documents.snapshot(), self.cluster());
+        for input in self.inputs_of(&snapshot, stage) {
+            let (now_ms, partitions) = (self.clock.wall_ms(), input.partitions(&snapshot));
+            let bounds = retry(RETRY_TIME_MAX, || read_bounds(&cluster, &input.key.0, &partitions)).await?;
+            stored::change(&*self.documents, &input, |of| of.skip_to_end(now_ms, &bounds, &input)).await?;
+        }
+        Ok(())
+    }
+
+    /// False if the topic was deleted. Offsets are read by its name, so they may then be those of the next topic.
+    async fn is_current(&self, input: &Input) -> Result<bool, TopicError> {
+        self.topics.refresh().await?;
+        Ok(source_of(&self.documents.snapshot(), &input.key.1).is_some_and(|(_, id)| id == input.source_id))
     }
 
     fn losses_of(&self, stage: &StageDefinition) -> Vec<Progress> {
         let snapshot = self.documents.snapshot();
         let current = |(topic, _): &(String, _)| {
             let progress = stored::find(&snapshot, &(stage.group.clone(), topic.clone()))?;
-            let is_current = source_of(&snapshot, topic)?.1 == progress.source_id;
-            (is_current && progress.loss.records > 0).then_some(progress)
+            let progress = progress.in_topic(source_of(&snapshot, topic).unwrap_or_default().1);
+            (progress.loss.records > 0).then_some(progress)
         };
         stage.from.iter().filter_map(current).collect()
     }

@@ -23,6 +23,7 @@ use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runner::{POSITIONS_TOPIC, position_tombstone};
 use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartition};
+use millstream_runtime::state::inserts_begin;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::attempts::{Permit, run_to_completion};
@@ -130,6 +131,7 @@ impl Pipelines {
         let mut planned = self.plan_stages(&spec, &stages, request, begins_anew).await?;
         replay.skip_rewritten(&mut planned, request.to).await?;
         let repaired = losses::plan_repair(&self.node.inputs, request, &mut planned, &mut replay).await?;
+        let skipping = losses::plan_skip(&self.node.inputs, pipeline, request, &planned, &mut replay);
         let emptied = queries::begin_together(&self.node.snapshot(), &spec, &mut planned, request)?;
         let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
         if let Some(writer) = writer.filter(|writer| writer.reading.is_regrouped) {
@@ -161,6 +163,10 @@ impl Pipelines {
             }
             for stage in &repaired {
                 state.forget_losses(stage).await?;
+            }
+            for stage in &skipping {
+                let skipped = state.node.inputs.skip_to_end(stage).await;
+                skipped.map_err(|error| ResetError::of(stage, PortError::Unavailable(error.to_string())))?;
             }
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
@@ -277,7 +283,29 @@ impl Pipelines {
                 .await
                 .map_err(|error| failed(error.to_string()))?;
         }
+        self.begin_inserts(pipeline, stage, offsets).await.map_err(|error| failed(error.to_string()))?;
         commit(group, offsets).await.map_err(|error| failed(error.to_port_error().to_string()))
+    }
+
+    /// Tells the check of inserts where the new results begin. Otherwise it would learn the keys of the skipped records,
+    /// and stop when an earlier stage writes these rows again.
+    async fn begin_inserts(
+        &self,
+        pipeline: &str,
+        stage: &StageDefinition,
+        offsets: &[ResetOffset],
+    ) -> Result<(), PortError> {
+        let changelog = stage.stored_name(pipeline).changelog();
+        let now_ms = self.node.clock.wall_ms();
+        let skipping =
+            offsets.iter().filter(|offset| offset.to > 0 && stage.takes_only_inserts(&offset.topic));
+        let outputs: Vec<_> = skipping
+            .map(|offset| inserts_begin(&changelog, &offset.topic, offset.partition, offset.to, now_ms))
+            .collect();
+        if outputs.is_empty() {
+            return Ok(());
+        }
+        self.write_once(Commit { outputs, ..Commit::default() }).await
     }
 
     /// Lets the reader of a repartition topic begin with what its writer sends from now on. `offsets` are those of the
@@ -392,8 +420,12 @@ impl Pipelines {
         let is_told = source.descriptions().any(|plugin| plugin.marks_changes && plugin.catches_up);
         let tombstone =
             position_tombstone(&stored.pipeline, &stored.stage, is_told, topic.partitions, now_ms);
+        self.write_once(Commit { position: Some(tombstone), ..Commit::default() }).await
+    }
+
+    async fn write_once(&self, commit: Commit) -> Result<(), PortError> {
         let port = ClientPort::open(Arc::clone(&self.node.connector), writer_config(), &self.node.tasks);
-        let written = port.commit(Commit { position: Some(tombstone), ..Commit::default() }).await;
+        let written = port.commit(commit).await;
         port.close().await;
         written
     }

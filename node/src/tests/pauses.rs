@@ -139,15 +139,16 @@ async fn a_stage_is_resumed_as_it_was_applied_last() {
 async fn the_lag_of_a_failed_stage_is_counted_once() {
     let first = TestNode::start(&[]).await;
     let second = first.join("2", &[]).await;
-    first.apply(first.request("p", &[TOPICS, STAGE])).await.unwrap();
+    let topics = "topics: {in: {partitions: 2}, out: {partitions: 1}}";
+    first.apply(first.request("p", &[topics, STAGE])).await.unwrap();
     first.pause("p", None, true).await.unwrap();
-    first.write_record().await;
+    for partition in [0, 1, 1] {
+        first.write_record_to(partition).await;
+    }
 
+    // Each broker leads one partition, so each shows that it has measured.
     let lags = || [&first, &second].map(|node| node.queries.stages().first().map_or(0, |stage| stage.lag));
-    until(|| lags().contains(&1)).await;
-    // Both brokers measure at the same interval.
-    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
-    assert_eq!(lags().iter().sum::<i64>(), 1);
+    until(|| matches!(lags(), [1, 2] | [2, 1])).await;
     second.node.stop().await;
     first.node.stop().await;
 }

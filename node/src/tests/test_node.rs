@@ -133,6 +133,10 @@ impl TestNode {
 
     /// Writes a record to the topic `in`.
     pub(super) async fn write_record(&self) {
+        self.write_record_to(0).await;
+    }
+
+    pub(super) async fn write_record_to(&self, partition: i32) {
         let mut batch = BatchBuilder::new(1 << 20);
         batch.append(SystemClock::shared().wall_ms(), None, Some(b"value"), []).unwrap();
         let bytes = batch.finish().unwrap().into();
@@ -141,7 +145,7 @@ impl TestNode {
             PortConfig::new("test", "", Vec::new()),
             &self.tasks,
         );
-        let outputs = vec![OutputBatch { topic: "in".into(), partition: 0, records: 1, bytes }];
+        let outputs = vec![OutputBatch { topic: "in".into(), partition, records: 1, bytes }];
         port.commit(Commit { outputs, ..Commit::default() }).await.unwrap();
         port.close().await;
     }

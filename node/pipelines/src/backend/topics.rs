@@ -25,6 +25,16 @@ pub trait Topics: Send + Sync {
         Box::pin(async move { Ok(()) })
     }
 
+    /// Brings the snapshots and `config` up to date for the topics of the applied pipelines.
+    fn refresh(&self) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move { Ok(()) })
+    }
+
+    /// True if the brokers tell their node before a client deletes a topic.
+    fn announces_deletions(&self) -> bool {
+        true
+    }
+
     /// Returns the problems that a file has only on this kind of cluster. `checked` is none if it has other errors.
     fn check_pipeline<'a>(
         &'a self,

@@ -1,8 +1,9 @@
 //! Wraps the ports of stages and sinks. A wrapper stores the losses that its port reports, and gives no record behind a
 //! loss to a stage that may have missed a delete.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,17 +11,19 @@ use futures_util::future::BoxFuture;
 use millstream_client::retry;
 use millstream_runtime::pipeline::StageDefinition;
 use millstream_runtime::stage::{
-    AnyPort, Commit, CommittedOffset, Polled, PortError, PortFactory, PortRequest, SeekTo, SkipReporter,
-    Skipped, StagePort, TopicInfo, TopicPartition,
+    AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory, PortRequest, SeekTo,
+    SkipReporter, Skipped, StagePort, TopicInfo, TopicPartition,
 };
 use parking_lot::Mutex;
 
 use super::progress::{Halted, Progress};
-use super::{Input, InputError, Inputs, read_bounds, report, stored};
+use super::{Input, InputError, Inputs, Key, read_bounds, report, stored};
 use crate::offsets::RETRY_TIME_MAX;
 
-/// The longest time for which an optional look at an input delays the start of a task.
+/// The longest time for which an optional look at an input delays a task.
 const LOOK_TIME_MAX: Duration = Duration::from_secs(2);
+/// How often a task looks for a loss that it has not found itself, such as a deleted input.
+const CHECK_INTERVAL_MS: i64 = 1000;
 
 /// Opens the ports of `ports`, and wraps those that read topics.
 pub struct GuardedPorts<F> {
@@ -54,6 +57,9 @@ struct Guard {
     /// The losses that are not stored yet.
     unsaved: Mutex<Vec<Finding>>,
     must_stop: AtomicBool,
+    checked_ms: AtomicI64,
+    /// The progress in each topic when this task first got records of it.
+    first_fetches: Mutex<BTreeMap<Arc<str>, Option<Progress>>>,
 }
 
 #[derive(Clone)]
@@ -62,10 +68,14 @@ struct Finding {
     partition: usize,
     skipped: Skipped,
     at_ms: i64,
+    first_fetch: Option<Progress>,
 }
 
 impl Finding {
     fn add_to(&self, progress: &mut Progress) {
+        if let Some(first_fetch) = &self.first_fetch {
+            progress.load_since(first_fetch);
+        }
         progress.note_skipped(self.at_ms, self.partition, &self.skipped, &self.input);
     }
 }
@@ -82,11 +92,30 @@ impl Guard {
             stage: stage.clone(),
             unsaved: Mutex::default(),
             must_stop: AtomicBool::new(false),
+            checked_ms: AtomicI64::new(0),
+            first_fetches: Mutex::default(),
         })
+    }
+
+    fn key(&self, topic: &str) -> Key {
+        (self.stage.group.clone(), topic.to_owned())
+    }
+
+    fn progress_in(&self, topic: &str) -> Option<Progress> {
+        stored::find(&self.inputs.documents.snapshot(), &self.key(topic))
+    }
+
+    fn first_fetch(&self, input: &Input) -> Option<Progress> {
+        self.first_fetches.lock().get(input.key.1.as_str())?.clone()
     }
 
     /// Brings the progress up to date before the first record is read. Fails if the stage must not run.
     async fn prepare(&self) -> Result<(), PortError> {
+        let can_stop = |progress: Progress| progress.holds_tombstones() || !progress.unread.is_empty();
+        if self.stage.from.iter().any(|(topic, _)| self.progress_in(topic).is_some_and(can_stop)) {
+            // The topic may have been replaced, or its retention lowered, a moment ago.
+            let _ = tokio::time::timeout(LOOK_TIME_MAX, self.inputs.topics.refresh()).await;
+        }
         let snapshot = self.inputs.documents.snapshot();
         // Nobody may have watched the inputs before this process started.
         let is_first = self.inputs.opened.lock().insert(self.stage.group.clone());
@@ -96,7 +125,7 @@ impl Guard {
             let halted = if is_first { Halted::WithoutCommit } else { Halted::Nowhere };
             if needs_tombstones && !progress.holds_tombstones() {
                 self.look_at(&input, halted).await.map_err(|error| unavailable(&input, &error))?;
-            } else if is_first {
+            } else if is_first || progress.has_rows_to_load() {
                 // The watcher makes up for a look that fails.
                 let _ = tokio::time::timeout(LOOK_TIME_MAX, self.look_at(&input, halted)).await;
             }
@@ -109,7 +138,7 @@ impl Guard {
         let (snapshot, cluster, now_ms) = (documents.snapshot(), self.inputs.cluster(), clock.wall_ms());
         let (before, partitions) = (stored::find(&snapshot, &input.key), input.partitions(&snapshot));
         let bounds = retry(RETRY_TIME_MAX, || read_bounds(&cluster, &input.key.0, &partitions)).await?;
-        Ok(self.inputs.observe(input, before, now_ms, &bounds, halted).await?)
+        self.inputs.observe(input, before, now_ms, &bounds, halted, &[]).await
     }
 
     fn reason_to_stop(&self) -> Option<PortError> {
@@ -117,14 +146,15 @@ impl Guard {
             return None;
         }
         let losses = self.inputs.losses_of(&self.stage);
-        let progress = losses.iter().find(|progress| progress.loss.may_lack_deletes)?;
+        // A missing topic may come back: a broker that has just started may leave it out of its answer to a worker.
+        let progress = losses.iter().find(|of| of.loss.stops_stage() && !of.source_id.is_nil())?;
         Some(PortError::Fatal(report::loss_warning(&self.pipeline, &self.stage, progress)))
     }
 
     /// Judges skipped offsets at once, because the next poll returns the records behind them.
     fn note(&self, of: &TopicPartition, skipped: Skipped) {
         let snapshot = self.inputs.documents.snapshot();
-        let stored = stored::find(&snapshot, &(self.stage.group.clone(), of.topic.to_string()));
+        let stored = stored::find(&snapshot, &self.key(&of.topic));
         // Each fetch of a view with a filter has gaps.
         if matches!(skipped, Skipped::Gaps(_))
             && stored.as_ref().is_none_or(|of| of.tombstones_kept_ms.is_none())
@@ -136,9 +166,10 @@ impl Guard {
         let mut progress = Progress::of(&input, stored);
         let before = progress.loss.clone();
         let partition = of.partition.unsigned_abs() as usize;
-        let finding = Finding { input, partition, skipped, at_ms: self.inputs.clock.wall_ms() };
+        let first_fetch = self.first_fetch(&input);
+        let finding = Finding { input, partition, skipped, at_ms: self.inputs.clock.wall_ms(), first_fetch };
         finding.add_to(&mut progress);
-        let must_stop = progress.loss.may_lack_deletes && !finding.input.ignores_deletes;
+        let must_stop = progress.loss.stops_stage() && !finding.input.ignores_deletes;
         if progress.loss != before {
             self.unsaved.lock().push(finding);
         }
@@ -164,15 +195,64 @@ impl Guard {
         Ok(())
     }
 
-    async fn check(&self) -> Result<(), PortError> {
+    /// Returns an error if the task must not get these records. Waits only in that case.
+    async fn check(&self, polled: &Polled) -> Result<(), PortError> {
+        for FetchedPartition { topic, .. } in &polled.fetched {
+            self.first_fetches.lock().entry(Arc::clone(topic)).or_insert_with(|| self.progress_in(topic));
+        }
+        let now_ms = self.inputs.clock.wall_ms();
+        let is_due = (now_ms - self.checked_ms.load(Ordering::Relaxed)).abs() >= CHECK_INTERVAL_MS;
+        if is_due || !polled.assigned.is_empty() {
+            self.checked_ms.store(now_ms, Ordering::Relaxed);
+            self.must_stop.fetch_or(self.reason_to_stop().is_some(), Ordering::Relaxed);
+        }
         if !self.must_stop.load(Ordering::Relaxed) {
             return Ok(());
         }
         self.save().await?;
+        // Another worker may know a newer topic, whose unread records would look lost here.
+        let _ = tokio::time::timeout(LOOK_TIME_MAX, self.inputs.topics.refresh()).await;
         // Somebody may have acknowledged the loss just now. A new port then fetches the dropped records again.
         Err(self
             .reason_to_stop()
             .unwrap_or_else(|| PortError::Unavailable("a loss was acknowledged".to_owned())))
+    }
+
+    /// Notes at once that a partition's unread records were read, because the topic may be deleted before the next look.
+    async fn note_commit(&self, offsets: &[CommittedOffset]) -> Result<(), InputError> {
+        for (topic, _) in &self.stage.from {
+            let Some(mut progress) = self.progress_in(topic) else { continue };
+            let note = |progress: &mut Progress| {
+                for offset in offsets.iter().filter(|offset| *offset.topic == **topic) {
+                    progress.note_read(offset.partition.unsigned_abs() as usize, offset.next_offset);
+                }
+            };
+            let waiting = progress.unread.len();
+            note(&mut progress);
+            if progress.unread.len() == waiting {
+                continue;
+            }
+            let inputs = self.inputs.inputs_of(&self.inputs.documents.snapshot(), &self.stage);
+            if let Some(input) = inputs.iter().find(|input| input.key.1 == *topic)
+                && self.inputs.is_current(input).await?
+            {
+                stored::change(&*self.inputs.documents, input, note).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn note_end(&self) -> Result<(), InputError> {
+        let first_fetches = std::mem::take(&mut *self.first_fetches.lock());
+        for first_fetch in first_fetches.values().flatten() {
+            let interrupted = |stored: Option<Progress>| {
+                let mut progress = stored?;
+                progress.interrupt(first_fetch);
+                Some(progress)
+            };
+            stored::update(&*self.inputs.documents, &first_fetch.key(), interrupted).await?;
+        }
+        Ok(())
     }
 }
 
@@ -191,7 +271,7 @@ impl StagePort for GuardedPort {
             // Without a later record, no commit would store a loss. This comes first, because a poll may be dropped.
             self.guard.save().await?;
             let polled = self.port.poll(max_wait).await?;
-            self.guard.check().await?;
+            self.guard.check(&polled).await?;
             Ok(polled)
         })
     }
@@ -203,7 +283,14 @@ impl StagePort for GuardedPort {
     fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
         Box::pin(async move {
             self.guard.save().await?;
-            self.port.commit(commit).await
+            if self.guard.inputs.topics.announces_deletions() {
+                return self.port.commit(commit).await;
+            }
+            let offsets = commit.offsets.clone();
+            self.port.commit(commit).await?;
+            // The watcher makes up for a note that fails.
+            let _ = tokio::time::timeout(LOOK_TIME_MAX, self.guard.note_commit(&offsets)).await;
+            Ok(())
         })
     }
 
@@ -241,6 +328,9 @@ impl StagePort for GuardedPort {
     }
 
     fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
-        self.port.close()
+        Box::pin(async move {
+            let Self { port, guard } = *self;
+            let _ = tokio::join!(port.close(), tokio::time::timeout(LOOK_TIME_MAX, guard.note_end()));
+        })
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use millstream_runtime::stage::{LOAD_TIME_MIN_MS, Skipped};
+use millstream_runtime::stage::{LOAD_TIME_MIN_MS, REPARTITION_PREFIX, Skipped};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -66,6 +66,12 @@ pub(super) struct Progress {
     /// The last mark that the group has passed. If it has the time of `next`, it is the place where the group began.
     pub(super) passed: Mark,
     next: Mark,
+    /// True if a task has ended while the group loaded the topic. The time to load is not meant for pauses and failures.
+    is_interrupted: bool,
+    /// The offsets that are lost if the topic is deleted, by partition. The group's offsets are deleted with it.
+    pub(super) unread: BTreeMap<usize, Range<i64>>,
+    /// True if the group has read rows that those offsets may delete.
+    has_rows: bool,
     pub(super) loss: Loss,
 }
 
@@ -84,17 +90,33 @@ pub(super) struct Loss {
     pub(super) records: i64,
     /// The partition and the offsets of the last loss.
     pub(super) last: Option<(usize, Range<i64>)>,
-    /// True if the last loss is a gap, and not the start of the log.
-    pub(super) is_compacted: bool,
-    /// True if the stage must not run.
+    /// The cause of the last loss.
+    pub(super) cause: Cause,
+    /// True if the results may keep deleted rows.
     pub(super) may_lack_deletes: bool,
+    /// True if a reset has moved the group to the end since the last loss.
+    is_skipped: bool,
     /// The end of the last loss, by partition. It outlasts an acknowledgement, so that no offset counts twice.
     counted_until: BTreeMap<usize, i64>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Cause {
+    #[default]
+    Retention,
+    Compaction,
+    TopicDeletion,
 }
 
 impl Mark {
     fn offset(&self, partition: usize) -> i64 {
         self.offsets.get(partition).copied().unwrap_or(0)
+    }
+}
+
+impl Bounds {
+    pub(super) fn has_read(&self) -> bool {
+        self.committed.is_some_and(|offset| offset > 0)
     }
 }
 
@@ -105,11 +127,30 @@ impl Retention {
 }
 
 impl Progress {
+    pub(super) fn new((group, topic): Key, source_id: Uuid) -> Self {
+        Self { group, topic, source_id, is_applied: true, ..Self::default() }
+    }
+
     /// Returns the stored progress if it belongs to this input's topic, and otherwise one without marks.
     pub(super) fn of(input: &Input, stored: Option<Self>) -> Self {
-        let (group, topic) = input.key.clone();
-        let new = || Self { group, topic, source_id: input.source_id, is_applied: true, ..Self::default() };
-        stored.filter(|stored| stored.source_id == input.source_id).unwrap_or_else(new)
+        let new = || Self::new(input.key.clone(), input.source_id);
+        stored.map_or_else(new, |stored| stored.in_topic(input.source_id))
+    }
+
+    /// Returns the progress in the topic that has the name now. Of a deleted topic, only the losses remain.
+    pub(super) fn in_topic(self, source_id: Uuid) -> Self {
+        if self.source_id == source_id {
+            return self;
+        }
+        let mut loss = Loss::default();
+        // A pipeline replaces its own topics only when it fills them again.
+        if self.is_applied && !self.topic.starts_with(REPARTITION_PREFIX) {
+            loss = Loss { counted_until: BTreeMap::new(), ..self.loss };
+            for (partition, offsets) in self.unread {
+                loss.add(partition, offsets, Cause::TopicDeletion, self.has_rows);
+            }
+        }
+        Self { loss, ..Self::new((self.group, self.topic), source_id) }
     }
 
     pub(super) fn key(&self) -> Key {
@@ -153,11 +194,68 @@ impl Progress {
         if self.is_mark_due(now_ms, bounds, &input.retention) {
             self.advance(now_ms, bounds, input);
         }
+        for (at, bounds) in bounds.iter().enumerate() {
+            self.note_read(at, self.position(at, bounds));
+        }
+    }
+
+    /// Dates the unread records of a group that nobody has watched. Those before `young` may be of any age.
+    pub(super) fn backdate(&mut self, young: &Mark) {
+        let offsets =
+            self.passed.offsets.iter().enumerate().map(|(at, offset)| young.offset(at).max(*offset));
+        self.next = Mark { at_ms: young.at_ms, offsets: offsets.collect() };
+        self.passed.at_ms = i64::MIN;
+    }
+
+    /// Notes the offsets of a partition that a deletion of the topic would cost.
+    pub(super) fn note_unread(&mut self, partition: usize, bounds: &[Bounds], input: &Input) {
+        let unread = self.position(partition, &bounds[partition])..bounds[partition].end;
+        if !unread.is_empty() {
+            self.unread.insert(partition, unread);
+            self.has_rows = input.needs_deletes && bounds.iter().any(Bounds::has_read);
+        }
+    }
+
+    pub(super) fn note_read(&mut self, partition: usize, next_offset: i64) {
+        if let Some(unread) = self.unread.remove(&partition).filter(|unread| next_offset < unread.end) {
+            self.unread.insert(partition, unread.start.max(next_offset)..unread.end);
+        }
+    }
+
+    /// Goes back to the marks at a task's first fetch. They move on while the group has committed nothing, but that task
+    /// has had rows since then.
+    pub(super) fn load_since(&mut self, first_fetch: &Self) {
+        let is_same_load = self.is_loading()
+            && first_fetch.is_loading()
+            && (self.source_id, &self.passed.offsets) == (first_fetch.source_id, &first_fetch.passed.offsets);
+        if is_same_load {
+            (self.passed.at_ms, self.next) = (first_fetch.passed.at_ms, first_fetch.next.clone());
+        }
+    }
+
+    /// Notes the end of a task that has fetched records.
+    pub(super) fn interrupt(&mut self, first_fetch: &Self) {
+        if self.has_rows_to_load() {
+            self.load_since(first_fetch);
+            self.is_interrupted = self.tombstones_kept_ms < Some(LOAD_TIME_MIN_MS);
+        }
+    }
+
+    pub(super) fn has_rows_to_load(&self) -> bool {
+        self.tombstones_kept_ms.is_some() && self.is_loading() && self.passed.offsets != self.next.offsets
+    }
+
+    /// Notes that a reset has skipped all unread records. The stage may run, but its results are as they were.
+    pub(super) fn skip_to_end(&mut self, now_ms: i64, bounds: &[Bounds], input: &Input) {
+        self.begin(now_ms, bounds, input);
+        self.unread.clear();
+        self.loss.is_skipped = self.loss.may_lack_deletes;
     }
 
     /// Notes that no applied stage has this input, so that its tombstones stay only for `tombstones_ms`.
     pub(super) fn release(&mut self, tombstones_ms: Option<i64>) {
         self.is_applied = false;
+        self.unread.clear();
         if self.tombstones_kept_ms.is_some() {
             self.limit_tombstones(tombstones_ms);
         }
@@ -170,11 +268,14 @@ impl Progress {
             Skipped::Gaps(offsets) => {
                 // A sink may read old records again.
                 let unread = offsets.start.max(self.passed.offset(partition))..offsets.end;
-                let is_new = input.needs_deletes && !unread.is_empty() && !self.loss.may_lack_deletes;
-                if is_new && self.tombstones_expire_ms(partition, unread.start).is_some_and(|at| at <= now_ms)
-                {
-                    self.loss.add(partition, unread);
-                    (self.loss.is_compacted, self.loss.may_lack_deletes) = (true, true);
+                let is_new = input.needs_deletes && !unread.is_empty() && !self.loss.stops_stage();
+                // The setting may have been lowered since the last look.
+                self.limit_tombstones(input.retention.unread_tombstones_ms().filter(|_| is_new));
+                let has_expired =
+                    |offset| self.tombstones_expire_ms(partition, offset).is_some_and(|at| at <= now_ms);
+                // The last gap can expire first, because the time to load covers only older offsets.
+                if is_new && (has_expired(unread.start) || has_expired(unread.end - 1)) {
+                    self.loss.add(partition, unread, Cause::Compaction, true);
                 }
             }
         }
@@ -182,7 +283,7 @@ impl Progress {
 
     /// Accepts the losses. The gaps that the topic has now are accepted with them.
     pub(super) fn acknowledge(&mut self, now_ms: i64, bounds: &[Bounds], input: &Input) {
-        if self.loss.may_lack_deletes {
+        if self.loss.stops_stage() {
             self.begin(now_ms, bounds, input);
         }
         self.loss = Loss { counted_until: std::mem::take(&mut self.loss.counted_until), ..Loss::default() };
@@ -194,7 +295,7 @@ impl Progress {
         if offset >= self.next.offset(partition) {
             return Some(self.next.at_ms.saturating_add(kept_ms));
         }
-        Some(self.passed.at_ms.saturating_add(if self.is_loading() {
+        Some(self.passed.at_ms.saturating_add(if self.is_loading() && !self.is_interrupted {
             kept_ms.max(LOAD_TIME_MIN_MS)
         } else {
             kept_ms
@@ -205,9 +306,8 @@ impl Progress {
         let unread = |(at, bounds): (usize, &Bounds)| {
             let position = self.position(at, bounds);
             let expiry_ms = self.tombstones_expire_ms(at, position)?;
-            let has_rows = bounds.committed.is_some_and(|offset| offset > 0);
             let state = if expiry_ms <= now_ms { UnreadDeletes::MayHaveExpired } else { UnreadDeletes::Kept };
-            (has_rows && position < bounds.end).then_some(state)
+            (bounds.has_read() && position < bounds.end).then_some(state)
         };
         bounds.iter().enumerate().filter_map(unread).max().unwrap_or(UnreadDeletes::None)
     }
@@ -230,6 +330,7 @@ impl Progress {
     /// Lets the group begin at its offsets now. Records before the log start are no loss for a group without offsets.
     fn begin(&mut self, now_ms: i64, bounds: &[Bounds], input: &Input) {
         let offsets = bounds.iter().map(|bounds| bounds.committed.unwrap_or(bounds.start)).collect();
+        self.is_interrupted = false;
         self.passed = Mark { at_ms: now_ms, offsets };
         self.next = Mark { at_ms: now_ms, offsets: bounds.iter().map(|bounds| bounds.end).collect() };
         self.tombstones_kept_ms = input.retention.unread_tombstones_ms().filter(|_| input.needs_deletes);
@@ -249,13 +350,13 @@ impl Progress {
         let has_passed = |mark: &Mark| {
             bounds.iter().enumerate().all(|(at, bounds)| self.position(at, bounds) >= mark.offset(at))
         };
-        let has_read_nothing = bounds.iter().all(|bounds| bounds.committed.unwrap_or(0) == 0);
+        let has_read_nothing = !bounds.iter().any(Bounds::has_read);
         if has_passed(&now) {
             (self.passed, self.next) = (now.clone(), now);
             self.tombstones_kept_ms = input.retention.unread_tombstones_ms().filter(|_| input.needs_deletes);
         } else if has_read_nothing && self.is_loading() && self.tombstones_kept_ms.is_some() {
             // It has no row that a delete could concern, however long it has waited.
-            (self.passed.at_ms, self.next) = (now_ms, now);
+            (self.passed.at_ms, self.next, self.is_interrupted) = (now_ms, now, false);
         } else if has_passed(&self.next) {
             self.passed = std::mem::replace(&mut self.next, now);
         }
@@ -266,15 +367,21 @@ impl Progress {
         let new = offsets.start.max(self.passed.offset(partition)).max(counted_until)..offsets.end;
         if !new.is_empty() {
             self.loss.counted_until.insert(partition, new.end);
-            self.loss.add(partition, new);
-            self.loss.is_compacted = false;
-            self.loss.may_lack_deletes |= may_have_deletes;
+            self.loss.add(partition, new, Cause::Retention, may_have_deletes);
         }
     }
 }
 
 impl Loss {
-    fn add(&mut self, partition: usize, offsets: Range<i64>) {
+    pub(super) fn stops_stage(&self) -> bool {
+        self.may_lack_deletes && !self.is_skipped
+    }
+
+    fn add(&mut self, partition: usize, offsets: Range<i64>, cause: Cause, may_have_deletes: bool) {
+        self.cause = cause;
+        if may_have_deletes {
+            (self.may_lack_deletes, self.is_skipped) = (true, false);
+        }
         self.records = self.records.saturating_add(offsets.end - offsets.start);
         self.last = Some((partition, offsets));
     }

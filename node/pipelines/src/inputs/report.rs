@@ -5,7 +5,7 @@ use millstream_base::own_problems::Problem;
 use millstream_runtime::pipeline::StageDefinition;
 
 use super::Inputs;
-use super::progress::Progress;
+use super::progress::{Cause, Progress};
 
 /// Unread records that expire soon.
 #[derive(Debug, Clone, Copy)]
@@ -30,6 +30,8 @@ impl Inputs {
     /// Returns this node's report about each applied stage and sink.
     pub fn reports(&self, own_id: BrokerId) -> Vec<InputReport> {
         let snapshot = self.documents.snapshot();
+        // A topic that was deleted has no owner, and neither has one that is offline.
+        let stand_in = snapshot.brokers().iter().filter(|of| of.is_alive).map(|of| of.id).min();
         let mut reports = Vec::new();
         for spec in self.flows.pipelines(&snapshot).iter() {
             for stage in spec.stages.iter().filter(|stage| !stage.group.is_empty()) {
@@ -38,7 +40,7 @@ impl Inputs {
                     InputReport { pipeline: pipeline.clone(), stage: name.clone(), ..InputReport::default() };
                 for progress in self.losses_of(stage) {
                     report.warnings.push(loss_warning(pipeline, stage, &progress));
-                    if snapshot.owner(&progress.topic, 0) == Some(own_id) {
+                    if snapshot.owner(&progress.topic, 0).or(stand_in) == Some(own_id) {
                         report.records_lost += progress.loss.records.unsigned_abs();
                         let what = format!("{pipeline}/{name}: {}", describe_loss(&progress));
                         report.problems.push(Problem { what, remedy: remedy(pipeline, stage, &progress) });
@@ -47,7 +49,7 @@ impl Inputs {
                 for (topic, _) in &stage.from {
                     let risk = self.risks.lock().get(&(stage.group.clone(), topic.clone())).copied();
                     // A stage that has stopped for missed deletes can't catch up.
-                    if let Some(risk) = risk.filter(|_| !self.may_lack_deletes(stage)) {
+                    if let Some(risk) = risk.filter(|_| !self.is_stopped(stage)) {
                         report.records_expiring += risk.records.unsigned_abs();
                         report.warnings.push(risk_warning(stage, topic, risk));
                     }
@@ -85,9 +87,15 @@ pub(super) fn loss_warning(pipeline: &str, stage: &StageDefinition, progress: &P
 fn describe_loss(Progress { topic, loss, .. }: &Progress) -> String {
     let (partition, offsets) = loss.last.clone().unwrap_or_default();
     let place = format!("offsets {} to {} of partition {partition}", offsets.start, offsets.end - 1);
-    let event = match loss.is_compacted {
-        true => format!("tombstones of topic {topic} may have expired before they were read, at {place}"),
-        false => format!(
+    let event = match loss.cause {
+        Cause::TopicDeletion => format!(
+            "topic {topic} was deleted with unread records, last at {place}, about {} in all",
+            loss.records
+        ),
+        Cause::Compaction => {
+            format!("tombstones of topic {topic} may have expired before they were read, at {place}")
+        }
+        Cause::Retention => format!(
             "records of topic {topic} were deleted before they were read, last at {place}, up to {} in all",
             loss.records
         ),
@@ -99,10 +107,13 @@ fn describe_loss(Progress { topic, loss, .. }: &Progress) -> String {
 fn remedy(pipeline: &str, stage: &StageDefinition, progress: &Progress) -> String {
     let accept = format!("`millstream pipeline acknowledge {pipeline}/{}`", stage.name_in_file());
     if !progress.loss.may_lack_deletes {
-        return format!(
-            "raise `retention.ms` or `retention.bytes` of {}, produce them again if you can, and run {accept}",
-            configured_topic(stage)
-        );
+        let remedy = format!("produce them again if you can, and run {accept}");
+        return match progress.loss.cause {
+            Cause::Retention => {
+                format!("raise `retention.ms` or `retention.bytes` of {}, {remedy}", configured_topic(stage))
+            }
+            Cause::Compaction | Cause::TopicDeletion => remedy,
+        };
     }
     format!(
         "to compute them again, run `millstream pipeline pause {pipeline}`, `millstream pipeline reset {pipeline} --to \

@@ -50,6 +50,11 @@ pub(super) async fn change(
     update(documents, &input.key, changed).await
 }
 
+/// Forgets the marks and the losses. An entry stays, because a group without one counts as unwatched so far.
+pub(super) async fn restart(documents: &dyn Documents, key: &Key) -> Result<(), DocumentError> {
+    update(documents, key, |_| Some(Progress::new(key.clone(), Uuid::nil()))).await.map(drop)
+}
+
 /// Replaces the progress with this key, unless it is equal. None deletes it. Returns the result.
 pub(super) async fn update(
     documents: &dyn Documents,

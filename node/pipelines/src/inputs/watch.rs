@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use millstream_api::backups::PARTIAL_RESTORE;
 use millstream_api::stage::StageState;
 use millstream_base::ids::BrokerId;
 use millstream_client::{ClientError, Cluster, TIMESTAMP_LATEST, offsets_at};
@@ -16,9 +17,9 @@ use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{GroupPosition, StageStatus, TopicPartition, consumer_lag, on_beat};
 use tokio::time::timeout;
 
-use super::progress::{Bounds, Halted, Progress};
+use super::progress::{Bounds, Halted, Mark, Progress};
 use super::report::Risk;
-use super::{Input, Inputs, Key, read_bounds, source_of, stored};
+use super::{Input, InputError, Inputs, Key, read_bounds, source_of, stored};
 use crate::backend::{DocumentError, Snapshot};
 use crate::offsets::partitions_of;
 use crate::stored::history::written_topics;
@@ -35,6 +36,17 @@ struct Look {
     since_ms: i64,
     bounds: BTreeMap<TopicPartition, Bounds>,
     risk: Option<Risk>,
+}
+
+impl Look {
+    /// Returns the partitions in which records wait. A stage that runs is given one interval for new records.
+    fn behind(&self, last: &Self, halted: Halted) -> Vec<(&TopicPartition, &Bounds)> {
+        let is_behind = |(of, bounds): &(&TopicPartition, &Bounds)| {
+            let old_end = last.bounds.get(*of).map_or(0, |last| last.end);
+            bounds.lag() > 0 && (halted == Halted::Everywhere || bounds.end - bounds.lag() < old_end)
+        };
+        self.bounds.iter().filter(is_behind).collect()
+    }
 }
 
 struct Watcher {
@@ -128,7 +140,13 @@ impl Watcher {
         look.bounds.extend(led.iter().cloned().zip(bounds.iter().copied()));
         if led.len() == all.len() && snapshot.owner(&input.key.1, 0) == Some(self.own_id) {
             let before = stored::find(snapshot, &input.key);
-            let observed = self.inputs.observe(input, before, now_ms, &bounds, halted);
+            let mut behind = Vec::new();
+            if !self.inputs.topics.announces_deletions() {
+                behind.extend(
+                    look.behind(&last, halted).iter().map(|(of, _)| of.partition.unsigned_abs() as usize),
+                );
+            }
+            let observed = self.inputs.observe(input, before, now_ms, &bounds, halted, &behind);
             if let Ok(Err(error)) = timeout(READ_TIME_MAX, observed).await {
                 tracing::debug!(group = input.key.0, topic = input.key.1, %error, "can't store the progress now");
             }
@@ -163,12 +181,7 @@ impl Watcher {
         last: &Look,
         halted: Halted,
     ) -> Result<Option<Risk>, ClientError> {
-        // A stage that runs is given one interval for new records.
-        let is_behind = |(of, bounds): &(&TopicPartition, &Bounds)| {
-            let old_end = last.bounds.get(*of).map_or(0, |last| last.end);
-            bounds.lag() > 0 && (halted == Halted::Everywhere || bounds.end - bounds.lag() < old_end)
-        };
-        let behind: Vec<_> = look.bounds.iter().filter(is_behind).collect();
+        let behind = look.behind(last, halted);
         if behind.is_empty() {
             return Ok(None);
         }
@@ -183,8 +196,7 @@ impl Watcher {
         let may_lose_tombstones = |at: usize, bounds: &Bounds| {
             let expiry = progress.tombstones_expire_ms(at, bounds.end - bounds.lag());
             let half_ms = progress.tombstones_kept_ms.unwrap_or(0) / 2;
-            bounds.committed.is_some_and(|offset| offset > 0)
-                && expiry.is_some_and(|at_ms| at_ms - half_ms <= now_ms)
+            bounds.has_read() && expiry.is_some_and(|at_ms| at_ms.saturating_sub(half_ms) <= now_ms)
         };
         // No request tells how near a partition is to its size limit.
         let may_overflow = |_, bounds: &Bounds| {
@@ -215,14 +227,14 @@ impl Watcher {
 }
 
 impl Bounds {
-    fn lag(&self) -> i64 {
+    pub(super) fn lag(&self) -> i64 {
         consumer_lag(self.committed.unwrap_or(0), self.start, self.end)
     }
 }
 
 impl Inputs {
     /// Stores the bounds of all partitions, unless the progress has changed since `before`, which was read before them.
-    /// A reset may have made them obsolete.
+    /// A reset may have made them obsolete. The unread offsets of the partitions in `behind` are stored, too.
     pub(super) async fn observe(
         &self,
         input: &Input,
@@ -230,21 +242,66 @@ impl Inputs {
         now_ms: i64,
         bounds: &[Bounds],
         halted: Halted,
-    ) -> Result<(), DocumentError> {
-        let observed = |stored: Option<Progress>| {
-            if stored != before {
-                return stored;
-            }
-            let mut progress = Progress::of(input, stored);
-            progress.observe(now_ms, bounds, input, halted);
-            Some(progress)
+        behind: &[usize],
+    ) -> Result<(), InputError> {
+        let mut progress = Progress::of(input, before.clone());
+        progress.observe(now_ms, bounds, input, halted);
+        if before.is_none()
+            && let Some(young) = self.date_unread(input, now_ms, bounds).await?
+        {
+            progress.backdate(&young);
+        }
+        for &partition in behind {
+            progress.note_unread(partition, bounds, input);
+        }
+        let after = Some(progress);
+        if after != before && self.is_current(input).await? {
+            let observed = |stored| if stored == before { after.clone() } else { stored };
+            stored::update(&*self.documents, &input.key, observed).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes a mark from timestamps, for a group that has read rows without marks, as under release 0.4. The records
+    /// behind a young one were written after it. Returns none if the group waits for no tombstone.
+    async fn date_unread(
+        &self,
+        input: &Input,
+        now_ms: i64,
+        bounds: &[Bounds],
+    ) -> Result<Option<Mark>, ClientError> {
+        /// The ages that are tried, in eighths of `delete.retention.ms`. The rest of it is left to catch up.
+        const AGES: [i64; 3] = [1, 4, 7];
+        let waits = |bounds: &Bounds| input.needs_deletes && bounds.has_read() && bounds.lag() > 0;
+        let Some(kept_ms) = input.retention.tombstones_ms.filter(|_| bounds.iter().any(waits)) else {
+            return Ok(None);
         };
-        stored::update(&*self.documents, &input.key, observed).await.map(drop)
+        let (cluster, partitions) = (self.cluster(), input.partitions(&self.documents.snapshot()));
+        let mut mark = Mark::default();
+        for eighths in AGES {
+            let at_ms = (now_ms - kept_ms / 8 * eighths).max(0);
+            let found = offsets_at(&cluster, &partitions, at_ms).await?;
+            let first_young = |(of, bounds): (&TopicPartition, &Bounds)| match found[of] {
+                _ if !waits(bounds) => 0,
+                ..0 => bounds.end,
+                offset => offset,
+            };
+            mark = Mark { at_ms, offsets: partitions.iter().zip(bounds).map(first_young).collect() };
+            if mark.offsets.iter().zip(bounds).all(|(young, bounds)| *young <= bounds.committed.unwrap_or(0))
+            {
+                break;
+            }
+        }
+        Ok(Some(mark))
     }
 
     /// Releases the tombstones that no applied stage needs, and deletes the progress that nobody could need again.
     async fn release_unused(&self) -> Result<(), DocumentError> {
         let snapshot = self.documents.snapshot();
+        // A restore brings the progress before the pipelines.
+        if snapshot.document(PARTIAL_RESTORE.0, PARTIAL_RESTORE.1).is_some() {
+            return Ok(());
+        }
         let specs = self.flows.pipelines(&snapshot);
         let stages = || specs.iter().flat_map(|spec| &spec.stages);
         for progress in stored::all(&snapshot) {
@@ -253,8 +310,7 @@ impl Inputs {
             let is_read = |stage: &StageDefinition| {
                 stage.group == progress.group && stage.from.iter().any(|(topic, _)| *topic == progress.topic)
             };
-            // A broker that has just started may leave a topic out of its answer to a worker.
-            if !is_replaced && stages().any(is_read) {
+            if stages().any(is_read) {
                 continue;
             }
             let is_worth_keeping = progress.tombstones_kept_ms.is_some() || progress.loss.records > 0;

@@ -253,6 +253,14 @@ impl Topics for KafkaBackend {
         })
     }
 
+    fn refresh(&self) -> BoxFuture<'_, Result<(), TopicError>> {
+        Box::pin(async move { self.describe_followed().await.map_err(topic_error) })
+    }
+
+    fn announces_deletions(&self) -> bool {
+        false
+    }
+
     fn check_pipeline<'a>(
         &'a self,
         spec: &'a PipelineSpec,

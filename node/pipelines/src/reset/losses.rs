@@ -1,4 +1,4 @@
-//! Decides which losses of input a reset repairs.
+//! Decides which losses of input a reset repairs, and which stops it ends.
 
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
@@ -58,4 +58,30 @@ pub(super) async fn plan_repair(
         repaired.push(stage.clone());
     }
     Ok(repaired)
+}
+
+/// Returns the stages that skip all unread records, which ends a stop for missed deletes. Warns of the stops that stay.
+pub(super) fn plan_skip(
+    inputs: &Inputs,
+    pipeline: &str,
+    request: &ResetRequest,
+    planned: &[Planned],
+    replay: &mut Replay,
+) -> Vec<StageDefinition> {
+    if request.is_for_all() && request.to == Position::Beginning {
+        return Vec::new();
+    }
+    let skips_all = request.is_for_all() && request.to == Position::End;
+    let stages = planned.iter().flat_map(|reset| std::iter::once(&reset.stage).chain(&reset.reader));
+    for stage in stages.clone().filter(|stage| inputs.is_stopped(stage)) {
+        let name = stage.name_in_file();
+        let effect = if skips_all { "continues with the rows that it has" } else { "stays stopped" };
+        replay.warn(
+            format!("{name:?} may have missed deletes, and {effect}"),
+            format!(
+                "reset it to the beginning, or accept its results with `millstream pipeline acknowledge {pipeline}/{name}`"
+            ),
+        );
+    }
+    stages.filter(|_| skips_all).cloned().collect()
 }

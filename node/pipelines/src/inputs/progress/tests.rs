@@ -151,3 +151,68 @@ fn an_acknowledged_gap_stops_no_reader() {
     progress.acknowledge(DAY, &at(0, 2, 9), &input);
     assert!(!stops_at_gap(&progress, &input, DAY + 5000, 2));
 }
+
+/// Returns the progress of a group that begins to load 9 records at the time 0.
+fn loading(input: &Input) -> Progress {
+    let mut progress = Progress::of(input, None);
+    progress.observe(0, &at(0, None, 9), input, Halted::WithoutCommit);
+    progress
+}
+
+#[test]
+fn an_old_gap_in_the_same_fetch_hides_no_new_one() {
+    let input = table(1000, 0);
+    let mut progress = loading(&input);
+    progress.note_skipped(1000, 0, &Skipped::Gaps(3..9), &input);
+    assert!(!progress.loss.stops_stage());
+    progress.note_skipped(1000, 0, &Skipped::Gaps(3..10), &input);
+    assert!(progress.loss.stops_stage());
+}
+
+#[test]
+fn an_interruption_ends_the_time_to_load_unless_nothing_was_read() {
+    let input = table(1000, 0);
+    for (committed, stops) in [(Some(2), true), (None, false)] {
+        let mut progress = loading(&input);
+        progress.interrupt(&loading(&input));
+        progress.observe(5000, &at(0, committed, 9), &input, Halted::Everywhere);
+        assert_eq!(stops_at_gap(&progress, &input, 9000, 3), stops);
+    }
+}
+
+#[test]
+fn a_task_needs_tombstones_from_its_first_fetch_on() {
+    let input = table(DAY, 0);
+    let mut progress = loading(&input);
+    progress.observe(2 * DAY, &at(0, None, 20), &input, Halted::Nowhere);
+    progress.load_since(&loading(&input));
+    assert!(stops_at_gap(&progress, &input, 2 * DAY, 12));
+}
+
+#[test]
+fn a_retention_that_was_lowered_after_the_last_look_counts() {
+    assert!(stops_at_gap(&caught_up(&table(DAY, 0)), &table(1000, 0), 1000, 2));
+}
+
+#[test]
+fn a_deleted_topic_costs_its_unread_records_unless_it_is_a_shuffle() {
+    let input = table(DAY, 0);
+    let lost = |progress: &Progress| progress.clone().in_topic(Uuid::max()).loss.records;
+    let mut progress = caught_up(&input);
+    progress.note_unread(0, &at(0, 2, 9), &input);
+    assert_eq!(lost(&progress), 7);
+    assert_eq!(lost(&Progress { topic: format!("{REPARTITION_PREFIX}p.s"), ..progress.clone() }), 0);
+    progress.note_read(0, 9);
+    assert_eq!(lost(&progress), 0);
+}
+
+#[test]
+fn a_reset_to_the_end_ends_a_stop_until_the_next_loss() {
+    let input = table(0, 0);
+    let mut progress = caught_up(&input);
+    progress.note_skipped(DAY, 0, &Skipped::Gaps(2..3), &input);
+    progress.skip_to_end(DAY, &at(0, 9, 9), &input);
+    assert_eq!((progress.loss.records, progress.loss.stops_stage()), (1, false));
+    progress.note_skipped(DAY, 0, &Skipped::Gaps(9..10), &input);
+    assert!(progress.loss.stops_stage());
+}
