@@ -151,6 +151,7 @@ impl Pipelines {
             if let Some(before) = &before {
                 remember_parts(&*state.node.documents, before, Some(&after), state.node.clock.wall_ms())
                     .await?;
+                state.checker.note_state_kinds(before, Some(&after)).await?;
                 state.pauser.carry_to_new_names(before, &after).await?;
             }
             let version = if is_stored {

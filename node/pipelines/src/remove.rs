@@ -87,6 +87,7 @@ impl Pipelines {
             let before = find_spec(&state.node.snapshot(), &name);
             if let Some(before) = &before {
                 remember_parts(&*state.node.documents, before, None, state.node.clock.wall_ms()).await?;
+                state.checker.note_state_kinds(before, None).await?;
             }
             remember_builds(&*state.node.documents, &name, None).await?;
             state.node.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;

@@ -147,6 +147,12 @@ impl super::StageDefinition {
         at.is_some_and(|at| has_bit(self.reading.only_inserts, at))
     }
 
+    /// True if it has a plugin like totals, whose state has one form for the rows of a table, and another for events.
+    pub fn takes_rows_or_events(&self) -> bool {
+        let is_totals = |plugin: &Description| plugin.has_state && plugin.takes == super::Takes::Rows;
+        self.runner.is_none() && self.piece.is_none() && self.descriptions().any(is_totals)
+    }
+
     /// True if it treats its input as the rows of a table.
     pub fn reads_rows(&self) -> bool {
         self.reading.is_regrouped

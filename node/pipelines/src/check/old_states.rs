@@ -10,9 +10,51 @@ use crate::offsets::has_records;
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::{change_history, state_id};
 use crate::stored::parts::{Flow, Part};
-use crate::stored::{find_spec, read_document};
+use crate::stored::read_document;
 
 impl Checker {
+    /// Notes whether the totals of `before` were made of rows or of events, for each stage that stops reading that kind.
+    /// `after` is none if the pipeline is deleted.
+    pub(crate) async fn note_state_kinds(
+        &self,
+        before: &PipelineSpec,
+        after: Option<&PipelineSpec>,
+    ) -> Result<(), PipelineError> {
+        let snapshot = self.node.snapshot();
+        for stage in before.stages.iter().filter(|stage| stage.takes_rows_or_events()) {
+            let Some(id) = state_id(&snapshot, &before.name, stage) else { continue };
+            let stored = stage.stored_name(&before.name);
+            let heir = after
+                .into_iter()
+                .flat_map(|after| &after.stages)
+                .find(|heir| heir.stored_name(&before.name) == stored);
+            if heir.is_some_and(|heir| heir.reading.is_regrouped == stage.reading.is_regrouped)
+                || !self.has_begun(&before.name, stage).await
+            {
+                continue;
+            }
+            let noted = change_history(&*self.node.documents, &before.name, |history| {
+                let (own, other) = match stage.reading.is_regrouped {
+                    true => (&mut history.of_rows, &history.of_events),
+                    false => (&mut history.of_events, &history.of_rows),
+                };
+                // A stage with a state of the other kind was stopped, so it has added nothing.
+                if !other.contains(&id) {
+                    own.insert(id);
+                }
+            });
+            noted.await?;
+        }
+        Ok(())
+    }
+
+    /// True if a stage has stored anything, in its state or in its shuffle.
+    async fn has_begun(&self, pipeline: &str, stage: &StageDefinition) -> bool {
+        let mut topics = vec![stage.stored_name(pipeline).changelog()];
+        topics.extend(stage.repartition_topic().map(str::to_owned));
+        has_records(&self.node.snapshot(), &self.node.cluster(RESET_CLIENT_ID), &topics).await
+    }
+
     /// Call it before the topics of `spec` are created.
     pub(crate) async fn note_old_states(
         &self,
@@ -20,9 +62,7 @@ impl Checker {
         document: &PipelineDocument,
     ) -> Result<(), PipelineError> {
         let snapshot = self.node.snapshot();
-        let cluster = self.node.cluster(RESET_CLIENT_ID);
         let before = read_document(&snapshot, &spec.name).ok();
-        let applied = find_spec(&snapshot, &spec.name).map(|applied| applied.stages).unwrap_or_default();
         for stage in &spec.stages {
             let Some(id) = state_id(&snapshot, &spec.name, stage).filter(|_| stage.piece.is_none()) else {
                 continue;
@@ -33,17 +73,11 @@ impl Checker {
                     && writer.descriptions().any(|plugin| plugin.has_state)
                     && state_id(&snapshot, &spec.name, writer).is_none()
             };
-            // So has a shuffle that checks inserts, which is why its stage is noted before it reads a table.
-            let checks_inserts =
-                |writer: &StageDefinition| writer.repartitions_for(stage) && writer.checks_inserts();
-            let is_of_events = (stage.reading.is_regrouped && spec.stages.iter().any(is_new_shuffle))
-                || spec.stages.iter().chain(&applied).any(checks_inserts);
-            let mut topics = vec![stage.stored_name(&spec.name).changelog()];
-            topics.extend(stage.repartition_topic().map(str::to_owned));
+            let is_of_events = stage.reading.is_regrouped && spec.stages.iter().any(is_new_shuffle);
             let has_other_groups = spec.plan.as_ref().is_some_and(|plan| plan.computes_table(&stage.name))
                 && before.as_ref().and_then(|(before, _)| grouping(before, stage))
                     != grouping(document, stage);
-            if (is_of_events || has_other_groups) && has_records(&snapshot, &cluster, &topics).await {
+            if (is_of_events || has_other_groups) && self.has_begun(&spec.name, stage).await {
                 let noted = change_history(&*self.node.documents, &spec.name, |history| {
                     history.of_events.extend(is_of_events.then(|| id.clone()));
                     history.of_other_groups.extend(has_other_groups.then_some(id));

@@ -33,12 +33,23 @@ impl NodeFlows {
             let stages = outdated_stages(all.to_vec(), &|topic, key| self.topics.config(topic, key));
             *known = Known { version, since: now, stages, history: History::of_all(snapshot) };
         }
-        if stage.reading.is_regrouped
-            && state_id(snapshot, pipeline, stage).is_some_and(|id| known.history.of_events.contains(&id))
+        let (unfit, fault, other_remedy) = match stage.reading.is_regrouped {
+            true => (
+                &known.history.of_events,
+                "it reads a table, but its state was made of events",
+                "write \"read: events\" in the stage",
+            ),
+            false => (
+                &known.history.of_rows,
+                "it reads events, but its state was made of the rows of a table",
+                "apply the earlier file again",
+            ),
+        };
+        if stage.takes_rows_or_events()
+            && state_id(snapshot, pipeline, stage).is_some_and(|id| unfit.contains(&id))
         {
             let message = format!(
-                "it reads a table, but its state was made of events: pause the pipeline and run `millstream pipeline reset \
-                 {pipeline} --to beginning`; or write \"read: events\" in the stage"
+                "{fault}: pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`; or {other_remedy}"
             );
             return Some(Outdated { message, stops: true });
         }

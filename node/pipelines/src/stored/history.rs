@@ -25,9 +25,12 @@ pub(crate) struct History {
     /// The ids of the topics to which a reset has made a part write its outputs a second time.
     #[serde(default)]
     pub(crate) rewritten: BTreeSet<String>,
-    /// The ids of the changelogs that had events when their stages began to read tables.
+    /// The ids of the changelogs that were made of events, and so can't continue with the rows of a table.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_events: BTreeSet<String>,
+    /// The same for those that were made of rows.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) of_rows: BTreeSet<String>,
     /// The ids of the changelogs that may have groups which the present plugins would not make.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_other_groups: BTreeSet<String>,
@@ -41,11 +44,12 @@ impl History {
     pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
         for (_, document) in snapshot.documents(HISTORY) {
-            let Self { parts, rewritten, of_events, of_other_groups, cleared } =
+            let Self { parts, rewritten, of_events, of_rows, of_other_groups, cleared } =
                 serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
             all.of_events.extend(of_events);
+            all.of_rows.extend(of_rows);
             all.of_other_groups.extend(of_other_groups);
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
         }
@@ -109,7 +113,9 @@ pub(crate) async fn change_history(
         return Ok(());
     }
     let exists: BTreeSet<String> = snapshot.topics().iter().map(|topic| topic.id.to_string()).collect();
-    for ids in [&mut history.rewritten, &mut history.of_events, &mut history.of_other_groups] {
+    for ids in
+        [&mut history.rewritten, &mut history.of_events, &mut history.of_rows, &mut history.of_other_groups]
+    {
         ids.retain(|id| exists.contains(id));
     }
     history.cleared.retain(|id, _| exists.contains(id));
