@@ -46,6 +46,7 @@ mod trim;
 pub(crate) use budget::COMMIT_BYTES_MAX;
 pub use budget::StateBudget;
 pub use call::UsedFormats;
+pub use inserts::inserts_begin;
 pub use local_store::{
     EachEntry, EachValue, LocalStore, LocalStores, Saved, SortedChanges, StateBackend, StoreChange, StoreSize,
 };

@@ -159,6 +159,8 @@ def test_windows_count_rows_that_pass_another_stage(node: Node) -> None:
         node.apply(file)
         produce(node, f"{name}.in", ROWS)
         equal(expected, counts(node, name))
+        reset(node, name)
+        equal(sorted(expected * 2), counts(node, name))
         # The filters drop this update.
         produce(node, f"{name}.in", [(1, {"g": 0, "at": HOUR_MS})])
         expect_failure(node, name, CHANGED)
@@ -195,6 +197,50 @@ def test_totals_count_the_pairs_of_rows_within_a_time(node: Node) -> None:
         produce(node, f"{name}.in", ROWS[:1])
         expect_failure(node, name, CHANGED)
         equal({"n": 60}, values(node, name)[-1])
+
+
+def test_only_other_inputs_may_outgrow_the_check(node: Node) -> None:
+    file = behind("grown", ABOVE_0, HOURLY | {"idle": "never"})
+    node.apply(file)
+    produce(node, "grown.in", ROWS[:100])
+    file["topics"]["grown.events"] = kept(5)
+    file["stages"]["first"]["from"] = ["grown.in", "grown.events"]
+    node.apply(file)
+    produce(node, "grown.events", ROWS)
+    eventually(lambda: len(node.records("grown.mid")) == sum(sizes(ROWS[:100] + ROWS, 1)), "both inputs pass")
+    node.run("topic", "alter", "grown.in", "--partitions", "7")
+    produce(node, "grown.in", ROWS[100:])
+    expect_failure(node, "grown", "the update of a moved row")
+    file["topics"]["grown.in"] = compacted(7)
+    file["stages"]["first"]["read"] = "events"
+    node.apply(file)
+    equal(sizes(ROWS * 2, 1), counts(node, "grown"))
+
+
+def test_totals_never_mix_rows_and_events(node: Node) -> None:
+    def add_row(key: str, count: int) -> None:
+        produce(node, "mixed.in", [(key, {"g": 1})])
+        expect(node, "mixed", {"1": {"g": 1, "n": count}})
+
+    rows = on_rows("mixed", BY_GROUP)
+    events = on_rows("mixed", BY_GROUP)
+    events["topics"]["mixed.more"] = kept(3)
+    events["stages"]["s"]["from"] = ["mixed.in", "mixed.more"]
+    node.apply(rows)
+    add_row("a", 1)
+    node.apply(on_rows("mixed", BY_GROUP | {"read": "events"}))
+    expect_failure(node, "mixed", "its state was made of the rows of a table")
+    node.apply(rows)
+    add_row("b", 2)
+    node.apply(events)
+    expect_failure(node, "mixed", "its state was made of the rows of a table")
+    reset(node, "mixed", "--force")
+    add_row("c", 3)
+    node.run("pipeline", "delete", "mixed")
+    node.apply(rows)
+    expect_failure(node, "mixed", "its state was made of events")
+    reset(node, "mixed", "--force")
+    add_row("d", 4)
 
 
 def test_a_row_in_two_partitions_stops_the_stage(node: Node) -> None:
@@ -264,6 +310,8 @@ def main() -> None:
         test_windows_know_the_rows_that_they_read_without_their_check,
         test_windows_stop_if_compaction_hides_a_row_from_their_new_check,
         test_windows_from_before_plans_continue_on_a_compacted_topic,
+        test_only_other_inputs_may_outgrow_the_check,
+        test_totals_never_mix_rows_and_events,
         test_a_row_in_two_partitions_stops_the_stage,
         test_no_letter_returns_with_a_known_key,
         test_totals_from_before_plans_continue_until_a_row_changes,

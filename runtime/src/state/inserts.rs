@@ -9,10 +9,11 @@
 
 use std::sync::Arc;
 
-use millstream_port::{Changelog, ChangelogPart, Changelogs, StateError};
-use millstream_record::{RecordBatch, RecordIter};
+use millstream_port::{Changelog, ChangelogPart, Changelogs, OutputBatch, StateError};
+use millstream_record::{Compression, RecordBatch, RecordIter};
 
 use super::call::StateChanges;
+use super::changelog;
 use super::changes::Changes;
 use super::entry::Entry;
 use super::key::{INSERTED, KEYS_BEFORE, key_of};
@@ -94,7 +95,7 @@ impl InsertCheck {
     /// Notes that the state has the keys of all records before an offset.
     pub(crate) fn note_passed(&self, state: &PartitionState, offset: i64) {
         let mut changes = Changes::default();
-        changes.put(&self.progress_key(), &entry_of(offset));
+        changes.put(&progress_key(self.topic()), &entry_of(offset));
         state.apply(changes, None);
     }
 
@@ -103,7 +104,7 @@ impl InsertCheck {
         // Without a position, the stage begins with the first record.
         let position = state.positions().into_iter().find(|(topic, _)| topic == self.topic());
         let end = position.map_or(0, |(_, offset)| offset);
-        let start = state.get(&self.progress_key())?.as_ref().and_then(offset_in).unwrap_or(0);
+        let start = state.get(&progress_key(self.topic()))?.as_ref().and_then(offset_in).unwrap_or(0);
         Ok(EarlierKeys { next_offset: start, next_read: start, end, has_gap: false })
     }
 
@@ -146,7 +147,7 @@ impl InsertCheck {
             )));
         }
         let mut keys = self.new_keys(state, &rows)?;
-        keys.put(&self.progress_key(), &entry_of(search.next_offset.min(search.end)));
+        keys.put(&progress_key(self.topic()), &entry_of(search.next_offset.min(search.end)));
         Ok(StateChanges::of_host(Arc::clone(state), keys))
     }
 
@@ -203,10 +204,6 @@ impl InsertCheck {
         Ok(keys)
     }
 
-    fn progress_key(&self) -> Vec<u8> {
-        key_of(KEYS_BEFORE, self.topic().as_bytes())
-    }
-
     fn remedy(&self) -> String {
         let as_events = "write \"read: events\" in the stage, to count each record";
         if !self.guards_old_totals {
@@ -236,6 +233,18 @@ impl EarlierKeys {
         self.has_gap |= self.next_offset < offset.min(self.end) && part.has_gaps;
         self.next_offset = self.next_offset.max(offset + 1);
     }
+}
+
+/// Returns the record for an empty changelog which says that no row of an input before `offset` is in the results.
+pub fn inserts_begin(changelog: &str, input: &str, partition: i32, offset: i64, now_ms: i64) -> OutputBatch {
+    let mut changes = Changes::default();
+    changes.put(&progress_key(input), &entry_of(offset));
+    let (records, bytes) = changelog::encode(&changes, Compression::None, now_ms).remove(0);
+    OutputBatch { topic: changelog.into(), partition, records, bytes }
+}
+
+fn progress_key(input: &str) -> Vec<u8> {
+    key_of(KEYS_BEFORE, input.as_bytes())
 }
 
 fn entry_of(offset: i64) -> Entry {

@@ -41,12 +41,17 @@ impl KafkaBackend {
             }
             topics.extend(shuffles::read_by(&snapshot, spec, stage, &topics));
             if needs::has_state(stage, checked) {
-                let partitions = inputs.first().and_then(|input| {
+                let counts = inputs.iter().filter_map(|input| {
                     let defined = || topics.iter().find(|topic| topic.name == *input)?.partitions;
                     snapshot.partition_count(input).or_else(defined)
                 });
                 let name = stage.stored_name(&spec.name).changelog();
-                topics.push(TopicSpec { name, place, partitions, config: changelogs::config() });
+                topics.push(TopicSpec {
+                    name,
+                    place,
+                    partitions: counts.max(),
+                    config: changelogs::config(),
+                });
             }
         }
         topics

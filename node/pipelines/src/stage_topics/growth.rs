@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | has `by` | nothing: the topic of `by` keeps its partitions |
 //! | is a query | its shuffles keep their partitions. The changes of a table lose their order |
-//! | only reads whole tables | its changelog gets the new partitions, too |
+//! | only reads whole tables, or checks the inserts of other inputs | its changelog gets the new partitions, too |
 //! | any other | it stops. `apply` and `reset` refuse it until it has `by`, and its state is computed again |
 //!
 //! A sink that updates rows is affected, too: it can get a key's new record before the old one in another partition.
@@ -80,7 +80,7 @@ pub(crate) fn warnings(
             Some((_, new)) => new.stages.iter().any(|ready| ready.name == stage.name && ready.has_state()),
             None => has_changelog(&snapshot, &spec.name, &stage.name),
         };
-        has_state && !node.runtime.is_stateless(&spec.name, &stage.name) && !only_reads_tables(stage)
+        has_state && !node.runtime.is_stateless(&spec.name, &stage.name) && !can_grow(stage, topic)
     };
     // Views have the partitions of their topic.
     let id = snapshot.topic(topic).map(|topic| topic.id);
@@ -110,10 +110,13 @@ pub(crate) fn warnings(
             continue;
         }
         if reads(stage, &grown) {
+            let remedy = match stage.takes_only_inserts(topic) {
+                true => GrownInput::REMEDY_FOR_INSERTS.to_owned(),
+                false => GrownInput::remedy_for(pipeline, name, false),
+            };
             warnings.push(format!(
                 "stage {pipeline}/{name} has state, and stops if {topic} gets more partitions, because keys move to \
-                 other partitions; {}",
-                GrownInput::remedy_for(pipeline, name, false)
+                 other partitions; {remedy}"
             ));
         } else if reads(stage, &behind) {
             warnings.push(format!(
@@ -138,7 +141,7 @@ pub(crate) fn ordered_parts(node: &Dependencies, topic: &str) -> Vec<String> {
     parts
 }
 
-/// Adds partitions to the changelogs of stages that only read tables, when their inputs have more, until the node stops.
+/// Adds partitions to the changelogs of stages that can grow, when their inputs have more, until the node stops.
 pub(crate) async fn grow_changelogs(node: Arc<Dependencies>) {
     let mut watch = node.documents.watch();
     let follow = async {
@@ -158,8 +161,8 @@ pub(crate) async fn grow_changelogs(node: Arc<Dependencies>) {
 
 async fn grow_changelogs_of(node: &Dependencies, snapshot: &Snapshot) -> Result<(), TopicError> {
     for spec in applied_specs(snapshot) {
-        for stage in spec.stages.iter().filter(|stage| only_reads_tables(stage)) {
-            if let Some(GrownInput { partitions, .. }) = larger_input(snapshot, &spec, stage)
+        for stage in spec.stages.iter().filter(|stage| follows_inputs(snapshot, &spec, stage)) {
+            if let Some(GrownInput { partitions, .. }) = larger_inputs(snapshot, &spec, stage).pop()
                 && let Some(changelog) = snapshot.topic(&stage.stored_name(&spec.name).changelog())
             {
                 node.topics.add_partitions(changelog.id, partitions).await?;
@@ -172,16 +175,23 @@ async fn grow_changelogs_of(node: &Dependencies, snapshot: &Snapshot) -> Result<
 /// True if the changelog of an applied stage gets the partitions that are added to the stage's input.
 pub fn grows_with_input(snapshot: &Snapshot, pipeline: &str, stage: &str) -> bool {
     let document = snapshot.document(PIPELINE, pipeline);
-    document
-        .and_then(|document| PipelineDocument::spec_in(document.bytes))
-        .is_some_and(|spec| spec.stages.iter().any(|of| of.name == stage && only_reads_tables(of)))
+    document.and_then(|document| PipelineDocument::spec_in(document.bytes)).is_some_and(|spec| {
+        spec.stages.iter().any(|of| of.name == stage && follows_inputs(snapshot, &spec, of))
+    })
 }
 
-/// True if the results of the stage don't depend on the partition that a record is in.
-fn only_reads_tables(stage: &StageDefinition) -> bool {
+/// True if some inputs of a stage may outgrow its changelog, and no other one has done so.
+fn follows_inputs(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+    stage.from.iter().any(|(input, _)| can_grow(stage, input)) && outgrown(snapshot, spec, stage).is_none()
+}
+
+/// True if the results of the stage don't depend on the partition that a record of this input is in.
+fn can_grow(stage: &StageDefinition, input: &str) -> bool {
     // Only one plugin of a stage can have state.
-    stage.descriptions().any(|plugin| plugin.looks_up.is_some())
-        && !stage.checks_inserts()
+    let only_looks_up = stage.descriptions().any(|plugin| plugin.looks_up.is_some());
+    let only_checks = stage.checks_inserts() && stage.descriptions().all(|plugin| !plugin.has_state);
+    (only_looks_up || only_checks)
+        && !stage.takes_only_inserts(input)
         && !stage.tables.iter().any(|table| table.is_partitioned)
 }
 
@@ -252,24 +262,27 @@ fn topics_behind<'a>(topics: &BTreeSet<&'a str>, stages: &[&'a StageDefinition])
 }
 
 fn outgrown(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
-    larger_input(snapshot, spec, stage).filter(|_| !only_reads_tables(stage))
+    larger_inputs(snapshot, spec, stage).into_iter().find(|grown| !can_grow(stage, &grown.topic))
 }
 
-/// Returns an input that has more partitions than the stage's changelog, or that the pipeline creates with more.
-fn larger_input(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
-    let state_partitions = snapshot.topic(&stage.stored_name(&spec.name).changelog())?.partitions;
-    stage.from.iter().find_map(|(topic, _)| {
+/// Returns the inputs that have more partitions than the stage's changelog, or that the pipeline creates with more.
+fn larger_inputs(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> Vec<GrownInput> {
+    let Some(state) = snapshot.topic(&stage.stored_name(&spec.name).changelog()) else { return Vec::new() };
+    let state_partitions = state.partitions;
+    let larger = stage.from.iter().filter_map(|(topic, _)| {
         let defined = || spec.topics.iter().find(|defined| defined.name == *topic)?.partitions;
         let partitions = snapshot.partition_count(topic).or_else(defined)?;
         (partitions > state_partitions).then(|| GrownInput {
             is_piece: stage.piece.is_some(),
+            checks_inserts: stage.takes_only_inserts(topic),
             pipeline: spec.name.clone(),
             stage: stage.name.clone(),
             topic: topic.clone(),
             partitions,
             state_partitions,
         })
-    })
+    });
+    larger.collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use millstream_port::{AnyPort, Polled, PortError};
 
 use super::grown_input::GrownInput;
-use crate::stage::spec::StageSpec;
+use crate::stage::spec::{StageSpec, has_bit};
 use crate::stage::status::{StageShared, StageState};
 use crate::state::StageStates;
 
@@ -43,7 +43,7 @@ pub(super) async fn checked_poll(
 
 /// Returns an error if an input has more partitions than the state.
 fn check_input(spec: &StageSpec, states: &StageStates) -> Result<(), PortError> {
-    for topic in &spec.from {
+    for (at, topic) in spec.from.iter().enumerate() {
         if let Some((partitions, state_partitions)) = states.outgrown_by(topic) {
             let (pipeline, stage) = (spec.pipeline.clone(), spec.name.clone());
             let grown = GrownInput {
@@ -53,6 +53,7 @@ fn check_input(spec: &StageSpec, states: &StageStates) -> Result<(), PortError> 
                 partitions,
                 state_partitions,
                 is_piece: spec.keys.piece.is_some(),
+                checks_inserts: has_bit(spec.keys.only_inserts, at),
             };
             return Err(PortError::Fatal(format!("{grown}; {}", grown.remedy())));
         }

@@ -17,9 +17,14 @@ pub struct GrownInput {
     pub state_partitions: i32,
     /// True for a piece of a query.
     pub is_piece: bool,
+    /// True if the stage takes only inserts from this input.
+    pub checks_inserts: bool,
 }
 
 impl GrownInput {
+    pub const REMEDY_FOR_INSERTS: &str = "the update of a moved row would look like a new row: if each record is an event, \
+                                          write \"read: events\" in the stage";
+
     /// True if the stage has `by`. The topic of `by` has all records of a key in one partition.
     pub fn is_repartitioned(&self) -> bool {
         self.topic.starts_with(REPARTITION_PREFIX)
@@ -29,6 +34,9 @@ impl GrownInput {
     /// stay in its old partition.
     pub fn remedy(&self) -> String {
         let Self { pipeline, stage, .. } = self;
+        if self.checks_inserts {
+            return Self::REMEDY_FOR_INSERTS.to_owned();
+        }
         if self.is_piece {
             return format!(
                 "pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"

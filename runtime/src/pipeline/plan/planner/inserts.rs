@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millstream_description::{Description, Kind};
+use millstream_description::{Description, Kind, Takes};
 
 use super::{Edge, Facts, PipelineSpec, Planner, Position, Problems, StageDefinition, writes};
 use crate::stage::Delivery;
@@ -34,7 +34,7 @@ pub(super) fn find_checks(spec: &PipelineSpec, facts: &Facts) -> Checks {
     }
 }
 
-/// Returns those of `stages` that would now read a table, and can continue on checked events instead.
+/// Returns those of `stages` that get the rows of a compacted topic, and can continue behind a check.
 pub(in crate::pipeline::plan) fn continued_totals(
     spec: &PipelineSpec,
     facts: &Facts,
@@ -42,10 +42,10 @@ pub(in crate::pipeline::plan) fn continued_totals(
 ) -> BTreeSet<String> {
     let mut ignored = Problems::new("");
     let mut planner = Planner::new(spec, facts, &mut ignored);
-    planner.plan_all();
     let mut continued = BTreeSet::new();
     for part in spec.stages.iter().filter(|part| stages.contains(&part.name)) {
-        if planner.parts[&part.name].is_regrouped && planner.checks_for(part).is_some() {
+        let has_totals = planner.plugins_of(part).iter().any(|plugin| plugin.takes == Takes::Rows);
+        if has_totals && planner.checks_for(part).is_some_and(|checks| !checks.is_empty()) {
             continued.insert(part.name.clone());
         }
     }
