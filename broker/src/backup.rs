@@ -15,6 +15,7 @@ mod copy;
 mod create;
 mod cut;
 mod damage;
+mod id;
 mod job;
 mod load;
 mod manifest;

@@ -37,7 +37,7 @@ pub(crate) const BLOCK_BYTES: usize = 2 << 20;
 )]
 #[display("{writer:08x}-{round:016x}-{random:016x}")]
 pub(crate) struct ObjectId {
-    /// The round of uploads to tiered storage; 0 for the objects of a backup or a restore.
+    /// The round of uploads to tiered storage, or that of the backup which wrote it; 0 for the objects of a restore.
     pub(crate) round: u64,
     /// A random number of the process that wrote it to tiered storage; 0 for the objects of a backup.
     pub(crate) writer: u32,

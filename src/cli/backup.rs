@@ -6,7 +6,7 @@ mod text;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use millstream_api::backups::{BackupAction, BackupListParameters, BackupRequest, BackupState};
+use millstream_api::backups::{Backup, BackupAction, BackupListParameters, BackupRequest, BackupState};
 use millstream_api::route;
 
 pub(super) use self::text::summary;
@@ -205,12 +205,16 @@ fn list(args: ArchiveArgs, output: &mut Output) -> Result<(), Failure> {
     if backups.is_empty() && !output.json() {
         remark("no backups found: the URL must be exactly that of `backup create`");
     }
-    for backup in backups.iter().filter(|backup| backup.state == BackupState::Unreadable && !output.json()) {
-        remark(safe(format!(
-            "backup {} is unreadable: {}",
-            backup.id,
-            backup.damage.as_deref().unwrap_or("the request for its manifest has failed: try again")
-        )));
+    for Backup { id, state, damage, .. } in backups.iter().filter(|_| !output.json()) {
+        let problem = match (state, damage) {
+            (BackupState::Unreadable, Some(why)) => format!("unreadable: {why}"),
+            (BackupState::Unreadable, None) => {
+                "unreadable: the request for its manifest has failed: try again".to_owned()
+            }
+            (BackupState::Complete, Some(remedy)) => format!("damaged: {remedy}"),
+            _ => continue,
+        };
+        remark(safe(format!("backup {id} is {problem}")));
     }
     output.result(&backups, text::backup_table(&backups))
 }

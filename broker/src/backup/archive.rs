@@ -12,6 +12,7 @@ use futures_util::{StreamExt as _, stream};
 use millstream_api::backups::{Backup, BackupState};
 use sha2::{Digest as _, Sha256};
 
+use super::id::round_of;
 use super::manifest::{HEADER_BYTES_MAX, Header, MANIFEST_BYTES_MAX, Manifest, ManifestError, SavedFile};
 use super::{BackupError, Progress, refused};
 use crate::bucket::{BucketError, Buckets, SharedBucket};
@@ -64,6 +65,12 @@ impl Archive {
     pub fn delete<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(Backup, Vec<String>), BackupError>> {
         Box::pin(async move {
             let header = self.find(Some(id), None).await?;
+            // The header tells where the pins are, and whether they belong to an original of this backup.
+            if header.backup.state == BackupState::Unreadable && header.backup.damage.is_none() {
+                return Err(BackupError::Failed(format!(
+                    "the request for the manifest of backup {id} has failed: try again"
+                )));
+            }
             self.remove(&header).await?;
             let mut notes = Vec::from_iter(self.sweep(&header.backup.cluster_id).await?);
             if header.backup.tiered_bytes > 0 && !self.owns_pins(&header) {
@@ -299,7 +306,7 @@ impl Archive {
         Ok(folder.delete(vec![name_of(backup, STARTED)]).await?)
     }
 
-    /// Deletes the objects that no backup of the cluster needs. Returns the reason if that must wait.
+    /// Deletes the objects that no backup of the cluster needs. Returns the reason if some must stay.
     pub(super) async fn sweep(&self, cluster_id: &str) -> Result<Option<String>, BackupError> {
         let data = self.folder(cluster_id, Folder::BACKUP_DATA);
         let listed = data.list().await?;
@@ -310,19 +317,28 @@ impl Archive {
         }
         let mut unused: HashSet<ObjectId> =
             listed.iter().filter_map(|object| ObjectId::parse(&object.name)).collect();
+        let mut unreadable = Vec::new();
         for backup in backups.iter().rev() {
             if unused.is_empty() {
                 break;
             }
             match self.manifest(backup).await {
                 Ok(manifest) => manifest.objects().for_each(|object| _ = unused.remove(&object)),
-                // An archived manifest can come back, and then needs its objects.
-                Err(why) => {
-                    return Ok(Some(format!(
-                        "unused objects stay until backup {} is deleted or can be read: {why}",
-                        backup.id
-                    )));
-                }
+                Err(BackupError::Refused(why)) => unreadable.push((&backup.id, why)),
+                // In an outage, each further request would take long to fail.
+                Err(why) => return Ok(Some(format!("unused objects stay for now: {why}"))),
+            }
+        }
+        let mut note = None;
+        // An archived manifest can come back, and then needs its objects. None of them is of a later round.
+        for (id, why) in unreadable {
+            let round = round_of(id).unwrap_or(u64::MAX);
+            let count = unused.len();
+            unused.retain(|object| object.round > round);
+            if unused.len() < count {
+                note = Some(format!(
+                    "the objects that backup {id} may need stay until it is deleted or can be read: {why}"
+                ));
             }
         }
         let names = listed.into_iter().map(|object| object.name);
@@ -330,6 +346,6 @@ impl Archive {
             names.filter(|name| ObjectId::parse(name).is_some_and(|id| unused.contains(&id))).collect(),
         )
         .await?;
-        Ok(None)
+        Ok(note)
     }
 }

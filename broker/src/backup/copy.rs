@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::BackupError::{self, Outdated, Unavailable};
 use super::cut::{Cut, LogCut, led};
+use super::id::round_to_write;
 use super::job::Job;
 use super::manifest::SavedPartition;
 use super::step::{Done, Retries, STEP_BYTES, STEP_TASKS, Step, other_answer};
@@ -190,7 +191,8 @@ pub(super) async fn copy(
         error => error.into(),
     })?;
     let rate = broker.config.backup_max_bytes_per_second;
-    let mut writer = ObjectWriter::new(folder(Folder::BACKUP_DATA), &broker.clock, rate);
+    let round = round_to_write(&broker.metadata.image(), mark);
+    let mut writer = ObjectWriter::new(folder(Folder::BACKUP_DATA), &broker.clock, rate).of_backup(round);
     let mut copied = Vec::new();
     for task in tasks {
         copied.push(match copy_log(broker, task, &mut writer).await {

@@ -7,6 +7,7 @@ use millstream_api::backups::{Backup, BackupState};
 use sha2::{Digest as _, Sha256};
 
 use super::archive::{MANIFEST, STARTED, name_of};
+use super::id::{new_id, round_to_write};
 use super::job::Job;
 use super::manifest::{FORMAT, Header, Manifest, SavedCluster, SavedFile, SavedTopic};
 use super::step::retried;
@@ -75,9 +76,8 @@ impl Job {
     fn new_header(&self) -> Header {
         let image = self.broker.metadata.image();
         let time_ms = self.broker.clock.wall_ms();
-        let time = millstream_api::timestamp::format(time_ms).replace(['-', ':'], "");
         let backup = Backup {
-            id: format!("{time}-{:06x}", self.broker.clock.random_uuid().as_u128() & 0xff_ffff),
+            id: new_id(time_ms, self.broker.clock.random_uuid().as_u128()),
             cluster_id: image.cluster_id().to_string(),
             time_ms,
             scheduled: self.is_scheduled,
@@ -112,7 +112,8 @@ impl Job {
             let cut = retried(|| self.cut()).await?;
             cuts += 1;
             let copied = async {
-                files = self.save_files(&cut.image, &data, &files).await?;
+                let round = round_to_write(&cut.image, &header.backup.id);
+                files = self.save_files(&cut.image, &data, round, &files).await?;
                 self.copy(&cut, &mark, &mut partitions).await
             };
             match copied.await {
@@ -150,6 +151,7 @@ impl Job {
         &self,
         image: &Arc<MetadataImage>,
         data: &Folder,
+        round: u64,
         earlier: &[SavedFile],
     ) -> Result<Vec<SavedFile>, BackupError> {
         let node = &self.broker.hooks.backups;
@@ -160,7 +162,7 @@ impl Job {
             let bytes = node.saved_file(&name).await.map_err(unreadable)?;
             let sha256: [u8; 32] = Sha256::digest(&bytes).into();
             let known = earlier.iter().find(|file| file.sha256 == sha256).map(|file| file.object);
-            let object = known.unwrap_or_else(|| ObjectId::new(&self.broker.clock));
+            let object = known.unwrap_or_else(|| ObjectId { round, ..ObjectId::new(&self.broker.clock) });
             files.push(SavedFile { name, object, bytes: bytes.len() as u64, sha256 });
             if known.is_none() {
                 self.progress.add(bytes.len() as u64);

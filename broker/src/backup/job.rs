@@ -299,8 +299,18 @@ impl Job {
         // A damaged manifest does not tell where its pins are.
         if backup.state == BackupState::Unreadable
             && let Ok(pins) = self.broker.tiering.folder(Folder::PINS)
+            && pins.list().await?.iter().any(|pin| pin.name == backup.id)
         {
-            pins.delete(vec![backup.id.clone()]).await?;
+            // At another URL than backup.url, this may be an archived copy, whose original still needs the pins.
+            if Archive::of(&self.broker, None).is_ok_and(|own| own.bucket.url() == self.archive.bucket.url())
+            {
+                pins.delete(vec![backup.id.clone()]).await?;
+            } else {
+                let pin = pins.url(&backup.id);
+                self.notes.lock().push(format!(
+                    "tiered objects stay for other copies of this backup: if there is none, delete {pin}"
+                ));
+            }
         }
         self.forget(&backup).await?;
         Ok(backup)

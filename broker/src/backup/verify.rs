@@ -7,6 +7,7 @@ use millstream_api::backups::{Backup, BackupState};
 
 use super::BackupError;
 use super::damage::Findings;
+use super::id::round_of;
 use super::job::Job;
 use super::manifest::{Header, Manifest, Part};
 use crate::chunk::{Folder, ObjectId, PartId};
@@ -61,11 +62,14 @@ impl Job {
             let id = &base.header.backup.id;
             self.notes.lock().push(format!("the earlier backup {id} has damage in {damage}"));
         }
-        base.cluster.files.retain(|file| !findings.is_damaged(file.id()));
+        // After a clock was set back, the base has objects of later rounds, which a sweep may not keep for this backup.
+        let round = round_of(&new.backup.id).unwrap_or(0);
+        let is_reusable = |part: PartId| !findings.is_damaged(part) && part.object.round <= round;
+        base.cluster.files.retain(|file| is_reusable(file.id()));
         for saved in base.partitions.values_mut() {
             // A copy only continues the chunks that it keeps, so the later ones are copied again, too.
-            let damaged = saved.chunks.iter().position(|chunk| findings.is_damaged(chunk.id()));
-            saved.chunks.truncate(damaged.unwrap_or(usize::MAX));
+            let reusable = saved.chunks.iter().take_while(|chunk| is_reusable(chunk.id())).count();
+            saved.chunks.truncate(reusable);
         }
         Ok((base, findings))
     }

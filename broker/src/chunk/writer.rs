@@ -65,6 +65,11 @@ impl ObjectWriter {
         Self { writer, round, ..self }
     }
 
+    /// Names the objects for a backup.
+    pub(crate) fn of_backup(self, round: u64) -> Self {
+        Self { round, ..self }
+    }
+
     /// Adds a chunk that has a batch. It is in the bucket only after [`finish`](Self::finish).
     pub(crate) async fn add(&mut self, builder: ChunkBuilder) -> Result<Chunk, BucketError> {
         let is_small = builder.bytes < OWN_OBJECT_BYTES;

@@ -53,7 +53,7 @@ use super::listeners::{advertised as advertised_at, host_name};
 use super::{Listeners, LocalConnection, LocalError, RunningBroker, StartError, Starting};
 use crate::admin::NewTopic;
 use crate::api::{self, Peer};
-use crate::clock::SystemClock;
+use crate::clock::{SharedClock, SystemClock};
 use crate::config::BrokerConfig;
 use crate::hooks::Hooks;
 use crate::ids::{BrokerId, PartitionIndex, Principal};
@@ -103,6 +103,14 @@ impl Node {
 
     /// Starts a node on the data directory of another one.
     async fn start_on(dir: &Arc<TempDir>, more: &[(&str, &str)]) -> Result<Self, StartError> {
+        Self::start_with_clock(dir, more, SystemClock::shared()).await
+    }
+
+    async fn start_with_clock(
+        dir: &Arc<TempDir>,
+        more: &[(&str, &str)],
+        clock: SharedClock,
+    ) -> Result<Self, StartError> {
         let path = dir.path().to_str().unwrap().to_owned();
         let log_dirs = format!("{path}/log-0,{path}/log-1");
         let flags = [
@@ -118,7 +126,7 @@ impl Node {
         let listeners = Listeners { clients: vec![bind().await.unwrap()], brokers: bind().await.unwrap() };
         let (fakes, mut registry) = (Arc::new(Fakes::default()), Registry::default());
         let hooks = Hooks { batches: fakes.clone(), peers: fakes.clone(), ..Hooks::default() };
-        let (clock, starting) = (SystemClock::shared(), Starting::default());
+        let starting = Starting::default();
         let running = RunningBroker::start(config, clock, hooks, &mut registry, listeners, &starting).await?;
         let client = running.connect("test-client", Principal::new("User:test"));
         Ok(Self { running, client, fakes, registry, dir: Arc::clone(dir) })

@@ -11,6 +11,7 @@ use super::tiering::{Bucket, TIERED, eventually};
 use super::transactions::Writer;
 use super::*;
 use crate::backup::{Archive, Progress};
+use crate::clock::Clock;
 use crate::transaction::TransactionVersion::V2;
 
 /// Flips a bit of the record with this value, and returns its object.
@@ -191,4 +192,40 @@ async fn tiered_objects_that_cannot_be_listed_fail_a_partial_restore() {
     let error = new.job(partial(&backup)).await.unwrap_err();
     assert!(error.contains("can't list"), "{error}");
     new.stop().await;
+}
+
+struct AnHourBehind(SharedClock);
+
+impl Clock for AnHourBehind {
+    fn wall_ms(&self) -> i64 {
+        self.0.wall_ms() - 3_600_000
+    }
+
+    fn monotonic(&self) -> std::time::Duration {
+        self.0.monotonic()
+    }
+
+    fn random_uuid(&self) -> uuid::Uuid {
+        self.0.random_uuid()
+    }
+}
+
+#[tokio::test]
+async fn an_unreadable_backup_keeps_its_objects_after_the_clock_was_set_back() {
+    let bucket = Bucket::new();
+    let node = bucket.start().await;
+    node.create_topic("orders", 1, &[]).await;
+    node.produce("orders", batch(&["first"])).await;
+    let first = node.back_up().await;
+    let clock = Arc::new(AnHourBehind(SystemClock::shared()));
+    let node = Node::start_with_clock(&node.stop().await, &bucket.flags(), clock).await.unwrap();
+    let second = node.back_up().await;
+    let manifest = bucket.objects(&node, "backups")[0].with_file_name(format!("{}.manifest", second.id));
+    let bytes = fs::read(&manifest).unwrap();
+    fs::write(&manifest, "unreadable").unwrap();
+    node.job(request(Delete, &first)).await.unwrap();
+    assert_eq!(bucket.objects(&node, "backup-data").len(), 1);
+    fs::write(manifest, bytes).unwrap();
+    node.job(request(Verify, &second)).await.unwrap();
+    node.stop().await;
 }
