@@ -42,6 +42,12 @@ impl RunningBroker {
         self.broker.access.allows_any(&self.broker.metadata.image(), subject, operation, resource_type)
     }
 
+    /// Returns one name for all users that have ALTER on the same prefixes of pipelines, or else the user. The name is
+    /// only for limits, and has no permissions.
+    pub fn team_of(&self, user: &Principal) -> Principal {
+        self.broker.access.team_of(&self.broker.metadata.image(), user)
+    }
+
     /// Returns the principal of a user whose password this is. Takes milliseconds, also for an unknown user.
     pub fn authenticate<'a>(&'a self, user: &'a str, password: &'a str) -> BoxFuture<'a, Option<Principal>> {
         Box::pin(async move {

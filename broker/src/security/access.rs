@@ -10,6 +10,7 @@ use super::acl::{AclRule, CLUSTER_NAME, Operation, ResourcePattern, ResourceType
 use super::authorizer::{AclIndex, Decision, Subject};
 use super::per_image::PerImage;
 use crate::config::BrokerConfig;
+use crate::ids::Principal;
 use crate::metadata::{MetadataImage, SCHEMAS_TOPIC};
 
 /// The principal of the node's schema registry. No access control entry keeps it from its topic.
@@ -97,6 +98,10 @@ impl Access {
             super_users: config.super_users().map(str::to_owned).collect(),
             index: PerImage::new(ACL),
         }
+    }
+
+    pub(crate) fn team_of(&self, image: &Arc<MetadataImage>, user: &Principal) -> Principal {
+        self.index(image).team_of(user)
     }
 
     /// True if the client may do this.

@@ -36,6 +36,8 @@ pub(super) struct AclIndex {
     types: HashMap<ResourceType, Entries>,
     /// The entries of the type HOST, whose names are matched by other rules.
     hosts: Vec<(ResourcePattern, Entry)>,
+    /// For each principal, the prefixes of pipelines on which an entry gives it ALTER.
+    pipeline_prefixes: HashMap<String, BTreeSet<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -63,6 +65,18 @@ impl AclIndex {
                 index.hosts.extend(rules.iter().map(|rule| (pattern.clone(), Entry::new(rule))));
                 continue;
             }
+            if (pattern.resource_type, pattern.pattern_type)
+                == (ResourceType::Pipeline, PatternType::Prefixed)
+            {
+                let allowing = rules.iter().filter(|rule| rule.permission == Permission::Allow);
+                for rule in allowing.filter(|rule| rule.operation.implies(Operation::Alter)) {
+                    index
+                        .pipeline_prefixes
+                        .entry(rule.principal.clone())
+                        .or_default()
+                        .insert(pattern.name.clone());
+                }
+            }
             let entries = index.types.entry(pattern.resource_type).or_default();
             let of_type = match pattern.pattern_type {
                 PatternType::Literal => &mut entries.literal,
@@ -74,6 +88,14 @@ impl AclIndex {
             of_type.entry(pattern.name.clone()).or_default().extend(rules.iter().map(Entry::new));
         }
         index
+    }
+
+    /// All prefixes must be equal, because one that several teams share must not make them one team.
+    pub(super) fn team_of(&self, user: &Principal) -> Principal {
+        match self.pipeline_prefixes.get(user.as_str()) {
+            Some(prefixes) => Principal::new(&format!("Team:{prefixes:?}")),
+            None => user.clone(),
+        }
     }
 
     pub(super) fn decide(

@@ -16,9 +16,9 @@ use super::gate::Caller;
 use super::slots::Slots;
 
 const BODY_TIME_MAX: Duration = Duration::from_secs(30);
-/// Uploads of one user that are received and stored at the same time.
+/// Uploads of one team that are received and stored at the same time.
 pub(super) const UPLOADS_MAX: usize = 2;
-/// One user's requests with records that are received and written at the same time.
+/// One team's requests with records that are received and written at the same time.
 pub(super) const RECORD_UPLOADS_MAX: usize = 16;
 /// How long an upload waits for other uploads to end.
 const PERMIT_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ pub(super) async fn limit_uploads(
     request: Request,
     next: Next,
 ) -> Response {
-    match tokio::time::timeout(PERMIT_WAIT_MAX, slots.take(caller.principal())).await {
+    match tokio::time::timeout(PERMIT_WAIT_MAX, slots.take(caller.team().as_ref())).await {
         Ok(permit) => {
             let response = next.run(request).await;
             drop(permit);

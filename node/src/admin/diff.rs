@@ -21,7 +21,7 @@ pub(super) async fn diff(
 ) -> Result<Encoded<PluginDiff>, Refused> {
     permit_components(&node, &caller, &request.sha256)?;
     let busy = || unprocessable("the node runs too many diffs: try again later");
-    let _share = node.permits.diffs.try_take(caller.principal()).ok_or_else(busy)?;
+    let _share = node.permits.diffs.try_take(caller.team().as_ref()).ok_or_else(busy)?;
     let permit = || permit(&node, &caller, &pipeline, &plugin);
     let diff = node.deployments.diff(pipeline.clone(), plugin.clone(), request, Box::new(permit)).await;
     Ok(Encoded::new(diff.map(Json).map_err(pipeline_failed)))

@@ -99,6 +99,12 @@ impl Caller {
         }
     }
 
+    /// Returns the name under which the client's requests count against [limits](super::slots).
+    pub(super) fn team(&self) -> Option<Principal> {
+        let user = self.principal()?;
+        Some(self.host.own().map_or_else(|| user.clone(), |broker| broker.team_of(user)))
+    }
+
     pub(super) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let Some(principal) = self.principal() else { return self.login == Login::Open };
         let allows = |operation: Operation, resource: Resource<'_>| {
@@ -247,7 +253,7 @@ impl Gate {
         let login = self.log_in(needs, &peer, authorization).await;
         let login = login.map_err(|error| self.refuse(&peer, request, &error))?;
         let caller = Caller { host: self.node.broker.clone(), login, address: peer.address };
-        place.take_share(&self.node.permits.requests, caller.principal()).await;
+        place.take_share(&self.node.permits.requests, caller.team().as_ref()).await;
         request.extensions_mut().insert(caller.clone());
         Ok(caller)
     }
@@ -357,7 +363,7 @@ pub(super) async fn check(
     };
     if route.may_check_plugins() {
         let place = place_of(&request);
-        place.take_share(&gate.node.permits.checks, caller.principal()).await;
+        place.take_share(&gate.node.permits.checks, caller.team().as_ref()).await;
     }
     let mut audited =
         caller.audited(request.method().clone(), request.uri().path().to_owned(), route.is_change());

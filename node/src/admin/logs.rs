@@ -40,7 +40,7 @@ pub(super) async fn logs(
     if wait_ms == 0 || !answer.lines.is_empty() {
         return Ok(Json(answer));
     }
-    let Some(_permit) = node.permits.log_waiters.try_take(caller.principal()) else {
+    let Some(_permit) = node.permits.log_waiters.try_take(caller.team().as_ref()) else {
         let message =
             format!("{WAITERS_MAX} requests wait for lines already: try again later, or without wait_ms");
         return Err(unavailable(message));

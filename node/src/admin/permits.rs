@@ -1,4 +1,4 @@
-//! The permits and the tasks that the requests of a node share. The limits are those of one user: see [`Slots`].
+//! The permits and the tasks that the requests of a node share. The limits are those of one team: see [`Slots`].
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tokio_util::task::TaskTracker;
 
 use super::slots::{Shares, Slots};
 
-/// Fewer than the listener answers at a time, and more than a user's taps, follows and waits for lines together.
+/// Fewer than the listener answers at a time, and more than a team's taps, follows and waits for lines together.
 const REQUESTS_MAX: usize = 56;
 /// The limit for requests that may check a pipeline: fewer than the queue of checks holds.
 const CHECKS_MAX: usize = 12;

@@ -39,16 +39,16 @@ impl RequestPlace {
         *self.held.lock() = None;
     }
 
-    /// Counts the request against a limit of its user. While it waits for that, another request gets its place.
-    pub(super) async fn take_share(&self, shares: &Shares, user: Option<&Principal>) {
-        if self.is_probe() || user.is_none() {
+    /// Counts the request against a limit of its team. While it waits for that, another request gets its place.
+    pub(super) async fn take_share(&self, shares: &Shares, team: Option<&Principal>) {
+        if self.is_probe() || team.is_none() {
             return;
         }
-        let share = match shares.try_take(user) {
+        let share = match shares.try_take(team) {
             Some(share) => share,
             None => {
                 self.leave();
-                let share = shares.take(user).await;
+                let share = shares.take(team).await;
                 self.enter().await;
                 share
             }

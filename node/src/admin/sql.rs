@@ -140,7 +140,7 @@ async fn on_thread<T: Send + 'static>(
     let answer = async {
         let busy =
             |_| refused(StatusCode::TOO_MANY_REQUESTS, "the node is busy with other queries: try again");
-        let permit = timeout(PERMIT_WAIT_MAX, slots.take(caller.principal())).await.map_err(busy)?;
+        let permit = timeout(PERMIT_WAIT_MAX, slots.take(caller.team().as_ref())).await.map_err(busy)?;
         let task = node.permits.tasks.spawn_blocking(move || {
             let _permit = permit;
             work(&asker)

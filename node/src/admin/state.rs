@@ -72,7 +72,7 @@ pub(super) async fn entries(
     let store = StoreId { of: StageId { pipeline, stage }, store };
     permit(&node, &caller, &store)?;
     let wanted = Wanted::new(parameters)?;
-    let _turn = node.permits.state_reads.take(caller.principal()).await;
+    let _turn = node.permits.state_reads.take(caller.team().as_ref()).await;
     let read = match wanted {
         Wanted::Key(key) => {
             let read = node.queries.state_get(store, key).await;

@@ -31,10 +31,10 @@ pub(super) async fn tap(
     Query(parameters): Query<TapParameters>,
 ) -> Result<Response, Response> {
     let schemas = RecordSchemas::new(&node, &caller);
-    let user = caller.principal().cloned();
+    let team = caller.team();
     let reader = Reader::new(node.clone(), caller, &parameters)?;
     let TapParameters { pipeline, stage, side, partition, key, value_contains, fate } = parameters;
-    let Some(permit) = node.permits.taps.try_take(user.as_ref()) else {
+    let Some(permit) = node.permits.taps.try_take(team.as_ref()) else {
         let message = format!("{TAPS_MAX} taps are open already: close one");
         return Err(failed(StatusCode::SERVICE_UNAVAILABLE, message));
     };

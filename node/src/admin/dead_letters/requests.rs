@@ -61,7 +61,7 @@ fn replay_on_node<'a>(
 ) -> BoxFuture<'a, Replied> {
     Box::pin(async move {
         caller.require_named(&[(Operation::Read, Resource::Topic(topic))])?;
-        let _place = node.permits.replays.take(caller.principal()).await;
+        let _place = node.permits.replays.take(caller.team().as_ref()).await;
         let correction = correction_of(&request, RecordSchemas::new(node, caller)).await?;
         let access = access_of(node, caller, topic).await?;
         let name = topic.to_owned();

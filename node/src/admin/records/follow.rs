@@ -39,7 +39,7 @@ pub(in crate::admin) async fn follow(
     Query(mut parameters): Query<ReadParameters>,
 ) -> Result<Response, Refused> {
     refuse_conditions(&parameters)?;
-    let Some(permit) = node.permits.follows.try_take(caller.principal()) else {
+    let Some(permit) = node.permits.follows.try_take(caller.team().as_ref()) else {
         let why = format!("{FOLLOWS_MAX} clients follow topics already: close one");
         return Err(unavailable(why));
     };

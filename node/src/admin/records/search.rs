@@ -164,7 +164,7 @@ impl Scan {
         shown: Shown,
         limit: usize,
     ) -> Result<Self, Refused> {
-        let Some(permit) = node.permits.scans.try_take(caller.principal()) else {
+        let Some(permit) = node.permits.scans.try_take(caller.team().as_ref()) else {
             let why = format!("{SCANS_MAX} searches or exports are running already: try again later");
             return Err(unavailable(why));
         };
