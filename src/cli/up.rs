@@ -145,7 +145,7 @@ struct ReadyDocument<'a> {
 pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
     args.files.check()?;
     let runtime = runtime()?;
-    let (config, security, tolerated) = runtime.block_on(configuration::read(args, output))?;
+    let (config, security, mut tolerated) = runtime.block_on(configuration::read(args, output))?;
     args.files
         .check_write_dirs(&config.value::<Option<Vec<PathBuf>>>("plugin.write.dirs").unwrap_or_default())?;
     let grace = if config.cluster_seeds.is_some() { START_GRACE_WITH_SEEDS } else { START_GRACE };

@@ -4,22 +4,29 @@ use std::fs::{DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::thread;
 
 /// Creates a directory and its missing parents. Only this process's user may read them. The parents are synced, because
 /// a directory's name is stored in its parent. This ends at the first parent that this process can't read.
 pub fn create(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    for above in dir.canonicalize()?.ancestors().skip(1) {
-        match File::open(above).and_then(|above| above.sync_all()) {
-            Ok(()) => {}
-            // This process didn't create a directory that it can't read.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
-            // Some file systems can't sync a directory.
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => break,
-            Err(error) => return Err(error),
+    let dir = dir.canonicalize()?;
+    // The syncs need no order, so a slow disk gets them all at once.
+    thread::scope(|scope| {
+        let start = |above| thread::Builder::new().spawn_scoped(scope, move || File::open(above)?.sync_all());
+        let syncs: Vec<_> = dir.ancestors().skip(1).map(start).collect();
+        for sync in syncs {
+            match sync?.join().expect("a sync does not panic") {
+                Ok(()) => {}
+                // This process didn't create a directory that it can't read.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+                // Some file systems can't sync a directory.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => break,
+                Err(error) => return Err(error),
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 #[cfg(test)]

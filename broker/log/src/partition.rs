@@ -12,6 +12,7 @@ mod queue;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use millstream_base::ids::{LeaderEpoch, Offset, TopicIdPartition};
@@ -120,6 +121,11 @@ impl Log {
     /// Returns true if a copy of this log should pause, because its log dir is busy with appends.
     pub fn appends_have_priority(&self) -> bool {
         self.dir.write_load.lock().has_priority(self.dir.space.free_bytes(), self.dir.clock.monotonic())
+    }
+
+    /// Returns how long the last commit of this log's log dir took.
+    pub fn last_commit_time(&self) -> Duration {
+        self.dir.write_load.lock().last_commit_time
     }
 
     /// Returns true if a read has found that the disk has lost data of the log.

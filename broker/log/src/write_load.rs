@@ -16,6 +16,7 @@ const GROWTH_BYTES_MAX: u64 = 16 << 30;
 /// All times are monotonic.
 #[derive(Default)]
 pub(crate) struct WriteLoad {
+    pub(crate) last_commit_time: Duration,
     window_start: Duration,
     /// The time that large commits have taken in this window.
     busy: Duration,
@@ -27,6 +28,7 @@ pub(crate) struct WriteLoad {
 
 impl WriteLoad {
     pub(crate) fn committed(&mut self, stats: &CommitStats, now: Duration) {
+        self.last_commit_time = stats.duration;
         if stats.bytes >= LARGE_COMMIT_BYTES {
             self.busy += stats.duration;
         }

@@ -231,7 +231,8 @@ config_table! {
     broker_session_timeout_ms: i32, "broker.session.timeout.ms" = "1500", Valid::AtLeast(100), Served, [],
         "A broker that sends no heartbeat for this long is fenced, and other brokers lead its partitions. A broker that is killed is noticed earlier. Kafka's default is 9000.";
     replica_lag_time_max_ms: i64, "replica.lag.time.max.ms" = "10000", Valid::AtLeast(100), Served, [],
-        "A follower that lags for this long is removed from the ISR. Kafka's default is 30000.";
+        "A follower that lags for this long is removed from the ISR. Kafka's default is 30000. \
+         A leader with a slow disk waits as long as ten of its commits, up to 30 s.";
     auto_leader_rebalance_enable: bool, "auto.leader.rebalance.enable" = "true", Valid::Any, Served, [],
         "If true, leadership is moved back to the preferred replica, the first one of a partition.";
     leader_imbalance_check_interval_seconds: i64, "leader.imbalance.check.interval.seconds" = "300", Valid::AtLeast(1), Served, [],

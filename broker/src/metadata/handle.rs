@@ -295,9 +295,17 @@ impl Metadata {
         // index.
         let is_sent = |outcome: &Result<_, _>| !matches!(outcome, Err(Rejection::UnknownMember(_)));
         let last = outcomes.iter().filter(|(_, outcome)| is_sent(outcome)).map(|(index, _)| *index).max();
+        let registered = outcomes.iter().find_map(|(_, response)| match response {
+            Ok(Response::BrokerRegistered { epoch }) => Some(*epoch),
+            _ => None,
+        });
         // The leader has applied the entry already. On other brokers the entry may still be on its way.
         let mut published = self.inner.published.clone();
-        let seen = published.wait_for(|published| published.applied_index >= last).await;
+        let seen = async { published.wait_for(|published| published.applied_index >= last).await.map(drop) };
+        let seen = match registered {
+            Some(epoch) => self.with_heartbeats(epoch, seen).await,
+            None => seen.await,
+        };
         seen.map_err(|_| ProposeError::Stopped("the state machine is gone".to_owned()))?;
         let responses = outcomes.into_iter().map(|(_, response)| response);
         if !was_retried {

@@ -6,7 +6,7 @@
 //! | 2 | event time across partitions: new keys of pipelines, and new state of built-in plugins; units like `30s` in pipelines |
 //! | 3 | access control entries for pipelines, secrets, files, hosts and subjects; grants of directories; conditional appends; defaults of topics; configurations of groups; consumer groups of KIP-848 |
 //! | 4 | the TLS options of grants; replays of dead letters that continue past a withheld letter; trimmed changelogs; backups and tiered storage |
-//! | 5 | plans with stages that take only the inserts of a compacted topic, or that name the original of an undecoded copy; partial restores; repairs of tiered chunks; tombstones that wait for pipelines |
+//! | 5 | plans with stages that take only the inserts of a compacted topic, or that name the original of an undecoded copy; partial restores; rounds in the names of backups' objects; repairs of tiered chunks; tombstones that wait for pipelines |
 //!
 //! Each broker publishes its level in a document, because brokers without levels store documents of any kind. The
 //! cluster level is raised when all members allow it, also those that are away, and is never lowered. All of these
@@ -128,7 +128,6 @@ impl Metadata {
     /// Publishes this broker's level and raises that of the cluster, now and after each change of the metadata.
     /// `allowed` is the value of `cluster.level.max`. Stops this broker if it finds a level that it does not know.
     pub(crate) async fn follow_level(&self, allowed: Option<i32>) {
-        let allowed = allowed.map_or(LEVEL_MAX, |allowed| allowed.min(LEVEL_MAX));
         // The first step comes before the broker serves, so that no client sees a new cluster at a lower level.
         if let Err(error) = self.step_level(allowed).await {
             tracing::warn!(%error, "can't update the cluster level yet");
@@ -139,7 +138,7 @@ impl Metadata {
         }));
     }
 
-    async fn watch_level(&self, allowed: i32) {
+    async fn watch_level(&self, allowed: Option<i32>) {
         let mut watch = self.watch();
         loop {
             if let Err(why) = watch.image().check_level() {
@@ -154,7 +153,9 @@ impl Metadata {
         }
     }
 
-    async fn step_level(&self, allowed: i32) -> Result<(), ProposeError> {
+    /// Publishes this broker's level, unless the cluster knows it or does not need it.
+    pub(crate) async fn publish_level(&self, allowed: Option<i32>) -> Result<(), ProposeError> {
+        let allowed = allowed.map_or(LEVEL_MAX, |allowed| allowed.min(LEVEL_MAX));
         let (id, image) = (self.node_id(), self.image());
         if image.level() >= LEVEL_MAX {
             return Ok(());
@@ -165,6 +166,14 @@ impl Metadata {
         if epoch.is_some() && image.published_level(id) != Some(own) {
             self.put_level(id, own).await?;
         }
+        Ok(())
+    }
+
+    async fn step_level(&self, allowed: Option<i32>) -> Result<(), ProposeError> {
+        if self.image().level() >= LEVEL_MAX {
+            return Ok(());
+        }
+        self.publish_level(allowed).await?;
         let image = self.image();
         let level = image.allowed_level();
         if level <= image.level() {

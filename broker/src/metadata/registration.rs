@@ -60,6 +60,22 @@ impl Metadata {
         Ok(epoch)
     }
 
+    /// Keeps the session of a new registration while `work` waits for its entry. The session starts when the controller has
+    /// the entry. A broker whose sync outlasts a session would otherwise be fenced after each registration.
+    pub(super) async fn with_heartbeats<T>(&self, epoch: BrokerEpoch, work: impl Future<Output = T>) -> T {
+        let heartbeats = async {
+            loop {
+                tokio::time::sleep(self.inner.limits.broker_heartbeat_interval).await;
+                self.send_heartbeat(epoch).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = heartbeats => never,
+        }
+    }
+
     /// Returns the current broker epoch, or `None` if this broker is not registered.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.inner.registration.get().map(|(_, epoch)| epoch)

@@ -14,6 +14,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const PROPOSALS_MAX: usize = 512;
 /// Timeout of a request. The controller may still apply a change after it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// A follower may lag for this many commits of its leader, but no longer than Kafka allows by default.
+const LAG_COMMITS: u32 = 10;
+const SLOW_LAG_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Proposes ISR changes until the broker stops.
 pub(crate) async fn keep_isr(
@@ -26,7 +29,10 @@ pub(crate) async fn keep_isr(
         let mut proposals = Vec::new();
         for topic in topics.replicated() {
             for partition in topic.partitions() {
-                if let Some(proposal) = partition.propose_isr(lag_time_max) {
+                // A follower needs several commits to catch up. If all disks are slow, the configured limit would leave the
+                // leader alone in the ISR, and no replica could take over from it.
+                let commits_time = (partition.log.last_commit_time() * LAG_COMMITS).min(SLOW_LAG_TIME_MAX);
+                if let Some(proposal) = partition.propose_isr(lag_time_max.max(commits_time)) {
                     proposals.push((Arc::clone(partition), proposal));
                 }
             }

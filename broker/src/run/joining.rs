@@ -88,7 +88,7 @@ pub(super) async fn join_cluster(
         seeds::ensure_one_cluster(&metadata, &seeds).await?;
         let dirs = tokio::select! {
             biased;
-            dirs = join(&metadata, dirs, endpoint, &seeds, starting) => dirs?,
+            dirs = join(config, &metadata, dirs, endpoint, &seeds, starting) => dirs?,
             never = log_waits(starting), if config.cluster_seeds.is_some() => match never {},
         };
         create_first_user(&metadata, config, clock).await.map_err(StartError::FirstUser)?;
@@ -205,6 +205,7 @@ pub(super) async fn until_confirmed<T, F: Future<Output = Result<T, ProposeError
 
 /// Makes this broker a part of its cluster.
 async fn join(
+    config: &BrokerConfig,
     metadata: &Metadata,
     mut dirs: LogDirs,
     endpoint: Endpoint,
@@ -217,6 +218,8 @@ async fn join(
     let dirs = dirs.report_losses(metadata).await?;
     let register = || metadata.register_broker(endpoint.clone());
     until_confirmed(register).await.map_err(StartError::Join)?;
+    // In a new cluster, this overlaps with the wait for the other seeds, and needs only the founder's sync.
+    until_confirmed(|| metadata.publish_level(config.cluster_level_max)).await.map_err(StartError::Join)?;
     while !seeds::is_formed(metadata, seeds) {
         starting.forms(metadata, &seeds.addresses);
         if let Ok(why) = tokio::time::timeout(FORMED_INTERVAL, metadata.failed()).await {

@@ -46,7 +46,7 @@ impl Tolerated {
     }
 
     /// Marks a new data directory before it gets data, so that it is never taken for one of an earlier release.
-    pub(super) fn before_start(&self) {
+    pub(super) fn before_start(&mut self) {
         // If the directory can't be used, the start fails with a better message.
         if !is_member_dir(&self.data_dir)
             && DirBuilder::new().recursive(true).mode(0o700).create(&self.data_dir).is_ok()
@@ -56,7 +56,7 @@ impl Tolerated {
     }
 
     /// Reports the settings, and stores their keys. A setting that was corrected is not tolerated again.
-    pub(super) fn after_start(self, problems: &OwnProblems) {
+    pub(super) fn after_start(mut self, problems: &OwnProblems) {
         self.store();
         for Unhonoured { what, remedy, .. } in self.settings {
             tracing::error!(
@@ -68,13 +68,15 @@ impl Tolerated {
     }
 
     /// A full disk does not stop the start.
-    fn store(&self) {
+    fn store(&mut self) {
         let keys = self.settings.iter().map(|setting| format!("{}\n", setting.key));
         let text = format!("{HEADER}{}", keys.collect::<String>());
-        if self.stored.as_ref() != Some(&text)
-            && let Err(error) = private_files::write(&self.data_dir.join(FILE), &text)
-        {
-            tracing::warn!("{}", chain(&error));
+        if self.stored.as_ref() == Some(&text) {
+            return;
+        }
+        match private_files::write(&self.data_dir.join(FILE), &text) {
+            Ok(()) => self.stored = Some(text),
+            Err(error) => tracing::warn!("{}", chain(&error)),
         }
     }
 }
