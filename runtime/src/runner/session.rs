@@ -91,11 +91,13 @@ pub(crate) struct Session {
     /// True if messages were written ahead of the saved position, because they were too many for one transaction.
     is_ahead: bool,
     /// True if the plugin may ask for progress keys. Then each commit repeats them.
-    has_progress_keys: bool,
+    pub(super) has_progress_keys: bool,
     /// True if the next instance must get the same poll, unless this one commits it.
     pub(super) repeats_polls: bool,
     /// True if the group has refused the plugin's commit since its last poll.
     is_fenced: bool,
+    /// The partitions in which the plugin had committed nothing, with the offset of their first stored poll.
+    first_polls: BTreeMap<TopicPartition, Option<i64>>,
 }
 
 impl Session {
@@ -132,6 +134,7 @@ impl Session {
             has_progress_keys: false,
             repeats_polls: false,
             is_fenced: false,
+            first_polls: BTreeMap::new(),
         }
     }
 

@@ -18,6 +18,9 @@ pub(crate) const FAILED_CALL_HEADER: &str = "millstream.replay.key";
 const ENTRIES_MAX: usize = 65_536;
 /// Headers that begin like these change the meaning of a request. Others may only have a new token or date.
 const MEANINGFUL_HEADERS: [&str; 5] = ["accept", "content-", "if-", "prefer", "range"];
+/// Requests for different records may differ in any header, such as `X-Tenant`, unless its name has one of these words.
+const VOLATILE_WORDS: [&str; 7] =
+    ["authorization", "date", "nonce", "signature", "timestamp", "traceparent", "tracestate"];
 
 /// The topic, the partition and the offset at which a record was read.
 type ReadAt = (String, i32, i64);
@@ -31,6 +34,9 @@ pub(crate) struct CallCause {
 }
 
 impl CallCause {
+    /// Begins the name of a cause that stands for several records.
+    pub(crate) const SEVERAL: &str = "records ";
+
     pub(crate) fn in_batch(input: &InputBatch, offset: i64) -> Option<Self> {
         let at = input.records.partition_point(|record| input.offset(record) < offset);
         let record = input.records.get(at).filter(|record| input.offset(record) == offset)?;
@@ -188,7 +194,7 @@ impl CallKeys {
             true => self.numbers.entry(similar.clone()).or_default(),
             false => self.numbers.get_mut(&similar)?,
         };
-        let meaning = meaning_of(request.headers());
+        let meaning = meaning_of(cause, request.headers());
         // A plugin may repeat its calls in another order, or only some of them.
         let equal = free.iter().position(|holder| holder.request == whole);
         let number = match equal.or_else(|| free.iter().position(|holder| holder.meaning == meaning)) {
@@ -263,10 +269,16 @@ pub(crate) fn needs_key<B>(request: &Request<B>) -> bool {
     !matches!(request.method().as_str(), "GET" | "HEAD") && !request.headers().contains_key(IDEMPOTENCY_KEY)
 }
 
-fn meaning_of(headers: &HeaderMap) -> Digest {
+/// Hashes the headers in which a retry does not differ from its first attempt.
+fn meaning_of(cause: &CallCause, headers: &HeaderMap) -> Digest {
+    let has_several = cause.name.as_ref().is_some_and(|name| name.starts_with(CallCause::SEVERAL.as_bytes()));
+    let is_meaningful = |name: &str| match has_several {
+        true => !name.split('-').any(|word| VOLATILE_WORDS.contains(&word)),
+        false => MEANINGFUL_HEADERS.iter().any(|start| name.starts_with(start)),
+    };
     let mut lines: Vec<_> = headers
         .iter()
-        .filter(|(name, _)| MEANINGFUL_HEADERS.iter().any(|start| name.as_str().starts_with(start)))
+        .filter(|(name, _)| is_meaningful(name.as_str()))
         .map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()])
         .collect();
     lines.sort_unstable();
@@ -303,6 +315,21 @@ mod tests {
         let cause = CallCause { place: RecordPlace::parse(b"in 1 2 3").unwrap().0, name: None };
         let identity = post(&mut CallKeys::default(), &cause, "en", "a").identity;
         assert_eq!(hex::encode(&identity[..16]), "6aa749653e2a09aacd92ed6ba53f38eb");
+    }
+
+    #[test]
+    fn a_request_of_a_poll_does_not_get_the_key_of_a_failed_one_with_other_headers() {
+        let name = Some(format!("{}2 9", CallCause::SEVERAL).into_bytes());
+        let cause = CallCause { place: RecordPlace::parse(b"in 1 2 3").unwrap().0, name };
+        let mut keys = CallKeys::default();
+        for (tenant, token, number) in [("a", "old", 1), ("b", "old", 2), ("a", "new", 1)] {
+            let request = Request::post("http://a.test/pay").header("x-tenant", tenant);
+            let request = request.header("authorization", token).body(()).unwrap();
+            let call =
+                keys.number(&cause, &request, b"5", digest([tenant, token].map(str::as_bytes))).unwrap();
+            assert_eq!(call.number, number);
+            keys.release(&call);
+        }
     }
 
     #[test]

@@ -40,7 +40,10 @@ impl RunnerState {
 
     /// True if the keys of the sink's requests may depend on the records that a poll has.
     pub(super) fn needs_repeatable_polls(&self) -> bool {
-        self.host.calls.is_granted() && self.host.calls.keys.lock().names_records != Some(true)
+        // A sink with progress keys finds its duplicates by itself.
+        self.host.calls.is_granted()
+            && !self.session.has_progress_keys
+            && self.host.calls.keys.lock().names_records != Some(true)
     }
 
     /// Returns the header with which the dead letter of a record keeps the key of its failed request.
@@ -73,7 +76,7 @@ impl RunnerState {
         let others: String = others.collect();
         // The request may be for any of several records, so it must not get the key of the first one.
         let is_alone = first + 1 == *next && others.is_empty();
-        let name = (!is_alone).then(|| format!("records {first} {next}{others}").into_bytes());
+        let name = (!is_alone).then(|| format!("{}{first} {next}{others}", CallCause::SEVERAL).into_bytes());
         Some(CallCause { name, ..CallCause::in_batch(batch, first)? })
     }
 }

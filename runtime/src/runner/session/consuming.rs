@@ -270,7 +270,7 @@ impl Session {
     pub(crate) async fn committed(&mut self, partitions: Vec<TopicPartition>) -> Result<Vec<Option<i64>>> {
         self.check_running()?;
         self.check_granted(&partitions)?;
-        self.ask_committed(partitions).await
+        self.committed_for_plugin(partitions).await
     }
 
     pub(crate) async fn seek(&mut self, partition: TopicPartition, to: consumer::SeekTo) -> Result<()> {

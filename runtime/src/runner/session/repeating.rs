@@ -7,10 +7,12 @@ use super::{Result, Session, SessionError};
 use crate::batch::InputBatch;
 use crate::runner::poison::{last_offset, partition_of};
 use crate::runner::port_task::Request;
-use crate::stage::{Commit, SeekTo, TopicPartition};
+use crate::stage::{Commit, CommittedOffset, SeekTo, TopicPartition};
 
 /// Stands before the offset after the poll, in the metadata.
 pub(super) const POLL_MARK: &str = " polled=";
+/// Ends the metadata of an offset that exists only because the group's first poll was stored with it.
+const FIRST_MARK: &str = " first";
 
 impl Session {
     /// Reads the ends of the unfinished polls from the group, unless they are known.
@@ -23,6 +25,9 @@ impl Session {
         let partitions = unknown.clone();
         let commits = self.ask(|reply| Request::LastCommits { partitions, reply }).await?;
         for (partition, commit) in unknown.iter().zip(commits) {
+            if commit.as_ref().is_none_or(|commit| commit.metadata.ends_with(FIRST_MARK)) {
+                self.first_polls.insert(partition.clone(), None);
+            }
             let end =
                 commit.and_then(|of| of.metadata.rsplit_once(POLL_MARK)?.1.split(' ').next()?.parse().ok());
             self.input.set_poll_end(partition, end.unwrap_or(0));
@@ -45,13 +50,30 @@ impl Session {
     }
 
     async fn commit_metadata(&mut self, partition: &TopicPartition) -> Result<()> {
-        if self.has_progress_keys {
-            self.find_progress_keys(vec![partition]).await?;
-        }
         let committed = self.input.last_committed(partition).expect("the partition was fetched");
-        let commit =
-            Commit { offsets: vec![self.offset_to_commit(partition, committed)], ..Commit::default() };
+        let mut offset = self.offset_to_commit(partition, committed);
+        if self
+            .first_polls
+            .get_mut(partition)
+            .is_some_and(|first| *first.get_or_insert(committed) == committed)
+        {
+            offset.metadata = format!("{}{FIRST_MARK}", offset.metadata).into();
+        }
+        let commit = Commit { offsets: vec![offset], ..Commit::default() };
         self.ask(|reply| Request::Commit { commit, reply }).await
+    }
+
+    /// Returns the offsets that a plugin or a reset has committed. A sink may begin at the end where there is none.
+    pub(super) async fn committed_for_plugin(
+        &mut self,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<Vec<Option<i64>>> {
+        // Only this request waits for open transactions, and only the next one has the metadata.
+        self.ask_committed(partitions.clone()).await?;
+        let commits = self.ask(|reply| Request::LastCommits { partitions, reply }).await?;
+        let offset =
+            |commit: CommittedOffset| (!commit.metadata.ends_with(FIRST_MARK)).then_some(commit.next_offset);
+        Ok(commits.into_iter().map(|commit| commit.and_then(offset)).collect())
     }
 
     /// Gives up a poll whose commit was refused. Otherwise the following polls would not be stored, and this member would send

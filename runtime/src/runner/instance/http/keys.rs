@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::is_for_s3;
-use crate::http::calls::is_temporary;
+use crate::http::calls::{IDEMPOTENCY_KEY, is_temporary};
 use crate::http::{Call, HttpClient, REQUEST_BODY_BYTES_MAX};
 use crate::plugin::{CallCause, CallKeys, NumberedCall, add_idempotency_key, needs_key, whole_digest};
 
@@ -61,6 +61,9 @@ impl RequestKeys {
 
     /// Removes the header that names a record. Returns none if the request has no cause.
     pub(super) fn prepare(&mut self, request: &mut Request<WasiBody>) -> Result<Option<RequestKey>, String> {
+        if request.headers().contains_key(IDEMPOTENCY_KEY) {
+            self.keys.lock().names_records.get_or_insert(true);
+        }
         let (cause, label) = match (CallCause::take_from(request.headers_mut())?, self.implied.take()) {
             (Some(named), _) => named,
             (None, Some(implied)) if needs_key(request) && !is_for_s3(request) => {

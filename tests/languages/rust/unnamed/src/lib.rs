@@ -23,6 +23,11 @@ struct Config {
 fn post(sink: &mut Sink, config: &Config) -> Result<()> {
     loop {
         let messages = sink.poll(100, Duration::from_secs(1))?;
+        if let Some(first) = messages.first().filter(|first| first.offset == 0) {
+            let partition =
+                millstream_sdk::run::Partition { topic: first.topic.clone(), partition: first.partition };
+            assert_eq!(sink.committed(&partition)?, None, "a stored poll is not a commit");
+        }
         if config.commits_first {
             sink.commit()?;
         }
