@@ -244,10 +244,14 @@ impl Broker {
         if !self.config.delete_topic_enable {
             return Err(TopicError::DeletionDisabled);
         }
-        if let Some(reason) = self.hooks.topics.use_of(topic, &self.metadata.image()) {
-            return Err(TopicError::InUse { topic: topic.name.clone(), reason });
-        }
+        let require_unused = || match self.hooks.topics.use_of(topic, &self.metadata.image()) {
+            Some(reason) => Err(TopicError::InUse { topic: topic.name.clone(), reason }),
+            None => Ok(()),
+        };
+        require_unused()?;
         self.hooks.topics.before_deletion(topic).await;
+        // That may have taken seconds.
+        require_unused()?;
         self.delete_own_topic(topic).await
     }
 
