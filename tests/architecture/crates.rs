@@ -14,57 +14,61 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The command line.
     (
         ".",
-        "node node/pipelines node/api broker broker/client broker/auth broker/log broker/base broker/wire \
-         broker/registry oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units \
-         node/shared node/http node/stores node/bucket sql/planner",
+        "node node/pipelines foundation/api broker broker/client foundation/auth broker/log foundation/base broker/wire \
+         broker/registry foundation/oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units \
+         node/shared foundation/http node/stores foundation/bucket sql/planner",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // Only the command line reaches OCI registries.
-    ("oci", "node/http sdk/units", "openssl tokio"),
+    ("foundation/oci", "foundation/http sdk/units", "openssl tokio"),
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
-        "node/pipelines node/api node/console broker broker/registry broker/client broker/wire runtime \
-         node/shared node/stores node/http node/bucket sql/planner broker/base sdk/formats sdk/record sdk/units",
+        "node/pipelines foundation/api node/console broker broker/registry broker/client broker/wire runtime \
+         node/shared node/stores foundation/http foundation/bucket sql/planner foundation/base sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // The code that both a node and the command line run. It needs no broker.
     (
         "node/shared",
-        "node/pipelines node/api node/http broker/registry broker/client broker/base broker/wire runtime sdk/formats \
+        "node/pipelines foundation/api foundation/http broker/registry broker/client foundation/base broker/wire runtime sdk/formats \
          sdk/record plugins/builtin sql/planner",
         "axum openssl redb tokio wasmtime",
     ),
-    ("node/bucket", "node/http broker/auth broker/base", "openssl tokio"),
-    ("node/http", "broker/auth", "openssl tokio"),
+    ("foundation/bucket", "foundation/http foundation/auth foundation/base", "openssl tokio"),
+    ("foundation/http", "foundation/auth", "openssl tokio"),
     // Pipelines reach their cluster through traits and the client, never through the broker.
     (
         "node/pipelines",
-        "node/api broker/client broker/base runtime plugins/builtin sdk/formats sdk/record sdk/units sdk/value \
+        "foundation/api broker/client foundation/base runtime plugins/builtin sdk/formats sdk/record sdk/units sdk/value \
          node/stores sql/planner",
         "openssl redb tokio wasmtime",
     ),
-    ("node/stores", "broker/base runtime sdk/record", "openssl redb tokio wasmtime"),
+    ("node/stores", "foundation/base runtime sdk/record", "openssl redb tokio wasmtime"),
     // The broker knows no plugins. openraft brings clap along.
     (
         "broker",
-        "node/api broker/auth broker/log broker/base broker/wire sdk/record sdk/units",
+        "foundation/api foundation/auth broker/log foundation/base broker/wire sdk/record sdk/units",
         "clap openraft openssl redb tokio",
     ),
-    ("broker/registry", "broker/client broker/wire runtime/port sdk/formats sdk/record", "openssl tokio"),
-    ("broker/client", "broker/auth broker/base broker/wire runtime/port sdk/record", "openssl tokio"),
+    ("broker/registry", "broker/client broker/wire foundation/port sdk/formats sdk/record", "openssl tokio"),
+    (
+        "broker/client",
+        "foundation/auth foundation/base broker/wire foundation/port sdk/record",
+        "openssl tokio",
+    ),
     // The runtime knows no Kafka protocol and no storage.
     (
         "runtime",
-        "node/api broker/auth broker/base runtime/port sdk/description sdk/record sdk/units sdk/value sql/planner",
+        "foundation/api foundation/auth foundation/base foundation/port sdk/description sdk/record sdk/units sdk/value sql/planner",
         "openssl tokio wasmtime",
     ),
-    ("broker/auth", "node/api broker/base", "openssl tokio"),
-    ("broker/log", "broker/base sdk/record", "redb tokio"),
-    ("node/api", "", ""),
-    ("broker/base", "", "tokio"),
+    ("foundation/auth", "foundation/api foundation/base", "openssl tokio"),
+    ("broker/log", "foundation/base sdk/record", "redb tokio"),
+    ("foundation/api", "", ""),
+    ("foundation/base", "", "tokio"),
     ("broker/wire", "", ""),
-    ("runtime/port", "sdk/record", ""),
+    ("foundation/port", "sdk/record", ""),
     // Files that the tests and the binary embed.
     ("tests/plugins", "plugins/builtin", ""),
     ("tests/text-guests", "sdk/record", ""),

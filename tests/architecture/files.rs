@@ -30,7 +30,7 @@ fn each_library_is_used_only_by_its_modules() {
         ("redb::", &["broker/log", "broker/src/metadata", "node/stores"]),
         ("openraft::", &["broker/src/metadata"]),
         ("bincode::", &["broker/src/codec"]),
-        ("Agent::config_builder", &["node/http"]),
+        ("Agent::config_builder", &["foundation/http"]),
         ("wasmtime::", &["runtime/src"]),
     ];
     let violations = owners.map(|(library, homes)| {

@@ -60,7 +60,7 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
     ("refusals", ""),
     ("address_counts", ""),
     ("codec", ""),
-    // The broker takes these from broker/log and broker/base.
+    // The broker takes these from broker/log and foundation/base.
     ("log", ""),
     ("bucket", ""),
     ("own_problems", ""),

@@ -5,7 +5,7 @@ type Success<R> = R[keyof R & (200 | 201 | 202 | 204)];
 type Content<T> = T extends { content: infer C } ? C[keyof C] : null;
 
 declare global {
-  /** A type of node/api by its name, such as `Api<'Status'>`. */
+  /** A type of foundation/api by its name, such as `Api<'Status'>`. */
   type Api<Name extends keyof components['schemas']> = components['schemas'][Name];
   type ApiMethod = 'get' | 'post' | 'put' | 'delete';
   /** The paths that take this method, as the OpenAPI document spells them. */
