@@ -76,32 +76,27 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("sdk/templates", "", ""),
     ("node/console", "", ""),
     // Guests, and the code that they share with the host.
-    (
-        "plugins/*",
-        "plugins/http-endpoint plugins/line-records plugins/record-gate plugins/record-identity \
-         plugins/record-schemas plugins/path-template plugins/postgres-client plugins/server-login \
-         plugins/change-fields plugins/table-rows sdk/rust sdk/csv sdk/formats sdk/value",
-        "",
-    ),
-    (
-        "plugins/sql",
-        "plugins/change-fields plugins/record-identity plugins/table-rows sql/program sql/value sdk/rust sdk/value",
-        "",
-    ),
+    ("plugins/connectors/*", "plugins/libraries/* sdk/rust sdk/csv sdk/formats sdk/value", ""),
+    ("plugins/transforms/*", "plugins/libraries/* sdk/rust sdk/csv sdk/formats sdk/value", ""),
+    ("plugins/transforms/sql", "plugins/libraries/* sql/program sql/value sdk/rust sdk/value", ""),
     ("sql/planner", "sql/program sql/scalar sql/value sdk/description", ""),
     ("sql/program", "sql/value sdk/description", ""),
     ("sql/scalar", "sql/value", ""),
     ("sql/value", "sdk/value", ""),
-    ("plugins/table-rows", "plugins/change-fields plugins/record-identity sdk/rust", ""),
-    ("plugins/change-fields", "sdk/rust", ""),
-    ("plugins/record-gate", "plugins/record-identity sdk/rust", ""),
-    ("plugins/record-identity", "sdk/rust", ""),
-    ("plugins/record-schemas", "sdk/rust sdk/formats", ""),
-    ("plugins/path-template", "sdk/rust", ""),
-    ("plugins/postgres-client", "plugins/server-login sdk/rust", ""),
-    ("plugins/server-login", "sdk/rust", ""),
-    ("plugins/http-endpoint", "sdk/rust", ""),
-    ("plugins/line-records", "sdk/rust sdk/csv", ""),
+    (
+        "plugins/libraries/table-rows",
+        "plugins/libraries/change-fields plugins/libraries/record-identity sdk/rust",
+        "",
+    ),
+    ("plugins/libraries/change-fields", "sdk/rust", ""),
+    ("plugins/libraries/record-gate", "plugins/libraries/record-identity sdk/rust", ""),
+    ("plugins/libraries/record-identity", "sdk/rust", ""),
+    ("plugins/libraries/record-schemas", "sdk/rust sdk/formats", ""),
+    ("plugins/libraries/path-template", "sdk/rust", ""),
+    ("plugins/libraries/postgres-client", "plugins/libraries/server-login sdk/rust", ""),
+    ("plugins/libraries/server-login", "sdk/rust", ""),
+    ("plugins/libraries/http-endpoint", "sdk/rust", ""),
+    ("plugins/libraries/line-records", "sdk/rust sdk/csv", ""),
     ("tests/guests/*", "sdk/rust", ""),
     ("sdk/conformance/*", "sdk/conformance/calls", ""),
     ("sdk/conformance/calls", "", ""),
@@ -130,7 +125,7 @@ fn crates_depend_only_on_what_the_table_allows() {
         };
         let direct = CRATES.dependencies.get(name).into_iter().flatten();
         for used in direct.filter_map(|dependency| CRATES.folders.get(dependency)) {
-            if !ours.split_whitespace().any(|allowed| allowed == used) {
+            if !ours.split_whitespace().any(|allowed| matches(allowed, used)) {
                 violations.push(format!("{folder} must not depend on {used}"));
             }
         }
@@ -156,7 +151,7 @@ fn the_table_names_real_crates_from_the_top_down() {
             violations.push(format!("{pattern} is not a crate"));
         }
         for allowed in ours.split_whitespace() {
-            if !TABLE[row + 1..].iter().any(|(below, ..)| *below == allowed) {
+            if !TABLE[row + 1..].iter().any(|(below, ..)| matches(allowed, below)) {
                 violations.push(format!("{pattern} may depend on {allowed}, which is not below it"));
             }
         }

@@ -14,16 +14,7 @@ use std::process::{self, Command};
 const SHARED_SOURCES: &[&str] = &[
     "Cargo.lock",
     "Cargo.toml",
-    "plugins/change-fields",
-    "plugins/http-endpoint",
-    "plugins/record-gate",
-    "plugins/record-identity",
-    "plugins/record-schemas",
-    "plugins/line-records",
-    "plugins/path-template",
-    "plugins/postgres-client",
-    "plugins/server-login",
-    "plugins/table-rows",
+    "plugins/libraries",
     "sdk/csv",
     "sdk/formats",
     "sdk/record/Cargo.toml",
@@ -79,8 +70,10 @@ pub(crate) fn rerun_if_changed(root: &Path, sources: impl IntoIterator<Item = im
 /// Cargo watches the sources of the packages in `plugins/`. The caller names all others with [`rerun_if_changed`].
 pub(crate) fn build(root: &Path, out: &Path, plugins: &Plugins) -> Result<Vec<(String, PathBuf)>, String> {
     rerun_if_changed(root, SHARED_SOURCES);
-    let folders = plugins.packages.iter().map(|package| Path::new("plugins").join(package));
-    rerun_if_changed(root, folders.filter(|folder| root.join(folder).is_dir()));
+    for kind in ["plugins/connectors", "plugins/transforms"] {
+        let folders = plugins.packages.iter().map(|package| Path::new(kind).join(package));
+        rerun_if_changed(root, folders.filter(|folder| root.join(folder).is_dir()));
+    }
     ensure_target(plugins.target)?;
     let target_directory = target_directory(root, out).join("guests");
     compile(root, &target_directory, plugins)?;

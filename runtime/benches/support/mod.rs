@@ -44,10 +44,10 @@ pub(crate) fn components(engine: &PluginEngine) -> Vec<Job> {
     vec![
         job("identity, transform-batch", component("tests/guests", "identity", &[]), "null"),
         job("identity, transform (typed)", component("tests/guests", "identity-typed", &[]), "null"),
-        job("JSON filter, transform-batch", component("plugins", "filter", &[]), FILTER_CONFIG),
+        job("JSON filter, transform-batch", component("plugins/transforms", "filter", &[]), FILTER_CONFIG),
         job(
             "JSON filter, transform (typed)",
-            component("plugins", "filter", &["--features=typed"]),
+            component("plugins/transforms", "filter", &["--features=typed"]),
             FILTER_CONFIG,
         ),
     ]

@@ -1,4 +1,4 @@
-//! Checks plans and refusals. plugins/sql runs the plans.
+//! Checks plans and refusals. builtin:sql runs the plans.
 
 use crate::{
     Catalog, Input, InputKind, Link, Options, Purpose, Query, Signature, SqlError, Type, inputs,

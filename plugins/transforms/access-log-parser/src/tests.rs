@@ -175,7 +175,7 @@ fn a_record_without_a_value_is_rejected() {
 
 #[test]
 fn the_example_is_as_its_readme_says() {
-    let lines = include_bytes!("../../../examples/access-log/access.log").trim_ascii_end();
+    let lines = include_bytes!("../../../../examples/access-log/access.log").trim_ascii_end();
     let inputs = lines.split(|&byte| byte == b'\n').map(Input::value);
     let outcome = Harness::<access_log_parser>::new("null").unwrap().run(inputs).unwrap();
     let with =
