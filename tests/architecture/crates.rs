@@ -110,6 +110,18 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("sdk/description", "", ""),
 ];
 
+/// The top-level folders with crates, from the top. The broker and the runtime share a floor.
+const FLOORS: [&[&str]; 8] = [
+    &["."],
+    &["tests"],
+    &["node"],
+    &["broker", "runtime"],
+    &["foundation"],
+    &["plugins"],
+    &["sql"],
+    &["sdk"],
+];
+
 fn matches(pattern: &str, folder: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == folder, |parent| folder.starts_with(parent))
 }
@@ -132,6 +144,27 @@ fn crates_depend_only_on_what_the_table_allows() {
         for library in reachable(&CRATES.dependencies, name) {
             if HEAVY.contains(&library) && !heavy.split_whitespace().any(|allowed| allowed == library) {
                 violations.push(format!("{folder} must not depend on {library}"));
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
+/// The table could allow a dependency that makes two folders need each other.
+#[test]
+fn folders_depend_only_on_folders_below_them() {
+    let top = |folder: &'static str| folder.split_once('/').map_or(folder, |(top, _)| top);
+    let floor = |top: &str| {
+        let found = FLOORS.iter().position(|floor| floor.contains(&top));
+        found.unwrap_or_else(|| panic!("{top} is on no floor"))
+    };
+    let mut violations = Vec::new();
+    for (name, folder) in &CRATES.folders {
+        let direct = CRATES.dependencies.get(name).into_iter().flatten();
+        for used in direct.filter_map(|dependency| CRATES.folders.get(dependency)) {
+            let (own, other) = (top(folder), top(used));
+            if own != other && floor(other) <= floor(own) {
+                violations.push(format!("{folder} depends on {used}, but {other} is not below {own}"));
             }
         }
     }
