@@ -2,12 +2,12 @@
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
 from stage_edges import send
 
 from captured import Captured, Row
 from checks import equal, eventually, not_in_gate, run_tests
 from joins import PAST, builtin, kept, produce, values
+from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
 from node import Node
 from platforms import Cluster, Workers
 from servers import Postgres
