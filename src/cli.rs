@@ -38,7 +38,7 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use millstream_shared::compile_plugin;
+use millstream_runtime::engine::compile_plugin;
 use tracing_subscriber::EnvFilter;
 
 use crate::admin::client::AdminConnection;

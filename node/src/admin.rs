@@ -79,7 +79,7 @@ use millstream_base::gather::Gather as _;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{PipelineError, VersionError};
-use millstream_shared::refusal::{
+use millstream_topic_records::refusal::{
     Refused, bad_request, check_failed, failed, refused, unavailable, unprocessable,
 };
 use serde_json::Value;

@@ -13,6 +13,7 @@ use millstream_broker::hooks::{
 use millstream_broker::ids::{Principal, TopicId};
 use millstream_broker::metadata::{ManagedTopics, MetadataImage, SCHEMAS_TOPIC, TopicImage, ViewImage};
 use millstream_broker::run::RunningBroker;
+use millstream_codecs::query::Query;
 use millstream_formats::SchemaId;
 use millstream_pipelines::{
     Bindings, BrokerQuery, ClusterQueries, Plugins, is_node_topic, unread_tombstones, use_of_topic,
@@ -20,7 +21,6 @@ use millstream_pipelines::{
 };
 use millstream_registry::Registry;
 use millstream_runtime::state::CHANGELOG_PREFIX;
-use millstream_shared::codecs::query::Query;
 use serde::Serialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 

@@ -54,6 +54,7 @@ use millstream_pipelines::{
     Bindings, Dependencies, GuardedPorts, Inputs, NodeFlows, PluginStoreError, Plugins, Services,
 };
 use millstream_runtime::clock::SharedClock;
+use millstream_runtime::engine::compile_plugin;
 use millstream_runtime::engine::{
     Compiler, EngineConfig, InProcessCompiler, machine_cores, register_metrics,
 };
@@ -63,7 +64,6 @@ use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{PortFactory, RuntimeMetrics};
 use millstream_runtime::state::StateBackend;
-use millstream_shared::compile_plugin;
 use millstream_stores::{StateStores, memory};
 use prometheus_client::registry::Registry;
 use rustix::process::geteuid;

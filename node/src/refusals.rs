@@ -7,8 +7,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use millstream_broker::hooks::{Ingest, IngestBinding, IngestOutcome, IngestRequest};
 use millstream_broker::ids::{Principal, TopicName};
+use millstream_codecs::query::Refusal;
 use millstream_record::RecordBatch;
-use millstream_shared::codecs::query::Refusal;
 use parking_lot::Mutex;
 
 const KEPT_MAX: usize = 256;

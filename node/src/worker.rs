@@ -18,6 +18,7 @@ use millstream_api::pipelines::ApplyRequest;
 use millstream_broker::config::{BrokerConfig, SecurityProtocol};
 use millstream_broker::run::Starting;
 use millstream_client::{ClusterChangelogs, Connector, SocketConnector};
+use millstream_codecs::registry_client::RegistryAddress;
 use millstream_pipelines::backend::{Subjects, Watch};
 use millstream_pipelines::{
     Bindings, Dependencies, JoinError, Joining, KafkaBackend, Pipelines, Plugins, Services,
@@ -26,7 +27,6 @@ use millstream_runtime::engine::register_metrics;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::state::StateBackend;
-use millstream_shared::registry_client::RegistryAddress;
 use millstream_stores::StateStores;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -10,6 +10,7 @@
 
 mod artifact;
 mod cache;
+pub mod compile_plugin;
 mod compiler;
 mod config;
 mod contract;

@@ -4,10 +4,10 @@ use std::env;
 use std::time::Duration;
 
 use millstream_auth::{ExpectedName, Trust, certificates};
+pub(crate) use millstream_codecs::registry_client::path_of;
+use millstream_codecs::registry_client::{Cause, Client, Refusal, authorization};
 use millstream_http::{tls_config, usual_trust};
 use millstream_registry::Reference;
-pub(crate) use millstream_shared::registry_client::path_of;
-use millstream_shared::registry_client::{Cause, Client, Refusal, authorization};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

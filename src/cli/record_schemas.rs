@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use clap::Args;
 use millstream_api::record_json::Decoded;
-use millstream_shared::codecs::{Codecs, Part};
+use millstream_codecs::{Codecs, Part};
 
 use self::cluster::ClusterLookup;
 use self::http::HttpLookup;

@@ -4,7 +4,7 @@
 //! inputs ──> file ──> csv ──> cells      print
 //! opens topics and files                 writes a table, CSV or JSON
 //! ```
-//! [`millstream_shared::sql`] runs the query.
+//! [`millstream_ad_hoc_sql`] runs the query.
 
 mod cells;
 mod csv;
@@ -19,13 +19,13 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use millstream_ad_hoc_sql::declaration::topic_entry;
+use millstream_ad_hoc_sql::input::plan;
+use millstream_ad_hoc_sql::rows::can_change;
+use millstream_ad_hoc_sql::run::{Run, Settings};
+use millstream_ad_hoc_sql::{QueryError, problem};
 use millstream_api::error::Severity;
 use millstream_runtime::clock::SystemClock;
-use millstream_shared::sql::declaration::topic_entry;
-use millstream_shared::sql::input::plan;
-use millstream_shared::sql::rows::can_change;
-use millstream_shared::sql::run::{Run, Settings};
-use millstream_shared::sql::{QueryError, problem};
 use millstream_sql::{Options, Purpose};
 use millstream_stores::StateStores;
 use tempfile::TempDir;

@@ -14,37 +14,48 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The command line.
     (
         ".",
-        "node node/pipelines foundation/api broker broker/client foundation/auth broker/log foundation/base broker/wire \
-         broker/registry foundation/oci runtime plugins/builtin sdk/templates sdk/csv sdk/formats sdk/record sdk/units \
-         node/shared foundation/http node/stores foundation/bucket sql/planner",
+        "node node/ad-hoc-sql node/codecs node/dead-letters node/pipelines node/stores broker broker/client broker/log \
+         broker/registry broker/wire runtime foundation/api foundation/auth foundation/base foundation/bucket \
+         foundation/http foundation/oci plugins/builtin sql/planner sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
-    // Only the command line reaches OCI registries.
-    ("foundation/oci", "foundation/http sdk/units", "openssl tokio"),
     // The only crate that composes broker, runtime and pipelines.
     (
         "node",
-        "node/pipelines foundation/api node/console broker broker/registry broker/client broker/wire runtime \
-         node/shared node/stores foundation/http foundation/bucket sql/planner foundation/base sdk/formats sdk/record sdk/units",
+        "node/ad-hoc-sql node/codecs node/console node/dead-letters node/pipelines node/records node/stores broker \
+         broker/client broker/registry broker/wire runtime foundation/api foundation/base foundation/bucket \
+         foundation/http sql/planner sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
-    // The code that both a node and the command line run. It needs no broker.
+    // Commands run the next four too, so these need no broker.
     (
-        "node/shared",
-        "node/pipelines foundation/api foundation/http broker/registry broker/client foundation/base broker/wire runtime sdk/formats \
-         sdk/record plugins/builtin sql/planner",
+        "node/ad-hoc-sql",
+        "node/codecs node/pipelines node/records broker/client runtime foundation/api plugins/builtin sql/planner sdk/record",
         "axum openssl redb tokio wasmtime",
     ),
-    ("foundation/bucket", "foundation/http foundation/auth foundation/base", "openssl tokio"),
-    ("foundation/http", "foundation/auth", "openssl tokio"),
+    (
+        "node/dead-letters",
+        "node/pipelines node/records broker/client broker/wire runtime foundation/api foundation/base sdk/record",
+        "axum openssl redb tokio wasmtime",
+    ),
+    (
+        "node/records",
+        "node/pipelines broker/client broker/wire runtime foundation/api foundation/base sdk/record",
+        "axum openssl redb tokio wasmtime",
+    ),
+    (
+        "node/codecs",
+        "node/pipelines broker/registry runtime foundation/api foundation/http sql/planner sdk/formats",
+        "openssl redb tokio wasmtime",
+    ),
     // Pipelines reach their cluster through traits and the client, never through the broker.
     (
         "node/pipelines",
-        "foundation/api broker/client foundation/base runtime plugins/builtin sdk/formats sdk/record sdk/units sdk/value \
-         node/stores sql/planner",
+        "node/stores broker/client runtime foundation/api foundation/base plugins/builtin sql/planner sdk/formats \
+         sdk/record sdk/units sdk/value",
         "openssl redb tokio wasmtime",
     ),
-    ("node/stores", "foundation/base runtime sdk/record", "openssl redb tokio wasmtime"),
+    ("node/stores", "runtime foundation/base sdk/record", "openssl redb tokio wasmtime"),
     // The broker knows no plugins. openraft brings clap along.
     (
         "broker",
@@ -63,6 +74,10 @@ const TABLE: &[(&str, &str, &str)] = &[
         "foundation/api foundation/auth foundation/base foundation/port sdk/description sdk/record sdk/units sdk/value sql/planner",
         "openssl tokio wasmtime",
     ),
+    // Only the command line reaches OCI registries.
+    ("foundation/oci", "foundation/http sdk/units", "openssl tokio"),
+    ("foundation/bucket", "foundation/http foundation/auth foundation/base", "openssl tokio"),
+    ("foundation/http", "foundation/auth", "openssl tokio"),
     ("foundation/auth", "foundation/api foundation/base", "openssl tokio"),
     ("broker/log", "foundation/base sdk/record", "redb tokio"),
     ("foundation/api", "", ""),

@@ -49,7 +49,7 @@ fn each_library_is_used_only_by_its_modules() {
 fn only_commands_that_start_a_node_import_it() {
     let homes = ["src/cli/up", "src/cli/demo", "src/cli/run"];
     let imports_node = |line: &str| line.contains("millstream_node");
-    assert_none(&files_that("imports the node: use millstream_api or millstream_shared", |file| {
+    assert_none(&files_that("imports the node: use millstream_api, or a crate below node/", |file| {
         file.is_in(&["src"]) && !file.is_in(&homes) && file.code().any(imports_node)
     }));
 }

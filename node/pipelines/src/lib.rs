@@ -56,6 +56,7 @@ pub mod history;
 mod inputs;
 mod inspect;
 mod kafka;
+pub mod no_topics;
 mod offsets;
 mod pauses;
 mod pipelines;

@@ -9,11 +9,11 @@ use millstream_broker::metadata::{MetadataImage, SCHEMAS_TOPIC};
 use millstream_broker::run::RunningBroker;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_codecs::{SchemaLookup, SchemaTexts};
 use millstream_formats::SchemaId;
 use millstream_pipelines::parsed_format;
 use millstream_registry::{Registry, State};
 use millstream_runtime::schemas::{SchemaKey, SchemaSource, Unavailable};
-use millstream_shared::codecs::{SchemaLookup, SchemaTexts};
 use tokio::runtime::Handle;
 
 use super::gate::{Caller, Login};

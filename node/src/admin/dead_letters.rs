@@ -18,9 +18,9 @@ use millstream_api::dead_letters::{
 use millstream_api::records::{Direction, ReadParameters};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
+use millstream_dead_letters::letters::{ReplayGroup, Wanted};
 use millstream_runtime::pipeline::OnErrorSpec;
-use millstream_shared::dead_letters::letters::{ReplayGroup, Wanted};
-use millstream_shared::records::lane::lanes;
+use millstream_topic_records::lane::lanes;
 
 use self::listed::Listed;
 pub(crate) use self::requests::replay_for_kafka_client;

@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use millstream_broker::ids::Principal;
 use millstream_broker::run::HttpCaller;
 use millstream_client::{Cluster, Connector};
-use millstream_shared::records::CLIENT_ID;
-use millstream_shared::refusal::status_of;
+use millstream_topic_records::CLIENT_ID;
+use millstream_topic_records::refusal::status_of;
 use millstream_wire::ErrorCode;
 
 use super::gate::{Caller, Login};

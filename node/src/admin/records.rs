@@ -2,7 +2,7 @@
 //! read only committed records.
 //!
 //! `page`, `follow` and `search` decide in which order the partitions are read, and when it ends.
-//! [`millstream_shared::records`] fetches and picks the records.
+//! [`millstream_topic_records`] fetches and picks the records.
 
 mod body;
 mod conditions;
@@ -24,9 +24,9 @@ use millstream_api::records::{
 };
 use millstream_client::TopicClient;
 use millstream_record::Compression;
-use millstream_shared::records::lane::{Lane, lanes};
-use millstream_shared::records::select::Reader;
-use millstream_shared::records::{no_record, send};
+use millstream_topic_records::lane::{Lane, lanes};
+use millstream_topic_records::select::Reader;
+use millstream_topic_records::{no_record, send};
 use serde::Serialize;
 
 pub(super) use self::body::record_bytes;

@@ -12,9 +12,9 @@ use clap::Args;
 use millstream_api::dead_letters::{LetterFilter, LetterPlace, ReplayOutcome, ReplayRequest};
 use millstream_api::position::Position;
 use millstream_base::gather::Gather as _;
+use millstream_codecs::query::Query;
+use millstream_dead_letters::replay_without_node;
 use millstream_pipelines::dead_letters::{Replayed, replay_group};
-use millstream_shared::codecs::query::Query;
-use millstream_shared::dead_letters::replay_without_node;
 
 use self::report::Report;
 use super::reader::Reader;

@@ -3,13 +3,13 @@
 use std::io;
 
 use millstream_pipelines::columns;
+use millstream_pipelines::no_topics::NoTopics;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::pipeline::{
     BUILTIN, DirPlugins, PipelineSpec, Planned, PluginSource, StageDefinition, World, make_plan,
 };
 use millstream_runtime::schemas::MemorySchemas;
-use millstream_shared::no_topics::NoTopics;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::plugin::compile;

@@ -32,7 +32,7 @@ pub(in crate::cli) fn engine() -> PluginEngine {
     let compiler: Box<dyn Compiler> = match cfg!(test) {
         // The test binary has no subcommand that compiles.
         true => Box::new(InProcessCompiler),
-        false => Box::new(millstream_shared::compile_plugin::compiler(CPU_TIME_MAX)),
+        false => Box::new(millstream_runtime::engine::compile_plugin::compiler(CPU_TIME_MAX)),
     };
     let cache_dir = compiled_plugins_dir();
     PluginEngine::new(EngineConfig {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use millstream_shared::codecs::{Codecs, Encoder, EncoderError, Part};
+use millstream_codecs::{Codecs, Encoder, EncoderError, Part};
 
 use crate::input::lines::Line;
 use crate::terminal::failure::Failure;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millstream_shared::codecs::query::{Query, Refusal};
+use millstream_codecs::query::{Query, Refusal};
 use rdkafka::producer::Producer as _;
 
 use super::{ProduceArgs, Sending};

@@ -1,8 +1,8 @@
 //! The registry of the cluster that a command is connected to.
 
+use millstream_codecs::query::Query;
+use millstream_codecs::{SchemaLookup, SchemaTexts};
 use millstream_formats::SchemaId;
-use millstream_shared::codecs::query::Query;
-use millstream_shared::codecs::{SchemaLookup, SchemaTexts};
 use serde::de::DeserializeOwned;
 
 use super::TIMEOUT;

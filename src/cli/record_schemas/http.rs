@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use millstream_codecs::{SchemaLookup, SchemaTexts};
 use millstream_formats::{Format, SchemaId};
 use millstream_registry::rules;
-use millstream_shared::codecs::{SchemaLookup, SchemaTexts};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -5,12 +5,12 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
+use millstream_ad_hoc_sql::QueryError;
+use millstream_ad_hoc_sql::input::{Chunk, OpenInput, Source, mentions, stated_columns, stated_kind};
 use millstream_api::sql::SqlInput;
 use millstream_csv::{Framing, HEAD_BYTES, OneLineArray};
 use millstream_pipelines::columns::Inference;
 use millstream_runtime::trial::TrialRecord;
-use millstream_shared::sql::QueryError;
-use millstream_shared::sql::input::{Chunk, OpenInput, Source, mentions, stated_columns, stated_kind};
 use millstream_sql::{Columns, Input};
 use serde::de::IgnoredAny;
 

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
+use millstream_ad_hoc_sql::QueryError;
+use millstream_ad_hoc_sql::input::OpenInput;
+use millstream_ad_hoc_sql::topic::{Kafka, KnownTopic, TopicSource};
 use millstream_api::sql::SqlInput;
-use millstream_shared::codecs::query::Query;
-use millstream_shared::sql::QueryError;
-use millstream_shared::sql::input::OpenInput;
-use millstream_shared::sql::topic::{Kafka, KnownTopic, TopicSource};
+use millstream_codecs::query::Query;
 use millstream_sql::{Place, SqlError};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::io::{self, IsTerminal as _};
 
 use clap::{Args, ValueEnum};
+use millstream_ad_hoc_sql::rows::cells;
 use millstream_runtime::printable::printable;
-use millstream_shared::sql::rows::cells;
 use millstream_sql::{Column, Type};
 
 use crate::terminal::failure::Failure;

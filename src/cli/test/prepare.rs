@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use millstream_pipelines::no_topics::NoTopics;
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::loader::PluginEngine;
@@ -12,7 +13,6 @@ use millstream_runtime::pipeline::{
     unknown_tables, validate,
 };
 use millstream_runtime::schemas::MemorySchemas;
-use millstream_shared::no_topics::NoTopics;
 use tokio_util::sync::CancellationToken;
 
 use super::case::Case;

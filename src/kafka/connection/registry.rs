@@ -1,7 +1,7 @@
 //! The schema registry of a worker: `--registry`, and the settings that Confluent's clients have for it.
 
 use millstream_auth::Property;
-use millstream_shared::registry_client::RegistryAddress;
+use millstream_codecs::registry_client::RegistryAddress;
 use tokio_rustls::rustls::ClientConfig;
 use zeroize::Zeroizing;
 

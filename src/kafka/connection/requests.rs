@@ -9,7 +9,7 @@ use millstream_broker::hooks::QUERY_TOPIC;
 use millstream_client::{
     CallError, Cluster, Connector, Login, RefusedConnection, Security, SecurityError, SocketConnector, Target,
 };
-use millstream_shared::codecs::query::Query;
+use millstream_codecs::query::Query;
 use millstream_wire::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use millstream_wire::{Api, Request};
 use serde::de::DeserializeOwned;

@@ -7,7 +7,7 @@ use millstream_auth::{Property, SecurityProtocol};
 use millstream_client::{
     CallError, Cluster, ContactError, DEFAULT_PORT, Login, OLDEST_KAFKA, Security, SocketConnector, Target,
 };
-use millstream_shared::registry_client::RegistryAddress;
+use millstream_codecs::registry_client::RegistryAddress;
 use tokio_util::task::TaskTracker;
 
 use super::first_contact::Problem;

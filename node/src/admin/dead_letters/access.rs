@@ -7,10 +7,10 @@ use millstream_broker::ids::Principal;
 use millstream_broker::run::{HttpCaller, RunningBroker};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{AclFilter, Operation};
+use millstream_dead_letters::access::{Access, client};
+use millstream_dead_letters::inputs::{Input, Trust, Writer, inputs_of};
 use millstream_pipelines::former_inputs;
 use millstream_runtime::pipeline::PipelineSpec;
-use millstream_shared::dead_letters::access::{Access, client};
-use millstream_shared::dead_letters::inputs::{Input, Trust, Writer, inputs_of};
 
 use crate::admin::Refused;
 use crate::admin::gate::{Caller, Login};

@@ -1,10 +1,10 @@
 //! Shows dead letters in a list.
 
 use millstream_api::dead_letters::{DeadLetter, LetterError};
+use millstream_dead_letters::letters::{Wanted, envelope};
 use millstream_pipelines::dead_letters::Error;
 use millstream_runtime::limits::REASON_BYTES_MAX;
-use millstream_shared::dead_letters::letters::{Wanted, envelope};
-use millstream_shared::records::select::{Found, Selector, Verdict};
+use millstream_topic_records::select::{Found, Selector, Verdict};
 
 use crate::admin::Refused;
 use crate::admin::records::shown::Shown;

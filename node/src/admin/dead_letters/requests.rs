@@ -13,8 +13,8 @@ use millstream_api::dead_letters::{ReplayOutcome, ReplayRequest};
 use millstream_broker::ids::Principal;
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_shared::dead_letters::{Replied, outcome_of, run_replay};
-use millstream_shared::records::send::RecordBytes;
+use millstream_dead_letters::{Replied, outcome_of, run_replay};
+use millstream_topic_records::send::RecordBytes;
 use tokio_util::sync::CancellationToken;
 
 use super::access::access_of;

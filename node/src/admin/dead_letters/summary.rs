@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use millstream_api::dead_letters::{LetterCause, LetterTopic};
 use millstream_api::records::Direction;
+use millstream_dead_letters::letters::{ReplayGroup, ReplayedByPartition, Wanted};
 use millstream_pipelines::dead_letters::Letter;
-use millstream_shared::dead_letters::letters::{ReplayGroup, ReplayedByPartition, Wanted};
-use millstream_shared::records::lane::{Lane, whole_lanes};
-use millstream_shared::records::select::Room;
+use millstream_topic_records::lane::{Lane, whole_lanes};
+use millstream_topic_records::select::Room;
 use tokio::time::Instant;
 use uuid::Uuid;
 

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use millstream_api::records::{NewRecord, SendFormat, SendParameters};
-use millstream_shared::records::send::{Encoding, RecordBytes};
+use millstream_topic_records::send::{Encoding, RecordBytes};
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use memchr::memmem::Finder;
 use millstream_api::records::{ReadParameters, TopicRecord};
+use millstream_codecs::Part;
 use millstream_pipelines::{Sandbox, SandboxError, SandboxRecord, SandboxSession};
 use millstream_record::{Header, Record};
 use millstream_runtime::trial::TrialRecord;
-use millstream_shared::codecs::Part;
-use millstream_shared::records::select::{Found, Selector, Verdict};
+use millstream_topic_records::select::{Found, Selector, Verdict};
 use parking_lot::Mutex;
 
 use super::schemas::RecordSchemas;

@@ -9,8 +9,8 @@ use axum::response::Response;
 use futures_util::stream;
 use millstream_api::records::{Direction, ReadParameters, RecordLine};
 use millstream_client::TIMESTAMP_LATEST;
-use millstream_shared::records::lane::{Lane, cursor_of, lanes};
-use millstream_shared::records::select::Reader;
+use millstream_topic_records::lane::{Lane, cursor_of, lanes};
+use millstream_topic_records::select::Reader;
 
 use super::page::page;
 use super::schemas::RecordSchemas;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use millstream_api::records::Direction;
-use millstream_shared::records::lane::{Lane, cursor};
-use millstream_shared::records::select::{Reader, Room, Selected, Selector};
+use millstream_topic_records::lane::{Lane, cursor};
+use millstream_topic_records::select::{Reader, Room, Selected, Selector};
 use tokio::time::{Instant, timeout_at};
 
 use crate::admin::{Refused, unavailable};

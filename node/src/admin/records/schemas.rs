@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use millstream_api::record_json::Decoded;
+use millstream_codecs::{Codecs, Encoder, EncoderError, Part};
 use millstream_record::Record;
 use millstream_runtime::stage::dead_letter_headers;
-use millstream_shared::codecs::{Codecs, Encoder, EncoderError, Part};
-use millstream_shared::records::send::{Encoding, RecordBytes};
+use millstream_topic_records::send::{Encoding, RecordBytes};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::admin::caller_schemas::lookup;

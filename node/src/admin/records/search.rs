@@ -15,8 +15,8 @@ use millstream_api::position::Position;
 use millstream_api::records::{
     Direction, ReadParameters, RecordLine, SearchEnd, SearchProgress, TopicRecord,
 };
-use millstream_shared::records::lane::{Lane, cursor_of, lanes};
-use millstream_shared::records::select::{Reader, Room};
+use millstream_topic_records::lane::{Lane, cursor_of, lanes};
+use millstream_topic_records::select::{Reader, Room};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;

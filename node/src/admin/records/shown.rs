@@ -2,9 +2,9 @@
 
 use millstream_api::record_json::{Decoded, RecordKey, RecordValue};
 use millstream_api::records::{RecordSize, TopicRecord, TopicRecordHeader};
+use millstream_codecs::Part;
 use millstream_record::Header;
-use millstream_shared::codecs::Part;
-use millstream_shared::records::select::{Found, Selector};
+use millstream_topic_records::select::{Found, Selector};
 
 use super::schemas::RecordSchemas;
 

@@ -8,7 +8,7 @@ use millstream_api::groups::{AssignedPartition, Group, GroupMember, GroupPartiti
 use millstream_base::gather::Gather as _;
 use millstream_client::{Coordinated, GroupDescription, GroupListing, Target};
 use millstream_runtime::stage::{TopicPartition, consumer_lag};
-use millstream_shared::refusal::status_of;
+use millstream_topic_records::refusal::status_of;
 use millstream_wire::ErrorCode;
 use millstream_wire::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use millstream_wire::offset_fetch_response::OffsetFetchResponseGroup;

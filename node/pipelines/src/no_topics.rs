@@ -1,7 +1,8 @@
 //! The topics against which a pipeline is checked that runs without a cluster.
 
-use millstream_pipelines::is_node_topic;
 use millstream_runtime::pipeline::{TopicCatalogue, TopicSpec};
+
+use crate::is_node_topic;
 
 /// A cluster without topics, which accepts any new one.
 pub struct NoTopics;

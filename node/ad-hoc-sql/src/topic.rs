@@ -20,11 +20,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::QueryError;
 use super::input::{Chunk, OpenInput, Source, stated_columns, stated_kind};
-use crate::codecs::latest::LatestShape;
-use crate::codecs::{Codecs, Part};
-use crate::records::lane::{Lane, whole_lanes};
-use crate::records::select::{Found, Reader, Room, Selector};
-use crate::refusal::{Refused, refused, unavailable};
+use millstream_codecs::latest::LatestShape;
+use millstream_codecs::{Codecs, Part};
+use millstream_topic_records::lane::{Lane, whole_lanes};
+use millstream_topic_records::refusal::{Refused, refused, unavailable};
+use millstream_topic_records::select::{Found, Reader, Room, Selector};
 
 const CHUNK: Room = Room { records: 32_768, bytes: 4 << 20 };
 /// Columns are inferred from this much at the beginning of a topic, and as much at its end.

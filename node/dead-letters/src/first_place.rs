@@ -5,7 +5,7 @@ use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::stage::{REPLAY_HEADER, RecordPlace};
 
 use super::inputs::{Input, Origin, Trust};
-use crate::records::send::RecordBytes;
+use millstream_topic_records::send::RecordBytes;
 
 /// A record as its stage has read it.
 pub(super) struct FirstArrival {

@@ -14,10 +14,10 @@ use millstream_runtime::stage::{KEY_HEADER, MARK_HEADER, Mark, SOURCE_HEADER};
 use super::access::Access;
 use super::first_place::FirstArrival;
 use super::inputs::{Origin, Trust, Withheld, Writer, check_team, is_outdated, origin_of};
-use crate::records::lane::whole_lanes;
-use crate::records::select::{Found, Reader, Room, Selector};
-use crate::records::send::{RecordBytes, send};
-use crate::refusal::{Refused, refused};
+use millstream_topic_records::lane::whole_lanes;
+use millstream_topic_records::refusal::{Refused, refused};
+use millstream_topic_records::select::{Found, Reader, Room, Selector};
+use millstream_topic_records::send::{RecordBytes, send};
 
 pub(super) const ONE: Room = Room { records: 1, bytes: usize::MAX };
 const STORED_PAGE: Room = Room { records: 4096, bytes: 4 << 20 };

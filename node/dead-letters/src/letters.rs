@@ -11,9 +11,9 @@ use millstream_client::{Cluster, GroupClient, PortConfig, SoleMember, TopicClien
 use millstream_pipelines::dead_letters::{Letter, Replayed, replay_group};
 use millstream_runtime::stage::CommittedOffset;
 
-use crate::records::CLIENT_ID;
-use crate::records::select::{Found, Selector, Verdict};
-use crate::refusal::Refused;
+use millstream_topic_records::CLIENT_ID;
+use millstream_topic_records::refusal::Refused;
+use millstream_topic_records::select::{Found, Selector, Verdict};
 
 /// How long the group's coordinator may be unavailable.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);

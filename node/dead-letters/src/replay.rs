@@ -21,11 +21,11 @@ use super::access::Access;
 use super::delivery::{Delivery, Fate, ONE};
 use super::inputs::Writer;
 use super::letters::{ReplayGroup, ReplayedByPartition, Wanted};
-use crate::records::lane::{Lane, cursor_of, lanes, parse_cursor};
-use crate::records::no_record;
-use crate::records::select::{Reader, Room};
-use crate::records::send::RecordBytes;
-use crate::refusal::{Refused, refused};
+use millstream_topic_records::lane::{Lane, cursor_of, lanes, parse_cursor};
+use millstream_topic_records::no_record;
+use millstream_topic_records::refusal::{Refused, refused};
+use millstream_topic_records::select::{Reader, Room};
+use millstream_topic_records::send::RecordBytes;
 
 /// The letters that are sent before the replay commits.
 const CHUNK: Room = Room { records: 100, bytes: 8 << 20 };

@@ -7,6 +7,7 @@
 //! ```
 
 pub mod lane;
+pub mod refusal;
 pub mod select;
 pub mod send;
 

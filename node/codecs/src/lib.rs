@@ -4,8 +4,9 @@
 //! Any bytes may begin like a schema id. So the registry is asked about few unknown ids, and bytes count as decoded
 //! only if all of them match the schema.
 
-pub(crate) mod latest;
+pub mod latest;
 pub mod query;
+pub mod registry_client;
 
 use std::collections::HashMap;
 use std::sync::Arc;

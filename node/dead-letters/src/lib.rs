@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::access::Access;
 use self::replay::Replay;
-use crate::records::send::RecordBytes;
-use crate::refusal::Refused;
+use millstream_topic_records::refusal::Refused;
+use millstream_topic_records::send::RecordBytes;
 
 /// The status and the outcome of a replay that has begun.
 pub type Replied = Result<(StatusCode, ReplayOutcome), Refused>;

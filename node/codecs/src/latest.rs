@@ -7,8 +7,8 @@ use millstream_formats::{Counting, Decoder, Frame, Mismatch, Resolution, SchemaI
 
 use super::{Codecs, KNOWN_MAX, Part};
 
-pub(crate) struct LatestShape {
-    pub(crate) part: Part,
+pub struct LatestShape {
+    pub part: Part,
     /// The latest schema at the first record, with its id. It stays, as the columns of a query do.
     reader: Option<(u32, Decoder)>,
     /// By the id of the writer's schema.
@@ -19,12 +19,12 @@ pub(crate) struct LatestShape {
 type Converted = Result<Vec<u8>, String>;
 
 impl LatestShape {
-    pub(crate) fn new(part: Part) -> Self {
+    pub fn new(part: Part) -> Self {
         Self { part, reader: None, resolutions: HashMap::new() }
     }
 
     /// Returns none for bytes that name no known schema, and an error if the registry gives no answer.
-    pub(crate) fn decode(
+    pub fn decode(
         &mut self,
         codecs: &mut Codecs,
         topic: &str,

@@ -7,7 +7,7 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use millstream_runtime::engine::{ChildCompiler, compile_in_child};
+use super::{ChildCompiler, compile_in_child};
 
 /// The subcommand, which `--help` does not show.
 pub const COMMAND: &str = "compile-plugin";

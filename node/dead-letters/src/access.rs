@@ -14,9 +14,9 @@ use millstream_wire::describe_acls_request::DescribeAclsRequest;
 use tokio::sync::Semaphore;
 
 use super::inputs::{Input, Trust, Writer, inputs_of};
-use crate::records::CLIENT_ID;
-use crate::records::select::Reader;
-use crate::refusal::{Refused, refused};
+use millstream_topic_records::CLIENT_ID;
+use millstream_topic_records::refusal::{Refused, refused};
+use millstream_topic_records::select::Reader;
 
 /// Matches every value in a filter of DescribeAcls.
 const ANY: i8 = 1;

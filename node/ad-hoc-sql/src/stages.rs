@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::QueryError;
 use super::input::OpenInput;
-use crate::no_topics::NoTopics;
+use millstream_pipelines::no_topics::NoTopics;
 
 pub(super) const RESULT: &str = "result";
 pub(super) const FAILED_ROWS: &str = "failed-rows";

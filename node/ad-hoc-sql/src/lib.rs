@@ -17,7 +17,7 @@ pub mod topic;
 use millstream_api::error::{FileProblem, Place, Severity};
 use millstream_sql::SqlError;
 
-use crate::refusal::{Refused, unprocessable};
+use millstream_topic_records::refusal::{Refused, unprocessable};
 
 #[derive(Debug)]
 pub enum QueryError {
