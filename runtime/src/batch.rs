@@ -81,18 +81,7 @@ pub(crate) struct Lineage {
     pub(crate) partition: Option<i32>,
 }
 
-/// The position of a transform in the path of the records.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Position {
-    /// Reads from a topic and writes to others.
-    #[default]
-    Stream,
-    /// Transforms the records that producers send, before they are stored in the topic.
-    Ingest,
-    /// Transforms the records of a topic for its readers.
-    View,
-}
+pub use millstream_planner::stage::Position;
 
 /// The place that the records of a batch had before they were repartitioned.
 #[derive(Debug)]

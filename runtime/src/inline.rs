@@ -29,7 +29,8 @@ use tokio_util::sync::CancellationToken;
 use crate::stage::StageShared;
 
 pub use answer::{DeadLetterError, InlineAnswer, InlineError, InlineRecord, InlineRecords};
-pub use spec::{InlineSpec, OnFailure};
+pub use millstream_planner::stage::OnFailure;
+pub use spec::InlineSpec;
 
 pub(crate) use answer::InlineOrder;
 pub(crate) use dead_letters::{DeadLetterSender, DeadLetterTask};

@@ -15,22 +15,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
+pub use millstream_planner::pipeline::spec::SchemaFormat;
+
 pub use self::memory::MemorySchemas;
 
 pub(crate) use self::cache::{Answer, Cache, Moment, Question};
 
 /// The longest wait for an answer of the registry.
 pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// The language of a schema.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum SchemaFormat {
-    #[default]
-    Avro,
-    Protobuf,
-    Json,
-}
 
 /// A registered schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,19 +105,6 @@ pub trait SchemaSource: Send + Sync {
 pub(crate) struct Schemas {
     pub(crate) source: Arc<dyn SchemaSource>,
     pub(crate) cache: Arc<Cache>,
-}
-
-impl SchemaFormat {
-    pub const ALL: [Self; 3] = [Self::Avro, Self::Protobuf, Self::Json];
-
-    /// Returns its name in a pipeline's file.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Avro => "avro",
-            Self::Protobuf => "protobuf",
-            Self::Json => "json",
-        }
-    }
 }
 
 impl Schemas {

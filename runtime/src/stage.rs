@@ -42,6 +42,10 @@ pub use rejection::headers as dead_letter_headers;
 pub use deployment::{Canary, RolledBack};
 pub use millstream_description::ORDER_HEADER;
 pub use millstream_description::{REPLAY_HEADER, RecordPlace};
+pub use millstream_planner::stage::{
+    Deletes, KEY_HEADER, Numbering, Numbers, PLUGINS_MAX, REPARTITION_PREFIX, RetryPolicy, SHUFFLE_BYTES_MAX,
+    SOURCE_HEADER, TOPICS_MAX, repartition_topic,
+};
 pub use millstream_port::{
     AnyFactory, AnyPort, Commit, CommittedOffset, Delivery, FetchedPartition, LOAD_TIME_MIN_MS, OutputBatch,
     Polled, PortError, PortFactory, PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName,
@@ -52,16 +56,8 @@ pub use observe::consumer_lag::consumer_lag;
 pub use observe::lags::GroupPosition;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
-pub use output::repartition::{
-    KEY_HEADER, REPARTITION_PREFIX, SHUFFLE_BYTES_MAX, SOURCE_HEADER, repartition_topic,
-};
 pub use shadow::{Shadow, ShadowSample, add_diff};
-pub(crate) use spec::COMMIT_INTERVAL_MAX;
-pub(crate) use spec::has_bit;
-pub use spec::{
-    Deletes, KeyUse, Numbering, Numbers, OnError, PLUGINS_MAX, PieceUse, Previous, RetryPolicy, RunnerSpec,
-    StagePlugin, StageSpec, TOPICS_MAX, plugin_principal,
-};
+pub use spec::{KeyUse, OnError, PieceUse, Previous, RunnerSpec, StagePlugin, StageSpec, plugin_principal};
 pub use status::{StageEvent, StageFailure, StageState, StageStatus};
 pub use task::grown_input::GrownInput;
 
@@ -69,6 +65,7 @@ pub(crate) use chain::Chain;
 pub(crate) use chain::crash_lines::CrashLines;
 pub(crate) use deployment::instances::{DeployedChains, start_chains};
 pub(crate) use deployment::{AfterCrash, Crash, Deployment};
+pub(crate) use millstream_planner::stage::{COMMIT_INTERVAL_MAX, has_bit};
 pub(crate) use narrowing::{Forms, Narrowing};
 pub(crate) use observe::tap::TappedBatch;
 pub(crate) use output::assemble::Assembler;

@@ -71,8 +71,15 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The runtime knows no Kafka protocol and no storage.
     (
         "runtime",
-        "foundation/api foundation/auth foundation/base foundation/port sdk/description sdk/record sdk/units sdk/value sql/planner",
+        "runtime/planner foundation/api foundation/auth foundation/base foundation/port sql/planner \
+         sdk/description sdk/record sdk/value",
         "openssl tokio wasmtime",
+    ),
+    // Without wasmtime, its tests build in seconds.
+    (
+        "runtime/planner",
+        "foundation/api foundation/base foundation/port sql/planner sdk/description sdk/record sdk/units sdk/value",
+        "tokio",
     ),
     // Only the command line reaches OCI registries.
     ("foundation/oci", "foundation/http sdk/units", "openssl tokio"),

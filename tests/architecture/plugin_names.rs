@@ -12,7 +12,8 @@ const HOST: [&str; 7] = [
     "src/cli/pipeline",
 ];
 /// The plugins that can't describe themselves, and those that the host runs for work of its own.
-const WITH_NAMES: [&str; 2] = ["runtime/src/pipeline/plan/release_0_3.rs", "runtime/src/own_plugins.rs"];
+const WITH_NAMES: [&str; 2] =
+    ["runtime/planner/src/pipeline/plan/release_0_3.rs", "runtime/planner/src/own_plugins.rs"];
 /// Three grants, a type of metrics and a key of stages have these names, too.
 const ALSO_WORDS: [&str; 5] = ["files", "http", "s3", "counter", "sql"];
 

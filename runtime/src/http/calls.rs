@@ -34,7 +34,7 @@ use self::pace::Pace;
 pub(crate) use self::unanswered::{KeyedRequest, OpenAttempt, Unanswered};
 use super::request::RESPONSE_BYTES_MAX;
 use super::{Failure, HttpClient, outcome};
-use crate::grants::{Grants, Origin};
+use crate::grants::Origin;
 use crate::limits::CallSettings;
 
 /// Maximum number of connections for the calls of all plugins of a node.
@@ -296,32 +296,6 @@ fn explained(Failure { error, line }: Failure, job: &Job) -> CallError {
         | Error::HttpResponseHeaderSectionSize(_)
         | Error::HttpResponseBodySize(_) => CallError::Invalid(reason),
         _ => CallError::Unavailable(reason),
-    }
-}
-
-/// Returns the proxy of the settings. The error says what is not granted.
-pub(crate) fn granted_proxy(settings: &CallSettings, grants: &Grants) -> Result<Option<Origin>, String> {
-    let Some(url) = &settings.proxy else {
-        return settings
-            .proxy_secret
-            .as_ref()
-            .map_or(Ok(None), |_| Err("\"proxy_secret\" needs a \"proxy\"".to_owned()));
-    };
-    let proxy = url
-        .parse()
-        .ok()
-        .and_then(|uri| Origin::of(&uri))
-        .ok_or("the proxy is not a URL like http://HOST:PORT")?;
-    if !grants.http.iter().any(|granted| granted.allows(&proxy)) {
-        return Err(format!(
-            "the proxy is not granted: add \"{proxy}\" to the plugin's \"grants: {{http: [...]}}\""
-        ));
-    }
-    match settings.proxy_secret.as_deref().filter(|name| !grants.secrets.contains(*name)) {
-        Some(name) => Err(format!(
-            "the proxy's secret is not granted: add {name:?} to the plugin's \"grants: {{secrets: [...]}}\""
-        )),
-        None => Ok(Some(proxy)),
     }
 }
 

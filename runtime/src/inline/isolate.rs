@@ -8,9 +8,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::answer::{InlineAnswer, InlineError, InlineRecords, answer};
-use super::spec::OnFailure;
 use super::worker::{Mapped, Worker};
 use crate::batch::{InputBatch, Position};
+use crate::inline::OnFailure;
 use crate::stage::{DeployedChains, Halving, OnError, Rejection};
 
 /// Maximum number of crashing records that are remembered.

@@ -2,17 +2,8 @@
 
 use std::time::Duration;
 
+use super::OnFailure;
 use crate::stage::StageSpec;
-
-/// Handling of a batch if the plugin crashed, timed out or is not running.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum OnFailure {
-    /// The producer gets an error and may retry.
-    Refuse,
-    /// The batch is stored unchanged. Not allowed for a view.
-    Pass,
-}
 
 /// An ingest or a view.
 #[derive(Debug, Clone)]

@@ -11,9 +11,6 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{Loader, PluginSource, load_plugins};
-use super::plan::writes;
-use super::problem::{Problem, Problems};
-use super::spec::PipelineSpec;
 use super::validate::{Needs, resolve};
 use crate::clock::SharedClock;
 use crate::environment::Environment;
@@ -22,6 +19,9 @@ use crate::outputs::cut;
 use crate::plugin::Capabilities;
 use crate::runner::{self, CapturedColumn, CapturedTable, Feed, Finding};
 use crate::stage::{StagePlugin, StageSpec};
+use millstream_planner::pipeline::plan::writes;
+use millstream_planner::pipeline::problem::{Problem, Problems};
+use millstream_planner::pipeline::spec::PipelineSpec;
 
 /// The most tables whose columns are read at the same time.
 const TABLES_AT_ONCE: usize = 8;

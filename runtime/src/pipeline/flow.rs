@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use millstream_description::Description;
 use millstream_port::Delivery;
 
-use super::plan::writes;
-use super::spec::{PipelineSpec, StageDefinition};
 use crate::batch::Position;
 use crate::time::{Flow, FlowInput, FlowStage, Timing};
+use millstream_planner::pipeline::plan::writes;
+use millstream_planner::pipeline::spec::{PipelineSpec, StageDefinition};
 
 /// A stage with its pipeline.
 type Part<'a> = (&'a PipelineSpec, &'a StageDefinition);

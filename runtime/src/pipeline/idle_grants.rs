@@ -1,11 +1,11 @@
 //! Warns of grants and settings that have no effect, because the plugin lacks the import that would use them.
 
 use super::load::LoadedVersion;
-use super::problem::Problems;
-use super::spec::{PipelineSpec, PluginSpec};
 use crate::batch::Position;
 use crate::engine::PluginForm;
 use crate::grants::Capability;
+use millstream_planner::pipeline::problem::Problems;
+use millstream_planner::pipeline::spec::{PipelineSpec, PluginSpec};
 
 pub(super) fn check_effects(
     spec: &PipelineSpec,

@@ -6,11 +6,11 @@ use std::time::Duration;
 use millstream_description::{Groups, Keys, Kind, Takes};
 
 use super::flow::fills_table;
-use super::order::{bits, numbering_of, readers};
-use super::spec::{PipelineSpec, PluginUse, Repartition, StageDefinition};
 use crate::partitioner::fnv1a;
 use crate::stage::{Deletes, KeyUse, PieceUse};
 use crate::state::CopiedRows;
+use millstream_planner::pipeline::order::{bits, numbering_of, readers};
+use millstream_planner::pipeline::spec::{PipelineSpec, PluginUse, Repartition, StageDefinition};
 
 /// The most records of a call to a plugin that reads state or runs a pattern for each record.
 pub(super) const SLOW_RECORDS_MAX: usize = 256;
@@ -122,8 +122,8 @@ fn copied_rows<'a>(
 
 #[cfg(test)]
 mod tests {
-    use super::super::spec::parse;
     use super::*;
+    use millstream_planner::pipeline::spec::parse;
 
     #[test]
     fn no_stage_before_a_table_has_a_commit_interval() {

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-use super::problem::Problems;
-use super::spec::{BUILTIN, PipelineSpec, PluginSpec, PluginUse, unknown_builtin};
 use crate::engine::{CompileError, ContractError, LoadError};
 use crate::grants::Grants;
 use crate::limits::{PLUGIN_BYTES_MAX, PluginLimits};
 use crate::loader::PluginEngine;
 use crate::plugin::Plugin;
 use crate::stage::StagePlugin;
+use millstream_planner::pipeline::problem::Problems;
+use millstream_planner::pipeline::spec::{BUILTIN, PipelineSpec, PluginSpec, PluginUse, unknown_builtin};
 
 /// Prefix of a plugin in an OCI registry. Only the command line pulls it: for a node, it is the name of an upload.
 pub const OCI: &str = "oci://";

@@ -3,9 +3,9 @@
 use millstream_description::{GroupField, Groups};
 use serde_json::Value as Json;
 
-use super::plan::Plan;
-use super::spec::{PipelineSpec, StageDefinition};
 use crate::stage::{Forms, Narrowing, StageSpec};
+use millstream_planner::pipeline::plan::Plan;
+use millstream_planner::pipeline::spec::{PipelineSpec, StageDefinition};
 
 /// `keeps_originals` is true for a topic whose records can be read again until they expire.
 pub(super) fn plan_shuffles(
@@ -53,7 +53,8 @@ fn narrowing(
     }
     let mut found = Narrowing::new(plugin, &keys)?;
     found.forms.narrow = found.forms.narrow.filter(|_| spec.optimize.narrow);
-    let may_combine = spec.optimize.combine && !super::order::numbering_of(spec, writer).adds();
+    let may_combine =
+        spec.optimize.combine && !millstream_planner::pipeline::order::numbering_of(spec, writer).adds();
     found.forms.partial = found.forms.partial.filter(|_| may_combine);
     (found.forms != Forms::default()).then_some(found)
 }

@@ -1,12 +1,8 @@
 //! Tests of valid and invalid pipeline files. Each problem has its position and a remedy.
 
-mod awaited;
 mod relations;
 mod repartition;
-mod scalars;
 mod schema;
-mod sql;
-mod units;
 
 use std::collections::BTreeMap;
 use std::io;

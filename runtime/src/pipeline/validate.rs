@@ -8,21 +8,11 @@ use millstream_description::Kind;
 use tokio_util::sync::CancellationToken;
 
 use super::Pipeline;
-use super::config_place::locate;
+use super::descriptions::check_description;
 use super::idle_grants::check_effects;
 use super::keys::{SLOW_RECORDS_MAX, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
-use super::look_ups::check_look_up;
 use super::narrowing::plan_shuffles;
-use super::plan::{Plan, check_description};
-use super::problem::{Place, Problem, Problems, did_you_mean};
-use super::relations::{
-    check_cycles, check_dead_letters, check_groups, check_inlines, check_repartition_topics,
-};
-use super::spec::{
-    InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, StageDefinition, TableDefinition,
-};
-use super::topics::{TopicCatalogue, check_topics};
 use super::whole_arrays;
 use crate::batch::Position;
 use crate::clock::SharedClock;
@@ -36,6 +26,17 @@ use crate::runner;
 use crate::stage::{Canary, Delivery, OnError, Previous, RunnerSpec, StagePlugin, StageSpec};
 use crate::state::StageTable;
 use crate::state::UsedFormats;
+use millstream_planner::pipeline::config_place::locate;
+use millstream_planner::pipeline::look_ups::check_look_up;
+use millstream_planner::pipeline::plan::Plan;
+use millstream_planner::pipeline::problem::{Place, Problem, Problems, did_you_mean};
+use millstream_planner::pipeline::relations::{
+    check_cycles, check_dead_letters, check_groups, check_inlines, check_repartition_topics,
+};
+use millstream_planner::pipeline::spec::{
+    InlineOptions, OnErrorSpec, PipelineSpec, PluginSpec, PluginUse, StageDefinition, TableDefinition,
+};
+use millstream_planner::pipeline::topics::{TopicCatalogue, check_topics};
 
 /// The result of a validation.
 #[derive(Debug, Default)]
@@ -83,7 +84,11 @@ pub fn validate(
     let spec = &spec.with_implied_topics(topics);
     let mut problems = Problems::new(&spec.file);
     for (place, message) in &spec.invisible {
-        problems.warning(*place, message.as_str(), Some(super::invisible::REMEDY.to_owned()));
+        problems.warning(
+            *place,
+            message.as_str(),
+            Some(millstream_planner::pipeline::invisible::REMEDY.to_owned()),
+        );
     }
     check_topics(spec, topics, &mut problems);
     check_groups(spec, others, &mut problems);

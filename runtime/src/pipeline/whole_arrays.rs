@@ -1,32 +1,14 @@
-//! A source does not split a one-line array if a reader of its topic needs the whole of it. That reader could join the
-//! elements only within a batch, and would never see an empty array.
+//! Tells a source to keep one-line arrays whole, if [the readers of its topic want that](are_wanted).
 
-use millstream_description::Reads;
+use millstream_planner::pipeline::plan::release_0_3::array_option;
+use millstream_planner::pipeline::spec::{PipelineSpec, StageDefinition, builtin_of};
+use millstream_planner::pipeline::whole_arrays::are_wanted;
 use serde_json::{Map, Value};
 
-use super::plan::release_0_3::{array_option, needs_whole_arrays};
-use super::spec::{PipelineSpec, PluginSpec, StageDefinition, builtin_of};
-use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::environment::Environment;
 use crate::runner;
 use crate::stage::{StagePlugin, StageSpec};
-
-/// True if a reader of the topic needs whole arrays, and no other one could silently take an array for a row.
-pub(super) fn are_wanted(topic: &str, parts: &[StageDefinition], plugins: &[PluginSpec]) -> bool {
-    let mut is_needed = false;
-    for reader in parts.iter().filter(|part| part.from.iter().any(|(from, _)| from == topic)) {
-        let Some(first) = reader.plugins.first() else { continue };
-        match needs_whole_arrays(builtin_of(first, plugins).0, &first.step.description) {
-            Some(true) => is_needed = true,
-            // The others get its outputs, which may be arrays that it has made of elements.
-            _ if reader.position == Position::Ingest => return false,
-            None if first.step.description.reads == Reads::Json => return false,
-            _ => {}
-        }
-    }
-    is_needed
-}
 
 /// Sets the option of a source that keeps arrays, if its readers want that. The component of an older release refuses it.
 pub(super) async fn configure_source(

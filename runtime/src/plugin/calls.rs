@@ -25,12 +25,11 @@ use crate::batch::{InputBatch, Position};
 use crate::environment::Recorder;
 use crate::grants::Origin;
 use crate::http::HEAD_BYTES_MAX;
-use crate::http::calls::{
-    CallError, Caller, Digest, IDEMPOTENCY_KEY, Job, Outcome, Permits, digest, given, granted_proxy,
-};
+use crate::http::calls::{CallError, Caller, Digest, IDEMPOTENCY_KEY, Job, Outcome, Permits, digest, given};
 use crate::http::request::{OWN_HEADERS, checked_request};
 use crate::limits::CallSettings;
 use crate::state::timers_of;
+use millstream_planner::pipeline::spec::granted_proxy;
 
 /// Begins the name of the interface.
 pub(super) const INTERFACES: &str = "millstream:calls/";

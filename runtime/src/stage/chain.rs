@@ -23,7 +23,7 @@ use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
 use super::rejection::Rejection;
 use super::rejection::undecoded::with_remedy;
-use super::spec::{Numbering, OnError, StagePlugin, has_bit};
+use super::spec::{OnError, StagePlugin};
 use super::status::StageShared;
 use crate::batch::{InputBatch, InputRecord, Lineage, Span, put_record};
 use crate::call_size::CallSize;
@@ -32,6 +32,7 @@ use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::{
     CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
 };
+use crate::stage::{Numbering, has_bit};
 use crate::state::{KeyCheck, StageStates, StateCall, StateChanges, timers_of};
 use crate::time::TimeField;
 

@@ -9,7 +9,7 @@ use millstream_record::Compression;
 use super::deployment::Canary;
 use super::narrowing::ShuffleSpec;
 use super::observe::tap::TapFate;
-use super::output::repartition::REPARTITION_PREFIX;
+use super::{Deletes, Numbering, PLUGINS_MAX, REPARTITION_PREFIX, RetryPolicy, has_bit};
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::grants::{Grants, RunnerKind};
@@ -18,11 +18,6 @@ use crate::partitioner::{Partitioner, fnv1a};
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
 use crate::state::{CopiedRows, InsertCheck, KeyCheck, KeysFrom, StageTable, StateBackend};
 use crate::time::StageTime;
-
-/// The most topics that a stage may read, and the most that it may write.
-pub const TOPICS_MAX: usize = 64;
-/// The most plugins in a chain.
-pub const PLUGINS_MAX: usize = 16;
 
 /// The policy for records that a plugin rejects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,31 +45,6 @@ impl OnError {
             Self::DeadLetter(topic) => Some(topic),
             Self::Skip | Self::Stop => None,
         }
-    }
-}
-
-/// The number of retries that a plugin may ask for, and the waits between them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetryPolicy {
-    /// Retries in a row of one batch. After the last one, its records are rejected.
-    pub retries: u32,
-    /// The wait before the first retry. It doubles with each retry.
-    pub backoff: Duration,
-    pub backoff_max: Duration,
-}
-
-impl RetryPolicy {
-    /// Returns the wait before a retry. Retries are counted from 0.
-    pub(crate) fn backoff(&self, retry: u32) -> Duration {
-        let grown = self.backoff.saturating_mul(2_u32.saturating_pow(retry));
-        grown.min(self.backoff_max.max(self.backoff))
-    }
-}
-
-impl Default for RetryPolicy {
-    /// Retries for about half a minute.
-    fn default() -> Self {
-        Self { retries: 10, backoff: Duration::from_millis(100), backoff_max: Duration::from_secs(10) }
     }
 }
 
@@ -202,63 +172,6 @@ pub struct PieceUse {
     pub(crate) needed_plugins: u64,
     /// True if no output may be left out: it can stand for other records, or replace a row.
     pub(crate) needs_outputs: bool,
-}
-
-pub(crate) fn has_bit(plugins: u64, index: usize) -> bool {
-    index < u64::BITS as usize && plugins & (1 << index) != 0
-}
-
-/// The age after which results are committed. A crash repeats at most this much of a slow plugin's work.
-pub(crate) const COMMIT_INTERVAL_MAX: Duration = Duration::from_secs(1);
-
-/// The handling of [`ORDER_HEADER`](millstream_description::ORDER_HEADER) in a stage.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Numbering {
-    pub numbers: Numbers,
-    /// A bit for each plugin that can't remove the header.
-    pub keeping_plugins: u64,
-    /// A bit for each output topic behind which no plugin needs it.
-    pub other_topics: u64,
-}
-
-/// The numbers of a stage's outputs.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Numbers {
-    #[default]
-    Ignored,
-    /// They have none.
-    Removed,
-    /// They have those of their records.
-    Kept,
-    /// They get one if the stage can spread a partition's records.
-    Added,
-    /// They always get one, because other records of their partition take another way.
-    Forked,
-}
-
-impl Numbering {
-    /// True if the stage numbers the records that it passes on.
-    pub fn adds(&self) -> bool {
-        matches!(self.numbers, Numbers::Added | Numbers::Forked)
-    }
-}
-
-/// The handling of the rows of a table that a plugin drops.
-#[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
-)]
-#[serde(rename_all = "lowercase")]
-pub enum Deletes {
-    #[default]
-    Ignored,
-    /// The plugin drops none, and converts the keys of tombstones itself. Only a TRUNCATE that it rejects has to pass.
-    Converted,
-    /// The stage stops at a dropped update or delete, because totals behind it take captured rows as events.
-    Refused,
-    /// Each becomes a tombstone.
-    Written,
-    /// Also, the stage stops unless each row has at most one output, with its key.
-    Checked,
 }
 
 /// A stage, ready to run: its plugins are compiled and have accepted their configuration.

@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 
 use super::changelog::ENTRY_BYTES_MAX;
 use super::changes::Changes;
+use super::check_store;
 use super::entry::Entry;
-use super::key::{append_key, check_store, is_of_host, range_of, within};
+use super::key::{append_key, is_of_host, range_of, within};
 use super::lookup::Lookup;
 use super::partition::{PartitionState, format_key, put_event_time};
 use super::scan::SCAN_BYTES_MAX;

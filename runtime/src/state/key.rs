@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-const STORE_BYTES_MAX: usize = 100;
 const SEPARATOR: u8 = b'/';
 /// The byte after the separator: it ends the range of a store's keys.
 const AFTER_SEPARATOR: u8 = SEPARATOR + 1;
@@ -17,19 +16,6 @@ pub(super) const INSERTED: &str = "@inserted";
 pub(super) const KEYS_BEFORE: &str = "@keys-before";
 /// The formats of the values that a store has had. Keys are `STORE/FORMAT`.
 pub(super) const FORMATS: &str = "@format";
-
-/// Returns an error if no store of a plugin can have this name.
-pub(crate) fn check_store(store: &str) -> Result<(), String> {
-    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    if (1..=STORE_BYTES_MAX).contains(&store.len()) && store.bytes().all(is_valid) {
-        return Ok(());
-    }
-    let store: String = store.chars().take(STORE_BYTES_MAX).collect();
-    Err(format!(
-        "{store:?} is not a valid name for a store: use 1 to {STORE_BYTES_MAX} letters, digits, \"_\", \
-         \"-\" and \".\""
-    ))
-}
 
 pub(super) fn key_of(store: &str, key: &[u8]) -> Vec<u8> {
     let mut whole = Vec::with_capacity(store.len() + 1 + key.len());
@@ -114,6 +100,7 @@ pub(super) fn within(store: &str, key: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::check_store;
 
     #[test]
     fn stores_do_not_overlap() {

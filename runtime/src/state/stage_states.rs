@@ -23,10 +23,11 @@ use tokio_util::task::TaskTracker;
 
 use super::blocking::blocking;
 use super::changelog::{BATCH_BYTES_MAX, Form};
+use super::check_store;
 use super::copies::{Copies, log_unsaved, until_released};
 use super::copy::Progress;
 use super::entry::Entry;
-use super::key::{check_store, key_of, range_of, within};
+use super::key::{key_of, range_of, within};
 use super::local_store::{StateBackend, StoreSize};
 use super::lookup::Lookup;
 use super::partition::PartitionState;

@@ -1,7 +1,7 @@
 //! Tests of the relations between the parts of a pipeline, to other pipelines, and to existing topics.
 
 use super::*;
-use crate::pipeline::spec::OnErrorSpec;
+use millstream_planner::pipeline::spec::OnErrorSpec;
 
 #[test]
 fn relations_between_parts_are_checked() {

@@ -8,7 +8,8 @@ use millstream_value::table_in_envelope;
 use super::next_input;
 use crate::batch::{InputBatch, Span, put_body};
 use crate::outputs::{OutputRecord, Transformed};
-use crate::stage::spec::{Deletes, KeyUse};
+use crate::stage::Deletes;
+use crate::stage::spec::KeyUse;
 use crate::state::{is_envelope, is_truncate};
 
 const MISSED_CHANGE: &str = "it has dropped a change of a row that the totals behind it may have counted as an event: write \

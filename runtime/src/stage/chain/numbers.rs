@@ -8,7 +8,7 @@ use crate::batch::{InputBatch, Span, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::partitioner::fnv1a;
 use crate::stage::output::assemble::parsed;
-use crate::stage::spec::{Numbering, Numbers};
+use crate::stage::{Numbering, Numbers};
 
 const NAME: &[u8] = ORDER_HEADER.as_bytes();
 /// Most headers fit into so many bytes.

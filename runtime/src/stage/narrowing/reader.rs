@@ -7,8 +7,8 @@ use super::Forms;
 use super::mark::{MARK_HEADER, Mark};
 use crate::batch::{InputBatch, put_body};
 use crate::outputs::{OutputRecord, Transformed};
+use crate::stage::REPARTITION_PREFIX;
 use crate::stage::chain::next_input;
-use crate::stage::output::repartition::REPARTITION_PREFIX;
 
 /// The records that a plugin gets.
 pub(in crate::stage) struct Unmarked {

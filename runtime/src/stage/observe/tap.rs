@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::batch::{InputBatch, InputRecord};
+use crate::stage::REPARTITION_PREFIX;
 use crate::stage::chain::{ChainOutput, ChainRecord};
 use crate::stage::narrowing::MARK_HEADER;
-use crate::stage::output::repartition::REPARTITION_PREFIX;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::undecoded::{KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER, may_name_schema};
 

@@ -7,10 +7,10 @@ use millstream_description::CHANGE_HEADER;
 use millstream_port::OutputBatch;
 use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBody};
 
-use super::repartition::REPARTITION_PREFIX;
 use super::topic::{OutputTopic, Refusal};
 use crate::batch::{InputBatch, UNCOMPRESSED_BYTES_MAX, put_body};
 use crate::partitioner::Partitioner;
+use crate::stage::REPARTITION_PREFIX;
 use crate::stage::chain::{ChainOutput, ChainRecord};
 use crate::stage::rejection::Rejection;
 use crate::state::{MOVED_HEADER, is_truncate};

@@ -15,20 +15,7 @@ use millstream_record::{Header, Headers};
 use crate::batch::{InputBatch, Source, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::chain::next_input;
-
-/// The header whose value is `TOPIC PARTITION OFFSET`.
-pub const SOURCE_HEADER: &str = "__by.source";
-/// The header whose value is the key that the record had before it was repartitioned.
-pub const KEY_HEADER: &str = "__by.key";
-/// Begins the names of all repartition topics.
-pub const REPARTITION_PREFIX: &str = "__by.";
-/// The largest batch in the shuffle of a query. A joined row can be larger than any record of its inputs.
-pub const SHUFFLE_BYTES_MAX: usize = 2 * 1024 * 1024;
-
-/// Returns the name of the topic through which the records of a stage with `by` go.
-pub fn repartition_topic(pipeline: &str, stage: &str) -> String {
-    format!("{REPARTITION_PREFIX}{pipeline}.{stage}")
-}
+use crate::stage::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER};
 
 /// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`], and its key headers to the
 /// keys. Other batches stay as they are.

@@ -10,7 +10,8 @@ use uuid::Uuid;
 use super::feed::{Feed, Step, Work};
 use super::{Gap, Shadow};
 use crate::batch::InputBatch;
-use crate::stage::output::repartition::{REPARTITION_PREFIX, with_source, without_row_marks};
+use crate::stage::REPARTITION_PREFIX;
+use crate::stage::output::repartition::{with_source, without_row_marks};
 use crate::state::{Snapshot, TimerClock};
 
 impl Shadow {

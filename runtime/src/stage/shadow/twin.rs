@@ -9,11 +9,12 @@ use crate::batch::{InputBatch, Position};
 use crate::clock::SharedClock;
 use crate::environment::Replay;
 use crate::plugin::PluginError;
+use crate::stage::Deletes;
 use crate::stage::chain::Chain;
 use crate::stage::output::assemble::parsed;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::halving::Halving;
-use crate::stage::spec::{Deletes, StageSpec};
+use crate::stage::spec::StageSpec;
 use crate::stage::status::StageShared;
 use crate::state::{
     PartitionState, StageStates, StateChanges, TIMER_CALLS_MAX, TIMERS_MAX, TimerClock, timer_batch,

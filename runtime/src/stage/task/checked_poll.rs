@@ -7,7 +7,8 @@ use std::time::Duration;
 use millstream_port::{AnyPort, Polled, PortError};
 
 use super::grown_input::GrownInput;
-use crate::stage::spec::{StageSpec, has_bit};
+use crate::stage::has_bit;
+use crate::stage::spec::StageSpec;
 use crate::stage::status::{StageShared, StageState};
 use crate::state::StageStates;
 

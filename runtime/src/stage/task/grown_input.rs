@@ -1,7 +1,7 @@
 //! An input that has more partitions than the state of its stage. Producers put most keys into other partitions then, where
 //! the state does not know them.
 
-use crate::stage::output::repartition::REPARTITION_PREFIX;
+use crate::stage::REPARTITION_PREFIX;
 
 /// An input with more partitions than the state. `Display` shows the problem, without the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]

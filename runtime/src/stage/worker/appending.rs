@@ -10,11 +10,12 @@ use millstream_record::RecordBatch;
 use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
 use crate::batch::{InputBatch, InputError};
+use crate::stage::Deletes;
 use crate::stage::observe::tap::{TapFate, TappedBatch};
 use crate::stage::output::assemble::Placing;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::encoding::Original;
-use crate::stage::spec::{Deletes, KeyUse, OnError};
+use crate::stage::spec::{KeyUse, OnError};
 use crate::stage::status::StageFailure;
 
 impl BatchProcessor {

@@ -8,7 +8,7 @@ use millstream_port::TopicPartition;
 use super::processor::{BatchProcessor, Halt};
 use crate::batch::InputBatch;
 use crate::plugin::PluginError;
-use crate::stage::output::repartition::REPARTITION_PREFIX;
+use crate::stage::REPARTITION_PREFIX;
 use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
 use crate::time::{Basis, OriginClock, TimeNote, Timing, missing_clock};
 

@@ -12,8 +12,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::Topology;
 use super::processor::Halt;
 use crate::batch::InputBatch;
+use crate::stage::COMMIT_INTERVAL_MAX;
 use crate::stage::output::assemble::Assembler;
-use crate::stage::spec::COMMIT_INTERVAL_MAX;
 use crate::state::{PartitionState, SentChanges, StateChanges};
 
 /// The content of one commit.

@@ -1,0 +1,115 @@
+//! Finds the stages that number their records, so that a plugin behind them can restore the order of their origin.
+
+use std::collections::BTreeSet;
+
+use millstream_description::{Description, Groups, Growth, Kind};
+
+use super::plan::writes;
+use super::spec::{PipelineSpec, StageDefinition};
+use crate::stage::Position;
+use crate::stage::{Numbering, Numbers};
+
+/// The part may be another pipeline's.
+pub fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbering {
+    if !spec.stages.iter().any(needs_order) {
+        return Numbering::default();
+    }
+    let ways: Vec<_> = outputs(part).map(|topic| goals(spec, topic)).collect();
+    let is_read = ways.iter().any(|goals| !goals.is_empty());
+    let is_numbered =
+        |topic| spec.stages.iter().any(|of| writes(of, topic)) && !goals(spec, topic).is_empty();
+    let numbers = match passes_records(part) {
+        true if forks(spec, part, &ways) => Numbers::Forked,
+        true if is_gathered_later(spec, part) => Numbers::Added,
+        true if is_read => Numbers::Kept,
+        _ if is_read || part.from.iter().any(|(topic, _)| is_numbered(topic)) => Numbers::Removed,
+        _ => Numbers::Ignored,
+    };
+    let keeping = match part.descriptions().position(|plugin| plugin.needs_order) {
+        None if is_read && passes_records(part) => part.plugins.len(),
+        found => found.unwrap_or(0),
+    };
+    Numbering {
+        numbers,
+        keeping_plugins: bits(part.plugins[..keeping].iter().map(|used| used.step.index.is_some())),
+        other_topics: bits(ways.iter().map(BTreeSet::is_empty)),
+    }
+}
+
+pub fn bits(flags: impl Iterator<Item = bool>) -> u64 {
+    (0..u64::BITS).zip(flags).map(|(at, flag)| u64::from(flag) << at).sum()
+}
+
+/// False for the last stage before the plugin, which writes each group to one partition, and so keeps its order.
+pub(super) fn is_gathered_later(spec: &PipelineSpec, part: &StageDefinition) -> bool {
+    readers(spec, part)
+        .any(|reader| passes_records(reader) && outputs(reader).any(|topic| !goals(spec, topic).is_empty()))
+}
+
+/// True if the records of a part's input have several ways to one of these goals.
+fn forks(spec: &PipelineSpec, part: &StageDefinition, ways: &[BTreeSet<&str>]) -> bool {
+    let mut own = BTreeSet::new();
+    let siblings = spec.stages.iter().filter(|of| {
+        of.name != part.name && passes_records(of) && part.from.iter().any(|(topic, _)| reads(of, topic))
+    });
+    ways.iter().flatten().any(|goal| !own.insert(*goal))
+        || (!own.is_empty() && siblings.flat_map(outputs).any(|topic| !goals(spec, topic).is_disjoint(&own)))
+}
+
+/// True if a part gives new keys to the events that its state makes. They have no offset yet that could be their number.
+pub(super) fn spreads_results(part: &StageDefinition) -> bool {
+    let mut plugins = part.descriptions().skip_while(|plugin| !plugin.has_state);
+    !passes_records(part)
+        && plugins.next().is_some_and(|state| {
+            state.writes != Some(Kind::Table) && state.grows_with != Some(Growth::Windows)
+        })
+        && plugins.any(Description::changes_keys)
+}
+
+/// False if its outputs are results of a state, which have an order of their own.
+pub(super) fn passes_records(part: &StageDefinition) -> bool {
+    let passes = |plugin: &Description| {
+        !plugin.has_state
+            || plugin.looks_up.is_some()
+            || plugin.versions_of.is_some()
+            || ((plugin.keeps_values || matches!(plugin.groups, Some(Groups::Equal(_))))
+                && plugin.writes.is_none())
+    };
+    part.runner.is_none()
+        && part.sql.is_none()
+        && !needs_order(part)
+        && part.plugins.iter().all(|used| used.step.index.is_none() || passes(&used.step.description))
+}
+
+fn needs_order(part: &StageDefinition) -> bool {
+    part.descriptions().any(|plugin| plugin.needs_order)
+}
+
+/// Returns the parts that get the records of a topic, and need their order.
+fn goals<'a>(spec: &'a PipelineSpec, topic: &str) -> BTreeSet<&'a str> {
+    let (mut found, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let mut open: Vec<_> = spec.stages.iter().filter(|part| reads(part, topic)).collect();
+    while let Some(part) = open.pop() {
+        if needs_order(part) {
+            found.insert(part.name.as_str());
+        } else if passes_records(part) && seen.insert(&part.name) {
+            open.extend(readers(spec, part));
+        }
+    }
+    found
+}
+
+fn outputs(part: &StageDefinition) -> impl Iterator<Item = &String> {
+    part.to.iter().map(|(topic, _)| topic).chain((part.position == Position::View).then_some(&part.name))
+}
+
+fn reads(part: &StageDefinition, topic: &str) -> bool {
+    part.from.iter().any(|(from, _)| from == topic)
+}
+
+pub fn readers<'a>(
+    spec: &'a PipelineSpec,
+    part: &StageDefinition,
+) -> impl Iterator<Item = &'a StageDefinition> {
+    spec.stages.iter().filter(|reader| reader.from.iter().any(|(topic, _)| writes(part, topic)))
+}

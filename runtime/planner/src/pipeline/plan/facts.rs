@@ -1,0 +1,307 @@
+//! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millstream_description::{Description, Takes};
+
+use super::super::order::numbering_of;
+use super::super::problem::{Place, Problem, Problems};
+use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
+use super::super::topics::TopicCatalogue;
+use super::edge::{Edge, may_drop};
+use super::lost_order::check_lost_order;
+use super::optional_state::remove_impossible_state;
+use super::outdated::{missing_deletes, outdated_stages};
+use super::planner::{continued_totals, decide, kinds, writes};
+use super::queries::{check_compacted_results, plan_queries};
+use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
+use super::{Facts, Plan, VERSION};
+use crate::stage::Deletes;
+
+pub(super) const POLICY: &str = "cleanup.policy";
+
+/// Returns a setting of a topic.
+pub(super) type TopicConfig<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
+
+/// The topics and the applied pipelines beside which a pipeline is planned.
+#[derive(Clone, Copy)]
+pub struct Cluster<'a> {
+    pub topics: &'a dyn TopicCatalogue,
+    /// They may include the applied version of the pipeline itself.
+    pub others: &'a [PipelineSpec],
+}
+
+/// Plans a pipeline whose stages are [not split](PipelineSpec::unsplit). `describe` returns the description of each plugin
+/// of a part, and `shuffles` has those of the stages that continue an earlier one.
+pub fn make_plan(
+    spec: &PipelineSpec,
+    describe: &dyn Fn(&StageDefinition) -> Vec<Description>,
+    cluster: &Cluster<'_>,
+    shuffles: &BTreeMap<String, Shuffle>,
+) -> (Plan, Vec<Problem>) {
+    let config_of: TopicConfig<'_> = &|topic, key| cluster.topics.config_of(topic, key);
+    let mut facts = of_cluster(spec, config_of, cluster.others);
+    let mut problems = Problems::new(&spec.file);
+    for part in &spec.stages {
+        if part.sql.is_some() {
+            facts.descriptions.insert(part.name.clone(), Vec::new());
+            continue;
+        }
+        let mut descriptions = describe(part);
+        assert_eq!(descriptions.len(), part.plugins.len(), "each plugin has a description");
+        remove_impossible_state(part, &mut descriptions, &mut problems);
+        facts.descriptions.insert(part.name.clone(), descriptions);
+    }
+    let found = spec.found.iter().filter_map(|(topic, of)| Some((topic.clone(), of.columns.clone().ok()?)));
+    facts.found.extend(found);
+    plan_queries(spec, cluster.others, &mut facts, &mut problems);
+    check_compacted_results(spec, &facts, config_of, &mut problems);
+    facts.old_totals = continued_totals(spec, &facts, &old_totals(spec, cluster.others));
+    hash_new_keys(spec, cluster.others, shuffles, &mut facts);
+    keep_shuffles(spec, shuffles, &mut facts, &mut problems);
+    // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
+    let mut on_events = std::mem::take(&mut facts.on_events);
+    let anew = decide(spec, &facts, &mut Problems::new(&spec.file));
+    facts.on_events.clone_from(&on_events);
+    let parts = decide(spec, &facts, &mut problems);
+    on_events.retain(|name| anew[name].is_regrouped);
+    for part in
+        spec.stages.iter().filter(|part| on_events.contains(&part.name) && parts[&part.name].is_regrouped)
+    {
+        let message = format!(
+            "stage {:?} now reads a table, so it stops if it has state that was made of events",
+            part.name
+        );
+        let remedy = format!("{}; or write \"read: events\" in the stage", reset_of(spec));
+        problems.warning(part.place, message, Some(remedy));
+    }
+    facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
+    let plan = Plan {
+        version: VERSION,
+        kinds: kinds(spec, &facts, &parts),
+        facts,
+        parts,
+        deployed: None,
+        may_narrow: true,
+    };
+    check_moved_inputs(spec, &plan, cluster, &mut problems);
+    check_earlier_drops(spec, &plan, cluster, &mut problems);
+    check_other_readers(spec, &plan, cluster, &mut problems);
+    check_lost_order(spec, &plan, cluster, &mut problems);
+    (plan, problems.into_sorted())
+}
+
+impl PipelineSpec {
+    /// True if this pipeline writes an input of another one, and so should be planned first.
+    pub fn feeds(&self, other: &Self) -> bool {
+        let mut inputs = other.stages.iter().flat_map(|part| &part.from);
+        self.name != other.name && inputs.any(|(topic, _)| self.stages.iter().any(|part| writes(part, topic)))
+    }
+}
+
+/// True if a topic is compacted according to the file, or else according to the cluster.
+pub(super) fn is_compacted(spec: &PipelineSpec, config_of: TopicConfig<'_>, topic: &str) -> bool {
+    let declared = spec.topics.iter().find(|declared| declared.name == topic);
+    let policy = declared.and_then(|of| of.config.get(POLICY).cloned()).or_else(|| config_of(topic, POLICY));
+    policy.is_some_and(|policy| policy.contains("compact"))
+}
+
+pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &[PipelineSpec]) -> Facts {
+    let mut facts = Facts::default();
+    for (topic, _) in spec.stages.iter().flat_map(|part| part.from.iter().chain(&part.to)) {
+        // The topic of a table is created as a compacted one.
+        let is_implied = || {
+            spec.implied_topics().iter().any(|(name, _)| name == topic)
+                && (spec.config_for(topic).contains_key(POLICY) || spec.query_writing(topic).is_some())
+        };
+        if is_compacted(spec, config_of, topic) && !is_implied() {
+            facts.compacted.insert(topic.clone());
+        }
+        let others = all.iter().filter(|other| other.name != spec.name);
+        let edges: Vec<Edge> = others.flat_map(|other| outputs_in(other, topic)).collect();
+        // A team that may only read a topic must not decide what it means to others.
+        let is_writer = |other: &&PipelineSpec| {
+            other.name != spec.name && other.stages.iter().any(|part| writes(part, topic))
+        };
+        let mut declaring = [spec].into_iter().chain(all.iter().filter(is_writer));
+        facts.kinds.extend(declaring.find_map(|of| of.kinds.get(topic)).map(|kind| (topic.clone(), *kind)));
+        if !edges.is_empty() {
+            facts.foreign.insert(topic.clone(), edges);
+        }
+    }
+    let Some(applied) = all.iter().find(|other| other.name == spec.name) else { return facts };
+    let sinks = applied.stages.iter().filter(|old| old.runner.is_some()).map(|old| old.name.clone());
+    facts.old_sinks =
+        applied.plan.as_ref().map_or_else(|| sinks.collect(), |plan| plan.facts.old_sinks.clone());
+    for old in applied.stages.iter().filter(|old| adds_events(old)) {
+        facts
+            .on_events
+            .extend(spec.stages.iter().filter(|part| continues(part, old)).map(|part| part.name.clone()));
+    }
+    facts
+}
+
+/// Returns the stages of a file whose states have been made of events since before there were plans.
+fn old_totals(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    let Some(applied) = all.iter().find(|other| other.name == spec.name) else { return names };
+    for old in applied.stages.iter().filter(|old| adds_events(old)) {
+        if applied.plan.as_ref().is_none_or(|plan| plan.has_old_totals(&old.name)) {
+            names
+                .extend(spec.stages.iter().filter(|part| continues(part, old)).map(|part| part.name.clone()));
+        }
+    }
+    names
+}
+
+/// True if the results of a planned stage are right only on events.
+fn adds_events(stage: &StageDefinition) -> bool {
+    let mut takes = stage.plugins.iter().map(|used| used.step.description.takes);
+    stage.runner.is_none()
+        && stage.sql.is_none()
+        && !stage.reading.is_regrouped
+        && takes.any(|of| matches!(of, Takes::Events | Takes::Rows))
+}
+
+/// Returns what the parts of an applied pipeline write to a topic.
+pub(super) fn outputs_in(other: &PipelineSpec, topic: &str) -> Vec<Edge> {
+    let unplanned = |edge: Edge, plugin: &Description| match edge.has_changes() && may_drop(plugin) {
+        true => Edge { dropped_by: Some(String::new()), ..edge.broken("") },
+        false => edge.after(plugin, ""),
+    };
+    let output =
+        |part: &StageDefinition| match other.plan.as_ref().and_then(|plan| plan.parts.get(&part.name)) {
+            Some(planned) => planned.writes.clone(),
+            None => lineage(other, part)
+                .into_iter()
+                .rev()
+                .flat_map(StageDefinition::descriptions)
+                .fold(Edge::default(), unplanned),
+        };
+    other.stages.iter().filter(|part| writes(part, topic)).map(|part| output(part).foreign(topic)).collect()
+}
+
+/// Returns a part, a writer of its input, a writer of that one's, and so on.
+pub(super) fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> Vec<&'a StageDefinition> {
+    let writer = |of: &&'a StageDefinition| {
+        spec.stages.iter().find(|before| of.from.iter().any(|(topic, _)| writes(before, topic)))
+    };
+    std::iter::successors(Some(part), writer).take(spec.stages.len()).collect()
+}
+
+/// Refuses another input for a stage that keeps the rows of a table.
+fn check_moved_inputs(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, problems: &mut Problems) {
+    let applied =
+        cluster.others.iter().filter(|other| other.name == spec.name).flat_map(|other| &other.stages);
+    for reader in applied.clone().filter(|reader| reader.reading.is_regrouped) {
+        let Some(first) = applied.clone().find(|writer| writer.repartitions_for(reader)) else { continue };
+        let mut heirs =
+            spec.stages.iter().filter(|part| continues(part, reader) && plan.is_regrouped(&part.name));
+        if let Some(part) =
+            heirs.find(|part| first.from.iter().map(|of| &of.0).ne(part.from.iter().map(|of| &of.0)))
+        {
+            let message = format!(
+                "stage {:?} would mix the rows of its old input with those of the new one",
+                part.name
+            );
+            let remedy = "give it a new topic in \"to\" and a new name, without \"was\"";
+            problems.error(part.place, message, Some(remedy.to_owned()));
+        }
+    }
+}
+
+/// Says how to delete the rows that a stage has dropped before it wrote deletes.
+fn check_earlier_drops(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, problems: &mut Problems) {
+    let applied =
+        cluster.others.iter().filter(|other| other.name == spec.name).flat_map(|other| &other.stages);
+    for part in spec.stages.iter().filter(|part| !plan.is_regrouped(&part.name)) {
+        let old = applied.clone().find(|old| continues(part, old));
+        let missing = old.map(|old| missing_deletes(old, &plan.parts[&part.name]));
+        if matches!(missing, Some(Deletes::Written | Deletes::Checked)) {
+            let message = format!(
+                "stage {:?} now deletes the rows that it drops, but not those that it has dropped so far",
+                part.name
+            );
+            problems.warning(part.place, message, Some(reset_of(spec)));
+        }
+    }
+}
+
+fn reset_of(spec: &PipelineSpec) -> String {
+    format!("pause the pipeline and run `millstream pipeline reset {} --to beginning`", spec.name)
+}
+
+/// Names the readers in other pipelines that were planned for another kind of input.
+fn check_other_readers(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, problems: &mut Problems) {
+    let fed: Vec<_> =
+        cluster.others.iter().filter(|other| spec.feeds(other)).map(|other| &other.name).collect();
+    let Some(Ok(planned)) = fed.first().map(|_| spec.with_plan(plan)) else { return };
+    let all = cluster.others.iter().filter(|other| other.name != spec.name).cloned().chain([planned]);
+    for (other, stages) in outdated_stages(all.collect(), &|topic, key| cluster.topics.config_of(topic, key))
+    {
+        for stage in stages.keys().filter(|_| fed.contains(&&other)) {
+            let message = format!("{other}/{stage} was planned for another kind of input");
+            problems.warning(Place::default(), message, Some(format!("apply pipeline {other} again")));
+        }
+    }
+}
+
+/// Counts the stages that number their records.
+fn numbering(spec: &PipelineSpec) -> usize {
+    spec.stages.iter().filter(|part| numbering_of(spec, part).adds()).count()
+}
+
+fn continues(part: &StageDefinition, old: &StageDefinition) -> bool {
+    part.name == old.name || part.was.as_ref().is_some_and(|was| was.stage == old.name)
+}
+
+/// Returns the description of a version that is to run. It is an error, with its remedy, if that would need another plan.
+pub fn check_description(
+    spec: &PipelineSpec,
+    part: &StageDefinition,
+    used: &PluginUse,
+    mut actual: Description,
+) -> Result<Description, (String, &'static str)> {
+    const APPLY: &str = "put it into the file, and apply that";
+    const OTHER_BY: &str =
+        "has another \"by\" than the file, so its groups would be spread over several partitions";
+    let planned = &used.step.description;
+    let refusal =
+        |what: &str, remedy| Err((format!("this version of plugin {:?} {what}", used.name), remedy));
+    if spec.level > 1 && actual.groups != planned.groups {
+        return refusal(OTHER_BY, "change \"by\" in the file, and apply it");
+    }
+    if let Some((plan, index)) = spec.plan.as_ref().zip(used.step.index).filter(|_| actual != *planned) {
+        let mut facts = plan.facts.clone();
+        if let Some(description) =
+            facts.descriptions.get_mut(part.name_in_file()).and_then(|all| all.get_mut(index))
+        {
+            description.clone_from(&actual);
+        }
+        let mut problems = Problems::new("");
+        let parts = decide(&spec.unsplit(), &facts, &mut problems);
+        let mut pairs = parts.values().zip(plan.parts.values());
+        if problems.error_count() > 0
+            || pairs.any(|(new, old)| {
+                new.deletes != old.deletes
+                    || new.is_regrouped != old.is_regrouped
+                    || new.only_inserts != old.only_inserts
+            })
+        {
+            return refusal("treats tables in another way than the one that was applied", APPLY);
+        }
+        let split = spec.with_plan(&Plan { facts, ..Plan::clone(plan) });
+        if split.as_ref().is_ok_and(|split| numbering(split) > numbering(spec)) {
+            let warning =
+                "earlier stages may reorder records with equal times: apply the file with this version";
+            actual.warning.get_or_insert_with(|| warning.to_owned());
+        }
+        if split.is_ok_and(|split| split.stages.len() > spec.stages.len()) {
+            return refusal(
+                "changes keys before a plugin that groups by them, so its stage needs a shuffle",
+                APPLY,
+            );
+        }
+    }
+    Ok(actual)
+}
