@@ -2,6 +2,9 @@
 //! calls `handle` in the API's file, which makes the domain calls. The files are in a folder for each subject, such
 //! as `groups/join_group.rs`. Two APIs differ: `records/produce.rs` has `start` and `finish`, and a Fetch passes the
 //! quotas in `throttle.rs` first.
+//!
+//! **Invariant**: an API that doesn't state the permissions that it needs doesn't compile. `error_code.rs` is the one
+//! mapping of domain errors to Kafka's.
 
 // The requests, by subject.
 mod cluster;

@@ -9,6 +9,8 @@
 //!
 //! **Invariant**: a manifest is written last, and deleted first. So a backup is complete exactly if it has one.
 //! **Invariant**: no client sees a restored topic before all of its records are on all replicas.
+//!
+//! **Invariant**: no backup succeeds with a part that is known to be damaged.
 
 mod archive;
 mod copy;

@@ -1,5 +1,7 @@
 //! The state that request handlers share, and the code that keeps it in line with the metadata. Nothing here starts a
 //! task.
+//!
+//! The modules below it get the parts that they use, and never the struct.
 
 mod image_view;
 

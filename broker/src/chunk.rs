@@ -7,6 +7,8 @@
 //! ```
 //!
 //! **Invariant**: no byte from a bucket is used before its checksum was checked.
+//!
+//! **Invariant**: no object's name is used twice.
 
 mod builder;
 mod folder;

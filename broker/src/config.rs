@@ -10,6 +10,8 @@
 //! Flags override the environment, the environment overrides the file, and the file overrides the defaults. An unknown
 //! key is an error that names the nearest known one. A key that only Kafka's brokers know (`kafka_keys.rs`) is a
 //! warning, unless it is about security (`unhonoured.rs`). A test writes `docs/reference/configuration.md` from the same table.
+//!
+//! Defaults of topics are read only through `TopicDefaults`, because they change while brokers run.
 
 #[macro_use]
 mod table;

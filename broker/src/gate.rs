@@ -1,4 +1,6 @@
 //! Lets requests wait for a moment, while a backup notes the ends of all logs.
+//!
+//! **Invariant**: a closed gate opens by itself after its deadline.
 
 use std::time::Duration;
 

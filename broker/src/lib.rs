@@ -3,6 +3,9 @@
 //! Public functions that wait return a `BoxFuture`; they are never `async fn`s. The compiler generates the code of an
 //! `async fn`, and of every `async fn` that it awaits, in the crate that awaits it: other crates would compile most of
 //! the broker and of openraft again. `Box::pin(async move { .. })` keeps that code in this crate.
+//!
+//! `tests/architecture/layers.rs` lists the modules from the top, with their imports. The head of each has its
+//! invariants.
 
 mod address_counts;
 pub mod admin;

@@ -11,6 +11,9 @@
 //! ```
 //!
 //! Both keep the producers' states (`producers.rs`), which show how far readers of committed records may read.
+//!
+//! The leader's state machine is synchronous: events go in, and completions come out. Batches get their offsets in the
+//! order in which they arrived, however long a hook takes (`lane.rs`).
 
 mod append;
 mod expected_sequence;

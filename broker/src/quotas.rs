@@ -5,6 +5,8 @@
 //! user, client id -> Limits -> a limit, and the clients that share it -> Meters -> how long the client must wait
 //! ```
 //! Quotas are documents of the metadata. Each broker measures on its own, as in Kafka. Time is an argument.
+//!
+//! Without quotas, a request looks at one flag.
 
 mod client_quotas;
 mod entity;

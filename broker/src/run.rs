@@ -1,6 +1,8 @@
 //! Starts and stops a broker: opens storage and metadata, joins the cluster, serves, and stops in order.
 //!
 //! **Invariant**: no other module of this crate imports this one.
+//!
+//! **Invariant**: a cluster is founded only if all seeds answer that they have no data.
 
 mod access;
 mod admin_listener;

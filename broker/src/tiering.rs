@@ -8,6 +8,8 @@
 //!
 //! **Invariant**: only records below the last stable offset are uploaded, so a chunk never changes its meaning.
 //! **Invariant**: no error of the bucket is reported as an offset out of range, after which a consumer would skip.
+//!
+//! **Invariant**: the local retention deletes a record only after the catalog (`metadata/catalog.rs`) has it.
 
 mod cache;
 mod due;

@@ -7,6 +7,9 @@
 //!     the transaction ends here <--- Markers::write -  the transaction is decided
 //! ```
 //! A request to this broker itself is a function call.
+//!
+//! **Invariant**: each marker is retried until it is committed or its partition is deleted. A duplicated marker does no
+//! harm.
 
 mod attempts;
 mod calls;

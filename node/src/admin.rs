@@ -5,6 +5,10 @@
 //! connection -> TLS -> guard (foreign web pages) -> console (its files) -> gate (login, permissions, audit log) -> handler
 //! ```
 //! `route.rs` has the table of the routes, and `docs/reference/admin-routes.md` describes them.
+//!
+//! Pipelines and the runtime don't know the user. The listener removes from their answers the parts that the user may
+//! not see (`viewer.rs`, `hidden_names.rs`). It reads and writes records through a connection that carries the user and
+//! its address (`kafka.rs`), so each broker applies permissions and quotas as on a Kafka listener.
 
 mod acls;
 mod audit;

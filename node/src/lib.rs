@@ -9,6 +9,11 @@
 //! ```
 //!
 //! A [`Worker`] has the same pipelines and admin listener, and no broker.
+//!
+//! **Clients of pipelines** connect inside the cluster, without a listener (`Peer::of_pipeline` in
+//! `broker/src/api.rs`). They may do what their pipeline says, unless an access control entry denies it. So the user
+//! who applies a pipeline needs the same permissions (`admin/team_access.rs`), also on the topics from which its state
+//! was made (`node/pipelines/src/stored/lineage.rs`).
 
 mod admin;
 mod broker_backend;

@@ -1,7 +1,7 @@
 //! The plugin host: engine, sandbox, stages and pipelines. Does not depend on redb, openraft or Kafka messages.
 //!
 //! ```text
-//! pipeline   YAML -> a checked pipeline           runtime    the stages that run on this node
+//! pipeline   a plan -> a checked pipeline         runtime    the stages that run on this node
 //! stage      port -> plugins -> port, one task of a consumer group
 //! runner     sources and sinks: plugins that run continuously, and produce or consume
 //! inline     plugins in the path of the records: before they are stored, or when they are read
@@ -17,6 +17,17 @@
 //! batch      a record batch, opened for a plugin
 //! engine     WebAssembly bytes -> checked, compiled code
 //! ```
+//!
+//! Plugins run on threads of their own. The only sockets are those of their HTTP requests and TCP connections. A call
+//! during which the `SchemaSource` fails is discarded and repeated.
+//!
+//! For HTTP calls, `plugin/calls.rs` checks them, `plugin/calls/keys.rs` makes their idempotency keys, which never
+//! change, `runner/session/repeating.rs` repeats the polls on which keys depend, and `http/calls.rs` sends them.
+//!
+//! **Invariant**: monitoring never delays a stage. Log lines go to a ring (`plugin/log_buffer.rs`), and tapped records
+//! to a bounded queue (`stage/observe/tap.rs`); both report how much was lost. A *shadow* compares two versions of a
+//! plugin on a thread of its own (`stage/shadow.rs`), with such a queue and copy-on-write snapshots of the state
+//! (`state/snapshot.rs`).
 
 pub mod batch;
 mod call_size;

@@ -54,7 +54,7 @@ fn only_commands_that_start_a_node_import_it() {
     }));
 }
 
-/// Rust compiles the body of a public async function again in each crate that calls it: see ARCHITECTURE.md.
+/// Rust compiles the body of a public async function again in each crate that calls it: see broker/src/lib.rs.
 #[test]
 fn the_broker_has_no_public_async_functions() {
     assert_none(&files_that("has a public async function: return a boxed future", |file| {

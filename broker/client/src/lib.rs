@@ -37,6 +37,8 @@
 //! another. A member joins again only when the stage has committed its batches in
 //! flight, or when the group's rebalance timeout is about to end. Offsets belong to a topic's id: a topic that is
 //! deleted and created again is another topic, for which the member joins again.
+//!
+//! In a chain, a stage commits a record only with the transaction that wrote it, or after it.
 
 mod backoff;
 mod by_topic;

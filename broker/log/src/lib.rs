@@ -19,6 +19,8 @@
 //! **Invariant**: a log dir that has failed is fenced until it is opened again.
 //!
 //! `docs/internals/format.md` describes the format. To read the code, follow the order of the modules below.
+//!
+//! **Invariant**: a salvage never changes or deletes an original file.
 
 pub mod batch;
 pub mod leader_epochs;

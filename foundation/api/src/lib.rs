@@ -3,6 +3,9 @@
 //!
 //! Brokers and clients of different releases talk to each other. So a response may lack fields, which then have their
 //! defaults, and it may have unknown ones. Doc comments of types and fields become descriptions in the document.
+//!
+//! The runtime and the broker report their status in these types, and the broker stores access control entries in them.
+//! This crate has no I/O.
 
 pub mod acls;
 pub mod backups;

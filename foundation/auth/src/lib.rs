@@ -2,6 +2,9 @@
 //! for TLS, and the formats of Kafka's settings (properties, JAAS).
 //!
 //! **Invariant**: this crate opens no file and no socket, and knows neither the broker's configuration nor its metadata.
+//!
+//! No password is stored. rustls speaks TLS. OpenSSL only decrypts keystores, and checks and signs what ring and webpki
+//! can't.
 
 pub mod acl;
 pub mod authority;

@@ -7,6 +7,8 @@
 //! ```
 //!
 //! **Invariant**: credentials come only from the source that `aws.credentials` names. There is no fallback.
+//!
+//! The broker sees only the traits of `foundation/base/src/bucket.rs`.
 
 mod client;
 mod credentials;

@@ -3,6 +3,8 @@
 //!
 //! ureq's own TLS takes no verifier, so it would refuse certificates that Java and curl accept: self-signed ones, those
 //! of version 1, and those with P-521.
+//!
+//! It follows no redirect unless its caller asks for that.
 
 use std::fmt;
 use std::io::{self, Read as _, Write as _};

@@ -11,6 +11,9 @@
 //!
 //! **Invariants.** Bytes are returned only after their digest was checked, also from the cache. A login goes only to
 //! the registry and to the token service that the registry names. No error shows a login, or the path of a URL.
+//!
+//! Only the command line uses this crate. A node gets pulled plugins as uploads, so no running pipeline depends on a
+//! registry.
 
 mod cache;
 mod challenge;

@@ -3,6 +3,8 @@
 //!
 //! Any bytes may begin like a schema id. So the registry is asked about few unknown ids, and bytes count as decoded
 //! only if all of them match the schema.
+//!
+//! Commands ask a broker for schemas on its Kafka listener: see [`query`], and `broker/src/hooks/client_queries.rs`.
 
 pub mod latest;
 pub mod query;

@@ -1,4 +1,7 @@
 //! The files of the console: the directory `app`, bundled, compressed and embedded by the build script.
+//!
+//! **Invariants**: the build needs no Node.js, and the page loads nothing from elsewhere. It uses only the public HTTP
+//! API, with relative URLs, and inserts data only as text.
 
 use std::io::Read as _;
 

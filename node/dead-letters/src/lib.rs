@@ -1,4 +1,6 @@
 //! Replays dead letters. A node runs a replay for its callers, and a command runs it itself on another Kafka.
+//!
+//! **Invariant**: no header of a letter decides alone where the letter goes (`inputs.rs`).
 
 pub mod access;
 mod delivery;

@@ -29,6 +29,8 @@
 //! ```
 //!
 //! Each job owns its state. Other jobs change it only through the job's methods.
+//!
+//! **Invariant**: no offset behind lost input is committed before the loss is stored.
 
 mod acknowledge;
 mod apply;

@@ -3,6 +3,8 @@
 //!
 //! These files are caches. The changelog has all that they contain, so a file that is damaged, outdated or of another
 //! topic is deleted, and the runtime reads the changelog from its beginning.
+//!
+//! All stores share one budget of memory (`runtime/src/state/budget.rs`).
 
 mod allocator;
 mod block;

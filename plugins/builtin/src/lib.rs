@@ -1,7 +1,8 @@
 //! Plugins that ship with the binary. A pipeline names one as `builtin:NAME`, without building or uploading it.
 //!
-//! The build script compiles their components from `plugins/NAME`. This crate depends on no other crate of the
-//! workspace, so that its build script starts early and runs while they compile.
+//! The build script compiles their components from `plugins/transforms` and `plugins/connectors`. They use only the
+//! public SDK. This crate depends on no other crate of the workspace, so that its build script starts early and runs
+//! while they compile.
 
 mod dictionary;
 

@@ -1,6 +1,7 @@
 //! Avro, Protobuf and JSON Schema: schemas, their compatibility, and records as JSON.
 //!
-//! The crate is pure, and runs in the host and in plugins. No reference of a schema reaches a file or a URL.
+//! The crate is pure, and runs in the host and in plugins. No reference of a schema reaches a file or a URL. A value is
+//! never rounded or dropped silently. Depth, output and work are bounded (`limits.rs`).
 //!
 //! ```
 //! use millstream_formats::{Format, Frame, Schema, SchemaId, write_prefix};

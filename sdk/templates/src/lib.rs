@@ -1,5 +1,7 @@
 //! The files that `millstream plugin new` writes: the templates in the folders beside this crate's sources, the
 //! contract, and the Rust SDK.
+//!
+//! All templates of a role do the same, and pass the same cases.
 
 use std::ops::Range;
 use std::sync::LazyLock;

@@ -6,6 +6,9 @@
 //! ```
 //!
 //! Joins stay in their written order.
+//!
+//! **Invariants**: it refuses each clause that it would ignore. Only one task writes each key of a result. `apply`
+//! stores the pieces, so a running query is never planned again.
 
 mod bind;
 mod catalog;

@@ -7,6 +7,8 @@
 //!
 //! A row has a weight: 1 adds it, and -1 takes it back. Both take the same way through all shuffles, so no operator sees a
 //! row taken back before it was added. Rows that never change always have the weight 1.
+//!
+//! A row and its retraction have the same bytes.
 
 pub mod wire;
 

@@ -1,6 +1,8 @@
 //! Finds the types and functions of SQL expressions by PostgreSQL's rules, and folds constants.
 //!
 //! [`bind`] turns syntax into an expression that can be evaluated. Syntax that it can't answer exactly is an error.
+//!
+//! Only this crate and the planner name sqlparser.
 
 mod binder;
 mod calls;

@@ -2,6 +2,8 @@
 //!
 //! An [`Expr`] gives PostgreSQL's answer or a [`Failure`]. It reads no clock and no setting, so a retracted row gives the
 //! same answer as it did before. To add a function, add a line to a table in `functions/`.
+//!
+//! **Invariant**: equal values have equal keys.
 
 mod binary;
 mod builtin;

@@ -1,4 +1,7 @@
 //! The common part of the plugins that keep the rows of tables, and of those that shuffle them.
+//!
+//! It has the shuffle, the keys and the TRUNCATEs of tables, for `regroup`, `rekey`, `aggregate`, `join` and `top`.
+//! Only one task writes each key of their results.
 
 mod key;
 mod made_with;
