@@ -48,9 +48,9 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
     add_schema(&project, &mut component)?;
     let findings = Findings::of(&project.component, &component)?;
     write(&project.component, &component)?;
-    findings.show(&project.name, output)?;
+    findings.show(&format!("built {}", project.name), output)?;
     if project.release.is_some() {
-        output::remark("built quickly, to be tried; for full speed: millstream plugin build --release");
+        output::remark("this is a development build; for full speed: millstream plugin build --release");
     }
     if project.build.iter().flatten().any(|word| word.ends_with("componentize-qjs")) {
         output::remark(

@@ -73,21 +73,20 @@ impl Findings {
         })
     }
 
-    /// Prints the findings. `what` is the name of the plugin in the text output.
+    /// Prints the findings. The text output begins with `what`, which names the plugin.
     pub(super) fn show(&self, what: &str, output: &mut Output) -> Result<(), Failure> {
         if output.json() {
             return output.document(self);
         }
         let Self { file, plugin, digest, signature, builtin, settings } = self;
         let InspectedPlugin { bytes, sha256, form, contract, needs, config_schema: _ } = plugin;
-        let contract = contract.as_ref().map(|version| format!(" of contract {version}")).unwrap_or_default();
-        let (role, user) = match form.as_str() {
-            "run" => ("a source or sink", "sources and sinks have"),
-            _ => ("a transform", "stages provide"),
-        };
-        output.line(format_args!("{what}: {role}, in the form {form}{contract}"))?;
+        let contract =
+            contract.as_ref().map(|version| format!(", contract version {version}")).unwrap_or_default();
+        let role = if form.as_str() == "run" { "source or sink" } else { "transform" };
         let size = human_bytes(*bytes);
-        output.line(format_args!("  {}: {size} ({bytes} bytes), sha-256 {sha256}", file.display()))?;
+        output.line(format_args!("{what} ({role}, {size})"))?;
+        output.line(format_args!("  {}: {bytes} bytes, sha-256 {sha256}", file.display()))?;
+        output.line(format_args!("  interface: {form}{contract}"))?;
         if let Some(digest) = digest {
             output.line(format_args!("  its digest in the registry: {digest}"))?;
         }
@@ -101,10 +100,10 @@ impl Findings {
             None => {}
         }
         if needs.is_empty() {
-            output.line(format_args!("  every import is one that {user}"))?;
+            output.line("  imports nothing that needs a grant")?;
         } else {
             let needs = needs.join(", ");
-            output.line(format_args!("  imports what its place and its grants must allow: {needs}"))?;
+            output.line(format_args!("  imports that the pipeline must allow: {needs}"))?;
         }
         match builtin {
             Some(builtin) => output.line(format_args!("  {}; its config:", builtin.plugin.description))?,

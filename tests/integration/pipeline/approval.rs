@@ -61,7 +61,7 @@ fn a_version_that_needs_a_grant_waits_until_it_is_approved() {
     passes(&node, "one", "one");
     let inspected = millstream(&["plugin", "inspect", SECRETIVE]);
     assert!(
-        inspected.stdout.contains("grants must allow: consumer, producer, secrets"),
+        inspected.stdout.contains("pipeline must allow: consumer, producer, secrets"),
         "{}",
         inspected.stdout
     );

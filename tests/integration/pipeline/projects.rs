@@ -86,9 +86,8 @@ fn a_project_is_built_tested_and_deployed_without_paths() {
     let built = millstream_in(&project, &["plugin", "build"]);
     assert!(built.status.success(), "{}", built.stderr);
     assert!(built.stderr.starts_with("> cp "), "{}", built.stderr);
-    assert!(
-        built.stdout.starts_with("my-filter: a transform, in the form transform-batch of contract 0.2\n")
-    );
+    assert!(built.stdout.starts_with("built my-filter (transform, "), "{}", built.stdout);
+    assert!(built.stdout.contains("interface: transform-batch, contract version 0.2\n"), "{}", built.stdout);
     assert_eq!(fs::read(project.join("build/my-filter.wasm")).ok(), fs::read(FILTER).ok());
 
     let case = "name: n\nconfig: {field: a, gte: 2}\ninput: [{value: {a: 1}}, {value: {a: 2}}]\n\

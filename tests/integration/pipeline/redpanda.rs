@@ -132,7 +132,8 @@ fn a_module_is_inspected_and_tested_without_a_node() {
     let found = succeed(&inspected);
     assert_eq!(found["form"], "redpanda-transform");
     let readable = millstream(&["plugin", "inspect", IDENTITY]);
-    assert!(readable.stdout.contains("a transform, in the form redpanda-transform"), "{}", readable.stdout);
+    assert!(readable.stdout.contains(" (transform, "), "{}", readable.stdout);
+    assert!(readable.stdout.contains("interface: redpanda-transform"), "{}", readable.stdout);
     let (_dir, cases) = pipeline_file(
         "- name: splits\n  config: {SEPARATOR: \",\"}\n  to: [out, other]\n  input: [{key: k, value: \"a,>b\"}]\n  \
          output: [{key: k, value: A, topic: out}, {key: k, value: \">B\", topic: other}]\n",
