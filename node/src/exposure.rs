@@ -94,7 +94,7 @@ pub(super) fn warn_if_hidden(address: &str, flag: &str, bound: &TcpListener) {
         && is_hidden(address, bound.ip())
     {
         tracing::warn!(
-            "other machines can't reach {flag} {address}: on this machine, that name stands for {}. Correct \
+            "other machines can't reach {flag} {address}: on this machine, that name resolves to {}. Correct \
              /etc/hosts, or give an IP address instead",
             bound.ip()
         );

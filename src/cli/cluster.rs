@@ -115,7 +115,7 @@ fn elect(args: ElectArgs, output: &mut Output) -> Result<(), Failure> {
     let outcomes = AdminClient::new(&args.connection).send(&route::Elect::request(), &request)?;
     let line = match outcomes.done {
         0 if outcomes.refused.is_empty() => "every partition has its preferred leader".to_owned(),
-        done => format!("{done} partitions have another leader"),
+        done => format!("{done} partitions have a new leader"),
     };
     output.result(&outcomes, line)?;
     complete(&outcomes)

@@ -81,7 +81,7 @@ pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<(), Failure> {
     // The directory is deleted at the end, unless the user has named it.
     let (dir, temporary) = match &args.data_dir {
         Some(dir) if dir.join(SECURITY_DIR).exists() => {
-            let why = format!("{} is that of a secured node, and the demo has no security", dir.display());
+            let why = format!("{} belongs to a secured node, and the demo has no security", dir.display());
             return Err(Failure::Usage(why));
         }
         Some(dir) => (dir.clone(), None),

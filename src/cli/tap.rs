@@ -73,7 +73,7 @@ impl FromStr for TapCondition {
         match name {
             "partition" => match value.parse() {
                 Ok(partition @ 0..) => Ok(Self::Partition(partition)),
-                _ => Err(format!("{value:?} is no partition")),
+                _ => Err(format!("{value:?} is not a partition number")),
             },
             "key" => Ok(Self::Key(value.to_owned())),
             "contains" if !value.is_empty() => Ok(Self::Contains(value.to_owned())),
@@ -124,7 +124,7 @@ pub(crate) fn run(args: &TapArgs, output: &mut Output) -> Result<(), Failure> {
             let record = match &*message {
                 TapLine::Record(record) => record,
                 TapLine::Over { over } => {
-                    remark(format_args!("the end: {over}"));
+                    remark(format_args!("the tap is closed: {over}"));
                     return Ok(());
                 }
                 TapLine::Unheard { unheard } => {

@@ -161,7 +161,7 @@ pub(crate) fn run(args: &UpArgs, output: &mut Output) -> Result<(), Failure> {
         if local_cluster::is_cluster_dir(&config.data_dir) {
             let dir = config.data_dir.display();
             let why =
-                format!("{dir} is that of a cluster: start it with --brokers, or name another --data-dir");
+                format!("{dir} belongs to a cluster: start it with --brokers, or name another --data-dir");
             return Err(Failure::Usage(why));
         }
         tolerated.before_start();

@@ -206,7 +206,7 @@ def bad_input_is_refused(registry: Registry) -> None:
 
     Path("damaged.wasm").write_bytes(Path("one.wasm").read_bytes() + b"\0\2\1x")
     shutil.copy("one.wasm.sig", "damaged.wasm.sig")
-    refused("the signature is that of another file", "plugin", "push", "damaged.wasm", base)
+    refused("the signature belongs to another file", "plugin", "push", "damaged.wasm", base)
     Path("damaged.wasm.sig").unlink()
     blob = registry.blob(plugin("push", "damaged.wasm", base)["sha256"])
     blob.write_bytes(blob.read_bytes()[:-1] + b"y")

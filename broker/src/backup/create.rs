@@ -118,7 +118,7 @@ impl Job {
             };
             match copied.await {
                 Err(BackupError::Outdated(why)) if cuts < CUTS_MAX => {
-                    tracing::info!(why, "the backup takes a newer cut")
+                    tracing::info!(why, "restarting the backup from newer offsets")
                 }
                 copied => break copied.map(|()| cut)?,
             }

@@ -204,6 +204,6 @@ pub(super) fn read_ends(broker: &Broker, partitions: &[Led]) -> Result<Vec<LogCu
 pub(super) fn release(broker: &Broker, cut: Uuid) -> Result<(), BackupError> {
     match [broker.writes.open(cut), broker.commits.open(cut)] {
         [true, true] => Ok(()),
-        _ => Err(Unavailable("the brokers took too long to note the ends of their logs".to_owned())),
+        _ => Err(Unavailable("the brokers took too long to record their log end offsets".to_owned())),
     }
 }

@@ -142,7 +142,7 @@ impl Archive {
             None => folder.delete(vec![name]).await,
         };
         if let Err(error) = marked {
-            tracing::warn!(%error, backup = backup.id, "can't note in the bucket whether a backup is damaged");
+            tracing::warn!(%error, backup = backup.id, "can't record in the bucket whether a backup is damaged");
         }
     }
 }

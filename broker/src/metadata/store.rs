@@ -359,7 +359,7 @@ fn format_of(db: &Database) -> Result<u32, StoreError> {
     let table = db.begin_read()?.open_table(META)?;
     let format = table.get(FORMAT)?;
     let format = format.and_then(|value| value.value().try_into().ok().map(u32::from_le_bytes));
-    format.ok_or_else(|| StoreError::Damaged("it does not say its format".to_owned()))
+    format.ok_or_else(|| StoreError::Damaged("it has no format version".to_owned()))
 }
 
 /// Returns the error for a file that can't be read, with all causes.

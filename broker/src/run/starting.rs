@@ -57,7 +57,7 @@ impl Starting {
             }
             let away: Vec<_> = metadata.unreachable().await.into_iter().collect();
             if away.is_empty() {
-                return "waits for the cluster to let it in".to_owned();
+                return "waits for the cluster to admit it".to_owned();
             }
             let voters = list("broker", "brokers", &metadata.voters());
             let away = list("broker", "brokers", &away);

@@ -252,8 +252,9 @@ impl TopicSource {
                 last.filter(|(other, at)| *other != chunk.partition && *at >= record.timestamp)
             {
                 return Err(QueryError::failed(format!(
-                    "{}: its key has a later record in partition {other}, so the topic is no table: read it as \
-                     events, and keep the newest rows with DISTINCT ON (_key) and ORDER BY _key, _timestamp DESC",
+                    "{}: its key has a later record in partition {other}, so the topic can't be read as a \
+                     table: read it as events, and keep the newest rows with DISTINCT ON (_key) and ORDER \
+                     BY _key, _timestamp DESC",
                     self.place(chunk.partition, *offset)
                 )));
             }

@@ -25,8 +25,8 @@ const STORED_PAGE: Room = Room { records: 4096, bytes: 4 << 20 };
 const UNVERIFIED: &str = "users who may not write to its topic can write letters, and that topic does not have its \
     record: if you trust the letter, use `millstream dlq replay` with --partition, --offset and --to";
 const OUTDATED: &str = "its query was rebuilt or reset since, and has read its input again";
-const SHUFFLE: &str =
-    "that is the shuffle of a query, which only its pieces may write: name an input of the query";
+const SHUFFLE: &str = "that topic is the internal shuffle of a query, and only the query may write to it: \
+     name an input of the query";
 const REPEATED: &str = "this replay has sent its record already, for another letter";
 const DELETED: &str = "users who may not write to that topic can write letters, and it has deleted the record, so the \
     letter can't be verified: if you trust the letters, name their topic with `millstream dlq replay --to`, or else \

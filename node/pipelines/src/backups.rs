@@ -78,7 +78,9 @@ pub fn prepare_restore(
         let pauses =
             pauses.and_then(|pauses| pause_parts(pipeline, pauses, backup.time_ms, lost_topics, &mut notes));
         let pauses = pauses.unwrap_or_else(|| {
-            notes.push(format!("pipeline {name} is paused, because this release can't read its documents"));
+            notes.push(format!(
+                "pipeline {name} is paused, because this release can't read its stored metadata"
+            ));
             let mut all = Pauses::default();
             all.set(None, true);
             all

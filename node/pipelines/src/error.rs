@@ -21,7 +21,7 @@ pub enum PipelineError {
     #[error("can't write the pipeline to the metadata: {0}")]
     Write(#[source] DocumentError),
     /// Others have changed this pipeline or another one since it was read.
-    #[error("can't change pipeline {0:?}: other changes of pipelines came first each time; try again")]
+    #[error("can't change pipeline {0:?}: each attempt conflicted with a concurrent change; try again")]
     Overtaken(String),
     #[error(
         "pipeline {0:?} was changed by somebody else while its file was applied: check its current state, \
@@ -39,7 +39,7 @@ pub enum PipelineError {
     Forbidden(String),
     #[error("no pipeline is called {0:?}")]
     Unknown(String),
-    #[error("the document of pipeline {0:?} can't be read: apply its file again")]
+    #[error("the stored definition of pipeline {0:?} can't be read: apply its file again")]
     Document(String),
     #[error("pipeline {pipeline:?} has no plugin {plugin:?}; it has {}", list(.known))]
     UnknownPlugin { pipeline: String, plugin: String, known: Vec<String> },
@@ -157,7 +157,8 @@ pub enum ResetError {
     )]
     NotPausedEverywhere { pipeline: String, brokers: Vec<String> },
     #[error(
-        "stage {0:?} has state, which can only be deleted as a whole: to go back, reset all of its topics and partitions"
+        "stage {0:?} has state, which can only be deleted as a whole: to rewind it, reset all of its \
+         topics and partitions"
     )]
     PartOfState(String),
     #[error("the totals of a table need all its rows: reset {0}, which resets this stage too")]

@@ -235,7 +235,7 @@ impl Pipelines {
             self.wait_for(flow, until, |now| now[last].iter().flatten().any(is_open).then_some(last)).await;
         // This fails if another flush has replaced the document. That one deletes it then.
         if let Err(error) = self.node.documents.delete(FLUSH, &name, Some(number)).await {
-            tracing::debug!(stage = name, %error, "the request to flush stays");
+            tracing::debug!(stage = name, %error, "can't delete the flush request");
         }
         Ok(closed.map(drop)?)
     }

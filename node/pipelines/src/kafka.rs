@@ -265,7 +265,7 @@ impl KafkaBackend {
             self.problems.set("retention", trimmed.err().map(|what| Problem { what, remedy }));
             for done in [self.note_offsets().await, self.delete_unused_files(&mut unused_files).await] {
                 if let Err(error) = done {
-                    tracing::debug!(error, "housekeeping has failed, and is tried again");
+                    tracing::debug!(error, "housekeeping has failed: retrying");
                 }
             }
         }

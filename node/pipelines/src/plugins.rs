@@ -110,7 +110,7 @@ impl Plugins {
 
 /// Splits a packed plugin into its signature, if it has one, and the component.
 fn split(packed: &[u8]) -> Result<(Option<&[u8]>, &[u8]), String> {
-    let cut = || "the plugin is cut off".to_owned();
+    let cut = || "the plugin file is truncated".to_owned();
     let (length, rest) = packed.split_first_chunk::<LENGTH_BYTES>().ok_or_else(cut)?;
     let length = u32::from_le_bytes(*length) as usize;
     let (signature, bytes) = rest.split_at_checked(length).ok_or_else(cut)?;

@@ -32,7 +32,7 @@ pub enum PrefixLimitsError {
     Zero,
     #[error("limits of prefixes need cluster level {LEVEL}, and the cluster has level {level}: {remedy}")]
     Level { level: i32, remedy: String },
-    #[error("prefix {0:?} has no limits: `millstream limits list` shows those that have")]
+    #[error("prefix {0:?} has no limits: `millstream limits list` shows the prefixes with limits")]
     Unknown(String),
     #[error("can't write the limits to the metadata: {0}")]
     Write(#[from] DocumentError),

@@ -96,7 +96,7 @@ impl Pipelines {
                 tracing::warn!(pipeline = name, %error, "can't delete the pauses of a deleted pipeline");
             }
             if let Err(error) = caught_up::forget(&*state.node.documents, &name, None).await {
-                tracing::warn!(pipeline = name, %error, "can't forget that its sources have caught up");
+                tracing::warn!(pipeline = name, %error, "can't delete the catch-up status");
             }
             state.node.bindings.release(&name, &applied_specs(&state.node.snapshot()));
             state.runner.update_views().await;

@@ -365,8 +365,8 @@ impl Runner {
 
     async fn check_document(&self, name: &str, snapshot: &Snapshot) -> Result<Validated, String> {
         let (document, read) = PipelineDocument::find(snapshot, name);
-        let document = document.map_err(|error| format!("its document can't be read: {error}"))?;
-        let document = document.ok_or("its document is gone")?;
+        let document = document.map_err(|error| format!("its stored definition can't be read: {error}"))?;
+        let document = document.ok_or("its stored definition is missing")?;
         let checked = self.checker.checked_document(document, read).await;
         Ok(checked.map_err(|error| error.to_string())?.validated)
     }

@@ -70,7 +70,7 @@ pub enum SignatureError {
     Format(String),
     #[error("the signature is damaged at line {line}: sign the plugin again")]
     Malformed { line: usize },
-    #[error("the signature is that of another file, with the sha-256 {0}: sign the plugin again")]
+    #[error("the signature belongs to another file, with the sha-256 {0}: sign the plugin again")]
     OtherFile(String),
     #[error(
         "it is signed with the key {0}, which is not a trusted one: add it to plugin.signature.keys, or sign with another"

@@ -107,7 +107,7 @@ pub enum VersionError {
     Unknown(u32),
     #[error("version {0} runs already")]
     Active(u32),
-    #[error("there is no previous version: `millstream plugin versions` lists those that can be named")]
+    #[error("there is no previous version: `millstream plugin versions` lists the versions for --to")]
     NoPrevious,
     #[error(
         "version {active} has just replaced {before}: if you don't want {active} either, roll back again"
@@ -115,7 +115,7 @@ pub enum VersionError {
     Replaced { before: u32, active: u32 },
     #[error("the canary has changed or ended meanwhile: `millstream plugin versions` shows what runs")]
     OtherCanary,
-    #[error("no canary is being tried: deploy one with --partitions")]
+    #[error("no canary is running: deploy one with --partitions")]
     NoCanary,
     #[error("version {number} was granted {}, which the plugin is not granted any more: grant it in the pipeline's file", .grants.join(", "))]
     Withdrawn { number: u32, grants: Vec<String> },

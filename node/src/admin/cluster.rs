@@ -66,7 +66,7 @@ pub(super) async fn start(
     let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
     if let Some(rate) = throttle {
         if rate < 1 {
-            return Err(unprocessable("a throttle is at least 1 byte per second"));
+            return Err(unprocessable("the throttle must be at least 1 byte per second"));
         }
         let image = node.broker().metadata().image();
         let planned = |wanted: &Move| {

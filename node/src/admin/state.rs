@@ -57,7 +57,7 @@ fn stages_of(
     let stages: Vec<StageId> =
         names.filter(|of| stage.as_ref().is_none_or(|stage| *stage == of.stage)).collect();
     if stages.is_empty() && (pipeline.is_some() || stage.is_some()) {
-        let why = "there is no such pipeline or stage: `millstream status` lists those that there are";
+        let why = "there is no such pipeline or stage: `millstream status` lists all of them";
         return Err(refused(StatusCode::NOT_FOUND, why));
     }
     Ok(stages)
@@ -149,7 +149,7 @@ impl Wanted {
         let prefix = bytes("prefix", prefix, prefix_base64)?;
         if let Some(key) = key {
             if prefix.is_some() || limit.is_some() || after.is_some() {
-                return Err(bad_request("with a key, there is no other parameter"));
+                return Err(bad_request("key can't be combined with other parameters"));
             }
             return Ok(Wanted::Key(key));
         }

@@ -69,9 +69,9 @@ fn wrong_name(user: &str) -> Option<&'static str> {
     match user {
         "" => Some("the user's name is empty"),
         _ if user.contains(':') => {
-            Some("a user's name has no colon: HTTP takes what follows for the password")
+            Some("a user name must not contain a colon: HTTP reads the text after it as the password")
         }
-        _ if user.contains(char::is_control) => Some("a user's name has no control characters"),
+        _ if user.contains(char::is_control) => Some("a user name must not contain control characters"),
         _ => None,
     }
 }

@@ -60,7 +60,7 @@ async fn a_changelog_has_the_partitions_of_its_input() {
     assert!(same.contains("\"c\" and a/b.c would both store their state in topic __state.a.b.c"), "{same}");
     let read = node.request("q", &["stages: {s: {from: __state.a.b.c, to: out}}"]);
     let own = node.apply(read).await.unwrap_err().to_text();
-    assert!(own.contains("is the broker's own"), "{own}");
+    assert!(own.contains("is an internal topic of the broker"), "{own}");
     node.node.stop().await;
 }
 
@@ -77,7 +77,7 @@ async fn a_repartition_topic_is_like_the_input() {
     assert_eq!(node.broker.topic_config("__by.p.s", "retention.ms").unwrap(), "7000000");
     let read = node.request("q", &["stages: {s: {from: __by.p.s, to: out}}"]);
     let own = node.apply(read).await.unwrap_err().to_text();
-    assert!(own.contains("is the broker's own"), "{own}");
+    assert!(own.contains("is an internal topic of the broker"), "{own}");
 
     // The records that the writer sends again replace its earlier ones.
     node.pause("p", Some("s.by"), true).await.unwrap();

@@ -120,7 +120,7 @@ impl HttpClient {
                 Scheme::Tcp | Scheme::Tls => "connection",
             };
             let line = format!(
-                "{what} to {origin} denied: the name stands for {first}, which is not a public address (grant the \
+                "{what} to {origin} denied: the name resolves to {first}, which is not a public address (grant the \
                  address itself, or set plugin.http.private.networks)"
             );
             return Err(Failure { error: Error::DestinationIpProhibited, line: Some(line) });

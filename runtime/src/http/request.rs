@@ -43,8 +43,8 @@ pub(crate) fn checked_request(
             headers.len()
         ));
     }
-    let method =
-        Method::from_bytes(method.as_bytes()).map_err(|_| format!("{:?} is no method", cut(method)))?;
+    let method = Method::from_bytes(method.as_bytes())
+        .map_err(|_| format!("{:?} is not an HTTP method", cut(method)))?;
     let uri: Uri = url.parse().map_err(|error| format!("the address is not a URL: {error}"))?;
     if !matches!(uri.scheme_str(), Some("http" | "https")) {
         return Err("the URL begins with neither https:// nor http://".to_owned());

@@ -151,7 +151,7 @@ impl TcpConnection {
         if self.is_encrypted {
             return Err(TcpError::Invalid(format!("the connection to {target} has TLS already")));
         }
-        let unnamed = || TcpError::Invalid(format!("no certificate can be for {target}"));
+        let unnamed = || TcpError::Invalid(format!("{target} is not a valid server name for TLS"));
         let name = match name {
             Some(name) => ServerName::try_from(name.to_owned()).ok(),
             None => server_name(&self.origin),

@@ -357,7 +357,7 @@ fn ingests_and_views_are_parts_of_a_pipeline() {
         INLINES,
         "  raw.masked:",
         "  sink:",
-        "p.yaml:10:3: error: a topic is called \"sink\", as the view would be; give the view another name",
+        "p.yaml:10:3: error: view \"sink\" has the same name as a topic; give the view another name",
     );
 }
 

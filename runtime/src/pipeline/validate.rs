@@ -213,7 +213,7 @@ pub(super) fn resolve(
         let Some((version, partitions)) = &loaded.canary else { continue };
         let tried = Canary { index, plugin: link(version), partitions: partitions.clone() };
         if canary.replace(tried).is_some() {
-            let message = format!("stage {:?} would try two new versions at a time", stage.name);
+            let message = format!("stage {:?} would run two canaries at the same time", stage.name);
             let remedy = "promote one of them, or roll it back: \"millstream plugin list\"".to_owned();
             problems.error(used.place, message, Some(remedy));
         }
@@ -224,7 +224,7 @@ pub(super) fn resolve(
     check_state(stage, &plugins, problems);
     let runner = stage.runner.map(|kind| RunnerSpec { kind });
     if stage.runner.is_some() && canary.is_some() {
-        let message = format!("{:?} can't try a version on some partitions: it is not a stage", stage.name);
+        let message = format!("{:?} can't run a canary: it is not a stage", stage.name);
         problems.error(stage.place, message, Some("deploy the version without --partitions".to_owned()));
     }
     let names = |topics: &[(String, Place)]| topics.iter().map(|(topic, _)| topic.as_str().into()).collect();
@@ -322,7 +322,8 @@ fn check_canaries(
         let Some((_, tried)) = canary else { continue };
         if let Some(beyond) = tried.iter().find(|partition| !(0..most).contains(*partition)) {
             let message = format!(
-                "plugin {:?} would be tried on partition {beyond}, and the input of {:?} has {most}",
+                "plugin {:?} can't run as a canary on partition {beyond}: the input of {:?} has only \
+                 {most} partition(s)",
                 used.name, stage.name
             );
             let remedy = format!("name partitions from 0 to {}", most - 1);

@@ -45,8 +45,7 @@ impl InstanceState {
     }
 
     fn call(&mut self) -> Result<&mut StateCall, stores::Error> {
-        let unavailable =
-            || stores::Error::Unavailable("there is no state here: only stages have it".to_owned());
+        let unavailable = || stores::Error::Unavailable("state is only available in stages".to_owned());
         self.call.as_mut().ok_or_else(unavailable)
     }
 
@@ -88,7 +87,7 @@ impl stores::Host for HostState {
         }
         let formats = &mut self.state.formats;
         if formats.len() >= STORES_MAX || older.len() > OLDER_MAX {
-            let reason = format!("{STORES_MAX} stores with {OLDER_MAX} older formats each are possible");
+            let reason = format!("the limit is {STORES_MAX} stores, each with {OLDER_MAX} older formats");
             return Ok(Err(stores::Error::Invalid(reason)));
         }
         formats.insert(store, StoreFormats { current: format, older });

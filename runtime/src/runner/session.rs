@@ -226,7 +226,9 @@ impl Session {
     /// Checks that the plugin may start more work: it runs, and is not told to stop.
     fn check_running(&self) -> Result<()> {
         if !self.has_begun {
-            return Err(SessionError::Unavailable("this call is for run, not for init".to_owned()));
+            return Err(SessionError::Unavailable(
+                "this call is only allowed in `run`, not in `init`".to_owned(),
+            ));
         }
         if self.stop.is_cancelled() { Err(SessionError::Stopping) } else { Ok(()) }
     }

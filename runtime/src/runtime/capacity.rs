@@ -42,7 +42,7 @@ pub(super) fn check(
             file: spec.file.clone(),
             place: stage.place,
             message: format!(
-                "with stage {:?} the node's stages have {wanted} {what}, of which a node runs {max}",
+                "with stage {:?} the node's stages have {wanted} {what}, and the limit is {max}",
                 stage.name
             ),
             remedy: Some(

@@ -300,9 +300,9 @@ impl StageShared {
         let StageSpec { pipeline, plugins, .. } = &self.spec;
         let (reason, plugin) = (&failure.reason, &plugins[index].name);
         let reason = format!(
-            "{reason}; version {number} is not restored automatically, because it has passed {records} \
-             records here and \
-             {PROVEN_RECORDS_MIN} prove a version: `millstream plugin rollback {pipeline}/{plugin}` runs it"
+            "{reason}; no automatic rollback: version {number} has processed only {records} of the required \
+             {PROVEN_RECORDS_MIN} records on this node; to roll back, run \
+             `millstream plugin rollback {pipeline}/{plugin}`"
         );
         Box::new(StageFailure { reason, ..*failure })
     }

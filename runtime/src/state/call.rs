@@ -291,7 +291,7 @@ impl StateCall {
             if bytes > ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES {
                 let max = ENTRY_BYTES_MAX - ENTRY_OVERHEAD_BYTES;
                 let message = format!(
-                    "a key of store {store:?} and its value have {bytes} bytes together; {max} are possible"
+                    "a key of store {store:?} and its value have {bytes} bytes together, and the limit is {max}"
                 );
                 return Err(CallError::Invalid(message));
             }

@@ -198,7 +198,7 @@ fn print(topics: &[Topic], output: &mut Output) -> Result<(), Failure> {
     output.line(table)?;
     for topic in topics.iter().filter(|topic| topic.scanned > 0) {
         let of = if topic.scanned < topic.letters { format!(" of {}", topic.letters) } else { String::new() };
-        output.line(format_args!("\n{}: why, of the newest {}{of}", topic.topic, topic.scanned))?;
+        output.line(format_args!("\n{}: causes of the newest {}{of}", topic.topic, topic.scanned))?;
         let mut table = Table::new(["LETTERS", "STAGE", "PLUGIN", "REASON"]);
         for Count { cause, letters } in topic.causes.iter().take(CAUSES_SHOWN) {
             table.row([&letters, &cause.stage, &or_dash(cause.plugin.as_ref()), &cause.reason]);

@@ -35,7 +35,7 @@ pub(super) fn run(client: &AdminClient, file: &PipelineFile, output: &mut Output
 
 fn lines(ConnectionCheck { stage, runner, is_checked, findings }: &ConnectionCheck) -> Vec<String> {
     if findings.is_empty() {
-        let result = if *is_checked { "ok" } else { "not tried: its plugin has no check" };
+        let result = if *is_checked { "ok" } else { "not checked: its plugin has no check" };
         return vec![format!("{runner} {stage}: {result}")];
     }
     findings.iter().map(|finding| format!("{runner} {stage}: {}: {}", finding.level, finding.text)).collect()

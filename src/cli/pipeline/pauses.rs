@@ -165,7 +165,7 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
     output.line(table)?;
     output.flush()?;
     for stage in outcome.stages.iter().filter(|stage| stage.state_deleted) {
-        output::remark(format_args!("deleted the state of {}, which goes back", stage.stage));
+        output::remark(format_args!("deleted the state of stage {:?}, because it was rewound", stage.stage));
     }
     for (topic, count) in &outcome.tombstones {
         output::remark(format_args!("deleted the old results in {topic} with {count} tombstone(s)"));

@@ -39,9 +39,7 @@ pub(in crate::cli) fn status(connection: &AdminConnection, output: &mut Output) 
     }
     for NotRunning { broker, pipeline, problems } in &status.not_running {
         for problem in problems {
-            output.line(format_args!(
-                "{pipeline}: not running on broker {broker}, and tried again: {problem}"
-            ))?;
+            output.line(format_args!("{pipeline}: not running on broker {broker}, retrying: {problem}"))?;
         }
     }
     for Waiting { pipeline, plugin, version, needs, approve, .. } in &status.waiting {
@@ -147,14 +145,14 @@ fn stage_remarks(stage: &Stage) -> Vec<String> {
         stage.last_retry.as_ref().filter(|retry| stage.reason.as_ref() != Some(&retry.reason))
     {
         let time = millstream_api::timestamp::format(retry.at_ms);
-        remarks.push(format!("last started again at {time}: {}", retry.reason));
+        remarks.push(format!("last restarted at {time}: {}", retry.reason));
     }
     remarks.extend(stage.warnings.iter().map(|warning| format!("warning: {warning}")));
     for plugin in &stage.plugins {
         if let Some(canary) = &plugin.canary {
             let tried = joined(&canary.partitions, ", ");
             remarks.push(format!(
-                "plugin {}: version {} is tried on partitions {tried}",
+                "plugin {}: version {} runs as a canary on partitions {tried}",
                 plugin.name, canary.number
             ));
         }

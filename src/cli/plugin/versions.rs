@@ -147,7 +147,7 @@ pub(super) fn versions(args: &PluginArgs, output: &mut Output) -> Result<(), Fai
         let state = if version.number == versions.active {
             "runs".to_owned()
         } else if let Some(canary) = versions.canary.as_ref().filter(|c| c.version == version.number) {
-            format!("is tried on {}", partitions(&canary.partitions))
+            format!("runs as a canary on {}", partitions(&canary.partitions))
         } else if let Some(taken_back) = &version.taken_back {
             format!("rolled back at {}: {}", timestamp::format(taken_back.at_ms), taken_back.reason)
         } else if versions.previous == Some(version.number) {
@@ -193,7 +193,7 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
     let wait_ms = args.wait;
     let request = DeployRequest { sha256, config, partitions, wait_ms, limits: None };
     let outcome = client.send(&route::Deploy::request(&name.pipeline, &name.plugin).with_json(), &request)?;
-    let done = if args.partitions.is_some() { "is tried" } else { "runs" };
+    let done = if args.partitions.is_some() { "runs as a canary" } else { "runs" };
     report(name, &outcome, done, output)
 }
 
@@ -236,7 +236,7 @@ pub(super) fn report(
     if let Some(Waiting { needs, approve, .. }) = &outcome.waiting {
         return Err(Failure::Waiting(format!(
             "{pipeline}/{plugin}: version {version} waits for approval: it imports {needs}, which the plugin is not \
-             granted; the version before keeps running. To run it: `{approve}`; to drop it: `millstream plugin reject \
+             granted; the previous version keeps running. To run it: `{approve}`; to drop it: `millstream plugin reject \
              {pipeline}/{plugin}`"
         )));
     }

@@ -64,7 +64,7 @@ pub(super) fn trim(parts: &Parts, kafka: &Kafka) -> Result<(), Failure> {
         let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: DELETE_TIMEOUT_MS };
         let deleted = kafka.cluster.call_in_version(Target::Any, DELETE_RECORDS_VERSION, &request, |_, _| ());
         if let Err(error) = kafka.runtime.block_on(deleted) {
-            tracing::debug!(%error, "can't delete the records that have passed: the next attempt covers them");
+            tracing::debug!(%error, "can't delete processed records: retrying later");
         }
     }
     Ok(())

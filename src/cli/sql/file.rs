@@ -30,8 +30,8 @@ pub(super) fn open(
 ) -> Result<OpenInput, QueryError> {
     let unreadable = |why: String| QueryError::failed(format!("can't read {}: {why}", path.display()));
     if stated.is_table == Some(true) {
-        let why = "a file has no keys, so it is no table: keep the last row of each id with DISTINCT ON (id) and \
-                   ORDER BY id, _offset DESC";
+        let why = "a file has no keys, so it can't be read as a table: keep the last row of each id with \
+                   DISTINCT ON (id) and ORDER BY id, _offset DESC";
         return Err(unreadable(why.to_owned()));
     }
     let (file, head) = open_with_head(path).map_err(|error| unreadable(error.to_string()))?;

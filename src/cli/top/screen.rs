@@ -104,7 +104,7 @@ fn render(lines: &[(String, Style)], columns: usize, rows: usize) -> io::Result<
     queue!(bytes, Clear(ClearType::FromCursorDown))?;
     let help = match fits {
         true => HELP.to_owned(),
-        false => format!("{HELP}; {} more lines need a higher terminal", lines.len() - room),
+        false => format!("{HELP}; {} more lines need a taller terminal", lines.len() - room),
     };
     let help: String = help.chars().take(columns).collect();
     let last = u16::try_from(room).unwrap_or(u16::MAX);

@@ -173,7 +173,7 @@ pub(super) async fn run(
     if is_member_dir(&config.data_dir) {
         let dir = config.data_dir.display();
         let why = format!(
-            "{dir} is that of a single broker: start it without --brokers, or name another --data-dir"
+            "{dir} belongs to a single broker: start it without --brokers, or name another --data-dir"
         );
         return Err(Failure::Usage(why));
     }

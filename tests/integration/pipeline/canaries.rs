@@ -67,7 +67,7 @@ fn a_canary_whose_settings_change_the_state_is_refused() {
     let node = start("builtin:aggregate", &config("1m"));
     assert_refused(
         &deploy(&node, &config("5m"), &["--partitions", "0"]),
-        "could not be rolled back: from version",
+        "is refused, because a rollback would be unsafe: from version",
     );
 }
 

@@ -73,7 +73,7 @@ fn validate_prints_what_each_plugin_finds_and_hides_secrets() {
         r#"source good: ok: {"call":"tcp.connect","ok":null}"#,
         r#""ok":"[secret]""#,
         r#"source bad: error: {"call":"positions.load","err":"unavailable""#,
-        "source silent: not tried",
+        "source silent: not checked",
     ] {
         assert!(ended.stdout.contains(expected), "{expected}: {}", ended.stdout);
     }

@@ -88,7 +88,7 @@ fn a_file_is_checked_against_the_node() {
     );
     refused(
         &copy("loop", "__consumer_offsets", "never", ""),
-        ":5:16: error: topic \"__consumer_offsets\" is the broker's own",
+        ":5:16: error: topic \"__consumer_offsets\" is an internal topic of the broker",
     );
     refused(
         &copy("typo", "b", "never", ", config: {retention.msx: 5}"),

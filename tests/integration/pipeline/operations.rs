@@ -135,7 +135,7 @@ fn a_pipeline_that_cannot_resume_reports_the_reason_and_is_retried() {
     let message = not_running[0]["problems"][0]["message"].as_str().unwrap_or_default();
     assert!(message.contains("was not uploaded"), "{not_running:#}");
     let readable = admin(&node, &["status"]);
-    let expected = "filtering: not running on broker 1, and tried again: ";
+    let expected = "filtering: not running on broker 1, retrying: ";
     assert!(readable.stdout.contains(expected), "{}", readable.stdout);
     fs::rename(&aside, &plugin).expect("the directory is there");
     assert!(until(|| is_running(&node, "keep")), "{:#}\n{}", status(&node), node.stderr());
@@ -215,7 +215,7 @@ fn a_pipeline_that_does_not_fit_beside_the_others_is_refused() {
     for command in ["validate", "apply"] {
         let refused = admin(&node, &[command, &text(&second)]);
         let expected =
-            ":20:3: error: with stage \"s15\" the node's stages have 1088 tasks, of which a node runs 1024; ";
+            ":20:3: error: with stage \"s15\" the node's stages have 1088 tasks, and the limit is 1024; ";
         assert!(refused.stderr.contains(expected), "{}", refused.stderr);
     }
     // When a pipeline is applied again, its own old tasks do not count.

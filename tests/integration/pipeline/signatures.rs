@@ -91,7 +91,7 @@ fn a_node_runs_only_plugins_that_a_trusted_key_has_signed() {
     refused(&deploy(), "it has no signature");
     let signature = fs::read_to_string(files.path("filter.wasm.sig")).expect("it was made");
     fs::write(files.path("newer.wasm.sig"), &signature).expect("it can be written");
-    refused(&deploy(), "the signature is that of another file");
+    refused(&deploy(), "the signature belongs to another file");
     fs::write(files.path("newer.wasm.sig"), &signature[..signature.len() / 2]).expect("it can be written");
     refused(&deploy(), "the signature is damaged");
     fs::write(files.path("newer.wasm.sig"), signature.replacen(": 1", ": 9", 1)).expect("it can be written");
@@ -178,7 +178,7 @@ fn a_signature_is_inspected_without_a_node() {
     assert_eq!(succeed(&inspect(&["--keys", &keys, "--json"]))["signature"]["trusted_as"], "release");
     refused(&inspect(&["--keys", &files.text("other.pub")]), "not a trusted one");
     files.component("filter.wasm", 9);
-    refused(&inspect(&[]), "the signature is that of another file");
+    refused(&inspect(&[]), "the signature belongs to another file");
     // `keygen` overwrites no key.
     let again = millstream(&["plugin", "keygen", &files.text("release")]);
     refused(&again, "can't write");

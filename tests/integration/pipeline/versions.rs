@@ -233,9 +233,9 @@ fn a_version_is_tried_on_some_partitions_first() {
         [json!([1, 1, 1]), json!([1, 1, 0])]
     );
     let shown = admin(&node, &["status"]).stdout;
-    assert!(shown.contains("plugin f: version 2 is tried on partitions 1"), "{shown}");
+    assert!(shown.contains("plugin f: version 2 runs as a canary on partitions 1"), "{shown}");
     let beyond = plugin(&node, &["deploy", "p/f", FILTER, "--config", nothing, "--partitions", "0,7"]);
-    assert!(beyond.stderr.contains("on partition 7, and the input of \"s\" has 2"), "{}", beyond.stderr);
+    assert!(beyond.stderr.contains("on partition 7: the input of \"s\" has only 2"), "{}", beyond.stderr);
     assert_eq!(succeed(&plugin(&node, &["promote", "p/f", "--json"]))["version"], 2);
     assert_eq!(versions(&node)["previous"], 1);
     assert_eq!(active(&node), 2);

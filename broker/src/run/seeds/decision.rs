@@ -72,7 +72,7 @@ fn stranger(own: Member, seeds: &[String], answers: &[(&str, &SeedAnswer)]) -> O
     addresses.clone().find(|(_, member, address)| *member == own && seeds.contains(address))?;
     let (seed, _, address) = addresses.clone().find(|(_, _, address)| !seeds.contains(address))?;
     Some(format!(
-        "the seed {seed} leads to the broker {address}, which is no seed. If this lasts, write each seed in \
+        "the seed {seed} leads to the broker {address}, which is not a seed. If this lasts, write each seed in \
          cluster.seeds with the name that it advertises"
     ))
 }

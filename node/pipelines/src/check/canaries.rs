@@ -32,7 +32,8 @@ impl Checker {
             });
             if !is_applied && let Err(reason) = self.check_canary(spec, stage, canary, stop) {
                 let message = format!(
-                    "stage {:?}: the canary of plugin {name:?} could not be rolled back: {reason}",
+                    "stage {:?}: the canary of plugin {name:?} is refused, because a rollback would be \
+                     unsafe: {reason}",
                     stage.name
                 );
                 problems.push(error_of(&spec.name, message, Some(REMEDY.to_owned())));

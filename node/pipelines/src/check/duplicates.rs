@@ -165,7 +165,7 @@ impl Repeat<'_> {
         };
         let message = match earlier.stored_as == part.stored_as {
             false if earlier.pipeline == part.pipeline && earlier.name == part.name => format!(
-                "{label} goes back to the offsets and state of {}, and repeats what it has written since",
+                "{label} is rewound to the offsets and state of {}, and repeats what it has written since",
                 part.stored_as
             ),
             true => format!("{label} {begins}, and writes its outputs a second time"),

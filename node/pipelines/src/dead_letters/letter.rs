@@ -82,7 +82,7 @@ impl Letter {
             Some(error) if error.is_timer() => {
                 Some("it is a timer, or a row that a query already has and leaves out while it fails")
             }
-            Some(Error { truncated: Some(_), .. }) => Some("its value is cut"),
+            Some(Error { truncated: Some(_), .. }) => Some("its value is truncated"),
             Some(Error { batch_records: Some(_), .. }) => Some("it is a batch that can't be opened"),
             Some(_) if self.unreadable > 0 => Some("the name of a header is not UTF-8"),
             Some(_) => None,

@@ -181,7 +181,7 @@ impl Deployments {
                 let file = found.path.display();
                 tracing::error!(
                     %file, error,
-                    "can't deploy a plugin from plugin.watch.dir: the version before keeps running"
+                    "can't deploy a plugin from plugin.watch.dir: the previous version keeps running"
                 );
             }
             self.watched.record_result(&found, active, retries, deployed.err());

@@ -40,7 +40,7 @@ impl NodeFlows {
             match self.documents.put(CAUGHT_UP, name, bytes, None).await {
                 Ok(_) => return,
                 Err(error) if error.may_pass() => tokio::time::sleep(WAIT_MAX).await,
-                Err(error) => return tracing::warn!(name, %error, "can't note that a part has caught up"),
+                Err(error) => return tracing::warn!(name, %error, "can't store the catch-up status"),
             }
         }
     }

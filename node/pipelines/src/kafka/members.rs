@@ -180,7 +180,10 @@ impl KafkaBackend {
             return;
         }
         self.state.send_modify(|state| Arc::make_mut(state).is_cut_off = is_cut_off);
-        let what = format!("its heartbeats don't pass topic {}, so it runs no source", self.messages.topic());
+        let what = format!(
+            "its heartbeats in topic {} are not arriving, so it runs no source",
+            self.messages.topic()
+        );
         let remedy = "check the cluster and the network: the worker continues by itself".to_owned();
         match is_cut_off {
             true => tracing::warn!("this worker has lost the cluster: {what}; {remedy}"),

@@ -232,7 +232,10 @@ impl<'c> Reading<'c> {
 
     /// Reads the line again, because its quote is never closed.
     fn ignore_quotes(&mut self) {
-        log::warn(format!("line {}: a quote does not end, and is taken for a character", self.number));
+        log::warn(format!(
+            "line {}: a quote is not closed, so it is read as an ordinary character",
+            self.number
+        ));
         self.lines.ignore_quotes();
         self.read.move_to(&self.line_start);
     }

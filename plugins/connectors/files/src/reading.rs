@@ -196,7 +196,7 @@ impl Reading {
             if !is_sent {
                 let number = self.parsed.number;
                 log::warn(format!(
-                    "{path}: line {number}: a quote does not end, and is taken for a character"
+                    "{path}: line {number}: a quote is not closed, so it is read as an ordinary character"
                 ));
             }
             self.read_line_again()?;

@@ -102,7 +102,7 @@ fn generate(source: &mut Source, config: &Config) -> Result<()> {
     let mut next = match source.load_position()? {
         Some(saved) => {
             str::from_utf8(&saved).ok().and_then(|digits| digits.parse().ok()).ok_or_else(|| {
-                Error::stop("the saved position is that of another plugin: pause the source, and reset it")
+                Error::stop("the saved position belongs to another plugin: pause the source, and reset it")
             })?
         }
         None => 0_u64,

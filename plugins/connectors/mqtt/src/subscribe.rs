@@ -32,7 +32,9 @@ pub(crate) fn run(source: &mut Source, config: &Config) -> Result<()> {
     // With another client id, the messages that were queued for the former one are missing, too.
     let is_lost = !saved.client_id.is_empty() && !session.was_kept;
     if is_lost {
-        log::warn("the MQTT broker has lost the session: messages of the time without it are missing");
+        log::warn(
+            "the MQTT broker has lost the session: messages that were published in the meantime are missing",
+        );
     }
     let sessions_lost = saved.sessions_lost + u64::from(is_lost);
     // Filters stay in the position until the broker has answered the SUBSCRIBE that follows their UNSUBSCRIBE.

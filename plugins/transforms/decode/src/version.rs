@@ -22,7 +22,7 @@ impl TryFrom<Value> for Wanted {
             (Some("latest"), _) => Ok(Self::Latest),
             (Some("writer"), _) => Ok(Self::Writer),
             (_, Some(number @ 1..)) => Ok(Self::Number(number)),
-            _ => Err(format!("{value} is no version: write a number from 1, `latest` or `writer`")),
+            _ => Err(format!("{value} is not a version: write a number from 1, `latest` or `writer`")),
         }
     }
 }

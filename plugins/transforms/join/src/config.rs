@@ -180,7 +180,7 @@ impl Plan {
     pub(crate) fn side_of_timed(&self, record: &Record<'_>) -> Result<usize> {
         let side = self.side_of_record(record)?;
         if record.timestamp() < 0 {
-            return Err(Error::reject("it has no timestamp, so it belongs to no other record"));
+            return Err(Error::reject("it has no timestamp, so it can't be joined"));
         }
         Ok(side)
     }
@@ -192,7 +192,7 @@ impl Plan {
             Late::Join => Ok(true),
             Late::Drop => Ok(false),
             Late::Reject => Err(Error::reject(format!(
-                "it is late: records that may belong to its time {at} no longer wait; a longer `grace` keeps them"
+                "it is late: the join window of its time {at} has closed; a longer `grace` keeps it open"
             ))),
         }
     }

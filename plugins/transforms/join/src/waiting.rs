@@ -265,7 +265,7 @@ impl Queues<'_> {
         let bytes = value.len();
         if bytes + self.key.len() > RECORD_BYTES_MAX {
             return Err(Error::reject(format!(
-                "it has {bytes} bytes; {RECORD_BYTES_MAX} can wait for a partner"
+                "it has {bytes} bytes, and the limit for a record that waits is {RECORD_BYTES_MAX}"
             )));
         }
         if self.position(topic).is_some_and(|at| self.by_topic[at].1.parts.len() >= PARTS_MAX) {

@@ -97,7 +97,7 @@ impl Transform for Parse {
             {
                 let names = names.join(", ");
                 return Err(Error::stop(format!(
-                    "`{setting}` names {name:?}, which is no field: use {names}"
+                    "`{setting}` names {name:?}, which is not a field: use {names}"
                 )));
             }
         }

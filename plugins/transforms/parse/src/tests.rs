@@ -115,7 +115,7 @@ fn mistakes_refuse_the_configuration() {
         (json!({"pattern": "%{IP:client}"}), "looks like Grok"),
         (
             json!({"pattern": "(?<a>.)", "types": {"b": "number"}}),
-            "`types` names \"b\", which is no field: use a",
+            "`types` names \"b\", which is not a field: use a",
         ),
         (json!({"format": "syslog", "key": "hostname"}), "`key` names \"hostname\""),
     ] {

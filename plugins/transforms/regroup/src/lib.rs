@@ -111,7 +111,7 @@ impl Regroup {
             let hash = hash(change.before.unwrap_or("null"))?;
             let copies = self.copies.get(&hash)?.ok_or_else(|| {
                 Error::stop(
-                    "a change has no key, and its `before` is no row of this partition: write the records with keys, or \
+                    "a change has no key, and its `before` is not a row of this partition: write the records with keys, or \
                      with whole old rows to one partition",
                 )
             })?;
@@ -175,7 +175,7 @@ mod tests {
         let update = r#"{"op":"u","before":{"n":0,"g":1},"after":{"g":2}}"#;
         let changes = [create, create, update, update].map(Input::value);
         assert_eq!(moves(&mut harness, changes), "+[1]+[1]-[1]+[2]-[1]+[2]");
-        assert!(harness.run([update]).unwrap_err().reason().contains("is no row"));
+        assert!(harness.run([update]).unwrap_err().reason().contains("is not a row"));
         let truncate = harness.run([r#"{"op":"t","source":{}}"#]).unwrap().outputs.remove(0);
         assert_eq!((truncate.key, truncate.value), (None, None));
     }

@@ -36,9 +36,11 @@ impl Criterion {
                 .chain([0])
                 .collect(),
             _ => {
-                return Err(
-                    format!("{} is no number, text or boolean, so it has no order", self.path()).into()
-                );
+                return Err(format!(
+                    "{} is not a number, text or boolean, so it can't be sorted",
+                    self.path()
+                )
+                .into());
             }
         };
         let is_descending = matches!(self, Self::Descending { .. });

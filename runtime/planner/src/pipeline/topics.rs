@@ -87,7 +87,7 @@ fn check_view(
     let is_topic =
         catalogue.names().contains(&view.name) || spec.topics.iter().any(|topic| topic.name == view.name);
     if is_topic {
-        let message = format!("a topic is called {:?}, as the view would be", view.name);
+        let message = format!("view {:?} has the same name as a topic", view.name);
         problems.error(view.place, message, Some("give the view another name".to_owned()));
     }
     for (source, place) in &view.from {
@@ -139,7 +139,7 @@ fn check_internal(
 ) -> bool {
     let internal = catalogue.is_internal(topic);
     if internal {
-        let message = format!("topic {topic:?} is the broker's own");
+        let message = format!("topic {topic:?} is an internal topic of the broker");
         problems.error(place, message, Some("name another topic".to_owned()));
     }
     internal

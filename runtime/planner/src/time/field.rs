@@ -45,7 +45,7 @@ impl TimeField {
                 let remedy = format!(
                     "use strftime's, like \"{EXAMPLE}\", or seconds, milliseconds, microseconds or nanoseconds"
                 );
-                return Err((format!("the format {format:?} reads no time: {error}"), remedy));
+                return Err((format!("the format {format:?} can't be used to parse times: {error}"), remedy));
             }
         }
         Ok(field)

@@ -95,7 +95,8 @@ fn internal_topics_are_refused() {
         ("{dead_letter: rejected}", "{dead_letter: __consumer_offsets}", "19:29"),
         ("  rejected:\n", "  rejected:\n  __consumer_offsets:\n", "5:3"),
     ] {
-        let expect = "error: topic \"__consumer_offsets\" is the broker's own; name another topic";
+        let expect =
+            "error: topic \"__consumer_offsets\" is an internal topic of the broker; name another topic";
         check(from, to, &format!("p.yaml:{place}: {expect}"));
     }
 }

@@ -157,7 +157,7 @@ impl Requests {
     fn call(&self, mut request: Request<WasiBody>, options: Option<RequestOptions>) -> Result<Call, Failure> {
         let refused = |why: &str| Error::InternalError(Some(why.to_owned()));
         if !self.has_begun {
-            return Err(refused("requests are for run, not for init").into());
+            return Err(refused("requests can only be sent in `run`, not in `init`").into());
         }
         if self.stop.is_cancelled() {
             return Err(refused(STOPPING).into());

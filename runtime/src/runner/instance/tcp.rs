@@ -53,7 +53,9 @@ impl Host for RunnerState {
     async fn connect(&mut self, host: String, port: u16, timeout_ms: u32) -> Result<Resource<Connection>> {
         self.begin_call().await;
         if !self.http.requests.has_begun {
-            return Err(Error::Unavailable("connections are for run, not for init".to_owned()));
+            return Err(Error::Unavailable(
+                "connections can only be opened in `run`, not in `init`".to_owned(),
+            ));
         }
         let (origin, tls_options) = self.granted_origin(&host, port)?;
         let slot = Arc::clone(&self.connections).try_acquire_owned();
@@ -124,8 +126,7 @@ impl HostConnection for RunnerState {
 impl RunnerState {
     /// Returns the target of a connection, with the scheme and the options of its grant.
     fn granted_origin(&self, host: &str, port: u16) -> Result<(Origin, TlsOptions)> {
-        let malformed =
-            || Error::Invalid(format!("{:?} with port {port} is no host to connect to", cut(host)));
+        let malformed = || Error::Invalid(format!("{:?} with port {port} is not a valid address", cut(host)));
         let plain = Origin::of_tcp(host, port).ok_or_else(malformed)?;
         let grants = &self.host.capabilities.grants.tcp;
         TcpGrant::choose(grants, &plain).ok_or_else(|| {

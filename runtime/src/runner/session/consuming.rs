@@ -84,7 +84,7 @@ impl Session {
         self.check_running()?;
         self.check_kind(RunnerKind::Sink)?;
         if records_max == 0 {
-            return Err(SessionError::Invalid("a poll for 0 records".to_owned()));
+            return Err(SessionError::Invalid("a poll must ask for at least 1 record".to_owned()));
         }
         let deadline = tokio::time::Instant::now().checked_add(timeout);
         if self.input.finish_revocation() {

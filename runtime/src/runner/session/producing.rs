@@ -94,7 +94,8 @@ impl Session {
     pub(crate) async fn save_position(&mut self, position: &[u8]) -> Result<()> {
         self.check_begun()?;
         if position.len() > POSITION_BYTES_MAX {
-            let message = format!("a position of {} bytes: {POSITION_BYTES_MAX} are kept", position.len());
+            let message =
+                format!("the position has {} bytes, and the limit is {POSITION_BYTES_MAX}", position.len());
             return Err(SessionError::Invalid(message));
         }
         self.write_position(Some(position)).await

@@ -137,7 +137,7 @@ async fn an_unproven_version_does_not_take_over() {
         fixture.append(0, &["b"]);
         let failure = fixture.until_failed().await;
         assert_eq!((failure.kind, failure.offset), ("trap", Some(records as i64)));
-        assert!(failure.reason.contains("version 1 is not restored automatically"), "{}", failure.reason);
+        assert!(failure.reason.contains("no automatic rollback: version 1 has"), "{}", failure.reason);
         assert!(failure.reason.contains("plugin rollback test/plugin0`"), "{}", failure.reason);
         assert_eq!(fixture.running_version(), 2);
         assert_eq!(fixture.cluster.committed("test.stage", "in", 0).unwrap().next_offset, records as i64);

@@ -43,7 +43,7 @@ pub(super) fn watch(connection: &AdminConnection, output: &mut Output) -> Result
         Err(error) => Err(error),
     };
     let total = watched.inspect_err(|_| report_throttle(&health))?;
-    let line = if total == 0 { "nothing moves" } else { "all partitions have arrived" };
+    let line = if total == 0 { "no partition is being moved" } else { "all partitions have been moved" };
     output.result(&json!({ "moved": total }), line)
 }
 
@@ -65,7 +65,7 @@ fn wait_for_moves(
         bar.set_length(total);
         bar.set_position(total - left);
         if !is_terminal && clock.seconds() - reported_at > LINE_SECONDS {
-            remark(format_args!("{} of {total} partitions have arrived", total - left));
+            remark(format_args!("{} of {total} partitions have been moved", total - left));
             reported_at = clock.seconds();
         }
         if interrupt.requested() {
@@ -100,7 +100,7 @@ fn finish(client: &AdminClient) -> Result<(), Failure> {
 }
 
 fn report_problems(health: &ClusterHealth) {
-    remark(format_args!("nothing has arrived for {STALLED_SECONDS} s"));
+    remark(format_args!("no move has finished for {STALLED_SECONDS} s"));
     health.problems.iter().map(problem_text).for_each(remark);
 }
 

@@ -79,7 +79,7 @@ function Canary({ pipeline, plugin, canary, active, stages, onChanged }) {
   return html`<section class="canary stack tight" aria-label="Canary of ${plugin}">
     <div class="row">
       <div class="canary-title">
-        <h3>Version ${canary.version} of ${plugin} is tried on ${partitions}</h3>
+        <h3>Version ${canary.version} of ${plugin} runs as a canary on ${partitions}</h3>
         <p class="muted small">Both versions are counted since the trial began.</p>
       </div>
       ${

@@ -25,7 +25,7 @@ function reportText({ text, figures }) {
 
 /** Returns the reason of the last restart, unless the stage still waits for that reason. @param {Api<'Stage'>} stage */
 const retryText = ({ last_retry: retry, reason }) =>
-  retry && retry.reason !== reason ? `last started again ${ago(retry.at_ms)}: ${retry.reason}` : [];
+  retry && retry.reason !== reason ? `last restarted ${ago(retry.at_ms)}: ${retry.reason}` : [];
 
 /** @param {{pipeline: string, name: string, part: import('./parts.js').Part, tab?: string, onChanged: () => void}} props */
 export function StagePanel({ pipeline, name, part, tab, onChanged }) {

@@ -34,7 +34,7 @@ impl Stored for Kept {
     }
 
     fn decode(mut bytes: &[u8]) -> Result<Self, String> {
-        let upsert = Upsert::read(&mut bytes).ok_or("it is no row of a table")?;
+        let upsert = Upsert::read(&mut bytes).ok_or("it is not a row of a table")?;
         Ok(Self { upsert, row: read_bytes(&mut bytes).map(Vec::from) })
     }
 }
@@ -83,8 +83,8 @@ impl Table {
         match (&old, upsert.copies) {
             (None, ..0) => {
                 return Err(Error::stop(
-                    "a change has no key, and its `before` is no row of the table: write the records with keys, or with whole \
-                     old rows to one partition",
+                    "a change has no key, and its `before` is not a row of the table: write the records \
+                     with keys, or with whole old rows to one partition",
                 ));
             }
             (None, 0) if row.is_none() => return Ok(()),
