@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Runs the benchmarks beside their peers, checks their results, and writes BENCHMARKS.md and its chart.
+"""Runs the benchmarks beside their peers, checks their results, and writes BENCHMARKS.md and docs/benchmarks.
 
     tests/bench/run.py                  # the group `goals`
-    tests/bench/run.py --only produce   # one benchmark; the page keeps the results of the others
+    tests/bench/run.py --only produce   # one benchmark; the pages keep the results of the others
     tests/bench/run.py --smoke          # try it out
     tests/bench/run.py --only joins --side Millstream --peer-binary old=PATH --rounds 10 --out DIR   # two builds
 

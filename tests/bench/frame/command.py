@@ -30,7 +30,7 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
     add = parser.add_argument
     choices = ["all", *groups, *(benchmark.name for benchmark in benchmarks)]
     add("--only", nargs="+", action="extend", choices=choices, metavar="NAME", help="benchmarks, groups, or all")
-    add("--page", action="store_true", help="measure nothing: write the page from the results that are there")
+    add("--page", action="store_true", help="measure nothing: write the pages from the results that are there")
     add("--smoke", action="store_true", help="try it out: tiny sizes, one round, and --out target/bench-smoke")
     add("--rounds", type=int, help="the number of runs of each side [default: 3 for most benchmarks]")
     add("--access-log", type=Path, metavar="FILE", help="a log in the combined format, in place of the generated one")
@@ -38,7 +38,7 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
     add("--side", nargs="+", action="extend", metavar="NAME", help="run only these sides; needs --out or --smoke")
     add("--peer-binary", metavar="LABEL=PATH", help="compare with another Millstream binary, in place of the peers")
     add("--commit", help="the commit of the binary [default: that of this checkout]")
-    add("--out", type=Path, metavar="DIR", help="write results, page and chart below DIR, and not into this checkout")
+    add("--out", type=Path, metavar="DIR", help="write results, pages and chart below DIR, and not into this checkout")
     options = parser.parse_args()
     options.out = options.out or (ROOT / "target/bench-smoke" if options.smoke else ROOT)
     options.rounds = 1 if options.smoke and options.rounds is None else options.rounds

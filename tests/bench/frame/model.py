@@ -53,6 +53,8 @@ class Quantity:
     in_every_round: bool = False
     # Its label in the chart, if it belongs there.
     chart: str | None = None
+    # True if it stands in BENCHMARKS.md, and not in the manual. All quantities of the chart do so, too.
+    is_headline: bool = False
     # Takes the place of `over` in the rounds in which it is greater.
     or_over: tuple[str, str] | None = None
 
@@ -84,7 +86,7 @@ class Quantity:
 class Benchmark:
     name: str
     title: str
-    # Markdown: the method, the check, and the known limits.
+    # Markdown: the method, the check, and the known limits. Links are relative to docs/benchmarks.
     method: str
     sides: tuple[Side, ...]
     quantities: tuple[Quantity, ...] = ()

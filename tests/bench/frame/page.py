@@ -1,5 +1,6 @@
-"""Writes BENCHMARKS.md and its chart from the results."""
+"""Writes BENCHMARKS.md, the pages in docs/benchmarks and the README's chart from the results."""
 
+import re
 import statistics
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -10,7 +11,11 @@ from frame.model import Benchmark, Quantity, Samples
 from frame.results import Result
 from frame.tables import NOT_MEASURED, figures_table, number, table
 
+TEMPLATES = BENCH / "pages"
+SUMMARY = "BENCHMARKS.md"
+DETAILS = "docs/benchmarks"
 CHART = "docs/benchmarks.svg"
+GENERATED = "<!-- tests/bench/run.py writes this page from tests/bench/pages, subjects and results. Edit those. -->"
 # The benchmarks of this group share one table.
 TENFOLD = "tenfold"
 
@@ -34,14 +39,20 @@ def ratio(quantity: Quantity, samples: Samples) -> str:
     return f"**{number(statistics.median(values))} {quantity.unit}**{spread}"
 
 
+def is_in_summary(quantity: Quantity) -> bool:
+    return quantity.is_headline or quantity.chart is not None
+
+
 def ratios(benchmark: Benchmark, samples: Samples) -> list[str]:
-    """Leaves out the quantities that only repeat a figure of the table."""
+    """Leaves out the quantities that only repeat a figure of the table, and those that BENCHMARKS.md has."""
     measured = (each for each in benchmark.quantities if each.over and each.values(samples))
-    return [f"{each.text}: {ratio(each, samples)}" for each in measured]
+    return [f"{each.text}: {ratio(each, samples)}" for each in measured if not is_in_summary(each)]
 
 
 def section(benchmark: Benchmark, samples: Samples) -> Iterator[str]:
-    yield f"### {benchmark.title}"
+    if not samples:
+        return
+    yield f"## {benchmark.title}"
     yield benchmark.method.strip()
     yield figures_table(samples)
     yield "\n".join(f"- {line}" for line in ratios(benchmark, samples))
@@ -50,7 +61,7 @@ def section(benchmark: Benchmark, samples: Samples) -> Iterator[str]:
 def tenfold_section(benchmarks: Sequence[Benchmark], results: Results) -> Iterator[str]:
     rows = [[each.title, each.method, ", ".join(ratios(each, results[each.name].samples))] for each in benchmarks]
     if rows:
-        yield "### Ten times the size"
+        yield "## Ten times the size"
         yield "Each benchmark runs on a node at two sizes, with the same check."
         yield table(["benchmark", "larger run", "growth"], rows)
 
@@ -66,25 +77,46 @@ def runs_table(results: Results) -> str:
     return table(["benchmarks", "date", "commit", "rounds", "hardware"], rows)
 
 
-def page(benchmarks: Sequence[Benchmark], results: Results) -> str:
-    """Leaves out goals, comparisons with other binaries, and benchmarks without a result."""
-    measured = [each for each in benchmarks if samples_of(each, results)]
-    shown = {each.name: results[each.name] for each in measured}
-    parts = []
+def page_of(name: str, templates: Mapping[str, str]) -> str:
+    """Returns the page whose template has a place for this benchmark, like `{produce}`."""
+    found = [page for page, template in templates.items() if f"{{{name}}}" in template]
+    assert len(found) == 1, f"exactly one template in {TEMPLATES} must have {{{name}}}"
+    return found[0]
+
+
+def headlines_table(benchmarks: Sequence[Benchmark], results: Results, templates: Mapping[str, str]) -> str:
+    rows = []
+    for benchmark in benchmarks:
+        samples = samples_of(benchmark, results)
+        anchor = re.sub(r"[^\w -]", "", benchmark.title.lower()).replace(" ", "-")
+        link = f"[{benchmark.title}]({page_of(benchmark.name, templates)}#{anchor})"
+        headlines = (each for each in benchmark.quantities if is_in_summary(each) and each.values(samples))
+        rows += [[link, each.text, ratio(each, samples)] for each in headlines]
+    return table(["benchmark", "comparison", "ratio"], rows)
+
+
+def pages(benchmarks: Sequence[Benchmark], results: Results) -> dict[str, str]:
+    """Returns the pages by their paths. Leaves out goals, other binaries, and benchmarks without a result."""
+    templates = {
+        SUMMARY if file.stem == "summary" else f"{DETAILS}/{file.stem}.md": file.read_text("utf-8")
+        for file in TEMPLATES.glob("*.template")
+    }
+    shown = {each.name: results[each.name] for each in benchmarks if samples_of(each, results)}
+    with_section = [each for each in benchmarks if each.group != TENFOLD]
+    tenfold = [each for each in benchmarks if each.group == TENFOLD and each.name in shown]
+    places = {each.name: "\n\n".join(section(each, samples_of(each, shown))) for each in with_section}
+    places |= {
+        TENFOLD: "\n\n".join(tenfold_section(tenfold, shown)),
+        "headlines": headlines_table(with_section, shown, templates),
+        "peers": distinct(result.peers for result in shown.values()),
+        "runs": runs_table(shown),
+    }
+    head = GENERATED
     if any(result.is_smoke for result in shown.values()):
-        parts.append("**Smoke sizes: these figures mean nothing.**")
-    parts += [part for each in measured if each.group != TENFOLD for part in section(each, shown[each.name].samples)]
-    parts += tenfold_section([each for each in measured if each.group == TENFOLD], shown)
-    return (
-        (BENCH / "page.template")
-        .read_text("utf-8")
-        .format(
-            chart=CHART,
-            peers=distinct(result.peers for result in shown.values()),
-            sections="\n\n".join(filter(None, parts)),
-            runs=runs_table(shown),
-        )
-    )
+        head += "\n\n**Smoke sizes: these figures mean nothing.**"
+    filled = {path: f"{head}\n\n{template.format_map(places)}" for path, template in templates.items()}
+    # Empty places leave blank lines.
+    return {path: re.sub(r"\n{3,}", "\n\n", text).rstrip() + "\n" for path, text in filled.items()}
 
 
 def chart_of(benchmarks: Sequence[Benchmark], results: Results) -> str:
@@ -99,7 +131,8 @@ def chart_of(benchmarks: Sequence[Benchmark], results: Results) -> str:
 
 
 def write(benchmarks: Sequence[Benchmark], results: Results, root: Path) -> Path:
-    (root / CHART).parent.mkdir(parents=True, exist_ok=True)
+    (root / DETAILS).mkdir(parents=True, exist_ok=True)
     (root / CHART).write_text(chart_of(benchmarks, results), "utf-8")
-    (root / "BENCHMARKS.md").write_text(page(benchmarks, results), "utf-8")
-    return root / "BENCHMARKS.md"
+    for path, text in pages(benchmarks, results).items():
+        (root / path).write_text(text, "utf-8")
+    return root / SUMMARY

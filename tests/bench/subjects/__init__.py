@@ -1,4 +1,4 @@
-"""All benchmarks, in the order in which they run and stand on the page."""
+"""All benchmarks, in the order in which they run. The templates in `pages` place them in the manual."""
 
 from subjects import (
     access_log,

@@ -133,7 +133,7 @@ BENCHMARK = Benchmark(
             at_least=6.5,
         ),
         Quantity(
-            "the same after the start",
+            "throughput vs Kafka Streams, after the start",
             (OURS, STEADY_RATE),
             (KAFKA_STREAMS, STEADY_RATE),
             at_least=4,
@@ -145,7 +145,7 @@ BENCHMARK = Benchmark(
             (APACHE_FLINK, RATE),
         ),
         Quantity(
-            "the same after the start",
+            "throughput vs Flink, after the start",
             (OURS, STEADY_RATE),
             (APACHE_FLINK, STEADY_RATE),
             chart="Access log job vs Flink",
@@ -157,13 +157,13 @@ BENCHMARK = Benchmark(
             at_least=3,
         ),
         Quantity(
-            "the same after the start",
+            "throughput on Apache Kafka vs Kafka Streams, after the start",
             (WORKER, STEADY_RATE),
             (KAFKA_STREAMS, STEADY_RATE),
             chart="The same job on Kafka vs Kafka Streams",
         ),
         Quantity("the job's CPU time vs a plain Python loop", (OURS, CPU), (LOOP, CPU), at_most=3.5),
-        Quantity("the same vs the loop with a tuned expression", (OURS, CPU), (TUNED_LOOP, CPU)),
+        Quantity("the job's CPU time vs the loop with a tuned expression", (OURS, CPU), (TUNED_LOOP, CPU)),
         Quantity("the job's bytes on disk vs its input", (OURS, DISK), (OURS, INPUT), at_most=3.1),
     ),
     reads_access_log=True,

@@ -237,7 +237,7 @@ page cache. So the ratios include the store's own work, and say little about S3;
   discards them, or writes them *to disk* and syncs. A *read* uses librdkafka. A *fetch* has as many connections as
   curl, and discards the batches.
 - **Producers.** One sends {PRODUCED_RECORDS:,} prepared records as fast as it can, while another topic is copied.
-  By default, the copy makes [pauses](docs/guides/tiered-storage.md#uploads), and runs *at full speed* when the disk has
+  By default, the copy makes [pauses](../guides/tiered-storage.md#uploads), and runs *at full speed* when the disk has
   grown too much. The *overlap* is the part of the producer's time in which the copy ran: below 100 %, the cost is
   understated.
 - **Memory** is that of a restarted node with a cache of 32 MiB, which serves {SMALL_RECORDS:,} cold records ten

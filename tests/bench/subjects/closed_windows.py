@@ -97,7 +97,12 @@ BENCHMARK = Benchmark(
             at_least=5,
             chart="Closed windows vs the faster of Streams, Flink",
         ),
-        Quantity("the same with the start", (OURS, RATE), (KAFKA_STREAMS, RATE), or_over=(APACHE_FLINK, RATE)),
+        Quantity(
+            "throughput vs the faster of Kafka Streams and Flink, with the start",
+            (OURS, RATE),
+            (KAFKA_STREAMS, RATE),
+            or_over=(APACHE_FLINK, RATE),
+        ),
     ),
     reads_access_log=True,
 )

@@ -94,7 +94,7 @@ acknowledgement takes the time of one sync. All brokers share one machine and on
 system copes with little hardware, and not what a real cluster does. CPU time and memory are those of all three.
 """,
     cluster_sides(partial(produce_prepared, records=RECORDS)),
-    (Quantity("produce to three brokers vs Kafka", (OURS, SPEED), (KAFKA, SPEED), at_least=1),),
+    (Quantity("produce to three brokers vs Kafka", (OURS, SPEED), (KAFKA, SPEED), at_least=1, is_headline=True),),
     "more",
 )
 

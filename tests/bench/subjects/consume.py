@@ -22,13 +22,14 @@ BENCHMARK = Benchmark(
     "Consume",
     f"""
 A topic gets {RECORDS:,} records of 1 KB in 6 partitions. Then `millstream bench consume` reads them twice, from the
-page cache. Both brokers hand pages of their files to the socket, so the client's CPU time is the usual limit.
+page cache. Both brokers hand pages of their files to the socket, but Millstream first reads each batch to verify
+its checksum. It needs more CPU time than Kafka, and shares the cores with the client.
 **Check:** each consumer gets as many records as were sent.
 """,
     (node_side(consume), kafka_side(consume)),
     (
         Quantity("the first consumer of a topic vs a later one", (OURS, FIRST), (OURS, LATER), at_least=0.8),
         Quantity("the first consumer vs Kafka", (OURS, FIRST), (KAFKA, FIRST)),
-        Quantity("a later consumer vs Kafka", (OURS, LATER), (KAFKA, LATER), chart="Consume vs Kafka"),
+        Quantity("throughput of a later consumer vs Kafka", (OURS, LATER), (KAFKA, LATER), chart="Consume vs Kafka"),
     ),
 )

@@ -148,7 +148,12 @@ consumer gets as many records as were sent.
     ),
     (
         *(
-            Quantity(f"p99 vs Kafka, linger {ms} ms", (lingering(OURS, ms), P99), (lingering(KAFKA, ms), P99))
+            Quantity(
+                f"p99 vs Kafka, linger {ms} ms",
+                (lingering(OURS, ms), P99),
+                (lingering(KAFKA, ms), P99),
+                is_headline=True,
+            )
             for ms in (5, 1)
         ),
         tail(lingering(OURS, 1), at_most=4),

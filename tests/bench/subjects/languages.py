@@ -136,7 +136,7 @@ JSON = Benchmark(
     "JSON in each language",
     f"""
 A plugin parses {ORDERS:,} records of 220 bytes with ten fields into an object without a type, adds a field, and writes
-them, in one thread. Rust uses `serde_json::Value`. The code is in [tests/languages](tests/languages). The ratios
+them, in one thread. Rust uses `serde_json::Value`. The code is in [tests/languages](../../tests/languages). The ratios
 compare the CPU time of the plugins alone. **Check:** the outputs are those of a plain computation.
 """,
     tuple(on_node(partial(json_job, language), language) for language in LANGUAGES),
@@ -154,5 +154,5 @@ Quix Streams {QUIX_VERSION} uses its `Count` and `Sum`, exactly once, and commit
 **Check:** the windows are those of a plain computation.
 """,
     (on_node(python_window_job), on_kafka(QUIX, window_job, quix)),
-    (Quantity("throughput vs Quix Streams, with the start", (OURS, RATE), (QUIX, RATE), at_least=2),),
+    (Quantity("throughput vs Quix Streams, with the start", (OURS, RATE), (QUIX, RATE), at_least=2, is_headline=True),),
 )

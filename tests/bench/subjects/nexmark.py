@@ -74,10 +74,10 @@ BESIDE_FLINK = Benchmark(
     "nexmark",
     "Nexmark",
     f"""
-Each query of [examples/nexmark](examples/nexmark) runs alone over {EVENTS:,} events in JSON, with {EVENTS_A_SECOND:,}
-in each second of event time. It runs from topics to a topic, exactly once, until its last output is committed. The rate
-counts all events, even if the query does not read the bids. The memory is the peak of all queries. A round takes half
-an hour, so there is only one, and the ratio of a single query can be off by a third.
+Each query of [examples/nexmark](../../examples/nexmark) runs alone over {EVENTS:,} events in JSON, with
+{EVENTS_A_SECOND:,} in each second of event time. It runs from topics to a topic, exactly once, until its last output
+is committed. The rate counts all events, even if the query does not read the bids. The memory is the peak of all
+queries. A round takes half an hour, so there is only one, and the ratio of a single query can be off by a third.
 
 - **{OURS}** has a new node for each query. Its time begins before `apply`. `pipeline flush` closes the last windows.
 - **{FLINK_SQL}** runs all queries in one JVM, each after a full run of the same query as a warm-up. Its time begins
@@ -89,7 +89,9 @@ an hour, so there is only one, and the ratio of a single query can be off by a t
 """,
     (on_node(OURS, QUERIES, speeds), Side(FLINK_SQL, on_flink, needs_kafka=True)),
     (
-        Quantity("throughput vs Flink SQL, geometric mean", (OURS, MEAN), (FLINK_SQL, MEAN), at_least=3),
+        Quantity(
+            "throughput vs Flink SQL, geometric mean", (OURS, MEAN), (FLINK_SQL, MEAN), at_least=3, is_headline=True
+        ),
         Quantity("peak memory vs Flink SQL", (OURS, MEMORY), (FLINK_SQL, MEMORY), at_most=1 / 3),
         *(Quantity(name, (OURS, f"{name}, {RATE}"), (FLINK_SQL, f"{name}, {RATE}"), at_least=1) for name in QUERIES),
     ),

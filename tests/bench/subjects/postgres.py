@@ -72,5 +72,5 @@ group has committed the last offset. `psql` copies the same rows from a file in 
 **Check:** the table is equal to the one that the rows came from.
 """,
     (simple_side(OURS, our_sink), simple_side(COPY, copy)),
-    (Quantity("throughput vs COPY", (OURS, RATE), (COPY, RATE), unit="%", at_least=50),),
+    (Quantity("throughput vs COPY", (OURS, RATE), (COPY, RATE), unit="%", at_least=50, is_headline=True),),
 )

@@ -124,7 +124,7 @@ whole node, and that of Connect without Kafka, with Connect's default limit of 2
 """,
     (simple_side(OURS, our_capture), simple_side(DEBEZIUM, debezium, needs_kafka=True)),
     (
-        Quantity("throughput vs Debezium", (OURS, RATE), (DEBEZIUM, RATE), at_least=2),
+        Quantity("throughput vs Debezium", (OURS, RATE), (DEBEZIUM, RATE), at_least=2, is_headline=True),
         Quantity("memory vs Debezium", (OURS, MEMORY), (DEBEZIUM, MEMORY), unit="%", at_most=20),
     ),
 )

@@ -189,7 +189,7 @@ The group is stable when that member has its partitions and the coordinator list
 from the start of its client, and is the median of the joins. The delay runs from the producer to the consumer, in the
 partitions that don't move. Both brokers have their default settings. Members learn of a rebalance by their heartbeats,
 so the time depends mostly on `group.consumer.heartbeat.interval.ms`: 5 s in Kafka, and
-[less in Millstream](docs/concepts/consumer-groups.md#settings). **Check:** no partition has two owners,
+[less in Millstream](../concepts/consumer-groups.md#settings). **Check:** no partition has two owners,
 only the new member's partitions
 move, and each record is read once.
 """,

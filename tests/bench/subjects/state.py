@@ -146,7 +146,7 @@ def benchmark(name: str, title: str, job: MakeJob, method: str, is_goal: bool = 
             chart=f"{title} vs Kafka Streams",
             **goal,
         ),
-        beside("the same with the start", RATE),
+        beside("throughput vs Kafka Streams, with the start", RATE),
         beside("the size of local stores vs RocksDB", STORES),
         beside("the bytes of the changelog vs Kafka Streams", CHANGELOG),
         Quantity("the same vs the keys and values of the input", (OURS, CHANGELOG), (OURS, INPUT)),
