@@ -312,6 +312,28 @@ def test_a_table_that_is_recreated_with_an_unread_delete_stops_its_readers(node:
     assert not check_fails(node, "swap")
 
 
+def test_a_table_that_is_recreated_after_it_was_read_stops_its_readers(node: Node, server: Postgres) -> None:
+    table = Table(node, server, "anew")
+    node.run("pipeline", "pause", "anew")
+    produce(node, table.rows, [("2", {"id": 2, "amount": 5})])
+    for name in ("sum.by", "copy"):
+        wait_for_workers(node, "anew", name, 1)
+    node.run("pipeline", "resume", "anew")
+    for name in ("sum.by", "copy"):
+        eventually(lambda name=name: stage(node, "anew", name)["lag"] == 0, "all rows are read")
+    recreate(node, table.rows, "-p", "1", "--config", "cleanup.policy=compact")
+    produce(node, table.rows, [("2", {"id": 2, "amount": 5}), ("3", {"id": 3, "amount": 1})])
+    for name in ("sum.by", "copy"):
+        expect_stop(node, "anew", name, "topic anew.rows was deleted with")
+    equal((105, "1 2"), (total(node, "anew.sum"), table.copied()))
+    node.run("pipeline", "pause", "anew")
+    server.sql("TRUNCATE anew")
+    node.run("pipeline", "reset", "anew", "--to", "beginning", "--force")
+    node.run("pipeline", "resume", "anew")
+    table.expect(6, "2 3")
+    assert not check_fails(node, "anew")
+
+
 def test_a_view_has_nothing_to_acknowledge(node: Node, _: Postgres) -> None:
     view = builtin("filter", field="n", gte=1) | {"from": "seen.in"}
     node.apply({"pipeline": "seen", "topics": {"seen.in": {}}, "views": {"some": view}})
@@ -475,6 +497,7 @@ def main() -> None:
         test_a_new_reader_that_fails_at_a_bad_record_misses_no_delete,
         test_a_recreated_input_is_a_loss_only_with_unread_records,
         test_a_table_that_is_recreated_with_an_unread_delete_stops_its_readers,
+        test_a_table_that_is_recreated_after_it_was_read_stops_its_readers,
         test_records_behind_the_call_of_a_timer_are_lag,
         test_records_that_expire_get_a_warning_and_their_loss_stays,
         test_a_stage_that_waits_has_the_lag_of_its_group,

@@ -70,6 +70,8 @@ struct Input {
     needs_deletes: bool,
     /// True if its file says `read: events`.
     ignores_deletes: bool,
+    /// True if the topic is compacted, and the stage's results follow its rows. An uncompacted topic only carries changes.
+    is_table: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -175,7 +177,7 @@ impl Inputs {
         let current = |(topic, _): &(String, _)| {
             let progress = stored::find(&snapshot, &(stage.group.clone(), topic.clone()))?;
             let progress = progress.in_topic(source_of(&snapshot, topic).unwrap_or_default().1);
-            (progress.loss.records > 0).then_some(progress)
+            progress.loss.exists().then_some(progress)
         };
         stage.from.iter().filter_map(current).collect()
     }
@@ -187,7 +189,8 @@ impl Inputs {
             let retention = self.retention_of(&source, stage.needs_deletes(false));
             let needs_deletes = stage.needs_deletes(retention.tombstones_ms.is_some());
             let (key, ignores_deletes) = ((stage.group.clone(), topic.clone()), !stage.needs_deletes(true));
-            Some(Input { key, source, source_id, retention, needs_deletes, ignores_deletes })
+            let is_table = retention.tombstones_ms.is_some() && stage.needs_deletes(false);
+            Some(Input { key, source, source_id, retention, needs_deletes, ignores_deletes, is_table })
         };
         stage.from.iter().filter_map(input).collect()
     }

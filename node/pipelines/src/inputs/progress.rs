@@ -72,6 +72,8 @@ pub(super) struct Progress {
     pub(super) unread: BTreeMap<usize, Range<i64>>,
     /// True if the group has read rows that those offsets may delete.
     has_rows: bool,
+    /// True if the group has read from a topic that is [its table](Input::is_table).
+    has_table: bool,
     pub(super) loss: Loss,
 }
 
@@ -146,6 +148,11 @@ impl Progress {
         // A pipeline replaces its own topics only when it fills them again.
         if self.is_applied && !self.topic.starts_with(REPARTITION_PREFIX) {
             loss = Loss { counted_until: BTreeMap::new(), ..self.loss };
+            // The rows of a table end with its topic, and no tombstone says so.
+            if self.has_table {
+                (loss.cause, loss.last) = (Cause::TopicDeletion, None);
+                (loss.may_lack_deletes, loss.is_skipped) = (true, false);
+            }
             for (partition, offsets) in self.unread {
                 loss.add(partition, offsets, Cause::TopicDeletion, self.has_rows);
             }
@@ -169,6 +176,8 @@ impl Progress {
             *self = Self::of(input, None);
         }
         self.is_applied = true;
+        // The group's offsets are deleted with the topic, so they may be gone before this node knows why.
+        self.has_table = input.is_table && (self.has_table || bounds.iter().any(Bounds::has_read));
         if input.ignores_deletes {
             (self.tombstones_kept_ms, self.loss.may_lack_deletes) = (None, false);
         }
@@ -373,6 +382,11 @@ impl Progress {
 }
 
 impl Loss {
+    /// True until the loss is acknowledged or repaired. A table can be lost without any unread record.
+    pub(super) fn exists(&self) -> bool {
+        self.records > 0 || self.may_lack_deletes
+    }
+
     pub(super) fn stops_stage(&self) -> bool {
         self.may_lack_deletes && !self.is_skipped
     }

@@ -88,6 +88,7 @@ fn describe_loss(Progress { topic, loss, .. }: &Progress) -> String {
     let (partition, offsets) = loss.last.clone().unwrap_or_default();
     let place = format!("offsets {} to {} of partition {partition}", offsets.start, offsets.end - 1);
     let event = match loss.cause {
+        Cause::TopicDeletion if loss.last.is_none() => format!("topic {topic} was deleted with its rows"),
         Cause::TopicDeletion => format!(
             "topic {topic} was deleted with unread records, last at {place}, about {} in all",
             loss.records

@@ -313,7 +313,7 @@ impl Inputs {
             if stages().any(is_read) {
                 continue;
             }
-            let is_worth_keeping = progress.tombstones_kept_ms.is_some() || progress.loss.records > 0;
+            let is_worth_keeping = progress.tombstones_kept_ms.is_some() || progress.loss.exists();
             let released = source.filter(|_| is_worth_keeping && !is_replaced).map(|(source, _)| {
                 let mut released = progress.clone();
                 released.release(self.retention_of(&source, true).tombstones_ms);

@@ -14,6 +14,7 @@ fn input(retention: Retention) -> Input {
         retention,
         needs_deletes,
         ignores_deletes: false,
+        is_table: needs_deletes,
     }
 }
 
@@ -204,6 +205,21 @@ fn a_deleted_topic_costs_its_unread_records_unless_it_is_a_shuffle() {
     assert_eq!(lost(&Progress { topic: format!("{REPARTITION_PREFIX}p.s"), ..progress.clone() }), 0);
     progress.note_read(0, 9);
     assert_eq!(lost(&progress), 0);
+}
+
+#[test]
+fn a_deleted_table_stops_a_group_that_has_read_any_of_its_rows() {
+    let input = table(DAY, 0);
+    let stops = |progress: Progress| progress.in_topic(Uuid::max()).loss.stops_stage();
+    let mut progress = Progress::of(&input, None);
+    progress.observe(0, &at(0, None, 0), &input, Halted::Nowhere);
+    assert!(!stops(progress));
+
+    let mut progress = caught_up(&input);
+    assert!(stops(progress.clone()));
+    progress.observe(1, &at(0, None, 2), &input, Halted::Nowhere);
+    assert!(stops(progress), "the offsets may go before the topic");
+    assert!(!stops(caught_up(&Input { is_table: false, ..input })));
 }
 
 #[test]
