@@ -44,6 +44,8 @@ def test_other_readers_still_get_elements(node: Node) -> None:
     equal([1, 2], outputs(node, "files", json.dumps(ROWS), builtin("jq", program=".n")))
     equal([1, 2], outputs(node, "files", json.dumps(ROWS, indent=1), LENGTH))
     equal([2, ROWS[0]], outputs(node, "files", json.dumps(ROWS), LENGTH, builtin("filter", field="n", equals=1)))
+    equal([2, ROWS[1]], outputs(node, "files", json.dumps(ROWS), LENGTH, builtin("jq", program="select(.n? > 1)")))
+    equal([0], outputs(node, "files", "[]", LENGTH, builtin("jq", program=".[] | .n")))
 
 
 def test_the_elements_from_produce_are_joined(node: Node) -> None:

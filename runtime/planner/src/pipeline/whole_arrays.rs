@@ -3,7 +3,7 @@
 
 use millstream_description::Reads;
 
-use super::plan::release_0_3::needs_whole_arrays;
+use super::plan::release_0_3::{iterates_arrays, needs_whole_arrays};
 use super::spec::{PluginSpec, StageDefinition, builtin_of};
 use crate::stage::Position;
 
@@ -16,6 +16,7 @@ pub fn are_wanted(topic: &str, parts: &[StageDefinition], plugins: &[PluginSpec]
             Some(true) => is_needed = true,
             // The others get its outputs, which may be arrays that it has made of elements.
             _ if reader.position == Position::Ingest => return false,
+            Some(false) if !iterates_arrays(first.config.as_ref()) => return false,
             None if first.step.description.reads == Reads::Json => return false,
             _ => {}
         }

@@ -133,6 +133,12 @@ pub(in super::super) fn needs_whole_arrays(name: &str, description: &Description
     (name == "jq").then_some(description.reads == Reads::Json && !description.is_slow)
 }
 
+/// True if the configuration of `jq` has a program that gives the same outputs for an array and for its split elements.
+pub(in super::super) fn iterates_arrays(config: Option<&Value>) -> bool {
+    let program = config.and_then(|config| config["program"].as_str());
+    program.is_some_and(|program| program.trim_start().starts_with(".[]"))
+}
+
 /// Returns the option with which a source sends such an array in that way.
 pub fn array_option(name: &str) -> Option<&'static str> {
     matches!(name, "file-lines" | "files").then_some("keep_array")
