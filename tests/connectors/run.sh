@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Tests the connectors and the schema registry with real servers and clients.
 #
-#   MILLSTREAM=target/debug/millstream tests/connectors/run.sh [--gate] [NAME[:TEST,...][@VERSION] ...]
+#   MILLSTREAM=target/debug/millstream tests/connectors/run.sh [--gate] [--part K/N] [NAME[:TEST,...][@VERSION] ...]
 #
 # NAME is a script of this directory that calls `run_tests`; without names, all of them run. TEST is a part of a test's
 # name. Each script starts its own nodes and servers on free loopback ports. --gate runs the part that .ci/run has time
 # for. $PYTHON names an interpreter that has requirements.txt; otherwise they are installed into $CLIENTS_CACHE.
-# VERSION is a major version of PostgreSQL, which micromamba installs from conda-forge.
+# VERSION is a major version of PostgreSQL, which micromamba installs from conda-forge. --part runs each Nth
+# script, from the Kth on.
 set -uo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -29,9 +30,19 @@ if [ "${1:-}" = --gate ]; then
   part=(--gate)
   shift
 fi
+share=
+if [ "${1:-}" = --part ]; then
+  share=${2:?--part needs K/N}
+  shift 2
+fi
 names=("$@")
 if [ $# -eq 0 ]; then
   mapfile -t names < <(grep -l '^ *run_tests(' "$here"/*.py | sed 's|.*/||; s|\.py$||')
+  # `languages` builds too many plugins for one part, so its tests count as scripts, two at a time.
+  if [ -n "$share" ]; then
+    mapfile -t names < <(printf '%s\n' "${names[@]}" | grep -vx languages
+      sed -n 's/^def \(test_\w*\).*/\1/p' "$here/languages.py" | xargs -n 2 | sed 's/ /,/; s/^/languages:/')
+  fi
   if ! command -v micromamba > /dev/null; then
     echo "skipped: PostgreSQL 13 and 18 come from conda-forge, and this machine has no micromamba"
   elif [ ${#part[@]} -gt 0 ]; then
@@ -45,6 +56,9 @@ if [ $# -eq 0 ]; then
     done
   fi
 fi
+# shellcheck source=../support/part.sh
+. "$here/../support/part.sh"
+keep_part "$share" names
 
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT

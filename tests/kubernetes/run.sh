@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the Helm chart, the compose file and the alerts. No Kubernetes and no container engine is needed.
 #
-#   MILLSTREAM=target/debug/millstream tests/kubernetes/run.sh [--gate] [NAME[:TEST] ...]
+#   MILLSTREAM=target/debug/millstream tests/kubernetes/run.sh [--gate] [--part K/N] [NAME[:TEST] ...]
 #
 #   alerts     the rules pass promtool, and name metrics that a node has
 #   chart      helm lint, and the objects that helm template makes
@@ -10,7 +10,8 @@
 #   pods       the chart's pods, as processes
 #
 # The last three run in namespaces of their own, which needs root. TEST is a part of a test's name. Programs that
-# are not in PATH are installed with apt-get, and with micromamba from conda-forge.
+# are not in PATH are installed with apt-get, and with micromamba from conda-forge. --part runs each Nth script, from
+# the Kth on.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -53,7 +54,15 @@ if [ "${1:-}" = --gate ]; then
   part=(--gate) names=(alerts chart pods)
   shift
 fi
+share=
+if [ "${1:-}" = --part ]; then
+  share=${2:?--part needs K/N}
+  shift 2
+fi
 [ $# -eq 0 ] || names=("$@")
+# shellcheck source=../support/part.sh
+. "$here/../support/part.sh"
+keep_part "$share" names
 
 python=$cache/python/bin/python
 "$python" -c 'import yaml' 2> /dev/null ||

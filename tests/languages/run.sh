@@ -2,10 +2,11 @@
 # From an empty directory to a live plugin, in each language and role: new, build, test, deploy, and what comes out.
 #
 #   MILLSTREAM=/path/to/millstream BOOTSTRAP=127.0.0.1:9092 MILLSTREAM_ADMIN=127.0.0.1:9644 \
-#     tests/languages/run.sh [--gate | LANGUAGE[-ROLE] ...]
+#     tests/languages/run.sh [--gate | --part K/N | LANGUAGE[-ROLE] ...]
 #
 # Languages: rust js python c go. Roles: transform count source sink, and the others that are listed below, whose files are
 # in LANGUAGE/ROLE. Without arguments, all of them run. tests/connectors/languages.py compares the languages through faults.
+# --part runs each Nth plugin, from the Kth on.
 # --gate is the part that .ci/run has time for: one plugin in each language, each role at least once, and a small input.
 # Toolchains are installed with their own package managers. The last line is "N passed, N failed"; the exit code is 0 only
 # if nothing failed.
@@ -25,6 +26,11 @@ if [ "${1:-}" = --gate ]; then
   is_gate=1
   set -- rust-transform js-sink python-count c-source go-transform
 fi
+share=
+if [ "${1:-}" = --part ]; then
+  share=${2:?--part needs K/N}
+  shift 2
+fi
 wanted=("$@")
 [ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-{webhook,schemas,faults,libraries,values} python python-{webhook,redis,faults,libraries,values} c go go-{faults,libraries})
 plugins=()
@@ -34,6 +40,9 @@ for one in "${wanted[@]}"; do
     *) plugins+=("${roles[@]/#/$one-}") ;;
   esac
 done
+# shellcheck source=../support/part.sh
+. "$here/../support/part.sh"
+keep_part "$share" plugins
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Runs the test suites of other clients against the broker at $BOOTSTRAP, and writes their results into CONFORMANCE.md.
 #
-#   BOOTSTRAP=127.0.0.1:9092 tests/clients/conformance/run.sh [--gate] [SUITE ...]
+#   BOOTSTRAP=127.0.0.1:9092 tests/clients/conformance/run.sh [--gate] [--part K/N] [SUITE ...]
 #
 # The broker needs num.partitions=4: librdkafka's tests count on it.
 #
 # Suites: franz-go librdkafka librdkafka-consumer java-consumer kafka-python kafka-tools kafka-streams kafka-connect;
 # without arguments, all of them. A run of some suites changes only their part of the page. With --gate, each suite runs
-# a fixed part that takes little time, and the page stays as it is.
+# a fixed part that takes little time, and the page stays as it is. --part runs each Nth suite, from the Kth on.
 #
 # expected.md has the failures that are known. The last line is "N passed, N failed" without them, and the exit code is 0
 # only if nothing else failed.
@@ -23,10 +23,18 @@ if [ "${1:-}" = --gate ]; then
   page=()
   shift
 fi
+share=
+if [ "${1:-}" = --part ]; then
+  share=${2:?--part needs K/N}
+  shift 2
+fi
 
 all=(franz-go librdkafka librdkafka-consumer java-consumer kafka-python kafka-tools kafka-streams kafka-connect)
 suites=("$@")
 [ ${#suites[@]} -gt 0 ] || suites=("${all[@]}")
+# shellcheck source=../../support/part.sh
+. "$here/../../support/part.sh"
+keep_part "$share" suites
 for suite in "${suites[@]}"; do
   if [[ " ${all[*]} " != *" $suite "* ]]; then
     echo "no suite named $suite; there are: ${all[*]}" >&2
