@@ -24,6 +24,7 @@ from cyclonedx.model.license import LicenseExpression
 from cyclonedx.output.json import JsonV1Dot6
 from packageurl import PackageURL
 
+IS_MACOS = platform.system() == "Darwin"
 LICENSE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 
 
@@ -95,14 +96,14 @@ def read(path: Path) -> str:
 
 class Inventory:
     def __init__(self, binary: Path) -> None:
-        self.libraries = run("readelf", "--dynamic", binary)
+        self.libraries = run("otool", "-L", binary) if IS_MACOS else run("readelf", "--dynamic", binary)
         self.features = [] if "[libssl.so" in self.libraries else ["--features", "vendored-openssl"]
         metadata = json.loads(run("cargo", "metadata", "--locked", "--format-version", "1", *self.features))
         self.crates: dict[tuple[str, str], Any] = {(c["name"], c["version"]): c for c in metadata["packages"]}
         self.standard_texts = Path(run("rustc", "--print", "sysroot").strip(), "share/doc/rust/licenses")
         self.parts: dict[str, Part] = {}
 
-        target = f"{platform.machine()}-unknown-linux-gnu"
+        target = run("rustc", "--print", "host-tuple").strip()
         [self.root] = self.add_crates("binary", "--target", target, "-p", "millstream", *self.features)
         plugins = [f"--package={name}" for name in builtin_plugins()]
         self.root.needs |= {part.key for part in self.add_crates("plugins", "--target", "wasm32-wasip2", *plugins)}
@@ -171,7 +172,8 @@ class Inventory:
         self.add(rust, "binary", self.root)
         self.add(rust, "plugins", self.root)
         linked = [("wasi-libc", "MIT AND BSD-2-Clause AND Apache-2.0 WITH LLVM-exception", "plugins")]
-        if "[libgcc_s.so" not in self.libraries:
+        # macOS has its own unwinder.
+        if not IS_MACOS and "[libgcc_s.so" not in self.libraries:
             linked.append(("libunwind", "Apache-2.0 WITH LLVM-exception", "binary"))
         for name, expression, place in linked:
             purl = PackageURL("generic", name=name)
