@@ -121,7 +121,7 @@ test('a dropped component is tried on a partition, compared, promoted, kept by a
     assert.deepEqual(await figures('Records in'), ['3', '2']);
     assert.deepEqual(await figures('Rejected records'), ['0', '1 (50%)']);
   });
-  for (const time of await figures('Call time, median')) assert.match(time, /^[\d.,]+ (µs|ms|s)$/);
+  for (const time of await figures('Call time, median')) assert.match(time, /^[\d.,]+\s(µs|ms|s)$/);
   await screenshots(page, 'deploy-canary');
   await checkAccessibility(page);
   await button(page, 'Promote').click();

@@ -161,9 +161,11 @@ stages: {parse: {from: raw, plugin: builtin:jq, config: {program: .}, to: clean}
   const health = page.getByRole('region', { name: 'Health' });
   await health.getByText('40 records wait. Resume it').waitFor();
   await health.getByText('It stopped at raw-0, offset 0').waitFor();
+  await health.getByText('Most frequent reason').waitFor();
   assert.deepEqual(await health.locator('li b').allInnerTexts(), [
     'Stage strict/parse has failed',
     'Stage shop/check is paused',
+    '1\u00a0dead letter waits in sales.bad',
   ]);
   await eventually(async () =>
     assert.deepEqual(
@@ -200,7 +202,7 @@ stages: {think: {from: work, plugin: busy, to: done}}`);
   const page = await openConsole(t, node, '#/pipelines/slow');
   const notice = page.locator('.notice', { hasText: 'It waits because of a CPU limit' });
   await eventually(async () => {
-    const shown = Number((await notice.innerText()).match(/([\d,]+) records wait/)[1].replaceAll(',', ''));
+    const shown = Number((await notice.innerText()).match(/([\d,]+)\srecords wait/)[1].replaceAll(',', ''));
     const { lag } = await node.api('GET', '/v1/group?name=slow.think');
     assert.ok(shown > lag / 2 && shown <= lag, `${shown} of ${lag}`);
   });

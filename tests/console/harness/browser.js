@@ -79,6 +79,29 @@ export async function checkAccessibility(page) {
   assert.deepEqual(findings, [], `findings of axe-core in ${page.url()}`);
 }
 
+/** Returns the numbers, with their units, that lie on several lines or stick out of their cell. Records are left out. */
+export function brokenNumbers(page) {
+  return page.evaluate(() => {
+    const NUMBER = /(?<![\w.:-])\d[\d,.]*(\s([KMGTP]?i?B|[µm]?s|min|h|days|records?|partitions?|topics?)\b)?(\/s)?/g;
+    const broken = [];
+    const texts = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) {
+      const text = texts.currentNode;
+      if (text.parentElement.closest('pre, code, .json')) continue;
+      const cell = text.parentElement.closest('td, .stat')?.getBoundingClientRect();
+      for (const match of text.data.matchAll(NUMBER)) {
+        const range = new Range();
+        range.setStart(text, match.index);
+        range.setEnd(text, match.index + match[0].length);
+        const boxes = [...range.getClientRects()];
+        const wraps = boxes.some((box) => box.top >= boxes[0].bottom - 1);
+        if (wraps || boxes.some((box) => box.right > cell?.right + 1)) broken.push(match[0]);
+      }
+    }
+    return broken;
+  });
+}
+
 /**
  * With $CONSOLE_SCREENSHOTS, writes NAME-{wide,narrow}-{light,dark}.png into that directory, and checks each of them:
  * with axe-core, and that the page does not scroll sideways. Without the variable it does nothing.

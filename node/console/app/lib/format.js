@@ -8,6 +8,9 @@ const WHOLE = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
 const COMPACT = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3, notation: 'compact' });
 
+/** Joins a number and its unit with a space at which no line breaks. @param {string | number} amount @param {string} unit */
+export const withUnit = (amount, unit) => `${amount}\u00a0${unit}`;
+
 /** All digits: `1,234,567`. A string, or a long integer of the API, keeps them beyond 2^53. @param {Maybe | string | bigint} value */
 export function number(value) {
   return value == null ? NONE : WHOLE.format(typeof value === 'number' ? value : BigInt(String(value)));
@@ -20,7 +23,7 @@ export function compact(value) {
 }
 
 /** `3 topics`, `1 topic`. @param {number} value @param {string} one */
-export const count = (value, one, many = `${one}s`) => `${number(value)} ${value === 1 ? one : many}`;
+export const count = (value, one, many = `${one}s`) => withUnit(number(value), value === 1 ? one : many);
 
 /** `1.5 MiB`. @param {Maybe} value */
 export function bytes(value) {
@@ -28,7 +31,7 @@ export function bytes(value) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
   let unit = 0;
   for (; Math.abs(value) >= 1000 && unit < units.length - 1; unit++) value /= 1024;
-  return `${(unit === 0 ? WHOLE : SHORT).format(value)} ${units[unit]}`;
+  return withUnit((unit === 0 ? WHOLE : SHORT).format(value), units[unit]);
 }
 
 /** `1.2K/s`. @param {Maybe} value */
@@ -44,12 +47,12 @@ export const percent = (share) => (share == null ? NONE : `${compact(share * 100
 export function duration(ms) {
   if (ms == null) return NONE;
   const size = Math.abs(ms);
-  if (size > 0 && size < 1) return `${SHORT.format(ms * 1000)} µs`;
-  if (size < 1000) return `${SHORT.format(ms)} ms`;
+  if (size > 0 && size < 1) return withUnit(SHORT.format(ms * 1000), 'µs');
+  if (size < 1000) return withUnit(SHORT.format(ms), 'ms');
   const tenths = (/** @type {number} */ unit) => Math.round((ms / unit) * 10) / 10;
-  if (size < 60_000) return `${tenths(1000)} s`;
-  if (size < 3_600_000) return `${Math.round(ms / 60_000)} min`;
-  return size < 172_800_000 ? `${tenths(3_600_000)} h` : `${number(ms / 86_400_000)} days`;
+  if (size < 60_000) return withUnit(tenths(1000), 's');
+  if (size < 3_600_000) return withUnit(Math.round(ms / 60_000), 'min');
+  return size < 172_800_000 ? withUnit(tenths(3_600_000), 'h') : withUnit(number(ms / 86_400_000), 'days');
 }
 
 /** `3 min ago`, `in 2 h`. @param {Maybe} ms since 1970 */

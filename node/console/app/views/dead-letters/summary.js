@@ -1,4 +1,4 @@
-// Parts of the summary of a dead letter topic, for the list and for its own page.
+// Parts of the summary of a dead letter topic, for the list, its own page and the overview.
 import { NONE, number } from '../../lib/format.js';
 import { href } from '../../lib/router.js';
 import { html } from '../../vendor/preact.js';
@@ -9,6 +9,9 @@ const STAGES_SHOWN = 3;
 export function waitingOf({ waiting, uncounted, problem }) {
   return problem && waiting === 0 ? NONE : `${number(waiting)}${uncounted > 0 ? '+' : ''}`;
 }
+
+/** Offsets that were not counted may have letters that wait. @param {Api<'LetterTopic'>} topic */
+export const mayHaveLetters = ({ waiting, uncounted }) => waiting + uncounted > 0;
 
 /** @param {Api<'LetterTopic'>} topic */
 export const newestOf = ({ causes }) => (causes.length > 0 ? Math.max(...causes.map((of) => of.newest_ms)) : null);

@@ -8,7 +8,7 @@ import { RecordView } from '../../ui/record.js';
 import { html, useState } from '../../vendor/preact.js';
 import { CopyLink, factsOf, recordHref, RecordList, Whole } from '../records/list.js';
 import { ReplayDialog } from './replay.js';
-import { Stages, waitingOf } from './summary.js';
+import { mayHaveLetters, Stages, waitingOf } from './summary.js';
 
 /** @typedef {import('./replay.js').Task} Task */
 /** @typedef {Api<'DeadLetter'>} Letter */
@@ -26,7 +26,7 @@ export default function DeadLetters({ params: { topic: name }, query: { cause, d
     summary.refresh();
     page.refresh();
   }
-  const hasLetters = topic && topic.waiting + topic.uncounted > 0;
+  const hasLetters = topic && mayHaveLetters(topic);
   const actions = html`<${Button} icon="refresh" label="Refresh" onClick=${refresh} />
     ${
       hasLetters &&

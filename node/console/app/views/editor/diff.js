@@ -1,6 +1,6 @@
 // Compares an uploaded version of a plugin with the running one, before it is deployed.
 import { post } from '../../lib/api.js';
-import { sentence } from '../../lib/format.js';
+import { sentence, withUnit } from '../../lib/format.js';
 import { useAction } from '../../lib/load.js';
 import { Button, ErrorNotice, Facts, Notice, Segmented } from '../../ui.js';
 import { html, useEffect, useState } from '../../vendor/preact.js';
@@ -46,7 +46,7 @@ export function Diff({ pipeline, plugin, sha256, getConfig }) {
 
 /** @param {Api<'DiffUsage'>} usage */
 const usageText = ({ rejected, failed, cpu_us }) =>
-  `${rejected} rejected, ${failed} failed, ${(cpu_us / 1000).toFixed(1)} ms of CPU time`;
+  `${rejected} rejected, ${failed} failed, ${withUnit((cpu_us / 1000).toFixed(1), 'ms')} of CPU time`;
 
 /** @param {{diff: Api<'StageDiff'>}} props */
 function StageDiff({ diff }) {

@@ -13,6 +13,8 @@ import { Welcome } from './welcome.js';
 
 /** The health of a cluster looks at all its partitions. */
 const CLUSTER_MS = 5000;
+/** Counting dead letters reads them. */
+const LETTERS_MS = 15_000;
 const OWN_TOPICS_MAX = 10;
 
 export function Overview() {
@@ -20,6 +22,9 @@ export function Overview() {
   const status = useLiveStatus();
   const cluster = usePoll(may.describe_cluster && !worker ? '/v1/cluster' : null, {}, { every: CLUSTER_MS });
   const history = usePoll('/v1/history', { partial: true }, { every: HISTORY_MS });
+  const hasLetterTopics = status.data?.stages.some((stage) => stage.dead_letter);
+  const mostFirst = { sort: 'waiting', descending: true };
+  const letters = usePoll(hasLetterTopics ? '/v1/dead-letters' : null, mostFirst, { every: LETTERS_MS });
   // The status also counts the node's own topics, such as those that a removed demo has needed.
   const mayBeEmpty =
     status.data?.pipelines.length === 0 && status.data.topics > 0 && status.data.topics <= OWN_TOPICS_MAX;
@@ -37,7 +42,7 @@ export function Overview() {
     const hasPipelines = status.pipelines.length > 0;
     const welcome = !hasPipelines && !worker && html`<${Welcome} kafka=${status.kafka} />`;
     const isEmpty = status.topics === 0 || topics.data?.total === 0;
-    return html`<${Problems} problems=${problemsOf(status, cluster)} summary=${summary.filter(Boolean).join(' · ')} />
+    return html`<${Problems} problems=${problemsOf(status, cluster, letters)} isCounting=${letters.loading} summary=${summary.filter(Boolean).join(' · ')} />
       ${isEmpty && welcome}
       <${Async} of=${history}>${(/** @type {Api<'History'>} */ history) => html`<${Charts} history=${history} />`}<//>
       ${!isEmpty && welcome}

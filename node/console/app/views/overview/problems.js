@@ -1,8 +1,9 @@
 // Collects the problems of the cluster and its pipelines, each with its remedy, the worst first.
-import { count, sentence } from '../../lib/format.js';
+import { count, sentence, withUnit } from '../../lib/format.js';
 import { href, withQuery } from '../../lib/router.js';
 import { Button, Icon, Prose } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
+import { mayHaveLetters, waitingOf } from '../dead-letters/summary.js';
 import { holdupsOf, kindOf } from '../pipelines/health.js';
 
 /** @typedef {{tone: Tone, what: string, remedy?: string | null, link?: [text: string, href: string] | false}} Problem */
@@ -13,8 +14,9 @@ const TONES = ['danger', 'warning', 'accent'];
 /**
  * @param {import('../pipelines/meter.js').LiveStatus} status
  * @param {import('../../lib/load.js').Loaded<Api<'ClusterHealth'>>} health
+ * @param {import('../../lib/load.js').Loaded<Api<'LetterTopics'>>} letters
  */
-export function problemsOf(status, { data: cluster, error }) {
+export function problemsOf(status, { data: cluster, error }, letters) {
   /** @type {Problem[]} */
   const all = [];
   /** @type {Problem['link']} */
@@ -54,15 +56,52 @@ export function problemsOf(status, { data: cluster, error }) {
     const link = withQuery(href('pipelines', pipeline, 'versions'), { plugin });
     all.push({ tone: 'warning', what, remedy: `It needs ${needs}. Approve or reject it.`, link: ['Review', link] });
   }
+  all.push(...letterProblemsOf(letters));
   for (const { what, remedy } of cluster?.warnings ?? []) all.push({ tone: 'accent', what, remedy, link: toCluster });
   return all.sort((a, b) => TONES.indexOf(a.tone) - TONES.indexOf(b.tone));
 }
 
-/** @param {{problems: Problem[], summary: string}} props */
-export function Problems({ problems, summary }) {
+/** @param {import('../../lib/load.js').Loaded<Api<'LetterTopics'>>} letters the topics with the most waiting letters */
+function letterProblemsOf({ data, error }) {
+  /** @type {Problem[]} */
+  const all = [];
+  /** @type {Problem['link']} */
+  const toList = ['Dead letters', href('dead-letters')];
+  const hasTooManyTopics = error?.status === 422;
+  if (error && (hasTooManyTopics || error.status >= 500)) {
+    const remedy = hasTooManyTopics ? 'There are too many dead letter topics to count at once.' : error.message;
+    all.push({ tone: 'accent', what: 'Dead letters are not counted', remedy, link: toList });
+  }
+  if (!data) return all;
+  for (const topic of data.topics) {
+    /** @type {Problem['link']} */
+    const link = ['Show the letters', href('dead-letters', topic.topic)];
+    if (mayHaveLetters(topic)) {
+      const waiting = waitingOf(topic);
+      const what = `${withUnit(waiting, waiting === '1' ? 'dead letter waits' : 'dead letters wait')} in ${topic.topic}`;
+      const reason = topic.causes[0]?.reason;
+      const remedy = topic.problem
+        ? `Replayed letters count as waiting: ${topic.problem}`
+        : reason && `Most frequent reason: ${reason}`;
+      all.push({ tone: 'warning', what, remedy, link });
+    } else if (topic.problem) {
+      all.push({ tone: 'accent', what: `Dead letters in ${topic.topic} are not counted`, remedy: topic.problem, link });
+    }
+  }
+  if (data.total > data.topics.length && data.topics.every(mayHaveLetters)) {
+    const what = `Dead letters may wait in ${count(data.total - data.topics.length, 'more topic')}`;
+    all.push({ tone: 'accent', what, link: toList });
+  }
+  return all;
+}
+
+/** @param {{problems: Problem[], isCounting: boolean, summary: string}} props */
+export function Problems({ problems, isCounting, summary }) {
   const [showsAll, setShowsAll] = useState(false);
   const urgent = problems.filter(({ tone }) => tone !== 'accent');
-  const tone = urgent[0]?.tone ?? 'ok';
+  // Counting can take seconds. The page does not wait for it, but "all is well" does.
+  const tone = urgent[0]?.tone ?? (isCounting ? 'neutral' : 'ok');
+  const calm = isCounting ? 'Counting dead letters…' : 'All is well';
   /** @param {Problem} problem */
   const item = ({ tone, what, remedy, link }) =>
     html`<li class="tone-${tone}">
@@ -75,9 +114,9 @@ export function Problems({ problems, summary }) {
     </li>`;
   return html`<section class="card health" aria-label="Health">
     <header class="tone-${tone}">
-      <span class="health-icon"><${Icon} name=${tone === 'ok' ? 'check' : 'warning'} size=${18} /></span>
+      <span class="health-icon"><${Icon} name=${urgent.length > 0 ? 'warning' : isCounting ? 'info' : 'check'} size=${18} /></span>
       <div>
-        <h2>${urgent.length === 0 ? 'All is well' : count(urgent.length, 'problem')}</h2>
+        <h2>${urgent.length === 0 ? calm : count(urgent.length, 'problem')}</h2>
         <p class="muted">${summary}</p>
       </div>
     </header>

@@ -1,5 +1,5 @@
 // The CPU time and the memory of a stage's plugins, and its lag over the last hour.
-import { bytes, compact, dateTime, duration, number, percent } from '../../lib/format.js';
+import { bytes, compact, dateTime, duration, number, percent, withUnit } from '../../lib/format.js';
 import { usePoll } from '../../lib/load.js';
 import { href } from '../../lib/router.js';
 import { Facts, Stat, Stats, Table } from '../../ui.js';
@@ -62,7 +62,9 @@ export function Usage({ stage }) {
   const facts = [
     [
       'Records',
-      `${number(stage.records_in)} in, ${number(stage.records_out)} out, ${number(stage.records_rejected)} rejected`,
+      Object.entries({ in: stage.records_in, out: stage.records_out, rejected: stage.records_rejected })
+        .map(([unit, records]) => withUnit(number(records), unit))
+        .join(', '),
     ],
     stage.event_time_ms !== null && ['Event time', dateTime(stage.event_time_ms)],
     stage.held_back_by && ['Held back by', stage.held_back_by],
