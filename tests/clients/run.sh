@@ -4,8 +4,8 @@
 #   BOOTSTRAP=127.0.0.1:9092 tests/clients/run.sh [--gate | SUITE ...]
 #
 # Suites: kcat cli python kafkajs java groups franz-go, and for Millstream alone plugins and registry, with a node whose admin
-# listener is $MILLSTREAM_ADMIN, and secure, kafka-tools, access, workers and differential, which start brokers of their own; without
-# arguments, all of them but differential. What a suite needs is fetched with the client's own package manager into
+# listener is $MILLSTREAM_ADMIN, and secure, kafka-tools, access, workers, mirror and differential, which start brokers of their own;
+# without arguments, all of them but differential. What a suite needs is fetched with the client's own package manager into
 # $CLIENTS_CACHE. The last line is "N passed, N failed"; the exit code is 0 only if nothing failed.
 #
 # --gate runs the fixed part that .ci/run has time for: all of kcat, cli, python, kafkajs, plugins and registry, and some tests of
@@ -17,7 +17,7 @@ export BOOTSTRAP=${BOOTSTRAP:-127.0.0.1:9092}
 export CLIENTS_CACHE=${CLIENTS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/millstream-clients}
 suite_seconds_max=${SUITE_SECONDS_MAX:-900}
 
-starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == workers || $1 == differential ]]; }
+starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == workers || $1 == mirror || $1 == differential ]]; }
 
 is_gate=
 if [ "${1:-}" = --gate ]; then
@@ -25,11 +25,11 @@ if [ "${1:-}" = --gate ]; then
   set -- kcat cli java groups python kafkajs secure plugins registry workers
 fi
 suites=("$@")
-[ ${#suites[@]} -gt 0 ] || suites=(kcat cli python kafkajs java groups franz-go ${MILLSTREAM_ADMIN:+plugins registry secure kafka-tools access workers})
+[ ${#suites[@]} -gt 0 ] || suites=(kcat cli python kafkajs java groups franz-go ${MILLSTREAM_ADMIN:+plugins registry secure kafka-tools access workers mirror})
 others=()
 for suite in "${suites[@]}"; do
   if [ ! -x "$here/$suite/run.sh" ]; then
-    echo "no suite named $suite; there are: kcat cli python kafkajs java groups franz-go plugins registry secure kafka-tools access workers differential" >&2
+    echo "no suite named $suite; there are: kcat cli python kafkajs java groups franz-go plugins registry secure kafka-tools access workers mirror differential" >&2
     exit 2
   fi
   starts_brokers "$suite" || others+=("$suite")
