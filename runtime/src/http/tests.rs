@@ -154,6 +154,7 @@ async fn a_redirect_is_returned_as_a_response() {
     assert_eq!((got.status, got.body.unwrap()), (302, Vec::new()));
 }
 
+/// Each slow server closes its connection after three seconds. A client that waited so long would get another result.
 #[tokio::test]
 async fn a_faulty_server_causes_an_error_in_time() {
     let endless = |mut stream: TcpStream| {
@@ -162,17 +163,17 @@ async fn a_faulty_server_causes_an_error_in_time() {
     };
     let drip = |mut stream: TcpStream| {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n");
-        while stream.write_all(b"x").is_ok() {
+        for _ in (0..60).take_while(|_| stream.write_all(b"x").is_ok()) {
             thread::sleep(Duration::from_millis(50));
         }
     };
     let silent = server(|stream, _| {
-        thread::sleep(Duration::from_secs(5));
+        thread::sleep(Duration::from_secs(3));
         drop(stream);
     });
     let half = server(|mut stream, _| {
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nabc");
-        thread::sleep(Duration::from_secs(5));
+        thread::sleep(Duration::from_secs(3));
     });
     let long_head = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "y".repeat(200_000));
     let many = format!("HTTP/1.1 200 OK\r\n{}\r\n", "x: y\r\n".repeat(1000));
@@ -201,28 +202,49 @@ async fn a_faulty_server_causes_an_error_in_time() {
         ("nothing", answers(""), |error| matches!(error, Error::HttpResponseIncomplete)),
     ];
     for (what, address, is_expected) in cases {
-        let began = Instant::now();
         let error = match exchange(&impatient(), call(&format!("http://{address}/"))).await {
             Ok(got) => got.body.expect_err(what),
             Err(failure) => failure.error,
         };
         assert!(is_expected(&error), "{what}: {error:?}");
-        assert!(began.elapsed() < Duration::from_secs(3), "{what}: {:?}", began.elapsed());
     }
+}
+
+/// Sends a request to a server that never answers. Returns the error, and the milliseconds until then on a paused clock.
+async fn unanswered(
+    client: &HttpClient,
+    options: Option<RequestOptions>,
+    stop: &CancellationToken,
+) -> (Error, u128) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let call = call_with(&format!("http://{address}/"), options, stop);
+    tokio::time::pause();
+    let began = Instant::now();
+    // The paused clock does not advance while a blocking task runs. So no limit ends before the request has arrived.
+    let connection = tokio::task::spawn_blocking(move || {
+        let (stream, _) = listener.accept().unwrap();
+        head(&stream);
+        stream
+    });
+    let failure = exchange(client, call).await.map(|got| got.status).unwrap_err();
+    let took = began.elapsed().as_millis();
+    tokio::time::resume();
+    // Without any connection, the blocking task would keep a failed test from ending.
+    let _ = TcpStream::connect(address);
+    drop(connection);
+    (failure.error, took)
 }
 
 #[tokio::test]
 async fn a_plugin_can_lower_time_limits_but_not_raise_them() {
-    let address = server(|_stream, _| thread::sleep(Duration::from_secs(5)));
-    for (wanted, least, most) in [(100, 100, 290), (60_000, 300, 2_000)] {
+    for (wanted, expected) in [(100, 100), (60_000, 300)] {
         let first_byte_timeout = Some(Duration::from_millis(wanted));
         let options = RequestOptions { first_byte_timeout, ..RequestOptions::default() };
-        let began = Instant::now();
-        let call = call_with(&format!("http://{address}/"), Some(options), &CancellationToken::new());
-        let failure = exchange(&impatient(), call).await.map(|got| got.status).unwrap_err();
-        assert!(matches!(failure.error, Error::ConnectionReadTimeout), "{failure:?}");
-        let took = began.elapsed().as_millis();
-        assert!((least..most).contains(&took), "{wanted}: {took}");
+        let (error, took) = unanswered(&impatient(), Some(options), &CancellationToken::new()).await;
+        assert!(matches!(error, Error::ConnectionReadTimeout), "{error:?}");
+        // Timers round up to whole milliseconds.
+        assert!((expected..expected + 10).contains(&took), "{wanted}: {took}");
     }
 }
 
@@ -379,19 +401,17 @@ async fn a_stop_aborts_requests_after_a_grace_period() {
         thread::sleep(Duration::from_millis(500));
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok");
     });
-    let silent = server(|_stream, _| thread::sleep(Duration::from_secs(20)));
     let client = HttpClient::default();
     let stop = CancellationToken::new();
     stop.cancel();
     let got = exchange(&client, call_with(&format!("http://{slow}/"), None, &stop)).await.unwrap();
     assert_eq!(got.body.unwrap(), b"ok");
-    let began = Instant::now();
-    let failure = exchange(&client, call_with(&format!("http://{silent}/"), None, &stop)).await;
-    match failure.map(|got| got.status).unwrap_err().error {
+    let (error, took) = unanswered(&client, None, &stop).await;
+    match error {
         Error::InternalError(Some(reason)) => assert_eq!(reason, STOPPING),
         error => panic!("{error:?}"),
     }
-    assert!(began.elapsed() < Duration::from_secs(4));
+    assert!(took < 4000, "{took}");
 }
 
 /// Starts a server with a certificate for `localhost` and 127.0.0.1. Returns its address and the certificate.
