@@ -4,9 +4,9 @@
 //! This test has a binary of its own, because the counter measures the whole process.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
+use millstream_base::testing::tasks::in_time;
 use millstream_record::{BatchBuilder, Compression, Header};
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
@@ -27,7 +27,6 @@ use prometheus_client::registry::Registry;
 #[global_allocator]
 static HEAP: PeakAlloc = PeakAlloc;
 
-const DEADLINE: Duration = Duration::from_secs(120);
 /// Number of headers of the large record. Each takes two bytes in a batch, but would take the host 56 bytes as a typed
 /// value.
 const HEADERS: usize = 2 * 1024 * 1024;
@@ -105,7 +104,7 @@ async fn records_with_many_headers_take_a_bounded_amount_of_memory() {
         let is_done = |cluster: &MemoryCluster| {
             cluster.committed("g", "in", 0).is_some_and(|committed| committed.next_offset == 3)
         };
-        tokio::time::timeout(DEADLINE, cluster.until(is_done)).await.expect("nothing stands still");
+        in_time(cluster.until(is_done)).await;
         let peak = HEAP.peak_usage().saturating_sub(before);
         // This has room for the record, its copies on the way to the dead letter topic, and those in the cluster in
         // memory.

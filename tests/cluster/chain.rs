@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::BROKERS;
 use super::cluster::Cluster;
 use super::network::on_a_network;
-use super::node::until;
+use super::node::{until, until_equal};
 use super::pipelines::{apply_everywhere, reader};
 
 const FILE: &str = "numbers";
@@ -124,10 +124,11 @@ fn plugins_of_all_kinds_continue_when_a_broker_dies() {
             cluster.wait_until_healthy();
         }
         assert!(has_source_died, "it has always run elsewhere");
-        let all = until(|| {
+        let missing = || {
             chain.read();
-            chain.missing.is_empty()
-        });
+            chain.missing.len()
+        };
+        let all = until_equal(missing, 0);
         assert!(all, "these are lost: {:?}", chain.missing);
         cluster.stop();
     });

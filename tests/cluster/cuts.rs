@@ -22,7 +22,7 @@ fn arrives(links: &Links, from: i32, to: i32) -> bool {
 #[test]
 fn cuts_hold_in_their_direction_until_they_are_healed() {
     on_a_network(|network| {
-        let Some(links) = network.links() else { return };
+        let Some(links) = network.links_or_skip() else { return };
         let check = |cut: &[(i32, i32)]| {
             for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 2), (CLIENTS, 1), (1, CLIENTS)] {
                 assert_eq!(
@@ -46,7 +46,7 @@ fn cuts_hold_in_their_direction_until_they_are_healed() {
 #[test]
 fn a_link_that_loses_packets_does_not_lose_all() {
     on_a_network(|network| {
-        let Some(links) = network.links() else { return };
+        let Some(links) = network.links_or_skip() else { return };
         links.lose_some(1);
         for (from, to) in [(1, 2), (2, 1)] {
             let before = links.received(to);

@@ -23,7 +23,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer as _, Threa
 
 use super::cluster::Cluster;
 use super::committed::{Reader, Record, wait_until_stable};
-use super::node::{PATIENCE, until};
+use super::node::{patience, until_at_least};
 
 const INPUT: &str = "in";
 const OUTPUT: &str = "out";
@@ -57,7 +57,7 @@ impl Progress {
     /// Waits until each partition has a copy of a record that is sent from now on.
     fn wait_for_copies(&self) {
         let sent = self.sent.load(Ordering::Relaxed);
-        let goes_on = until(|| self.copied.load(Ordering::Relaxed) > sent);
+        let goes_on = until_at_least(|| self.copied.load(Ordering::Relaxed), sent + 1);
         let copied = self.copied.load(Ordering::Relaxed);
         assert!(goes_on, "a partition has no copy of record {copied}, long after record {sent} was sent");
     }
@@ -94,7 +94,7 @@ fn copy_during(
         loading.join().expect("everything is acknowledged");
         let sent = progress.sent.load(Ordering::Relaxed);
         // If some copies never arrive, `check` names them.
-        until(|| progress.copied.load(Ordering::Relaxed) >= sent);
+        until_at_least(|| progress.copied.load(Ordering::Relaxed), sent);
         drop(end_of_reading);
         Copies { read: reading.join().expect("the copies are numbers"), sent, number_of }
     })
@@ -118,7 +118,7 @@ fn load(config: &ClientConfig, progress: &Progress) {
             thread::sleep(BEAT);
         }
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Returns the key of the record with this number. Each key is half as frequent as the one before it, so that some

@@ -45,8 +45,8 @@ fn fill(file: &Path) {
 #[test]
 fn producers_do_not_wait_for_a_broker_with_a_full_disk() {
     on_a_network(|network| {
-        if network.links().is_none() {
-            return println!("no disk is filled in this run: that takes a mount namespace");
+        if network.links_or_skip().is_none() {
+            return;
         }
         let mut cluster = Cluster::start(network, BROKERS);
         let history = under_load(&mut cluster, |cluster, journal| {

@@ -9,7 +9,7 @@ use millstream_broker::clock::{SharedClock, SystemClock};
 
 use super::history::{Acknowledged, History, RecordId};
 use super::load::{Connection, PARTITIONS};
-use super::node::PATIENCE;
+use super::node::patience;
 
 pub(crate) struct Journal {
     clock: SharedClock,
@@ -118,7 +118,7 @@ impl Journal {
         let missing = |state: &State| {
             (0..PARTITIONS).filter(|partition| !state.recovered.contains(partition)).collect::<Vec<_>>()
         };
-        self.wait_until(PATIENCE, |state| missing(state).is_empty() || state.phase == Phase::Abandoned);
+        self.wait_until(patience(), |state| missing(state).is_empty() || state.phase == Phase::Abandoned);
         let (missing, silence) = {
             let state = self.state();
             (missing(&state), state.silence)

@@ -67,7 +67,7 @@ pub(crate) fn under_load_of(
         journal.begin_fault();
         journal.wait_until_recovered();
         // librdkafka never fetches if its coordinator moves just before its first OffsetFetch (its issue 5586).
-        let member_reads = journal.wait_until(super::node::PATIENCE, |state| {
+        let member_reads = journal.wait_until(super::node::patience(), |state| {
             state.history.seen.iter().any(|seen| seen.consumer == "member")
         });
         assert!(member_reads, "the member of the group reads nothing");

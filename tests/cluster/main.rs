@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Links are cut if the test may create network namespaces. That takes root, `ip` of iproute2, `nft` of nftables and
-//! `setpriv` of util-linux. Otherwise the same rounds run on loopback with the other faults, and the test prints that.
+//! `setpriv` of util-linux. Otherwise the same rounds run on loopback with the other faults, and the test reports a skip.
 //! Clocks are changed if libfaketime is installed. The machine's own network is never changed. A test that fails prints
 //! the end of each broker's log, and the path of the directory that it leaves with all data.
 //!
@@ -72,7 +72,7 @@ use self::history::History;
 use self::load::{GROUP, PARTITIONS, TOPIC, under_load};
 use self::nemesis::{possible_faults, run_faults};
 use self::network::on_a_network;
-use self::node::{PATIENCE, until};
+use self::node::{patience, until};
 
 const BROKERS: i32 = 3;
 const ROUNDS_ALONE: u64 = 2;
@@ -197,7 +197,7 @@ fn a_rolling_restart_shows_clients_no_error() {
 #[test]
 fn clients_leave_a_leader_that_is_cut_off_from_the_others() {
     on_a_network(|network| {
-        let Some(links) = network.links() else { return };
+        let Some(links) = network.links_or_skip() else { return };
         let mut cluster = Cluster::start(network, BROKERS);
         let history = under_load(&mut cluster, |cluster, journal| {
             let leader = cluster.image().leader(TOPIC, 0);
@@ -229,7 +229,7 @@ fn a_group_and_its_producers_survive_coordinator_and_leader() {
                 // Each commit ends with the offset of the last partition, which grows.
                 let committed = |state: &journal::State| state.history.committed.last().copied();
                 let before = committed(&journal.state());
-                let goes_on = journal.wait_until(PATIENCE, |state| committed(state) > before);
+                let goes_on = journal.wait_until(patience(), |state| committed(state) > before);
                 assert!(goes_on, "the group commits nothing any more");
             };
             for victim in [coordinator, cluster.image().leader(TOPIC, 0)] {
@@ -286,7 +286,7 @@ fn a_leader_that_was_suspended_does_not_tell_the_old_end_of_a_changelog() {
         let producer: BaseProducer = config.create().expect("valid settings");
         let record: BaseRecord<'_, str, str> = BaseRecord::to(CHANGELOG).key("key").payload("value");
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
-        producer.flush(PATIENCE).expect("the new leader acknowledges it");
+        producer.flush(patience()).expect("the new leader acknowledges it");
         cluster.broker(leader).resume();
         let mut ends = Vec::new();
         let follows = || {

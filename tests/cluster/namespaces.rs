@@ -17,6 +17,8 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use millstream_base::testing::skip;
+
 pub(crate) const CLIENTS: i32 = 0;
 const BROKERS_MAX: i32 = 3;
 /// Directory in which `ip` keeps the names of namespaces.
@@ -76,7 +78,7 @@ impl Namespaces {
         let mut command =
             self.links().command(CLIENTS, &std::env::current_exe().expect("this test has a file"));
         command
-            .args([test, "--exact", "--nocapture", "--test-threads=1"])
+            .args([test, "--exact", "--include-ignored", "--nocapture", "--test-threads=1"])
             .env(variable, &self.run)
             .stdin(Stdio::null())
             .stdout(input.try_clone().expect("a pipe can have two writers"))
@@ -88,7 +90,11 @@ impl Namespaces {
         for line in BufReader::new(output).lines() {
             let line = line.expect("a test says text");
             has_run |= line.starts_with("test result: ok. 1 passed");
-            println!("{line}");
+            match line.split_once(&format!("skipped: {test}: ")) {
+                // As a line of output, the harness would hide it.
+                Some((_, reason)) => skip(reason),
+                None => println!("{line}"),
+            }
         }
         let status = child.wait().expect("a child can be waited for");
         assert!(status.success() && has_run, "{test} among the clients: {status}");

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use millstream_base::testing::skip;
+
 use super::clock;
 use super::cluster::Cluster;
 use super::dice::Dice;
@@ -77,6 +79,12 @@ pub(crate) fn run_faults(
     rounds: u64,
     dice: &mut Dice,
 ) -> Vec<Duration> {
+    if cluster.network.links().is_none() {
+        skip("its faults of links need namespaces: root, iproute2 and nftables");
+    }
+    if clock::library().is_none() {
+        skip("its faults of clocks need libfaketime");
+    }
     let mut faults = Vec::new();
     let mut outages: Vec<_> = (0..rounds)
         .map(|round| {

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Condvar, Mutex, PoisonError};
 
+use millstream_base::testing::skip;
+
 use super::namespaces::{self, Links, Namespaces};
 
 /// Set if the test runs in the clients' namespace. The value names the run.
@@ -29,6 +31,8 @@ pub(crate) enum Network {
     /// The ports of the test's slot, on this machine's loopback.
     Loopback {
         slot: usize,
+        /// Why there are no namespaces.
+        why: String,
     },
 }
 
@@ -78,8 +82,7 @@ pub(crate) fn on_a_network<Body: FnOnce(&Network)>(body: Body) {
         Err(why) => {
             let are_required = std::env::var(FAULTS).is_ok_and(|faults| faults == "required");
             assert!(!are_required, "no links can be cut, and {FAULTS} asks for it: {why}");
-            println!("no links are cut in this run: {why}");
-            body(&Network::Loopback { slot: slot.0 });
+            body(&Network::Loopback { slot: slot.0, why: why.clone() });
         }
     }
 }
@@ -100,11 +103,19 @@ impl Network {
         }
     }
 
+    /// Does the same for a test that needs the namespaces. Without them, reports the test as skipped.
+    pub(crate) fn links_or_skip(&self) -> Option<&Links> {
+        if let Self::Loopback { why, .. } = self {
+            skip(&format!("it needs namespaces: {why}"));
+        }
+        self.links()
+    }
+
     /// Returns addresses for `brokers` brokers, the first one for broker 1.
     pub(crate) fn addresses(&self, brokers: i32) -> Vec<Addresses> {
         match self {
             Self::Namespaces(_) => (1..=brokers).map(in_namespace).collect(),
-            Self::Loopback { slot } => {
+            Self::Loopback { slot, .. } => {
                 // Runs begin at different ports, so that two at a time do not probe the same port at the same moment.
                 let offset = (std::process::id() as usize % 100 * CLUSTERS_MAX + slot) * PORTS_PER_SLOT;
                 let first = PORTS.start + u16::try_from(offset).expect("it is small");

@@ -20,7 +20,7 @@ use super::cluster::Cluster;
 use super::http_client;
 use super::image;
 use super::network::on_a_network;
-use super::node::{PATIENCE, until};
+use super::node::{patience, until, until_equal};
 
 const PARTITIONS: i32 = 6;
 /// The ingest drops every second record, and the stage none.
@@ -127,7 +127,7 @@ fn load(bootstrap: &str, stop: &AtomicBool) -> u64 {
         }
         thread::sleep(BEAT);
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     number
 }
 
@@ -148,7 +148,7 @@ pub(crate) fn reader(bootstrap: &str, topic: &str, partitions: i32) -> BaseConsu
 fn read_all(bootstrap: &str, count: u64) {
     let consumer = reader(bootstrap, "out", PARTITIONS);
     let mut missing: BTreeSet<u64> = (0..count).collect();
-    let complete = until(|| {
+    let read = || {
         while let Some(polled) = consumer.poll(Duration::from_millis(100)) {
             // An error means that a broker is away. The client recovers by itself.
             let Ok(record) = polled else { continue };
@@ -158,8 +158,9 @@ fn read_all(bootstrap: &str, count: u64) {
             let is_new = missing.remove(&value["number"].as_u64().expect("a number"));
             assert!(is_new, "it arrives twice: {value}");
         }
-        missing.is_empty()
-    });
+        missing.len()
+    };
+    let complete = until_equal(read, 0);
     assert!(complete, "{} of {count} records are lost: {missing:?}", missing.len());
 }
 
@@ -261,7 +262,7 @@ fn replays_on_all_brokers_at_once_send_each_letter_once() {
         for _ in 0..500 {
             producer.send(BaseRecord::<(), str>::to("in").payload("broken")).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(patience()).unwrap();
         let replay = |admin, is_dry: bool| {
             let request = http_client::agent(None)
                 .post(format!("http://{admin}/v1/dead-letters/dead/replay"))
@@ -278,6 +279,6 @@ fn replays_on_all_brokers_at_once_send_each_letter_once() {
                 scope.spawn(|| assert!(until(|| replay(*admin, false) == Some(0))));
             }
         });
-        assert_eq!(producer.client().fetch_watermarks("again", 0, PATIENCE).unwrap(), (0, 500));
+        assert_eq!(producer.client().fetch_watermarks("again", 0, patience()).unwrap(), (0, 500));
     });
 }

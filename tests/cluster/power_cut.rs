@@ -9,8 +9,8 @@ use super::http_client;
 use super::network::on_a_network;
 use super::node::until;
 
-/// How long an answer may take. The broker looks for the others for a shorter time before it answers, and real clients
-/// wait far longer.
+/// This deadline is the assertion. The broker looks for the others for a shorter time before it answers, and real
+/// clients wait far longer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Returns the status code of a `GET` request to the broker's admin interface; none if there is no answer.

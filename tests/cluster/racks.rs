@@ -11,7 +11,7 @@ use super::cluster::Cluster;
 use super::committed::Reader;
 use super::http_client;
 use super::network::on_a_network;
-use super::node::{PATIENCE, until};
+use super::node::{patience, until};
 
 const TOPIC: &str = "near";
 const RECORDS: u64 = 1000;
@@ -43,7 +43,7 @@ fn produce(bootstrap: &str, numbers: Range<u64>) {
         let sent = producer.send(BaseRecord::<(), String>::to(TOPIC).partition(0).payload(&value));
         assert!(sent.is_ok(), "the producer's queue is full");
     }
-    producer.flush(PATIENCE).expect("the leader takes records");
+    producer.flush(patience()).expect("the leader takes records");
 }
 
 /// Checks that the next records are these.

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::BROKERS;
 use super::cluster::Cluster;
 use super::network::on_a_network;
-use super::node::{PATIENCE, until};
+use super::node::{patience, until};
 use super::pipelines::{answer, apply_everywhere};
 
 const PARTITIONS: i32 = 3;
@@ -45,7 +45,7 @@ fn produce(bootstrap: &str, stopped: &Receiver<()>) {
         let record = BaseRecord::<(), str>::to("in").payload(&value).partition(number % PARTITIONS);
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.flush(2 * PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Returns a field of the stage's status, if the broker answers.
@@ -84,7 +84,7 @@ fn sums(
         assignment.add_partition_offset(topic, partition, Offset::Beginning).expect("a valid offset");
         consumer.assign(&assignment).expect("a valid assignment");
         loop {
-            match consumer.poll(PATIENCE).expect("the partition can be read") {
+            match consumer.poll(patience()).expect("the partition can be read") {
                 Ok(record) => {
                     let (window, number) = count(&record);
                     *sums.entry(window).or_default() += number;
@@ -157,10 +157,8 @@ fn a_broker_that_hangs_makes_no_record_late() {
 }
 
 #[test]
+#[ignore = "it waits for long timeouts: run it with --include-ignored"]
 fn a_killed_broker_and_too_few_replicas_make_no_record_late() {
-    if std::env::var_os("MILLSTREAM_FULL").is_none() {
-        return;
-    }
     on_a_network(|network| {
         count_through(&mut Cluster::start(network, BROKERS), |cluster| {
             cluster.broker(3).kill();

@@ -10,7 +10,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use serde_json::{Value, json};
 
 use crate::admin_topics::{Http, cli, column};
-use crate::node::{Node, PATIENCE, run_to_end, until};
+use crate::node::{Node, patience, run_to_end, until, until_equal};
 use crate::startup::admin_access::{User, secured};
 use crate::wire_client::WireClient;
 
@@ -62,17 +62,17 @@ fn fill(node: &Node, topic: &str) {
             .set("batch.num.messages", "20")
             .create()
             .unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(patience()).unwrap();
         producer.begin_transaction().unwrap();
         for n in round * 100..round * 100 + 100 {
             let (key, value) = (format!("k{}", n % 7), format!("{{\"n\":{n},\"codec\":\"{codec}\"}}"));
             let value = if n == 42 { &b"\xff\x00"[..] } else { value.as_bytes() };
             producer.send(BaseRecord::to(topic).key(&key).payload(value).timestamp(TIME + n)).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(patience()).unwrap();
         match codec {
-            "lz4" | "none" => producer.abort_transaction(PATIENCE).unwrap(),
-            _ => producer.commit_transaction(PATIENCE).unwrap(),
+            "lz4" | "none" => producer.abort_transaction(patience()).unwrap(),
+            _ => producer.commit_transaction(patience()).unwrap(),
         }
     }
 }
@@ -195,7 +195,7 @@ fn no_dead_letter_is_replayed_twice() {
     let bad = |n: usize| json!({"bad": format!("{} {n}", ["late by", "short of"][n % 2])}).to_string();
     assert_eq!(http.post("/v1/topics/shop.in/records", &(0..8).map(bad).collect::<String>()).0, 200);
     let summary = || http.get("/v1/dead-letters/shop.dead");
-    assert!(until(|| summary()["waiting"] == 8));
+    assert!(until_equal(|| summary()["waiting"].clone(), 8));
     operator.succeeds("pipeline pause shop/check");
     assert_eq!(
         http.get("/v1/dead-letters")["topics"][0]["stages"],

@@ -21,7 +21,7 @@ use rdkafka::producer::{BaseRecord, DeliveryResult, Producer as _, ProducerConte
 use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 use crate::dice::{Dice, seed};
-use crate::node::{Node, PATIENCE, Settings, StoppedNode, run_to_end, until};
+use crate::node::{Node, Settings, StoppedNode, patience, run_to_end, until};
 use crate::polling;
 
 const ROUNDS: u64 = 4;
@@ -106,7 +106,7 @@ fn kill_and_start(node: Node, journals: &[Arc<Journal>; 2], round: u64, dice: &m
     let journal = &journals[usize::try_from(dice.below(2)).expect("it is 0 or 1")];
     let acknowledged = journal.state().acknowledged.len()
         + usize::try_from(dice.below(ACKNOWLEDGED_MAX)).expect("it is small");
-    let waited = journal.wait_until(PATIENCE, |state| state.acknowledged.len() >= acknowledged);
+    let waited = journal.wait_until(patience(), |state| state.acknowledged.len() >= acknowledged);
     assert!(waited, "round {round}: the node acknowledges no more; it said:\n{}", node.stderr());
     let (kafka, admin) = (node.kafka().to_string(), node.admin().to_string());
     let mut stopped = node.kill();
@@ -223,7 +223,7 @@ impl Workload {
             let under_way =
                 |state: &State| state.sent - state.acknowledged.len() as u64 - state.failed.len() as u64;
             let ready = |state: &State| state.finishing || under_way(state) < IN_FLIGHT_MAX;
-            assert!(journal.wait_until(2 * PATIENCE, ready), "{}: the node does not answer", self.topic);
+            assert!(journal.wait_until(2 * patience(), ready), "{}: the node does not answer", self.topic);
             if journal.state().finishing {
                 break;
             }
@@ -234,7 +234,7 @@ impl Workload {
                 BaseRecord::to(self.topic).partition(partition).payload(&payload);
             producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
         }
-        producer.flush(PATIENCE).expect("everything is answered for");
+        producer.flush(patience()).expect("everything is answered for");
     }
 
     /// Returns the value of the record with this number. Each value is different.
@@ -285,7 +285,7 @@ impl Workload {
         let mut assignment = TopicPartitionList::new();
         for partition in 0..i32::try_from(PARTITIONS).expect("there are few") {
             let (start, end) =
-                consumer.fetch_watermarks(self.topic, partition, PATIENCE).expect("the node answers");
+                consumer.fetch_watermarks(self.topic, partition, patience()).expect("the node answers");
             assert_eq!(start, 0, "{}-{partition}", self.topic);
             ends.push(usize::try_from(end).expect("offsets begin with 0"));
             assignment
@@ -348,7 +348,7 @@ fn committed_offset(bootstrap: &str) -> Offset {
     let consumer: BaseConsumer = client(bootstrap).set("group.id", GROUP).create().expect("valid settings");
     let mut found = None;
     until(|| {
-        found = consumer.committed_offsets(committed_list(Offset::Invalid), PATIENCE).ok();
+        found = consumer.committed_offsets(committed_list(Offset::Invalid), patience()).ok();
         found.is_some()
     });
     let found = found.expect("the coordinator answers");

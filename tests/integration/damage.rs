@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::committed::Reader;
 use crate::http_client;
-use crate::node::{self, Ended, Node, PATIENCE, Settings, run_to_end, until};
+use crate::node::{self, Ended, Node, Settings, patience, run_to_end, until};
 
 fn client(node: &Node) -> ClientConfig {
     ClientConfig::new().set("bootstrap.servers", node.bootstrap()).clone()
@@ -27,7 +27,7 @@ fn produce(node: &Node, topic: &str, offsets: std::ops::Range<i64>) {
     let producer: BaseProducer = client(node).set("enable.idempotence", "true").create().unwrap();
     for offset in offsets {
         producer.send(BaseRecord::<str, str>::to(topic).partition(0).payload(&value(topic, offset))).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(patience()).unwrap();
     }
 }
 

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
+use millstream_base::testing::patience;
 use millstream_broker::clock::SystemClock;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::hooks::{
@@ -28,7 +28,6 @@ use tokio::runtime::Runtime;
 
 use crate::polling;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const TOPIC: &str = "orders";
 const VIEW: &str = "orders.shown";
 
@@ -86,7 +85,7 @@ impl Node {
 
     fn send(&self, producer: &FutureProducer, value: &str) -> Result<i64, KafkaError> {
         let record = FutureRecord::<str, str>::to(TOPIC).payload(value);
-        let sent = self.runtime.block_on(producer.send(record, Timeout::After(TIMEOUT)));
+        let sent = self.runtime.block_on(producer.send(record, Timeout::After(patience())));
         sent.map(|delivery| delivery.offset).map_err(|(error, _)| error)
     }
 
@@ -168,7 +167,7 @@ fn an_idempotent_producer_loses_nothing_and_repeats_nothing() {
         let values: Vec<String> = (0..RECORDS).map(|n| format!("{codec}-{n}")).collect();
         let sent = values.iter().map(|value| {
             let record = FutureRecord::<str, str>::to(TOPIC).payload(value);
-            producer.send(record, Timeout::After(TIMEOUT))
+            producer.send(record, Timeout::After(patience()))
         });
         let sent = node.runtime.block_on(join_all(sent));
         assert!(sent.iter().all(Result::is_ok), "{:?}", sent.iter().find(|sent| sent.is_err()));

@@ -6,13 +6,14 @@ mod plugins;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 
+use millstream_base::testing::wait_max;
 use millstream_record::{BatchBuilder, Compression, HEADER_BYTES, compress, crc32c, decompress};
 use millstream_wire::api_versions_request::ApiVersionsRequest;
 use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::{ApiKey, ErrorCode, encode_request};
 
-use crate::node::{Node, PATIENCE, Settings};
+use crate::node::{Node, Settings};
 use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 
 /// Memory limit for the node: half of the size of a decompressed bomb. It has room for caches, frames of 50 MB, and two
@@ -246,7 +247,7 @@ fn many_bombs_are_decompressed_a_few_at_a_time() {
         for (topic, (compression, batch)) in topics.iter().zip(bombs.iter().cycle()) {
             // The last request waits for all others.
             let stream = node.connect();
-            stream.set_read_timeout(Some(5 * PATIENCE)).expect("a timeout can be set");
+            stream.set_read_timeout(Some(wait_max())).expect("a timeout can be set");
             scope.spawn(move || {
                 let mut request = produce_request(topic, 0, ACKS_ALL, batch.clone());
                 request.timeout_ms *= 10;
@@ -278,6 +279,7 @@ fn incomplete_frames_do_not_block_other_clients() {
         })
         .collect();
     let mut client = WireClient::new(node.connect());
+    // This deadline is the assertion: the client is served while the others still hang.
     client.stream.set_read_timeout(Some(std::time::Duration::from_secs(25))).unwrap();
     for value in 0..10_u8 {
         assert_eq!(client.produce(TOPIC, batch_of(&[value])).base_offset, i64::from(value));

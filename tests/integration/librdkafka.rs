@@ -2,7 +2,6 @@
 #![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -14,10 +13,8 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::util::Timeout;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use crate::node::{Node, Settings, until};
+use crate::node::{Node, Settings, patience, until};
 use crate::polling;
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn config(node: &Node, settings: &[(&str, &str)]) -> ClientConfig {
     let mut config = ClientConfig::new();
@@ -75,7 +72,7 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// Sends a record and waits for the acknowledgement. Returns its partition and its offset.
 fn send(producer: &FutureProducer, record: FutureRecord<'_, str, [u8]>) -> Result<(i32, i64), KafkaError> {
-    let sent = runtime().block_on(producer.send(record, Timeout::After(TIMEOUT)));
+    let sent = runtime().block_on(producer.send(record, Timeout::After(patience())));
     sent.map(|delivery| (delivery.partition, delivery.offset)).map_err(|(error, _)| error)
 }
 
@@ -116,7 +113,7 @@ fn an_idempotent_producer_fills_an_explicit_topic_in_order() {
     let producer = producer(&node, &[("enable.idempotence", "true"), ("batch.num.messages", "10")]);
     let values: Vec<_> = (0..RECORDS).map(|value| value.to_string()).collect();
     let sent = values.iter().map(|value| {
-        producer.send(FutureRecord::<(), _>::to("explicit").payload(value), Timeout::After(TIMEOUT))
+        producer.send(FutureRecord::<(), _>::to("explicit").payload(value), Timeout::After(patience()))
     });
     let sent = runtime.block_on(futures_util::future::join_all(sent));
     assert!(sent.iter().all(Result::is_ok), "{sent:?}");
@@ -137,7 +134,7 @@ fn a_consumer_begins_at_an_offset_or_a_timestamp() {
     let messages = read(&reader(&node, "positions", 1, Offset::Offset(7)), 3);
     assert_eq!(messages.iter().map(Message::offset).collect::<Vec<_>>(), [7, 8, 9]);
     let consumer = reader(&node, "positions", 1, Offset::End);
-    assert_eq!(consumer.fetch_watermarks("positions", 0, TIMEOUT).unwrap(), (0, 10));
+    assert_eq!(consumer.fetch_watermarks("positions", 0, patience()).unwrap(), (0, 10));
     for (timestamp, offset) in [
         (0, Offset::Offset(0)),
         (1_700_000_003_000, Offset::Offset(3)),
@@ -146,7 +143,7 @@ fn a_consumer_begins_at_an_offset_or_a_timestamp() {
     ] {
         let mut query = TopicPartitionList::new();
         query.add_partition_offset("positions", 0, Offset::Offset(timestamp)).unwrap();
-        let found = consumer.offsets_for_times(query, TIMEOUT).unwrap();
+        let found = consumer.offsets_for_times(query, patience()).unwrap();
         assert_eq!(found.elements()[0].offset(), offset, "{timestamp}");
     }
 }

@@ -58,6 +58,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use millstream_base::testing::skip;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::KafkaError;
@@ -67,14 +68,13 @@ use rdkafka::{Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end, until};
+use crate::node::{
+    Ended, Node, Settings, patience, run_to_end, until, until_at_least, until_equal, until_observed,
+};
 use crate::polling;
 
 const FILTER: &str = test_plugins::FILTER;
 const HOSTILE: &str = test_plugins::HOSTILE;
-
-/// Largest number of times that the outputs are read until they are complete. Each time takes a large part of a second.
-const READS_MAX: usize = 60;
 
 /// Returns the names in alphabetical order, because their order in the answer has no meaning.
 fn names(list: &Value) -> Vec<&str> {
@@ -83,10 +83,14 @@ fn names(list: &Value) -> Vec<&str> {
     names
 }
 
-/// Returns the path of a large public data set, in a full run on a machine that has it. Other runs use a sample.
+/// Returns the path of a large public data set. Without it, reports a skip, and the caller uses a sample.
 fn public_data(name: &str) -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/data").join(name);
-    (std::env::var_os("MILLSTREAM_FULL").is_some() && path.exists()).then_some(path)
+    let path = std::env::var_os("MILLSTREAM_TEST_DATA").map(|dir| Path::new(&dir).join(name));
+    let path = path.filter(|path| path.exists());
+    if path.is_none() {
+        skip(&format!("it reads only a sample, because MILLSTREAM_TEST_DATA names no directory with {name}"));
+    }
+    path
 }
 
 fn access_log_pipeline() -> PathBuf {
@@ -185,9 +189,9 @@ fn consumer_settings(node: &Node) -> ClientConfig {
 
 /// Returns the end offset of each partition.
 fn ends(consumer: &BaseConsumer, topic: &str) -> Vec<(i32, i64)> {
-    let metadata = consumer.fetch_metadata(Some(topic), PATIENCE).expect("the node answers");
+    let metadata = consumer.fetch_metadata(Some(topic), patience()).expect("the node answers");
     let partitions = metadata.topics()[0].partitions().iter().map(|partition| partition.id());
-    let end = |partition| Ok((partition, consumer.fetch_watermarks(topic, partition, PATIENCE)?.1));
+    let end = |partition| Ok((partition, consumer.fetch_watermarks(topic, partition, patience())?.1));
     partitions.map(end).collect::<Result<_, KafkaError>>().expect("the node answers")
 }
 

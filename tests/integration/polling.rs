@@ -6,7 +6,7 @@ use rdkafka::consumer::BaseConsumer;
 use rdkafka::error::KafkaResult;
 use rdkafka::message::BorrowedMessage;
 
-use crate::node::PATIENCE;
+use crate::node::patience;
 
 /// How long one poll waits for a record.
 const POLL: Duration = Duration::from_millis(100);
@@ -16,10 +16,10 @@ pub(crate) fn poll(consumer: &BaseConsumer) -> Option<KafkaResult<BorrowedMessag
     consumer.poll(POLL)
 }
 
-/// Returns the next record or error. Fails the test if none arrives within [`PATIENCE`]. One long poll would not do: it also
+/// Returns the next record or error. Fails the test if none arrives within the [`patience`]. One long poll would not do: it also
 /// ends at other events, such as a rebalance.
 #[track_caller]
 pub(crate) fn next(consumer: &BaseConsumer) -> KafkaResult<BorrowedMessage<'_>> {
-    let polls = PATIENCE.as_millis() / POLL.as_millis();
+    let polls = patience().as_millis() / POLL.as_millis();
     (0..polls).find_map(|_| poll(consumer)).expect("the consumer gets more")
 }

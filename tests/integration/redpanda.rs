@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millstream_base::testing::patience;
 use millstream_record::{BatchBuilder, Compression, Header, RecordBatch, RecordIter, decompress};
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
@@ -30,8 +31,6 @@ const MAPPER: &str = test_plugins::REDPANDA_MAPPER;
 const HOSTILE: &str = test_plugins::REDPANDA_HOSTILE;
 /// A component that does the same, built with this project's SDK.
 const OUR_IDENTITY: &str = test_plugins::IDENTITY;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A cluster in memory with the topics `in`, `out`, `other` and `dead`, each with one partition, and its runtime.
 struct Fixture {
@@ -111,7 +110,7 @@ impl Fixture {
         let reached = |cluster: &MemoryCluster| {
             cluster.committed("test.stage", "in", 0).is_some_and(|offset| offset.next_offset >= next_offset)
         };
-        let waited = tokio::time::timeout(DEADLINE, self.cluster.until(reached)).await;
+        let waited = tokio::time::timeout(patience(), self.cluster.until(reached)).await;
         assert!(waited.is_ok(), "{:?}", self.runtime.status());
     }
 
@@ -124,7 +123,7 @@ impl Fixture {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(DEADLINE, failed).await.expect("the stage fails in time")
+        tokio::time::timeout(patience(), failed).await.expect("the stage fails in time")
     }
 
     fn read(&self, topic: &str) -> Vec<Seen> {

@@ -10,7 +10,7 @@ use millstream_wire::delete_records_request::{
 use serde_json::{Value, json};
 
 use crate::admin_topics::{Http, cli, column};
-use crate::node::{Node, run_to_end, until};
+use crate::node::{Node, run_to_end, until, until_equal};
 use crate::startup::admin_access::{User, secured};
 use crate::wire_client::WireClient;
 
@@ -60,7 +60,7 @@ fn values(http: &Http<'_>, topic: &str) -> Vec<String> {
 #[track_caller]
 fn await_waiting(http: &Http<'_>, letters: u64) {
     let summary = || http.get("/v1/dead-letters/dead");
-    assert!(until(|| summary()["waiting"] == letters), "{}", summary());
+    assert!(until_equal(|| summary()["waiting"].clone(), letters), "{}", summary());
 }
 
 fn replay(http: &Http<'_>) -> Value {
@@ -198,7 +198,7 @@ fn a_team_replays_its_letters_of_a_stage_with_by() {
     await_waiting(&admin, 1);
     apply(&operator, "shop", "from: shop.in, by: id", passing);
     assert_eq!(cli(&node, &["dlq", "replay", "dead"])["to"], json!({"__by.shop.p.s": 1}));
-    assert!(until(|| values(&admin, "shop.out").len() == 1));
+    assert!(until_equal(|| values(&admin, "shop.out").len(), 1));
 
     // Now only the team writes letters, so they need no verification.
     operator.succeeds("acl remove --allow-principal User:alice");
@@ -209,7 +209,7 @@ fn a_team_replays_its_letters_of_a_stage_with_by() {
     }
     apply(&operator, "shop", "from: [shop.in, payments], by: id", passing);
     assert_eq!(cli(&node, &["dlq", "replay", "dead"])["to"], json!({"__by.shop.p.s": 3}));
-    assert!(until(|| values(&admin, "shop.out").len() == 4));
+    assert!(until_equal(|| values(&admin, "shop.out").len(), 4));
     let passed: Vec<String> = values(&admin, "shop.out").iter().map(|text| text.replace('"', "")).collect();
     assert_eq!(passed[1..], ["payments a 1", "shop.in a 2", "payments a 3"]);
     assert_eq!(values(&admin, "payments").len(), 2);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millstream_base::testing::patience;
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
 use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
@@ -30,7 +31,6 @@ use millstream_runtime::stage::{
 use prometheus_client::registry::Registry;
 
 const RUNNER: &str = test_plugins::RUNNER;
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A cluster in memory with the topics `in` (two partitions), `other`, `out` and `dead` (one each), and its runtime.
 struct Fixture {
@@ -124,7 +124,7 @@ impl Fixture {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        let waited = tokio::time::timeout(DEADLINE, held).await;
+        let waited = tokio::time::timeout(patience(), held).await;
         assert!(waited.is_ok(), "{what}: {:?}, out {:?}", self.status(), self.values("out"));
     }
 
@@ -339,14 +339,14 @@ async fn a_long_poll_ends_when_the_plugin_must_stop() {
     fixture.append("in", 0, &["a"]);
     fixture.until_committed(0, 1).await;
     // By now, the plugin polls again, or is about to.
-    let swapped = tokio::time::timeout(DEADLINE, fixture.apply(fixture.sink("copy", OnError::Stop))).await;
+    let swapped = tokio::time::timeout(patience(), fixture.apply(fixture.sink("copy", OnError::Stop))).await;
     assert_eq!(swapped.expect("nobody waits for the poll").swapped, ["sink"]);
     fixture.append("in", 0, &["b"]);
     fixture.until_committed(0, 2).await;
     fixture.apply(fixture.sink("long-poll", OnError::Stop)).await;
     fixture.append("in", 0, &["c"]);
     fixture.until_committed(0, 3).await;
-    tokio::time::timeout(DEADLINE, fixture.runtime.shutdown()).await.expect("nobody waits for the poll");
+    tokio::time::timeout(patience(), fixture.runtime.shutdown()).await.expect("nobody waits for the poll");
     assert_eq!(fixture.runtime.run_states()[0], StageState::Stopped);
 }
 
@@ -361,7 +361,7 @@ async fn a_stop_does_not_wait_for_a_commit_that_hangs() {
     fixture.cluster.hold_commits();
     fixture.append("in", 0, &["b"]);
     fixture.until("a commit hangs", |fixture| fixture.cluster.held() > 0).await;
-    tokio::time::timeout(DEADLINE, fixture.runtime.shutdown()).await.expect("nobody waits for the commit");
+    tokio::time::timeout(patience(), fixture.runtime.shutdown()).await.expect("nobody waits for the commit");
     assert_eq!((fixture.committed(0), fixture.values("out")), (Some(1), vec!["a".to_owned()]));
 }
 

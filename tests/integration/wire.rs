@@ -20,7 +20,7 @@ use millstream_wire::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use millstream_wire::produce_request::ProduceRequest;
 use millstream_wire::{ApiKey, ErrorCode, Message, Reader};
 
-use crate::node::{Node, PATIENCE, Settings};
+use crate::node::{Node, Settings, patience};
 use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, TIMESTAMP, WireClient, batch_of, produce_request};
 use samples::every_api_in_every_version;
 
@@ -161,7 +161,7 @@ fn a_waiting_fetch_is_answered_as_soon_as_there_is_a_record() {
     assert!(matches!(early.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{early}");
     let batch = batch_of(b"at last");
     assert_eq!(producer.produce("awaited", batch.clone()).error_code, ErrorCode::NONE);
-    consumer.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    consumer.stream.set_read_timeout(Some(patience())).unwrap();
     let response = consumer.receive::<FetchRequest<'_>>(fetch, FETCH_BY_NAME);
     let partition = &response.responses[0].partitions[0];
     assert_eq!((partition.error_code, partition.high_watermark), (ErrorCode::NONE, 1));

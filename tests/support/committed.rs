@@ -10,7 +10,7 @@ use rdkafka::message::Message as _;
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use super::node::{PATIENCE, until};
+use super::node::{patience, until, until_observed};
 
 /// How long a poll waits for a record.
 const POLL: Duration = Duration::from_millis(10);
@@ -66,12 +66,13 @@ impl Reader {
     /// Returns the records up to the last stable offset of each partition.
     pub(crate) fn read_to_the_end(mut self) -> Vec<Record> {
         let mut records = Vec::new();
-        let is_complete = until(|| {
+        let read = || {
             while let Some(record) = self.poll() {
                 records.push(record);
             }
-            self.unfinished.is_empty()
-        });
+            (records.len(), self.unfinished.len())
+        };
+        let is_complete = until_observed(read, |(_, unfinished)| *unfinished == 0);
         assert!(is_complete, "partitions {:?} can't be read to their end", self.unfinished);
         records
     }
@@ -83,7 +84,7 @@ pub(crate) fn wait_until_stable(client: &ClientConfig, topic: &str, partitions: 
     let [committed, all] = ["read_committed", "read_uncommitted"].map(|level| consumer(client, level));
     let end = |consumer: &BaseConsumer, partition| {
         // The query fails while the partition's leader moves.
-        consumer.fetch_watermarks(topic, partition, PATIENCE).ok().map(|(_, end)| end)
+        consumer.fetch_watermarks(topic, partition, patience()).ok().map(|(_, end)| end)
     };
     until(|| {
         (0..partitions).all(|partition| {

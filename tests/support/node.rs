@@ -8,15 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
 
+pub(crate) use millstream_base::testing::{patience, until, until_at_least, until_equal, until_observed};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-/// How long a node may take to start or to stop. A debug build on a busy machine needs time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(10);
 const ANY_PORT: &str = "127.0.0.1:0";
 const DATA: &str = "data";
 const STDERR: &str = "stderr.log";
@@ -206,10 +203,10 @@ impl Node {
         self.home.path().join(DATA)
     }
 
-    /// Opens a socket to the Kafka listener. Its reads time out after [`PATIENCE`].
+    /// Opens a socket to the Kafka listener. Its reads time out after the [`patience`].
     pub(crate) fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.kafka).expect("the node accepts connections");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
+        stream.set_read_timeout(Some(patience())).expect("a timeout can be set");
         stream.set_nodelay(true).expect("the socket is open");
         stream
     }
@@ -306,7 +303,7 @@ pub(crate) struct Ended {
     pub(crate) stderr: String,
 }
 
-/// Runs a command. Fails the test if it does not end within [`PATIENCE`].
+/// Runs a command. Fails the test if it does not end within the [`patience`].
 pub(crate) fn run_to_end(command: &mut Command) -> Ended {
     let mut stdout = tempfile::tempfile().expect("a temporary file");
     let mut stderr = tempfile::tempfile().expect("a temporary file");
@@ -327,7 +324,7 @@ fn whole(file: &mut File) -> String {
     text
 }
 
-/// Waits until a child has ended; none if that takes longer than [`PATIENCE`].
+/// Waits until a child has ended; none if that takes longer than the [`patience`].
 pub(crate) fn wait(child: &mut Child) -> Option<ExitStatus> {
     let mut status = None;
     until(|| {
@@ -335,18 +332,6 @@ pub(crate) fn wait(child: &mut Child) -> Option<ExitStatus> {
         status.is_some()
     });
     status
-}
-
-/// Polls `condition` until it holds. Returns false if it does not hold within [`PATIENCE`].
-pub(crate) fn until(mut condition: impl FnMut() -> bool) -> bool {
-    let polls = PATIENCE.as_millis() / POLL.as_millis();
-    for _ in 0..polls {
-        if condition() {
-            return true;
-        }
-        thread::sleep(POLL);
-    }
-    condition()
 }
 
 /// Returns the number of HTTP connections that have got the status 503 so far. Does not wait.
@@ -368,7 +353,7 @@ pub(crate) fn ready_line(stdout: ChildStdout) -> Option<String> {
             let _ = sender.send(line);
         }
     });
-    receiver.recv_timeout(PATIENCE).ok()
+    receiver.recv_timeout(patience()).ok()
 }
 
 fn addresses(line: &str) -> Option<(SocketAddr, SocketAddr)> {

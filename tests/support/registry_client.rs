@@ -1,13 +1,10 @@
 //! A client of the schema registry's HTTP API.
 
-use std::time::Duration;
-
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use millstream_base::testing::patience;
 use serde_json::{Value, json};
 
-/// Longer than the registry takes for any answer.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 #[derive(Clone)]
@@ -29,7 +26,7 @@ impl RegistryClient {
         if let Some(login) = &self.login {
             request = request.header("authorization", format!("Basic {}", BASE64_STANDARD.encode(login)));
         }
-        let agent = crate::http_client::agent(Some(ANSWER_TIME_MAX));
+        let agent = crate::http_client::agent(Some(patience()));
         let sent = match body {
             Value::Null => agent.run(request.body(()).expect("a valid request")),
             _ => agent.run(

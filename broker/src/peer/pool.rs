@@ -82,6 +82,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use futures_util::future::{BoxFuture, join_all};
+    use millstream_base::testing::patience;
     use tokio::net::TcpListener;
     use tokio::sync::Barrier;
     use tokio_util::sync::CancellationToken;
@@ -91,8 +92,6 @@ mod tests {
     use crate::codec;
     use crate::ids::ClusterId;
     use crate::peer::{Answer, BoxedStream, Member, Service, TcpAcceptor, TcpConnector, Welcome, listen};
-
-    const TIME_MAX: Duration = Duration::from_secs(30);
 
     /// Counts its connections.
     #[derive(Default)]
@@ -140,7 +139,7 @@ mod tests {
             // The connections of the first burst reach another broker than the address stands for.
             for is_stranger in [true, false, false] {
                 let calls = (0..IDLE_MAX)
-                    .map(|_| pool.call(&address, &hello, &hello, TIME_MAX, move |_| is_stranger));
+                    .map(|_| pool.call(&address, &hello, &hello, patience(), move |_| is_stranger));
                 assert!(join_all(calls).await.iter().all(Result::is_ok));
             }
             stop.cancel();

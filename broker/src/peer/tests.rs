@@ -6,10 +6,10 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use millstream_base::testing::patience;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWrite};
@@ -36,7 +36,6 @@ use crate::security::{
     publish_authority,
 };
 
-const TIME_MAX: Duration = Duration::from_secs(30);
 const TLS: (&str, &str) = ("listener.security.protocol.map", "INTER_BROKER:SSL");
 const MIGRATION: (&str, &str) = ("inter.broker.ssl.migration.enable", "true");
 
@@ -82,7 +81,7 @@ async fn mirror(stream: BoxedStream) {
 async fn write(writer: &mut (impl AsyncWrite + Unpin), chunks: Vec<Bytes>) {
     let mut gathered = Gathered::default();
     gathered.extend(chunks);
-    gathered.write_to(writer, &StallLimits { idle_max: TIME_MAX, budgets: [None; 2] }).await.unwrap();
+    gathered.write_to(writer, &StallLimits { idle_max: patience(), budgets: [None; 2] }).await.unwrap();
 }
 
 /// A broker that consists of its metadata and its inter-broker listener.
@@ -223,7 +222,7 @@ async fn records_pass_a_connection_with_tls_in_both_directions() {
     let expected = chunks.concat();
     let mut received = vec![0; expected.len()];
     let exchange = async { tokio::join!(write(&mut writer, chunks), reader.read_exact(&mut received)) };
-    let ((), read) = timeout(TIME_MAX, exchange).await.expect("no byte is held back");
+    let ((), read) = timeout(patience(), exchange).await.expect("no byte is held back");
     read.unwrap();
     assert!(received == expected);
     drop((reader, writer));

@@ -36,6 +36,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millstream_base::testing::tasks::{eventually, in_time};
 use millstream_record::{BatchBuilder, Compression, Record, RecordBatch, RecordIter};
 use millstream_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use millstream_wire::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -68,8 +69,6 @@ const PRODUCE: i16 = 12;
 const FETCH: i16 = 12;
 const ACKS_ALL: i16 = -1;
 const TIMESTAMP: i64 = 1_700_000_000_000;
-/// Longest time that several brokers need to agree: elections take seconds.
-const TIME_MAX: Duration = Duration::from_secs(30);
 const ONE: BrokerId = BrokerId(1);
 const TWO: BrokerId = BrokerId(2);
 const THREE: BrokerId = BrokerId(3);
@@ -160,7 +159,7 @@ impl Node {
                 watch.changed().await.expect("the broker runs");
             }
         };
-        tokio::time::timeout(TIME_MAX, held).await.expect("the condition holds in time");
+        in_time(held).await;
     }
 
     /// Waits until this node serves partition 0 as its leader. Its image shows the leader a moment before.
@@ -170,7 +169,7 @@ impl Node {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(TIME_MAX, leads).await.expect("it leads in time");
+        in_time(leads).await;
     }
 
     async fn call<R: Request<'static>>(&self, request: &R, version: i16) -> Answer<R> {

@@ -10,3 +10,4 @@ pub mod durable_dir;
 pub mod gather;
 pub mod ids;
 pub mod own_problems;
+pub mod testing;

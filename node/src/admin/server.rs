@@ -239,8 +239,8 @@ mod tests {
 
     use super::*;
 
-    /// Less than the time after which idle connections end by themselves.
-    const PATIENCE: Duration = Duration::from_secs(5);
+    /// This deadline is the assertion. It is less than the time after which idle connections end by themselves.
+    const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
     /// Serves a listener on a free port while `work` sends requests to it.
     async fn with_listener<F: Future>(work: impl FnOnce(SocketAddr) -> F) -> F::Output {
@@ -271,7 +271,7 @@ mod tests {
     async fn is_healthy(address: SocketAddr) -> bool {
         let mut stream = open(address, "GET /healthz HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
         let mut answer = String::new();
-        let read = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut answer)).await;
+        let read = tokio::time::timeout(ANSWER_TIME_MAX, stream.read_to_string(&mut answer)).await;
         read.is_ok_and(|read| read.is_ok()) && answer.starts_with("HTTP/1.1 200") && answer.ends_with("ok\n")
     }
 

@@ -170,6 +170,7 @@ async fn fetched(port: &impl StagePort) -> FetchedPartition {
             }
         }
     };
+    // This deadline is an assertion: it is shorter than the time for which tests let a chain wait.
     tokio::time::timeout(Duration::from_secs(20), found).await.expect("records come in time")
 }
 

@@ -5,6 +5,7 @@ use std::fs;
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plugins::{DeployRequest, RollbackRequest};
+use millstream_base::testing::tasks::until;
 use millstream_broker::ids::PartitionIndex;
 use millstream_broker::metadata::{Command, PartitionChange};
 use millstream_pipelines::PipelineError;
@@ -12,7 +13,7 @@ use millstream_pipelines::testing::{Basis, PAUSES, PIPELINE};
 use millstream_runtime::runner::POSITIONS_TOPIC;
 use serde_json::json;
 
-use super::test_node::{STAGE, TOPICS, TestNode, until};
+use super::test_node::{STAGE, TOPICS, TestNode};
 
 /// Symptom: after a deployment and its rollback through one broker, others kept running the version that had been
 /// rolled back. A pipeline also kept running that was deleted just after it was applied. Cause: when the first

@@ -3,9 +3,10 @@
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
 use millstream_api::stage::StageState;
+use millstream_base::testing::tasks::{in_time, until};
 use millstream_pipelines::testing::PAUSES;
 
-use super::test_node::{PATIENCE, STAGE, TOPICS, TestNode, until};
+use super::test_node::{STAGE, TOPICS, TestNode};
 
 /// A pause applies to all brokers, and lasts until the stage is resumed or the pipeline is deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,7 +58,7 @@ async fn a_stage_is_paused_at_once() {
     node.until_applying().await;
     let pausing = node.internals.lock_pauses().await;
     let pause = async {
-        tokio::time::timeout(PATIENCE, node.pause("p", Some("s"), true)).await.unwrap().unwrap();
+        in_time(node.pause("p", Some("s"), true)).await.unwrap();
         node.queries.stages()[0].state.clone()
     };
     let same_change = async {

@@ -5,9 +5,10 @@ use std::fs;
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plugins::plugin_hash;
+use millstream_base::testing::tasks::until;
 use millstream_pipelines::testing::{PIPELINE, PluginStore};
 
-use super::test_node::{FILE, FILTER, STAGE, TOPICS, TestNode, until};
+use super::test_node::{FILE, FILTER, STAGE, TOPICS, TestNode};
 
 /// Symptom: a broker with a damaged copy of a plugin never ran it, though others had it and it was uploaded again.
 /// Also, the disks of brokers without uploads filled with old plugins. Cause: an existing file counted as undamaged,

@@ -6,12 +6,13 @@ use std::time::Duration;
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
 use millstream_api::stage::StageState;
+use millstream_base::testing::tasks::in_time;
 use millstream_broker::metadata::Command;
 use millstream_client::{ClientPort, PortConfig};
 use millstream_pipelines::testing::PAUSES;
 use millstream_runtime::stage::StagePort as _;
 
-use super::test_node::{PATIENCE, STAGE, TOPICS, TestNode, stage_with_state};
+use super::test_node::{STAGE, TOPICS, TestNode, stage_with_state};
 
 /// Symptom: a source continued at its old position after a reset. Cause: its broker had not applied the pause yet, and
 /// saved that position after the reset. Fix: the reset waits until all brokers have paused the source.
@@ -67,7 +68,7 @@ async fn a_reset_skips_missing_topics_and_its_error_names_the_stages_already_res
     let config = PortConfig::new("test", "p.c", vec!["in".into()]);
     let outsider = ClientPort::open(node.connector.clone(), config, &node.tasks);
     let joined = async { while outsider.poll(Duration::from_secs(1)).await.unwrap().assigned.is_empty() {} };
-    tokio::time::timeout(PATIENCE, joined).await.unwrap();
+    in_time(joined).await;
     let refused = node.reset("p", None, &to_beginning, Box::new(|| Ok(()))).await.unwrap_err().to_string();
     assert!(refused.starts_with("group \"p.c\" has active members"), "{refused}");
     assert!(refused.ends_with("; already reset: a, b"), "{refused}");

@@ -6,6 +6,8 @@ use std::time::Duration;
 use millstream_api::pipelines::{ResetOutcome, ResetRequest};
 use millstream_api::position::Position;
 use millstream_api::stage::StageState;
+use millstream_base::testing::patience;
+use millstream_base::testing::tasks::until;
 use millstream_client::{ClientPort, Cluster, PortConfig, TIMESTAMP_EARLIEST, each_keyed_record, offsets_at};
 use millstream_pipelines::group_client;
 use millstream_pipelines::testing::PIPELINE;
@@ -15,7 +17,7 @@ use millstream_runtime::stage::{Commit, OutputBatch, StagePort as _, TopicPartit
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::test_node::{PATIENCE, TOPICS, TestNode, until};
+use super::test_node::{TOPICS, TestNode};
 
 const RECORDS: u32 = 3000;
 const SHUFFLE: &str = "__by.p.s";
@@ -65,7 +67,7 @@ async fn until_summed_from(node: &TestNode, first: u32) {
         if is_read && last["total"] == expected {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "the total of {last} is not {expected}");
+        assert!(began.elapsed() < patience(), "the total of {last} is not {expected}");
         sleep(Duration::from_millis(20)).await;
     }
 }

@@ -2,10 +2,11 @@
 
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
+use millstream_base::testing::tasks::until;
 use millstream_broker::metadata::{Command, ConfigResource};
 use millstream_runtime::stage::StageSpec;
 
-use super::test_node::{STAGE, TOPICS, TestNode, stage_with_state, until};
+use super::test_node::{STAGE, TOPICS, TestNode, stage_with_state};
 
 /// Symptom: a topic could not be deleted, because it had a view that no pipeline defined. Cause: a broker had died,
 /// or lost its controller, after it wrote only one of view and document. Fix: views follow the documents.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
 
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plugins::plugin_hash;
+use millstream_base::testing::tasks::until;
 use millstream_broker::config::BrokerConfig;
 use millstream_broker::run::RunningBroker;
 use millstream_client::{ClientPort, Connector, PortConfig};
@@ -27,8 +27,6 @@ use crate::broker_backend::snapshot_of;
 use crate::ports::NodeConnector;
 use crate::{AdminParts, Node};
 
-/// Long enough for a debug build on a busy machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const FILTER: &str = test_plugins::FILTER;
 pub(super) const FILE: &str = "f.wasm";
 pub(super) const TOPICS: &str = "topics: {in: {partitions: 1}, out: {partitions: 1}}";
@@ -166,15 +164,6 @@ impl TestNode {
         let metadata = self.broker.metadata();
         metadata.put_document(PIPELINE, "p", document.to_bytes(), Some(read)).await.unwrap()
     }
-}
-
-pub(super) async fn until(condition: impl Fn() -> bool) {
-    let held = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, held).await.expect("the condition holds in time");
 }
 
 pub(super) fn stage_with_state(pipeline: &str, name: &str, from: &[&str]) -> StageSpec {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millstream_base::testing::tasks::until;
 use millstream_record::{BatchBuilder, Compression, RecordBatch};
 use prometheus_client::registry::Registry;
 
@@ -427,9 +428,7 @@ async fn a_throttled_plugin_times_out() {
     let usage = || fixture.runtime.status()[0].plugins[0].usage.clone();
     // This request may time out, but the plugin completes the call.
     let _ = fixture.map(&["a"]).await;
-    while usage().calls == 0 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until(|| usage().calls > 0).await;
     for _ in 0..2 {
         let late = fixture.map(&["b"]).await.unwrap_err();
         assert_eq!(late, InlineError::Late { budget: spec.budget });

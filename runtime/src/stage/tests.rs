@@ -11,6 +11,7 @@ mod usage;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millstream_base::testing::tasks::{in_time, until};
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
 use prometheus_client::registry::Registry;
 
@@ -118,19 +119,7 @@ impl Fixture {
                 .committed("test.stage", "in", partition)
                 .is_some_and(|offset| offset.next_offset >= next_offset)
         };
-        tokio::time::timeout(DEADLINE, self.cluster.until(reached))
-            .await
-            .expect("the stage gets there in time");
-    }
-
-    /// Waits for a condition that can become true without a change of the cluster.
-    async fn until(&self, condition: impl Fn() -> bool) {
-        let held = async {
-            while !condition() {
-                tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(DEADLINE, held).await.expect("it comes to that in time");
+        in_time(self.cluster.until(reached)).await;
     }
 
     async fn until_failed(&self) -> StageFailure {
@@ -142,11 +131,9 @@ impl Fixture {
                 tokio::time::sleep(std::time::Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(DEADLINE, failed).await.expect("the stage fails in time")
+        in_time(failed).await
     }
 }
-
-const DEADLINE: std::time::Duration = std::time::Duration::from_secs(20);
 
 /// Returns a batch of records with the key `k<value>`.
 fn batch(values: &[&str], compression: Compression) -> Bytes {
@@ -356,7 +343,8 @@ async fn a_busy_stage_commits_regularly_and_stops_after_its_batch() {
     stage.plugins[0].limits = PluginLimits { call_timeout_ms: 10_000, ..PluginLimits::default() };
     fixture.apply(vec![stage]).await;
     fixture.until_committed(0, 1).await;
-    // Shorter than the wait after which a stage is terminated and loses its uncommitted work.
+    // This deadline is the assertion. It is shorter than the wait after which a stage is terminated and
+    // loses its uncommitted work.
     let short = std::time::Duration::from_secs(4);
     tokio::time::timeout(short, fixture.runtime.shutdown()).await.expect("the stage stops soon");
     let committed = fixture.cluster.committed("test.stage", "in", 0).unwrap().next_offset;
@@ -391,7 +379,7 @@ async fn a_stage_whose_topic_is_gone_waits_for_it() {
     fixture.cluster.delete_topic("in");
     clock.advance(std::time::Duration::from_secs(11));
     let gone = StageState::Waiting { reason: "unavailable: topic \"in\" does not exist".to_owned() };
-    fixture.until(|| fixture.runtime.run_states()[0] == gone).await;
+    until(|| fixture.runtime.run_states()[0] == gone).await;
     fixture.cluster.create_topic("in", 2);
     fixture.append(0, &["a", "b"]);
     fixture.until_committed(0, 2).await;
@@ -415,16 +403,15 @@ async fn a_stage_without_room_for_its_instance_waits() {
         fixture.runtime.run_states().remove(at.unwrap())
     };
     fixture.apply(vec![named("first")]).await;
-    fixture.until(|| state("first") == StageState::Running).await;
+    until(|| state("first") == StageState::Running).await;
     let first = |cluster: &MemoryCluster| cluster.committed("first", "in", 0).is_some();
-    tokio::time::timeout(DEADLINE, fixture.cluster.until(first)).await.unwrap();
+    in_time(fixture.cluster.until(first)).await;
     fixture.apply(vec![named("first"), named("second")]).await;
-    fixture
-        .until(|| matches!(state("second"), StageState::Waiting { reason } if reason.contains("no room for another instance")))
+    until(|| matches!(state("second"), StageState::Waiting { reason } if reason.contains("no room for another instance")))
         .await;
     fixture.apply(vec![named("second")]).await;
     let second = |cluster: &MemoryCluster| cluster.committed("second", "in", 0).is_some();
-    tokio::time::timeout(DEADLINE, fixture.cluster.until(second)).await.unwrap();
+    in_time(fixture.cluster.until(second)).await;
     fixture.runtime.shutdown().await;
 }
 

@@ -15,7 +15,7 @@ use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 
 use super::super::cluster::Cluster;
 use super::super::network::on_a_network;
-use super::super::node::{PATIENCE, until};
+use super::super::node::{patience, until};
 use super::super::pipelines::answer;
 use super::super::{BROKERS, rounds};
 use super::{INPUT, OUTPUT, PARTITIONS, Progress, SetOnDrop, check, client, copy_during, number_in};
@@ -113,7 +113,7 @@ impl Copier {
         let producer: ThreadedProducer<DefaultProducerContext> =
             of_producer.create().expect("valid settings");
         // This aborts the transaction that the clients before have left open.
-        producer.init_transactions(PATIENCE)?;
+        producer.init_transactions(patience())?;
         let mut of_consumer = config.clone();
         of_consumer
             .set("group.id", GROUP)
@@ -139,11 +139,11 @@ impl Copier {
             }
             self.producer.begin_transaction()?;
             let offsets = self.produce(records)?;
-            self.producer.send_offsets_to_transaction(&offsets, membership, PATIENCE)?;
+            self.producer.send_offsets_to_transaction(&offsets, membership, patience())?;
             if must_leave.load(Ordering::Relaxed) {
-                return self.producer.flush(PATIENCE);
+                return self.producer.flush(patience());
             }
-            self.producer.commit_transaction(PATIENCE)?;
+            self.producer.commit_transaction(patience())?;
             consumed.records.clear();
         }
         Ok(())

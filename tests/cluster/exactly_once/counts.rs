@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::super::cluster::Cluster;
 use super::super::committed::{Reader, Record};
 use super::super::network::on_a_network;
-use super::super::node::{PATIENCE, until};
+use super::super::node::{patience, until_at_least, until_observed};
 use super::super::pipelines::{answer, apply_everywhere};
 use super::super::{BROKERS, dice, rounds};
 use super::{INPUT, PARTITIONS, Progress, SetOnDrop, check, client, copy_during};
@@ -91,7 +91,7 @@ fn set_traps(config: &ClientConfig, is_over: &AtomicBool) -> usize {
         sent += 1;
         thread::sleep(TRAP_INTERVAL);
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     sent
 }
 
@@ -159,10 +159,10 @@ fn a_stage_counts_exactly_whatever_dies() {
             (copies, traps.join().expect("everything is acknowledged"))
         });
         let expected = counts(copies.sent);
-        until(|| state(&cluster) == expected);
+        until_observed(|| state(&cluster), |found| *found == expected);
         assert_eq!(state(&cluster), expected);
         let dead = || Reader::start(config, "dead", 1).read_to_the_end().len();
-        until(|| dead() >= traps);
+        until_at_least(dead, traps);
         assert_eq!(dead(), traps, "each record that crashes the plugin is a dead letter, once");
         check(&mut cluster, &copies);
     });

@@ -12,13 +12,11 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use super::super::history::{Place, RecordId, Seen};
 use super::super::journal::{Journal, Phase};
-use super::super::node::{PATIENCE, until};
+use super::super::node::{patience, until};
 use super::payload::record_of;
 use super::{Connection, GROUP, PARTITIONS, TOPIC, client};
 
 const POLL: Duration = Duration::from_millis(100);
-/// Number of polls without a record after which a consumer counts as stuck.
-const STUCK_POLLS: u128 = PATIENCE.as_millis() / POLL.as_millis();
 /// Number of records between two commits.
 const COMMIT_EVERY: usize = 200;
 
@@ -63,7 +61,7 @@ fn follow(
             }
             // The error that stopped this consumer is already in the history.
             Phase::Draining(_) if is_lost => break,
-            Phase::Draining(ends) if idle_polls > STUCK_POLLS => {
+            Phase::Draining(ends) if idle_polls > stuck_polls() => {
                 return tell(format!("stuck, having read up to {next:?} of {ends:?}"));
             }
             _ => {}
@@ -127,7 +125,7 @@ fn commit(consumer: &BaseConsumer, journal: &Journal) {
     if positions.count() > 0 && consumer.commit(&positions, CommitMode::Sync).is_ok() {
         add_committed(&positions);
     }
-    if let Ok(committed) = consumer.committed_offsets(partitions(|_| Offset::Invalid), PATIENCE) {
+    if let Ok(committed) = consumer.committed_offsets(partitions(|_| Offset::Invalid), patience()) {
         add_committed(&committed);
     }
 }
@@ -139,7 +137,7 @@ pub(super) fn read_all(connection: &Connection) -> BTreeMap<Place, RecordId> {
     let (mut log, mut idle_polls) = (BTreeMap::new(), 0);
     while missing > 0 {
         idle_polls += 1;
-        assert!(idle_polls < STUCK_POLLS, "{missing} records can't be read");
+        assert!(idle_polls < stuck_polls(), "{missing} records can't be read");
         if let Some((place, record)) = poll(&consumer).expect("everything is readable") {
             idle_polls = 0;
             missing -= 1;
@@ -154,7 +152,7 @@ pub(super) fn read_all(connection: &Connection) -> BTreeMap<Place, RecordId> {
 fn high_watermark(consumer: &BaseConsumer, partition: i32) -> i64 {
     let mut watermarks = Err(KafkaError::Canceled);
     until(|| {
-        watermarks = consumer.fetch_watermarks(TOPIC, partition, PATIENCE);
+        watermarks = consumer.fetch_watermarks(TOPIC, partition, patience());
         let code = watermarks.as_ref().err().and_then(KafkaError::rdkafka_error_code);
         // A query that timed out has used up the patience by itself.
         code.is_none_or(|code| code == RDKafkaErrorCode::OperationTimedOut)
@@ -188,4 +186,9 @@ fn partitions(offset: impl Fn(i32) -> Offset) -> TopicPartitionList {
         list.add_partition_offset(TOPIC, partition, offset(partition)).expect("a valid offset");
     }
     list
+}
+
+/// Returns the number of polls without a record after which a consumer counts as stuck.
+fn stuck_polls() -> u128 {
+    patience().as_millis() / POLL.as_millis()
 }

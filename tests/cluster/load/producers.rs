@@ -9,7 +9,7 @@ use rdkafka::producer::{BaseRecord, DeliveryResult, Producer as _, ProducerConte
 
 use super::super::history::{Acknowledged, Place};
 use super::super::journal::{Journal, Phase};
-use super::super::node::PATIENCE;
+use super::super::node::patience;
 use super::payload::{payload, record_of};
 use super::{Connection, PARTITIONS, TOPIC, client};
 
@@ -58,7 +58,7 @@ fn start_all(connection: &Connection, journal: &Arc<Journal>) -> Vec<(u32, Threa
 fn flush(producers: &[(u32, ThreadedProducer<Reports>)], journal: &Journal) {
     for (producer, client) in producers {
         if journal.state().phase != Phase::Abandoned {
-            client.flush(PATIENCE).unwrap_or_else(|error| panic!("producer {producer}: {error}"));
+            client.flush(patience()).unwrap_or_else(|error| panic!("producer {producer}: {error}"));
         }
     }
 }

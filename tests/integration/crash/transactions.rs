@@ -19,7 +19,7 @@ use self::outcomes::{Outcome, Stored, Transaction, TransactionId, value_of, viol
 use super::{SEGMENT_BYTES, check_panics, check_storage, client};
 use crate::committed::{Reader, wait_until_stable};
 use crate::dice::{Dice, seed};
-use crate::node::{Node, PATIENCE, Settings, run_to_end, until};
+use crate::node::{Node, Settings, patience, run_to_end, until_at_least};
 
 /// Number of kills, unless `MILLSTREAM_CRASH_ROUNDS` sets it.
 const ROUNDS: u64 = 4;
@@ -34,7 +34,7 @@ const COMMITTED_MAX: u64 = 60;
 const KILLED_AT_ONCE_ONE_IN: u64 = 3;
 /// The coordinator aborts a transaction that is open for longer.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much longer that may take on a busy machine.
+/// How much longer that may take on a busy machine. This deadline is the assertion.
 const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Most violations that are printed. The others are only counted.
 const SHOWN_MAX: usize = 20;
@@ -130,7 +130,7 @@ fn kill_and_start(node: Node, progress: &Progress, round: u64, dice: &mut Dice) 
         _ => 1 + dice.below(COMMITTED_MAX),
     };
     let committed = progress.committed.load(Ordering::Relaxed) + more;
-    let goes_on = until(|| progress.committed.load(Ordering::Relaxed) >= committed);
+    let goes_on = until_at_least(|| progress.committed.load(Ordering::Relaxed), committed);
     assert!(
         goes_on,
         "round {round}: no transaction is committed any more; the node said:\n{}",
@@ -197,7 +197,7 @@ fn start(producer: u32, config: &ClientConfig) -> Client {
         .set("transaction.timeout.ms", TRANSACTION_TIMEOUT.as_millis().to_string())
         .set("linger.ms", "0");
     let client: Client = config.create().expect("valid settings");
-    client.init_transactions(PATIENCE).expect("the coordinator answers");
+    client.init_transactions(patience()).expect("the coordinator answers");
     client
 }
 
@@ -206,19 +206,19 @@ fn run(client: &Client, id: TransactionId, partitions: &[i32], end: End) -> (Out
     let is_written = write(client, id, partitions).is_ok();
     if is_written && end == End::Leave {
         // The transaction is open as soon as the node has some of the records, so errors don't matter.
-        let _ = client.flush(PATIENCE);
+        let _ = client.flush(patience());
         return (Outcome::Aborted, false);
     }
     let is_committing = is_written && end == End::Commit;
     if is_committing {
-        match client.commit_transaction(PATIENCE) {
+        match client.commit_transaction(patience()) {
             Ok(()) => return (Outcome::Committed, true),
             // The transaction can only be aborted now.
             Err(KafkaError::Transaction(error)) if error.txn_requires_abort() => {}
             Err(_) => return (Outcome::Unknown, false),
         }
     }
-    match client.abort_transaction(PATIENCE) {
+    match client.abort_transaction(patience()) {
         Ok(()) => (Outcome::Aborted, true),
         Err(_) if is_committing => (Outcome::Unknown, false),
         // Nobody has asked to commit it.

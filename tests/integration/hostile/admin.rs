@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{Node, TOPIC, WireClient, assert_unharmed, batch_of, start, start_with};
-use crate::node::{PATIENCE, count_unavailable, until};
+use crate::node::{count_unavailable, patience, until};
 
 const HOSTILE: &str = test_plugins::HOSTILE;
 
 /// Sends a request. If the body is incomplete and the node does not read it, sending stops after two seconds.
 pub(super) fn send(node: &Node, method: &str, path: &str, content_length: usize, body: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(node.admin()).expect("the node accepts connections");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
-    let patience = if body.len() < content_length { Duration::from_secs(2) } else { PATIENCE };
-    stream.set_write_timeout(Some(patience)).expect("a timeout can be set");
+    stream.set_read_timeout(Some(patience())).expect("a timeout can be set");
+    let write_time = if body.len() < content_length { Duration::from_secs(2) } else { patience() };
+    stream.set_write_timeout(Some(write_time)).expect("a timeout can be set");
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
          Content-Length: {content_length}\r\nConnection: close\r\n\r\n"
@@ -120,6 +120,7 @@ fn plugins_that_never_start_do_not_block_other_clients() {
     let endless = pipeline_with(&sha256, "{never_start: true}", "{init_timeout_ms: 30000}");
     let checks: Vec<_> = (0..40).map(|_| send_check(&node, &endless)).collect();
     let mut client = WireClient::new(node.connect());
+    // This deadline is the assertion: it ends before the time of the plugins.
     client.stream.set_read_timeout(Some(Duration::from_secs(25))).expect("a timeout can be set");
     for value in 0..10_u8 {
         assert_eq!(client.produce(TOPIC, batch_of(&[value])).base_offset, i64::from(value));

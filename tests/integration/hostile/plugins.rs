@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::admin::{answer, call, pipeline_with, send_check, upload};
 use super::{Node, TOPIC, WireClient, assert_unharmed_within, batch_of, start};
-use crate::node::until;
+use crate::node::{until, until_equal};
 
 const HOSTILE: &str = test_plugins::HOSTILE;
 const MIB: u64 = 1 << 20;
@@ -199,7 +199,11 @@ fn serve(node: &Node, client: &mut WireClient, served: &mut i64) {
         *served += 1;
     }
     let expected = *served;
-    assert!(until(|| stage(node, "good")["records_out"] == expected), "{:#}", stage(node, "good"));
+    assert!(
+        until_equal(|| stage(node, "good")["records_out"].clone(), expected),
+        "{:#}",
+        stage(node, "good")
+    );
 }
 
 #[test]

@@ -14,12 +14,10 @@ struct Log {
     by_status: &'static [(u64, usize)],
 }
 
-/// Reads the public log that the benchmarks use, in a full run, or else the example's sample of it.
+/// Reads the public log that the benchmarks use, or else the example's sample of it.
 fn log() -> Log {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let public = std::env::var_os("MILLSTREAM_ACCESS_LOG")
-        .map(PathBuf::from)
-        .or_else(|| public_data("apache_access.log"));
+    let public = public_data("apache_access.log");
     let (path, parsed, rejected, by_status): (_, _, _, &[_]) = if let Some(public) = public {
         (public, 10_000, 0, &[(403, 2), (404, 213), (416, 2), (500, 3)])
     } else {
@@ -86,7 +84,7 @@ fn clean_run(log: &Log) -> Outcome {
     );
     let producer = producer(&node.bootstrap());
     send(&producer, &log.lines);
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     wait_until_done(&node, log);
     let outcome = Outcome::read(&node);
     assert_eq!(total(&outcome.parsed), log.parsed);
@@ -110,12 +108,14 @@ fn total(counted: &Counted) -> usize {
 /// Waits until the first two stages have read all their input.
 fn wait_until_done(node: &Node, log: &Log) {
     let lines = log.lines.len();
-    let done = until(|| {
+    let errors: usize = log.by_status.iter().map(|(_, count)| count).sum();
+    let counts = || {
         let status = status(node);
         let read = |stage: &str| stage_of(&status, stage)["records_in"].as_u64().unwrap_or_default() as usize;
-        let errors: usize = log.by_status.iter().map(|(_, count)| count).sum();
-        read("parse") >= lines && read("errors") >= log.parsed && stored(node, "access-log.errors") >= errors
-    });
+        [read("parse"), read("errors"), stored(node, "access-log.errors")]
+    };
+    let done =
+        until_observed(counts, |found| found[0] >= lines && found[1] >= log.parsed && found[2] >= errors);
     assert!(done, "{:#}\n{}", status(node), node.stderr());
 }
 
@@ -133,14 +133,14 @@ fn killed_run(log: &Log, expected: &Outcome) {
         let before = stored(&node, "access-log.parsed");
         send(&producer, lines);
         let more = usize::try_from(dice.below(lines.len() as u64 / 2)).expect("a small number");
-        let grown = until(|| stored(&node, "access-log.parsed") >= before + more);
+        let grown = until_at_least(|| stored(&node, "access-log.parsed"), before + more);
         assert!(grown, "the pipeline stands still: {:#}\n{}", status(&node), node.stderr());
         node = node.kill().start();
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     assert_eq!(stored(&node, "access-log"), log.lines.len(), "the producer is idempotent");
-    until(|| stored(&node, "access-log.parsed") >= log.parsed);
-    let complete = (0..READS_MAX).any(|_| Outcome::read(&node) == *expected);
+    until_at_least(|| stored(&node, "access-log.parsed"), log.parsed);
+    let complete = until(|| Outcome::read(&node) == *expected);
     let found = Outcome::read(&node);
     assert!(complete, "{} parsed: {:#}\n{}", total(&found.parsed), status(&node), node.stderr());
     println!("{KILLS} kills: {} lines, {} parsed", log.lines.len(), total(&found.parsed));

@@ -29,7 +29,7 @@ fn sell(node: &Node, seconds: impl IntoIterator<Item = i64>) {
             .map_err(|(error, _)| error)
             .expect("there is room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Waits for these windows, each as `START-END COUNT SUM` with times in seconds.
@@ -41,7 +41,7 @@ fn check(node: &Node, expected: &[&str]) {
         format!("{}-{} {} {}", second("start"), second("end"), window["n"], window["sum"])
     };
     let windows = || read(node, "out").into_iter().map(window).collect::<Vec<_>>();
-    until(|| windows().len() >= expected.len());
+    until_at_least(|| windows().len(), expected.len());
     assert_eq!(windows(), expected, "{:#}\n{}", status(node), node.stderr());
 }
 

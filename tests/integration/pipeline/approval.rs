@@ -41,7 +41,7 @@ fn file(grants: &str) -> (TempDir, PathBuf) {
 fn passes(node: &Node, value: &str, becomes: &str) {
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", value);
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     // After a kill, the sink may first repeat the record before.
     let last = || read(node, "out").pop().unwrap_or_default();
     until(|| last().ends_with(value));
@@ -136,7 +136,7 @@ fn a_view_whose_new_version_needs_a_secret_waits_too() {
     succeed(&apply(&node, &file));
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", r#"{"user":"eve"}"#);
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     assert_eq!(read(&node, "masked"), [r#"{"user":"***"}"#]);
     let unfit = plugin(&node, &["deploy", "p/f", PSEUDONYMIZE]);
     refused(&unfit, WAITS, "`millstream plugin approve p/f --version 2 --secret NAME`");

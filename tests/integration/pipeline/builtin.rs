@@ -56,7 +56,7 @@ fn a_pipeline_of_builtin_plugins_needs_no_file_and_no_signature() {
         let values = read(&node, "log.errors.public");
         values.iter().map(|value| serde_json::from_str(value).expect("JSON")).collect()
     };
-    assert!(until(|| stored(&node, "log.errors") == 1), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "log.errors"), 1), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!(masked(), [json!({"status": 500, "user": "***"})]);
 
     let deployed = admin(&node, &["plugin", "deploy", "errors/filter", "builtin:filter", "--json"]);

@@ -43,7 +43,7 @@ fn pass(node: &Node, records: usize) {
     let expected = stored(node, "out") + records;
     let producer = producer(&node.bootstrap());
     (0..records).for_each(|_| produce(&producer, "in", "x"));
-    assert!(until(|| stored(node, "out") == expected), "{:#}", status(node));
+    assert!(until_equal(|| stored(node, "out"), expected), "{:#}", status(node));
 }
 
 #[test]

@@ -22,12 +22,12 @@ fn send_slowly(node: &Node, numbers: std::ops::Range<u32>) {
         produce(&producer, if number % 10 == 0 { "b" } else { "a" }, &value(number));
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 fn assert_outputs(node: &Node, numbers: impl Iterator<Item = u32>) {
     let mut expected: Vec<_> = numbers.map(value).collect();
-    assert!(until(|| stored(node, "d") >= expected.len()), "{:#}", status(node));
+    assert!(until_at_least(|| stored(node, "d"), expected.len()), "{:#}", status(node));
     assert!(until(|| ["first", "second", "third"]
         .iter()
         .all(|name| stage_of(&status(node), name)["lag"] == 0)));
@@ -43,7 +43,7 @@ fn a_chain_writes_each_record_once_through_pauses_deploys_and_a_kill() {
     succeed(&apply(&node, &pipeline_file(CHAIN).1));
     std::thread::scope(|scope| {
         scope.spawn(|| send_slowly(&node, 0..500));
-        assert!(until(|| stored(&node, "d") >= 50));
+        assert!(until_at_least(|| stored(&node, "d"), 50));
         for command in ["pause", "resume"] {
             succeed(&admin(&node, &["pipeline", command, "p/second", "--json"]));
         }

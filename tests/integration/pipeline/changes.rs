@@ -73,7 +73,7 @@ fn sell_at(node: &Node, topic: &str, amounts: &[i32], timestamp: Option<i64>) {
         record.timestamp = timestamp;
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 fn sell(node: &Node, topic: &str, amounts: &[i32]) {
@@ -83,7 +83,7 @@ fn sell(node: &Node, topic: &str, amounts: &[i32]) {
 /// Waits for this number of results, one for each sale that was added. The last one must have the total.
 #[track_caller]
 fn check_total(node: &Node, results: usize, total: i32) {
-    assert!(until(|| stored(node, "out") >= results), "{:#}\n{}", status(node), node.stderr());
+    assert!(until_at_least(|| stored(node, "out"), results), "{:#}\n{}", status(node), node.stderr());
     let all = read(node, "out");
     let last: Value = serde_json::from_str(&all[all.len() - 1]).expect("JSON");
     assert_eq!((all.len(), last["total"].as_f64()), (results, Some(f64::from(total))), "{all:?}");
@@ -117,7 +117,7 @@ fn a_renamed_stage_keeps_its_offsets_and_its_state() {
     // A sale waits in the topic of `by`.
     pipeline(&node, &["pause", "p/c"]);
     sell(&node, "in", &[10]);
-    assert!(until(|| stored(&node, "__by.p.sum") == 9), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "__by.p.sum"), 9), "{:#}", status(&node));
     assert_eq!(change(&node, &named("d: {was: c, ")), "");
     assert_eq!(stage_of(&status(&node), "d")["state"], "paused");
 
@@ -227,10 +227,10 @@ fn a_reset_finds_producers_with_transactions_between_stages() {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", node.bootstrap()).set("transactional.id", "till");
     let till: ThreadedProducer<DefaultProducerContext> = config.create().expect("valid settings");
-    till.init_transactions(PATIENCE).expect("the node answers");
+    till.init_transactions(patience()).expect("the node answers");
     till.begin_transaction().expect("no transaction is open");
     produce(&till, "mid", r#"{"shop": "kyoto", "amount": 4}"#);
-    till.commit_transaction(PATIENCE).expect("the node answers");
+    till.commit_transaction(patience()).expect("the node answers");
     check_total(&node, 3, 7);
     pipeline(&node, &["pause", "p"]);
     let said = warnings(&pipeline(&node, &["reset", "p", "--to", "beginning"]));
@@ -294,7 +294,7 @@ fn results_with_old_timestamps_stay_for_the_retention_of_their_topic() {
     };
     pipeline(&node, &["pause", "p/sum"]);
     sell_at(&node, "in", &[1, 2, 3, 4, 5], Some(LONG_AGO_MS));
-    assert!(until(|| stored(&node, "__by.p.sum") == 5), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "__by.p.sum"), 5), "{:#}", status(&node));
     check_retention(&node);
     pipeline(&node, &["resume", "p/sum"]);
     check_total(&node, 5, 15);
@@ -324,5 +324,5 @@ fn the_status_shows_input_that_was_deleted_before_it_was_read() {
 }
 
 fn start_of(node: &Node, topic: &str, partition: i32) -> i64 {
-    consumer(node).fetch_watermarks(topic, partition, PATIENCE).expect("the node answers").0
+    consumer(node).fetch_watermarks(topic, partition, patience()).expect("the node answers").0
 }

@@ -159,12 +159,10 @@ fn this_host_passes_the_conformance_kit() {
     assert!(bench.node.stop().status.success());
 }
 
-/// Checks all cases until they pass, or until the node was checked [`READS_MAX`] times.
+/// Checks all cases until they pass, or until no more of them do.
 fn check_all(node: &Node, cases: &[&Case], check: impl Fn(&Observation<'_>, &Case) -> Result<(), String>) {
     let mut open: Vec<(&Case, String)> = cases.iter().map(|case| (*case, String::new())).collect();
-    let mut reads = 0;
-    until(|| {
-        reads += 1;
+    let check_open = || {
         let seen = Observation::new(node, &open.iter().map(|(case, _)| *case).collect::<Vec<_>>());
         open.retain_mut(|(case, problem)| match check(&seen, case) {
             Ok(()) => false,
@@ -173,8 +171,9 @@ fn check_all(node: &Node, cases: &[&Case], check: impl Fn(&Observation<'_>, &Cas
                 true
             }
         });
-        open.is_empty() || reads == READS_MAX
-    });
+        open.len()
+    };
+    until_equal(check_open, 0);
     let problem = |(case, problem): &(&Case, String)| {
         format!("{} ({}, {}): {problem}", case.name, case.component, case.id)
     };
@@ -198,7 +197,7 @@ fn produce_input(node: &Node, case: &Case) {
         message.timestamp = record.timestamp;
         message.partition = Some(0);
         producer.send(message).expect("the queue has room");
-        producer.flush(PATIENCE).expect("it is answered");
+        producer.flush(patience()).expect("it is answered");
     }
     let refused = producer.context().refused.load(std::sync::atomic::Ordering::Relaxed);
     assert_eq!(refused, case.refused_records, "{}: records that were refused", case.name);

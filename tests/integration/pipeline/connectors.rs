@@ -248,10 +248,10 @@ fn a_progress_key_outlasts_a_pause_but_not_a_reset() {
     succeed(&apply(&node, &file));
     let producer = producer(&node.bootstrap());
     ["a", "b"].into_iter().for_each(|value| produce(&producer, "in", value));
-    producer.flush(PATIENCE).expect("the node answers");
+    producer.flush(patience()).expect("the node answers");
     // Returns the offset and the key of a run, and pauses the sink.
     let run = |number: usize| {
-        until(|| stored(&node, "out") == number);
+        until_equal(|| stored(&node, "out"), number);
         succeed(&admin(&node, &["pipeline", "pause", "p", "--json"]));
         let report: Value = serde_json::from_str(&read(&node, "out")[number - 1]).expect("JSON");
         (report[0]["ok"][0]["offset"].clone(), report[1]["ok"]["key"].as_str().expect("a key").to_owned())

@@ -22,7 +22,7 @@ fn columns_are_found_by_name_in_every_partition_and_file() {
             millstream(&["produce", "-t", "in", "--file", &text(&file), "--bootstrap", &node.bootstrap()]);
         assert!(sent.status.success(), "{}", sent.stderr);
     }
-    assert!(until(|| stored(&node, "out") >= 6000), "{:#}", status(&node));
+    assert!(until_at_least(|| stored(&node, "out"), 6000), "{:#}", status(&node));
     assert_eq!(read(&node, "out"), vec![r#"{"lat":35.01,"lon":135.77}"#; 6000]);
     assert!(node.stop().status.success());
 }

@@ -67,7 +67,7 @@ fn the_errors_of_each_minute_are_exact_even_if_the_node_is_killed() {
     assert!(until(|| !counted(&node).is_empty()), "{:#}\n{}", status(&node), node.stderr());
     send(&producer, second);
     let node = node.kill().start();
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     assert!(until(|| counted(&node) == expected), "{:#}\n{}", status(&node), node.stderr());
 
     let scanned = admin(&node, &["state", "export", "access-log/per-minute/totals"]);

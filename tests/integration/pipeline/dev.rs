@@ -106,7 +106,7 @@ fn the_latest_records_of_a_topic_pass_the_plugin() {
     );
     let producer = producer(&node.bootstrap());
     (500..505).for_each(|status| produce(&producer, "live", &json!({"status": status}).to_string()));
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     let dev = Dev::start(&["--topic", "live", "-n", "2", "-b", &node.bootstrap()]);
     dev.until_shown("memory)\n        some: {\"status\":503}\n        some: {\"status\":504}");
 }

@@ -37,7 +37,7 @@ fn put(node: &Node, values: &[&str]) {
     for value in values {
         producer.send(BaseRecord::to("in").key("k").payload(*value)).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("the node takes the records");
+    producer.flush(patience()).expect("the node takes the records");
 }
 
 /// Sends numbered sales to the topics until `test` returns. Returns their number.
@@ -56,7 +56,7 @@ fn under_load(node: &Node, topics: &[&str], test: impl FnOnce() + Send) -> usize
             sent += 1;
             thread::sleep(Duration::from_millis(10));
         }
-        producer.flush(PATIENCE).expect("the node takes the records");
+        producer.flush(patience()).expect("the node takes the records");
         sent
     })
 }
@@ -94,7 +94,7 @@ fn recent_records_show_fields_and_errors_and_nothing_is_written() {
         let refused = diff(&node, &[&["builtin:jq"], &args[..]].concat());
         assert!(refused.stderr.contains(reason), "{}", refused.stderr);
     }
-    assert!(until(|| stored(&node, "out") == 4));
+    assert!(until_equal(|| stored(&node, "out"), 4));
     assert_eq!(succeed(&admin(&node, &["plugin", "versions", "p/f", "--json"]))["versions"][1], Value::Null);
 }
 
@@ -105,7 +105,7 @@ fn live_records_continue_the_open_windows_of_the_stage() {
          stages: {{s: {{from: in, time: at, idle: never, plugins: [count, f], to: out}}}}"
     ));
     put(&node, &[r#"{"shop":"a","at":1600000000000}"#; 50]);
-    assert!(until(|| stage_of(&status(&node), "s")["records_in"] == 50));
+    assert!(until_equal(|| stage_of(&status(&node), "s")["records_in"].clone(), 50));
     assert_eq!(report(&diff(&node, &["builtin:jq", "--wait", "0"]), 1)["records"], 0);
     let negated = r#"{"program": ".n *= -1"}"#;
     let count = |found: Value| {
@@ -123,7 +123,7 @@ fn live_records_continue_the_open_windows_of_the_stage() {
         assert!((51..=sent).contains(&count(report(&compared.join().unwrap(), 4))));
     });
     succeed(&admin(&node, &["pipeline", "flush", "p", "--json"]));
-    assert!(until(|| stored(&node, "out") == 1));
+    assert!(until_equal(|| stored(&node, "out"), 1));
     assert_eq!(serde_json::from_str::<Value>(&read(&node, "out")[0]).unwrap()["n"], sent);
 }
 
@@ -196,6 +196,6 @@ fn calls_get_the_answers_of_the_stage_and_are_never_sent() {
         let silent = json!({"url": format!("{host}/{{value.none}}"), "missing": "keep"}).to_string();
         assert!(live(&node, &["--config", &silent], 4)["fields"]["calls that are left out"].is_u64());
     });
-    assert!(until(|| stored(&node, "out") == sent));
+    assert!(until_equal(|| stored(&node, "out"), sent));
     assert_eq!(requests.load(Ordering::Relaxed), sent);
 }

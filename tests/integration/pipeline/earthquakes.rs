@@ -3,7 +3,7 @@
 use super::runners::read_pairs;
 use super::*;
 
-/// Returns the directory of the public catalogue in a full run, or else that of the example's sample.
+/// Returns the directory of the public catalogue, or else that of the example's sample.
 fn catalogue_dir() -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let public = public_data("earthquakes.csv").and_then(|file| file.parent().map(Path::to_path_buf));
@@ -63,7 +63,7 @@ fn the_earthquakes_example_agrees_with_a_plain_computation() {
     succeed(&apply(&node, &file));
     let topics = ["quakes.small", "quakes.light", "quakes.strong"];
     let all = || topics.iter().map(|topic| stored(&node, topic)).sum::<usize>();
-    assert!(until(|| all() == lines.len()), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(all, lines.len()), "{:#}\n{}", status(&node), node.stderr());
 
     let quakes: Vec<Quake> = lines.iter().map(|line| Quake::of_line(line)).collect();
     let of = |range: std::ops::Range<f64>| {
@@ -135,7 +135,7 @@ fn earthquakes_are_counted_by_day(node: &Node, lines: &[&str]) {
         });
         days.collect()
     };
-    assert!((0..READS_MAX).any(|_| found() == expected), "{:?}, not {expected:?}", found());
+    assert!(until_observed(found, |days| *days == expected), "{:?}, not {expected:?}", found());
 }
 
 /// A client reports an earthquake. Invalid reports are refused, and valid ones are routed like the others.
@@ -162,5 +162,5 @@ fn reports_are_checked(node: &Node, strong: usize) {
     }
     assert_eq!(stored(node, "quakes.reports"), 0);
     assert!(report("2026/11/26 00:00:00,18.1,-67.1,19.9,6.5,Mw,,,,,me,r1\n").status.success());
-    assert!(until(|| stored(node, "quakes.strong") == strong + 1), "{:#}", status(node));
+    assert!(until_equal(|| stored(node, "quakes.strong"), strong + 1), "{:#}", status(node));
 }

@@ -125,8 +125,8 @@ fn a_trial_gives_the_results_of_the_stage() {
     assert_eq!(client.post("pipelines", &file(CHAIN)).0, 200);
     let producer = producer(&node.bootstrap());
     values.iter().for_each(|value| produce(&producer, "in", value));
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == 4), "{}", node.stderr());
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), 4), "{}", node.stderr());
     let outputs = results.iter().flat_map(|result| result["outputs"].as_array().unwrap());
     assert_eq!(read(&node, "out"), Vec::from_iter(outputs.map(|output| output["value"].as_str().unwrap())));
 

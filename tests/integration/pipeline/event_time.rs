@@ -37,7 +37,7 @@ fn send_at(producer: &Producer, partition: i32, seconds: &[i64]) {
             .map_err(|(error, _)| error)
             .expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Returns the start of each window in seconds since the beginning of March, and its count.
@@ -62,7 +62,7 @@ fn await_status(node: &Node, key: &str, value: &Value) {
 
 /// Waits until consumers see a window, and returns the counts.
 fn first_counts(node: &Node) -> Vec<(i64, i64)> {
-    assert!(until(|| stored(node, "out") > 0), "{:#}\n{}", status(node), node.stderr());
+    assert!(until_at_least(|| stored(node, "out"), 1), "{:#}\n{}", status(node), node.stderr());
     counts(node)
 }
 
@@ -82,7 +82,7 @@ fn a_window_waits_for_the_slowest_partition_and_ignores_a_fast_clock() {
 
     send_at(&producer, 1, &[6]);
     await_status(&node, "records_late", &json!(1));
-    assert!(until(|| stored(&node, "bad") == 1), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "bad"), 1), "{:#}", status(&node));
     let shown = admin(&node, &["status"]).stdout;
     assert!(
         shown.contains("p/count: event time 2026-03-01T00:01:01Z, held back by in-1; 1 late record(s)"),
@@ -128,7 +128,7 @@ fn the_last_window_of_live_records_closes_by_itself_and_a_flush_closes_that_of_t
     };
     let (node, producer) = start(&(count("count", "1s", "out") + &count("long", "100d", "between")));
     produce(&producer, "in", "{}");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     await_status(&node, "records_out", &json!(1));
     succeed(&admin(&node, &["pipeline", "flush", "p", "--json"]));
     assert_eq!((stored(&node, "out"), stored(&node, "between")), (1, 1));
@@ -192,7 +192,7 @@ fn a_time_that_is_a_day_ahead_counts_in_its_own_window_behind_by() {
     for at in [MARCH, tomorrow, MARCH + 1000] {
         produce(&producer, "in", &json!({"shop": "a", "at": at}).to_string());
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     flush(&node);
     assert_eq!(counts(&node), [(0, 2), ((tomorrow - MARCH) / 1000, 1)]);
 }

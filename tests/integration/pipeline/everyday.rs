@@ -69,9 +69,9 @@ fn the_results_are_those_of_a_plain_computation_after_a_crash() {
     let node = Node::start();
     let (_dir, file) = pipeline_file(PIPELINE);
     succeed(&apply(&node, &file));
-    assert!(until(|| stored(&node, "lines") > 0), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_at_least(|| stored(&node, "lines"), 1), "{:#}\n{}", status(&node), node.stderr());
     let node = node.kill().start();
-    assert!(until(|| stored(&node, "lines") >= RECORDS), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_at_least(|| stored(&node, "lines"), RECORDS), "{:#}\n{}", status(&node), node.stderr());
     succeed(&admin(&node, &["pipeline", "flush", "p", "--json"]));
 
     let numbers = |line: &String| {
@@ -131,7 +131,7 @@ fn a_path_means_the_same_for_plugins_and_the_host() {
     let node = Node::start();
     let (_dir, file) = pipeline_file(PATHS);
     succeed(&apply(&node, &file));
-    assert!(until(|| read(&node, "kept").len() == 10), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| read(&node, "kept").len(), 10), "{:#}\n{}", status(&node), node.stderr());
     succeed(&admin(&node, &["pipeline", "flush", "p", "--json"]));
     let totals = r#"{"shop.name":"a","start":1700000000000,"end":1700000001000,"sum":13,"tag":"***"}"#;
     assert_eq!(read(&node, "totals"), [totals]);

@@ -15,7 +15,7 @@ fn a_failed_stage_is_reported_with_its_position_and_others_continue() {
     let producer = producer(&node.bootstrap());
     for value in ["harmless", "panic"] {
         produce(&producer, "in-bad", value);
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
     }
     let mut stage = Value::Null;
     until(|| {
@@ -30,8 +30,8 @@ fn a_failed_stage_is_reported_with_its_position_and_others_continue() {
         readable.stdout
     );
     produce(&producer, "in-good", "later");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == 2), "{:#}", status(&node));
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), 2), "{:#}", status(&node));
     assert_eq!(read(&node, "out"), ["harmless", "later"]);
     assert_eq!(stage_of(&status(&node), "good")["state"], "running");
     assert!(node.stop().status.success());
@@ -54,11 +54,11 @@ fn a_stage_handles_refused_records_and_deleted_topics() {
     for value in ["before", &large, "behind"] {
         produce(&producer, "in", value);
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     assert!(until(|| stored(&node, "out") == 2 && stored(&node, "dead") == 1), "{:#}", status(&node));
     assert_eq!(read(&node, "dead"), [large]);
     // A stage counts records after their commit, so consumers may see them first.
-    assert!(until(|| stage_of(&status(&node), "copy")["records_in"] == 3), "{:#}", status(&node));
+    assert!(until_equal(|| stage_of(&status(&node), "copy")["records_in"].clone(), 3), "{:#}", status(&node));
     let stage = stage_of(&status(&node), "copy").clone();
     assert_eq!((&stage["state"], &stage["records_rejected"]), (&json!("running"), &json!(1)), "{stage:#}");
 
@@ -73,7 +73,7 @@ fn a_stage_handles_refused_records_and_deleted_topics() {
     succeed(&apply(&node, &file));
     assert!(until(|| stage_of(&status(&node), "copy")["state"] == "running"), "{:#}", status(&node));
     produce(&producer, "in", "again");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == 3), "{:#}", status(&node));
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), 3), "{:#}", status(&node));
     assert!(node.stop().status.success());
 }

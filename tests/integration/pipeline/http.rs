@@ -122,7 +122,7 @@ fn outcomes(node: &Node, grants: &[&str], config: &Value) -> Vec<String> {
 
 fn names_of_topics(node: &Node) -> Vec<String> {
     let consumer = consumer(node);
-    let metadata = consumer.fetch_metadata(None, PATIENCE).expect("the node serves it");
+    let metadata = consumer.fetch_metadata(None, patience()).expect("the node serves it");
     metadata.topics().iter().map(|topic| topic.name().to_owned()).collect()
 }
 
@@ -190,8 +190,7 @@ fn a_name_that_stands_for_a_private_address_is_refused_unless_the_node_allows_it
     // If this machine has no such name, only `runtime/src/http/tests.rs` tests this.
     let is_loopback = addresses.iter().all(|address| address.ip().is_loopback());
     if addresses.is_empty() || name == "localhost" {
-        println!("this machine has no name that stands for itself");
-        return;
+        return skip("this machine has no name that resolves to its address");
     }
     let url = format!("http://{name}:{}", server.address.port());
     let config = json!({ "urls": [url] });
@@ -314,7 +313,7 @@ fn a_secret_is_sent_and_never_logged() {
     // If a secret can't be used, the request fails, but not the plugin.
     fs::write(secrets.path().join("token"), "two\nlines").unwrap();
     succeed(&apply(&node, &file));
-    assert!(until(|| stored(&node, "out") == 2), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "out"), 2), "{:#}\n{}", status(&node), node.stderr());
     let records = read(&node, "out");
     assert!(records[1].contains("secret \\\"token\\\" has bytes that a header can't have"), "{records:?}");
     assert_eq!(server.requests().len(), 1);
@@ -333,6 +332,7 @@ fn a_plugin_that_waits_for_a_server_stops_in_time() {
     let began = now();
     let stopped = node.stop();
     assert!(stopped.status.success());
+    // This deadline is the assertion: the request would take 30 s to time out.
     assert!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
     assert!(!stopped.stderr().contains("did not stop"), "{}", stopped.stderr());
 }
@@ -508,7 +508,7 @@ fn a_large_page_is_written_once_or_its_source_stops() {
     assert!(failure().contains("it would duplicate records"), "{}", failure());
     let ahead = stored(&node, "out");
     run("", "at-least-once");
-    assert!(until(|| stored(&node, "out") == ahead + 1301), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "out"), ahead + 1301), "{:#}", status(&node));
     run("", "exactly-once");
     assert!(until(|| api.requests().len() == 4), "{:#}", status(&node));
 }

@@ -61,7 +61,7 @@ fn programs_run_in_ingests_chains_and_views() {
         let record = BaseRecord::<(), _>::to("orders").partition(partition).payload(order);
         producer.send(record).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     let is_done = || ["counts", "rejected"].iter().all(|topic| stored(&node, topic) == 2);
     assert!(until(is_done), "{:#}", status(&node));
 

@@ -56,7 +56,7 @@ fn send_all(
         record.partition = partition;
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Sends a record like `{"id":"c7"}` with the key `c7` for each number.
@@ -67,7 +67,7 @@ fn send_ids(node: &Node, topic: &str, partitioner: &str, ids: Range<u32>) {
 
 /// Waits until the output has this many records, and returns them.
 fn outputs(node: &Node, count: usize) -> Vec<Value> {
-    assert!(until(|| stored(node, "out") >= count), "{:#}\n{}", status(node), node.stderr());
+    assert!(until_at_least(|| stored(node, "out"), count), "{:#}\n{}", status(node), node.stderr());
     read(node, "out").iter().map(|value| serde_json::from_str(value).expect("JSON")).collect()
 }
 
@@ -118,7 +118,7 @@ fn a_dead_letter_behind_by_names_the_place_in_the_input() {
     let node = start(&format!("{text}    by: $key\n    on_error: {{dead_letter: dead}}\n"));
     let record = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned(), Some(5));
     send_all(&node, "payments", CRC32, [("a", r#"{"n":1}"#), ("b", "plain text")].into_iter().map(record));
-    assert!(until(|| stored(&node, "dead") == 1), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "dead"), 1), "{:#}", status(&node));
     let shown = millstream(&["dlq", "show", "dead", "--bootstrap", &node.bootstrap(), "--json"]);
     let error = &succeed(&shown)["error"];
     assert_eq!(

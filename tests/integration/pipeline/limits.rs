@@ -25,7 +25,7 @@ fn write(node: &Node, topic: &str, keys: std::ops::Range<usize>) {
         let record = BaseRecord::to(topic).key(&key).payload("{}");
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 fn await_reason(node: &Node, stage: &str, expected: &str) {
@@ -35,7 +35,7 @@ fn await_reason(node: &Node, stage: &str, expected: &str) {
 }
 
 fn await_records(node: &Node, topic: &str, count: usize) {
-    assert!(until(|| stored(node, topic) == count), "{:#}\n{}", status(node), node.stderr());
+    assert!(until_equal(|| stored(node, topic), count), "{:#}\n{}", status(node), node.stderr());
 }
 
 #[test]

@@ -15,18 +15,18 @@ fn node_with_transactions() -> Node {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", node.bootstrap()).set("transactional.id", "writer");
     let producer: ThreadedProducer<DefaultProducerContext> = config.create().expect("valid settings");
-    producer.init_transactions(PATIENCE).expect("the coordinator answers");
+    producer.init_transactions(patience()).expect("the coordinator answers");
     for (partitions, commits) in [(&[0, 0][..], true), (&[0, 1], false), (&[0], true), (&[0, 0], false)] {
         producer.begin_transaction().expect("the producer is initialized");
         for &partition in partitions {
             let record = BaseRecord::<(), str>::to("in").partition(partition).payload("{}");
             producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
         }
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
         let ended = if commits {
-            producer.commit_transaction(PATIENCE)
+            producer.commit_transaction(patience())
         } else {
-            producer.abort_transaction(PATIENCE)
+            producer.abort_transaction(patience())
         };
         ended.expect("the transaction ends");
     }

@@ -54,8 +54,8 @@ fn check_filter(node: &Node, producer: &ThreadedProducer<DefaultProducerContext>
     for status in [200, 404, 399] {
         produce(producer, "all", &json!({"turn": turn, "status": status}).to_string());
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(node, "some") >= turn), "{:#}", status(node));
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_at_least(|| stored(node, "some"), turn), "{:#}", status(node));
     let kept: Vec<Value> =
         read(node, "some").iter().map(|value| serde_json::from_str(value).expect("JSON")).collect();
     let expected: Vec<_> = (1..=turn).map(|turn| json!({"turn": turn, "status": 404})).collect();

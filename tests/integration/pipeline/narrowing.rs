@@ -54,12 +54,12 @@ fn sell(node: &Node, has_bad: bool) {
         let record = record.partition(i32::from(id % 2 == 0)).timestamp(BEGIN_MS + 1000 * id);
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 fn wait_for(node: &Node, stage: &str, counter: &str, count: i64) {
     assert!(
-        until(|| stage_of(&status(node), stage)[counter] == count),
+        until_equal(|| stage_of(&status(node), stage)[counter].clone(), count),
         "{:#}\n{}",
         status(node),
         node.stderr()
@@ -100,7 +100,7 @@ fn check_windows(node: &Node, seconds: i64, factor: i64, has_bad: bool) {
 /// Checks that one in so many sales has a letter, with the whole sale.
 fn check_letters(node: &Node, step: usize, has_bad: bool) {
     let mut expected: Vec<String> = (0..SALES).step_by(step).map(|id| sale(id, has_bad)).collect();
-    until(|| stored(node, "dead") >= expected.len());
+    until_at_least(|| stored(node, "dead"), expected.len());
     let mut letters = read(node, "dead");
     letters.sort();
     expected.sort();
@@ -182,7 +182,7 @@ fn after_a_crash_on_a_partial_only_the_guilty_records_get_letters() {
     wait_for(&node, "sum", "records_in", SALES);
     wait_for(&node, "sum", "records_rejected", SALES - good.len() as i64);
     check_letters(&node, GUILTY_STEP as usize, false);
-    until(|| stored(&node, "out") >= good.len());
+    until_at_least(|| stored(&node, "out"), good.len());
     let mut sums: BTreeMap<i64, i64> = BTreeMap::new();
     let mut found = Vec::new();
     for result in read(&node, "out") {
@@ -238,12 +238,12 @@ fn the_letter_of_a_bad_number_is_replayed_with_all_fields() {
     let bad = json!({"shop": 1, "a": "many", "b": 7, "note": NOTE}).to_string();
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", &bad);
-    assert!(until(|| stored(&node, "dead") == 1));
+    assert!(until_equal(|| stored(&node, "dead"), 1));
     assert_eq!(read(&node, "dead"), [bad]);
     assert!(!read(&node, "__by.p.sum")[0].contains(NOTE));
     change(&node, DEAD, "emit: batch, values: {v: {sum: b}}");
     assert_eq!(cli(&node, &["dlq", "replay", "dead"])["to"], json!({"__by.p.sum": 1}));
-    assert!(until(|| stored(&node, "out") == 1));
+    assert!(until_equal(|| stored(&node, "out"), 1));
     assert_eq!(read(&node, "out"), [r#"{"shop":1,"v":7}"#]);
 }
 

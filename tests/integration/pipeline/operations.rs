@@ -33,7 +33,7 @@ fn an_apply_is_completed_after_its_client_disconnects() {
     assert!(until(|| is_running(&node, "slow")), "{:#}", status(&node));
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", "log and loop");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     let is_looping = || admin(&node, &["plugin", "logs", "slow"]).stdout.contains("looping");
     assert!(until(is_looping), "{:#}\n{}", status(&node), node.stderr());
     // Stopping the stage takes as long as the plugin's call. The client disconnects earlier.
@@ -62,7 +62,7 @@ fn a_stage_waits_for_its_topic_also_after_a_restart() {
     let (_dir, file) = pipeline_file(&copy_pipeline("copying", "in", "out"));
     succeed(&apply(&node, &file));
     produce_one(&node, "in", "early");
-    assert!(until(|| stored(&node, "out") == 1), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "out"), 1), "{:#}", status(&node));
     topic(&node, "delete", &["in"]);
     let node = node.kill().start();
     let waits = until(|| stage_of(&status(&node), "copy")["state"] == "waiting");
@@ -92,15 +92,15 @@ fn a_group_is_described_during_a_transaction() {
         .set("transaction.timeout.ms", "600000")
         .create()
         .expect("valid settings");
-    transactional.init_transactions(PATIENCE).expect("the coordinator answers");
+    transactional.init_transactions(patience()).expect("the coordinator answers");
     transactional.begin_transaction().expect("the producer is initialized");
     produce(&transactional, "in", "open");
-    transactional.flush(PATIENCE).expect("everything is acknowledged");
+    transactional.flush(patience()).expect("everything is acknowledged");
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset("in", 0, Offset::Offset(1)).expect("a valid offset");
     let membership = consumer(&node).group_metadata().expect("the consumer has a group");
     transactional
-        .send_offsets_to_transaction(&offsets, &membership, PATIENCE)
+        .send_offsets_to_transaction(&offsets, &membership, patience())
         .expect("the group has no members");
     let described = cli(&["group", "describe", "reader"]);
     let partition = &described["partitions"][0];
@@ -111,7 +111,7 @@ fn a_group_is_described_during_a_transaction() {
 fn produce_one(node: &Node, topic: &str, value: &str) {
     let producer = producer(&node.bootstrap());
     produce(&producer, topic, value);
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// If the plugin of a pipeline is missing, the whole pipeline can't run. The status shows the pipeline with the reason,

@@ -24,7 +24,7 @@ fn refused(node: &Node, args: &[&str], expected: &str) {
 fn produce_one(node: &Node, value: &str) {
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", value);
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_paused_stage_continues_at_its_offsets_when_it_is_resumed() {
     let (_dir, file) = pipeline_file(COPY);
     succeed(&apply(&node, &file));
     produce_one(&node, "a");
-    assert!(until(|| stored(&node, "out") == 1), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "out"), 1), "{:#}", status(&node));
     refused(
         &node,
         &["reset", "p/copy", "--to", "beginning"],
@@ -59,7 +59,7 @@ fn a_paused_stage_continues_at_its_offsets_when_it_is_resumed() {
 
     let resumed = pipeline(&node, &["resume", "p"]);
     assert_eq!(resumed["not_paused"], json!(["copy"]), "{resumed}");
-    assert!(until(|| stored(&node, "out") == 2), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "out"), 2), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!(read(&node, "out"), ["a", "b"]);
 
     // The offset of "b" may not be committed yet. Pausing waits for the commit.
@@ -70,7 +70,7 @@ fn a_paused_stage_continues_at_its_offsets_when_it_is_resumed() {
     let stage = json!({"stage": "copy", "group": "p.copy", "partitions": [offset]});
     assert_eq!(reset, json!({"pipeline": "p", "stages": [stage]}));
     pipeline(&node, &["resume", "p/copy"]);
-    assert!(until(|| stored(&node, "out") == 3), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "out"), 3), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!(read(&node, "out"), ["a", "b", "b"]);
     assert!(node.stop().status.success());
 }
@@ -104,7 +104,7 @@ fn a_source_can_be_reset_and_an_ingest_cannot_be_paused() {
     let reset = pipeline(&node, &["reset", "p", "--to", "beginning"]);
     assert_eq!(reset["stages"], json!([{"stage": "lines", "group": null, "partitions": []}]));
     pipeline(&node, &["resume", "p"]);
-    assert!(until(|| stored(&node, "raw") == 6), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "raw"), 6), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!(read(&node, "raw"), ["1", "2", "3", "1", "2", "3"]);
     assert!(node.stop().status.success());
 }

@@ -54,7 +54,7 @@ fn check_has(text: &str, expected: &[&str]) {
 fn send_numbers(node: &Node, numbers: std::ops::Range<i32>) {
     let producer = producer(&node.bootstrap());
     numbers.for_each(|n| produce(&producer, "in", &json!({ "n": n }).to_string()));
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn apply_does_what_the_plan_says_and_nothing_the_second_time() {
     let (_dir, file) = pipeline_file(SHOP);
     let (_, first) = plan_and_apply(&node, &file, "");
     send_numbers(&node, 0..5);
-    assert!(until(|| stored(&node, "copies") == 5 + 3), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "copies"), 5 + 3), "{:#}", status(&node));
     let stages = |field: &str| {
         let status = status(&node);
         ["keep", "copy", "same"].map(|name| stage_of(&status, name)[field].clone())

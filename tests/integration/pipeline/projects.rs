@@ -107,8 +107,8 @@ fn a_project_is_built_tested_and_deployed_without_paths() {
     assert!(deployed.stdout.contains("applied my-filter\n"), "{}{}", deployed.stdout, deployed.stderr);
     let producer = producer(&node.bootstrap());
     ["{\"a\":1}", "{\"a\":2}"].iter().for_each(|value| produce(&producer, "my-filter.in", value));
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "my-filter.out") == 1), "{:#}", status(&node));
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "my-filter.out"), 1), "{:#}", status(&node));
 
     // If the plugin is named, the component's path is still taken from the project.
     let args = ["plugin", "deploy", "my-filter/my-filter", "--config", r#"{"field": "a", "gte": 1}"#];

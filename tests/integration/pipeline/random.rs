@@ -311,7 +311,7 @@ fn random_pipelines_give_the_results_of_a_plain_computation() {
     };
     let producers: Producers = ["consistent_random", "murmur2_random"].map(producer).into();
     let acknowledge =
-        || producers.values().for_each(|producer| producer.flush(PATIENCE).expect("it is acknowledged"));
+        || producers.values().for_each(|producer| producer.flush(patience()).expect("it is acknowledged"));
     let created =
         millstream(&["topic", "create", "shops", "--partitions", "3", "--bootstrap", &node.bootstrap()]);
     assert!(created.status.success(), "{}", created.stderr);

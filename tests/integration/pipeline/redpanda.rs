@@ -28,7 +28,7 @@ fn modules_of_redpandas_sdk_run_unchanged() {
     for value in ["a;b", ">elsewhere;;c", ";"] {
         produce(&producer, "in", value);
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     assert!(until(|| stored(&node, "out") == 3 && stored(&node, "other") == 1), "{:#}", status(&node));
     assert_eq!(sorted(read(&node, "out")), ["A", "B", "C"]);
     assert_eq!(read(&node, "other"), [">ELSEWHERE"]);
@@ -39,8 +39,8 @@ fn modules_of_redpandas_sdk_run_unchanged() {
     let node = node.kill().start();
     assert!(until(|| stage_of(&status(&node), "map")["state"] == "running"), "{:#}", status(&node));
     produce(&producer, "in", "d");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == 4), "{:#}\n{}", status(&node), node.stderr());
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), 4), "{:#}\n{}", status(&node), node.stderr());
 
     // The next version of a plugin may be built with another SDK.
     for (version, file) in [(2, FILTER), (3, IDENTITY)] {
@@ -51,8 +51,13 @@ fn modules_of_redpandas_sdk_run_unchanged() {
         assert_eq!((&deployed["version"], &deployed["swapped"]), (&json!(version), &json!(["map"])));
         let before = stored(&node, "out");
         produce(&producer, "in", "as it is");
-        producer.flush(PATIENCE).expect("everything is acknowledged");
-        assert!(until(|| stored(&node, "out") > before), "{:#}\n{}", status(&node), node.stderr());
+        producer.flush(patience()).expect("everything is acknowledged");
+        assert!(
+            until_at_least(|| stored(&node, "out"), before + 1),
+            "{:#}\n{}",
+            status(&node),
+            node.stderr()
+        );
     }
     assert_eq!(read(&node, "out").iter().filter(|value| *value == "as it is").count(), 2);
     assert!(node.stop().status.success());
@@ -114,7 +119,7 @@ fn a_failed_module_is_shown_in_the_status() {
     succeed(&apply(&node, &file));
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", "fail");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     let failed = until(|| stage_of(&status(&node), "map")["state"] == "failed");
     assert!(failed, "{:#}\n{}", status(&node), node.stderr());
     let stage = stage_of(&status(&node), "map").clone();

@@ -23,7 +23,7 @@ fn state(node: &Node, part: &str) -> String {
     stage_of(&status, part)["state"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Returns the public catalogue of earthquakes in a full run, or else similar lines.
+/// Returns the public catalogue of earthquakes, or else similar lines.
 fn quakes() -> String {
     let public = public_data("earthquakes.csv").and_then(|file| fs::read_to_string(file).ok());
     public.unwrap_or_else(|| {
@@ -61,10 +61,10 @@ fn a_source_and_a_sink_lose_nothing_when_the_node_is_killed() {
     ));
     succeed(&apply(&node, &file));
     for _ in 0..2 {
-        assert!(until(|| stored(&node, "raw") > 0), "{:#}\n{}", status(&node), node.stderr());
+        assert!(until_at_least(|| stored(&node, "raw"), 1), "{:#}\n{}", status(&node), node.stderr());
         node = node.kill().start();
     }
-    assert!(until(|| stored(&node, "raw") >= lines), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_at_least(|| stored(&node, "raw"), lines), "{:#}\n{}", status(&node), node.stderr());
     let lag = |node: &Node| stage_of(&status(node), "count")["lag"].as_i64();
     assert!(until(|| state(&node, "count") == "running" && lag(&node) == Some(0)), "{:#}", status(&node));
     let mut raw = read(&node, "raw");
@@ -78,7 +78,7 @@ fn a_source_and_a_sink_lose_nothing_when_the_node_is_killed() {
     grown.push_str("last,0.5,9,1,2.5,ML\n");
     let mut appending = fs::OpenOptions::new().append(true).open(files.path().join("quakes.csv")).unwrap();
     std::io::Write::write_all(&mut appending, &grown.as_bytes()[text.len()..]).unwrap();
-    assert!(until(|| stored(&node, "raw") == before + 1), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "raw"), before + 1), "{:#}\n{}", status(&node), node.stderr());
     let totals = || {
         let mut totals: BTreeMap<String, u64> = BTreeMap::new();
         for (key, value) in read_pairs(&node, "counts") {
@@ -171,10 +171,10 @@ fn a_plugin_and_a_plain_consumer_share_a_group() {
             let record: BaseRecord<'_, (), str> = BaseRecord::to("in").partition(partition).payload(line);
             producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
         }
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
     };
     spread("a");
-    assert!(until(|| stored(&node, "out") == 200), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "out"), 200), "{:#}\n{}", status(&node), node.stderr());
 
     // A consumer of librdkafka joins the group and gets its share of the partitions.
     let other: BaseConsumer = ClientConfig::new()
@@ -200,7 +200,7 @@ fn a_plugin_and_a_plain_consumer_share_a_group() {
         partitions.iter().for_each(|partition| {
             list.add_partition("in", *partition);
         });
-        let committed = other.committed_offsets(list, PATIENCE).unwrap();
+        let committed = other.committed_offsets(list, patience()).unwrap();
         committed.elements().iter().all(|of| of.offset() == Offset::Offset(ends[&of.partition()]))
     };
     // Any client can see the offsets that the plugin has committed. It commits none for the other consumer's
@@ -209,7 +209,7 @@ fn a_plugin_and_a_plain_consumer_share_a_group() {
     assert!(!committed(&theirs));
     // The other consumer leaves without a commit, and the plugin reads its partitions.
     drop(other);
-    assert!(until(|| stored(&node, "out") == 400), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "out"), 400), "{:#}\n{}", status(&node), node.stderr());
     let mut out = read(&node, "out");
     let mut expected = [lines("a"), lines("b")].concat();
     out.sort_unstable();
@@ -259,8 +259,8 @@ fn versions_are_swapped_without_a_rebalance_and_nothing_is_lost_or_duplicated() 
     let is_assigned = || other.assignment().is_ok_and(|assigned| assigned.count() > 0);
     assert!(until(|| rebalances() > 0 && is_stable() && is_assigned()), "{:?}", members(&node));
     produce(&producer, "in", "first");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == 1), "{:#}\n{}", status(&node), node.stderr());
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), 1), "{:#}\n{}", status(&node), node.stderr());
     let (before, joined) = (members(&node), rebalances());
     let mut sent = 1;
     for max in 8..12 {
@@ -273,8 +273,8 @@ fn versions_are_swapped_without_a_rebalance_and_nothing_is_lost_or_duplicated() 
             succeed(&admin(&node, &["plugin", "deploy", "p/runner", RUNNER, "--config", &config, "--json"]));
         assert_eq!(deployed["swapped"], json!(["work"]), "{deployed}");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == sent), "{:#}\n{}", status(&node), node.stderr());
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), sent), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!((members(&node), rebalances()), (before, joined), "nobody has joined again");
     // The consumer leaves its group while the broker is still running.
     drop(other);
@@ -330,8 +330,8 @@ fn uncommitted_records_are_read_again_after_seeks_and_crashes() {
     for value in ["a", "b", "c"] {
         produce(&producer, "in", value);
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") >= 4), "{:#}\n{}", status(&node), node.stderr());
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_at_least(|| stored(&node, "out"), 4), "{:#}\n{}", status(&node), node.stderr());
 
     let (_dir, file) = sink("{mode: copy}");
     succeed(&apply(&node, &file));
@@ -340,13 +340,13 @@ fn uncommitted_records_are_read_again_after_seeks_and_crashes() {
     for _ in 0..1000 {
         produce(&producer, "in", "proof");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") >= before + 1000), "{:#}\n{}", status(&node), node.stderr());
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_at_least(|| stored(&node, "out"), before + 1000), "{:#}\n{}", status(&node), node.stderr());
     let (_dir, file) = sink("{mode: crash-on-poison, max: 1}");
     succeed(&apply(&node, &file));
     for value in ["d", "poison", "e"] {
         produce(&producer, "in", value);
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
     }
     // The new version crashes at the same record each time. The node rolls back, and the old version reads that record.
     let rolled_back = || {
@@ -448,7 +448,7 @@ fn a_record_that_crashes_a_sink_is_a_dead_letter_and_can_be_replayed() {
         let record: BaseRecord<'_, (), str> = BaseRecord::to("in").partition(0).payload(value);
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     let is_done = || {
         let status = status(&node);
         let work = stage_of(&status, "work");

@@ -59,7 +59,7 @@ pub(super) fn send_bytes(node: &Node, topic: &str, values: impl IntoIterator<Ite
         let record = BaseRecord::<(), [u8]>::to(topic).payload(&value).timestamp(1_700_000_000_000);
         producer.send(record).map_err(|(error, _)| error).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(patience()).unwrap();
 }
 
 fn project(pipeline: &str, order: &str) -> (TempDir, PathBuf) {
@@ -100,7 +100,7 @@ fn a_plugin_follows_an_import_that_gives_an_id_another_schema() {
     for (at, field) in ["city", "shop"].into_iter().enumerate() {
         import(&node, field);
         send_bytes(&node, "in", [avro(1, 7, "Oslo")]);
-        assert!(until(|| stored(&node, "out") > at), "{:#}", status(&node));
+        assert!(until_at_least(|| stored(&node, "out"), at + 1), "{:#}", status(&node));
         assert_eq!(read(&node, "out")[at].parse::<Value>().unwrap(), json!({"id": 7, field: "Oslo"}));
     }
 }

@@ -32,7 +32,7 @@ fn produce_keys(node: &Node, keys: &[&str]) {
         let record = BaseRecord::to("in").key(*key).payload("x");
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_stage_counts_by_a_field_of_the_value() {
         let record = BaseRecord::to("in").partition(partition).key("eve").payload(r#"{"customer":"eve"}"#);
         let producer = producer(&node.bootstrap());
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
     };
     [0, 1, 0, 1].into_iter().for_each(produce);
     let has = |count: &str| get(&node, "eve").stdout == count;
@@ -129,7 +129,7 @@ fn a_stage_counts_by_a_field_of_the_value() {
     // The topic between the stages has the only copy of a record that the first stage has sent on.
     succeed(&admin(&node, &["pipeline", "pause", "p/count", "--json"]));
     produce(0);
-    assert!(until(|| stored(&node, "__by.p.count") == 5), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "__by.p.count"), 5), "{:#}\n{}", status(&node), node.stderr());
     for topic in ["__state.p.count", "__by.p.count"] {
         let refused = millstream(&["topic", "delete", topic, "--bootstrap", &node.bootstrap()]);
         assert!(!refused.status.success() && refused.stderr.contains("needs it"), "{}", refused.stderr);
@@ -147,7 +147,7 @@ fn a_stage_counts_by_a_field_of_the_value() {
         let args = ["group", "describe", "p.count.by", "--bootstrap", &node.bootstrap(), "--json"];
         succeed(&millstream(&args))
     };
-    assert!(until(|| described()["lag"] == 0), "{:#}", described());
+    assert!(until_equal(|| described()["lag"].clone(), 0), "{:#}", described());
     assert!(admin(&node, &["pipeline", "delete", "p"]).status.success());
     let topics = || millstream(&["topic", "list", "--internal", "--bootstrap", &node.bootstrap()]).stdout;
     assert!(until(|| !topics().contains("__by.p.count")), "{}", node.stderr());

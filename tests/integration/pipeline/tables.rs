@@ -38,14 +38,14 @@ type Client = ThreadedProducer<DefaultProducerContext>;
 
 fn write(producer: &Client, record: BaseRecord<'_, str, str>) {
     producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Writes an order, and returns the customer that the stage adds to it.
 fn customer_of(node: &Node, partition: i32, key: &str) -> Value {
     let before = stored(node, "out");
     write(&producer(&node.bootstrap()), BaseRecord::to("in").partition(partition).key(key).payload("{}"));
-    assert!(until(|| stored(node, "out") > before), "{:#}\n{}", status(node), node.stderr());
+    assert!(until_at_least(|| stored(node, "out"), before + 1), "{:#}\n{}", status(node), node.stderr());
     serde_json::from_str::<Value>(&read(node, "out")[before]).expect("JSON")["customer"].clone()
 }
 
@@ -101,7 +101,7 @@ fn an_order_finds_the_customer_that_was_written_just_before_it() {
         }
         producer.send(BaseRecord::to("in").key(&key).payload("{}")).expect("the queue has room");
     }
-    assert!(until(|| stored(&node, "out") == 1 + ORDERS), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "out"), 1 + ORDERS), "{:#}", status(&node));
     assert_eq!(read(&node, "out").iter().filter(|order| order.contains("null")).count(), 1);
     assert!(node.stop().status.success());
 }
@@ -113,7 +113,7 @@ fn a_stage_says_that_it_waits_for_a_transaction_in_its_table() {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", node.bootstrap()).set("transactional.id", "slow");
     let slow: Client = config.set("transaction.timeout.ms", "600000").create().expect("valid settings");
-    slow.init_transactions(PATIENCE).expect("the node answers");
+    slow.init_transactions(patience()).expect("the node answers");
     slow.begin_transaction().expect("no transaction is open");
     write(&slow, BaseRecord::to("customers").partition(0).key("bob").payload("0"));
     let producer = producer(&node.bootstrap());
@@ -128,8 +128,8 @@ fn a_stage_says_that_it_waits_for_a_transaction_in_its_table() {
         assert!(until(waits), "{:#}\n{}", status(&node), node.stderr());
         assert_eq!(stored(&node, "out"), 1);
     }
-    slow.abort_transaction(PATIENCE).expect("the node answers");
-    assert!(until(|| stored(&node, "out") == 2), "{:#}\n{}", status(&node), node.stderr());
+    slow.abort_transaction(patience()).expect("the node answers");
+    assert!(until_equal(|| stored(&node, "out"), 2), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!(read(&node, "out")[1], r#"{"customer":1}"#);
     assert_eq!(customer_of(&node, 0, "bob"), Value::Null);
     assert_eq!(stage_of(&status(&node), "add")["state"], "running");
@@ -144,7 +144,7 @@ fn write_keys(node: &Node) {
     for key in (0..KEYS).map(|number| format!("k{number}")) {
         producer.send(BaseRecord::to("in").key(&key).payload("{}")).expect("the queue has room");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Waits until the state has each key once, with this count.

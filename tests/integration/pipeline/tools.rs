@@ -19,8 +19,8 @@ fn top_shows_stages_and_plugins_at_work() {
     succeed(&apply(&node, &file));
     let producer = producer(&node.bootstrap());
     ["one", "two", "three"].iter().for_each(|value| produce(&producer, "in", value));
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == 3), "{:#}", status(&node));
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), 3), "{:#}", status(&node));
     // A stage counts records after their commit, so consumers may see them first.
     let is_counted = |stage: &Value| stage["records_in"] == 3 && stage["lag"] == 0;
     assert!(until(|| is_counted(stage_of(&status(&node), "pass"))), "{:#}", status(&node));
@@ -75,7 +75,7 @@ fn produce_whole(node: &Node, topic: &str, partition: i32, key: &str, value: &st
         .timestamp(timestamp)
         .headers(headers);
     producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
 }
 
 /// Returns the records that `consume --json` prints, sorted by partition and offset.
@@ -108,7 +108,7 @@ fn with_two_letters() -> (Node, TempDir, i64) {
     produce_whole(&node, "in", 0, "k0", "fine", time);
     produce_whole(&node, "in", 1, "k1", "reject", time);
     produce_whole(&node, "in", 0, "k0", "panic", time + 1);
-    assert!(until(|| stored(&node, "dead") == 2), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "dead"), 2), "{:#}\n{}", status(&node), node.stderr());
     (node, dir, time)
 }
 
@@ -198,7 +198,7 @@ fn dead_letters_are_replayed_as_the_original_records() {
     for field in ["partition", "key", "timestamp", "headers"] {
         assert_eq!(first[field], second[field], "{field}");
     }
-    assert!(until(|| stored(&node, "dead") == 4), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "dead"), 4), "{:#}", status(&node));
     let twice = dlq(&node, &["show", "dead", "-n", "1", "--json"]);
     let twice: Value = serde_json::from_str(&twice.stdout).expect("JSON");
     assert_eq!(twice["headers"], own_headers(), "one block of headers, however often: {twice}");
@@ -221,7 +221,7 @@ fn a_letter_that_cannot_be_replayed_is_reported_and_kept() {
     let narrow = "  narrow: {partitions: 1, config: {message.timestamp.before.max.ms: 3600000}}\n";
     let (_dir, _) = pipeline_with_dead_letters(&node, narrow);
     produce_whole(&node, "in", 0, "k", "reject", now_ms() - 7_200_000);
-    assert!(until(|| stored(&node, "dead") == 1), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "dead"), 1), "{:#}\n{}", status(&node), node.stderr());
     let refused = dlq(&node, &["replay", "dead", "--to", "narrow"]);
     assert_eq!(refused.status.code(), Some(1));
     for expected in [
@@ -283,7 +283,7 @@ fn lines_of_plugins_are_shown_and_followed() {
     // The plugin logs more lines than it may in a second.
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", "flood log");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     let mut line = String::new();
     std::io::BufRead::read_line(&mut lines, &mut line).expect("a line comes");
     assert!(line.ends_with("ERROR pass/hostile@v1: \u{fffd}[31mline 0\n"), "{line:?}");
@@ -299,7 +299,7 @@ fn lines_of_plugins_are_shown_and_followed() {
             .map(|line| serde_json::from_str::<Value>(line).expect("JSON"))
             .collect::<Vec<_>>()
     };
-    assert!(until(|| stored(&node, "out") == 1), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "out"), 1), "{:#}", status(&node));
     let last = logs("noisy/pass", "2");
     assert_eq!((last.len(), &last[0]["stage"]), (2, &json!("pass")));
     let dropped =
@@ -312,7 +312,7 @@ fn lines_of_plugins_are_shown_and_followed() {
     assert_eq!(logs("noisy/check", "10"), Vec::<Value>::new());
     // The batch is refused, but the plugin's log lines are kept.
     produce(&producer, "checked", "panic");
-    producer.flush(PATIENCE).expect("everything is answered");
+    producer.flush(patience()).expect("everything is answered");
     let panicked = |line: &Value| line["text"].as_str().is_some_and(|text| text.contains("told to panic"));
     assert!(until(|| logs("noisy/check/hostile", "10").iter().any(panicked)));
     assert_eq!(logs("noisy/check/other", "1"), Vec::<Value>::new());
@@ -320,7 +320,7 @@ fn lines_of_plugins_are_shown_and_followed() {
     // Only a few requests may wait for lines, and they do not keep the node from stopping.
     let get = |query: &str| {
         let stream = std::net::TcpStream::connect(node.admin()).expect("the node accepts connections");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout can be set");
+        stream.set_read_timeout(Some(patience())).expect("a timeout can be set");
         let head = format!("GET /v1/logs?{query} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         std::io::Write::write_all(&mut &stream, head.as_bytes()).expect("the node reads");
         stream

@@ -30,14 +30,14 @@ fn commit(node: &Node, records: &[(&str, &str, i64, Value)]) {
         .set("partitioner", "murmur2")
         .create()
         .expect("valid settings");
-    producer.init_transactions(PATIENCE).expect("the coordinator answers");
+    producer.init_transactions(patience()).expect("the coordinator answers");
     producer.begin_transaction().expect("the producer is initialized");
     for (topic, key, second, value) in records {
         let value = value.to_string();
         let record = BaseRecord::to(topic).key(*key).payload(&value).timestamp(START_MS + second * 1000);
         producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
     }
-    producer.commit_transaction(PATIENCE).expect("the transaction is committed");
+    producer.commit_transaction(patience()).expect("the transaction is committed");
 }
 
 /// Returns a copy of one directory of an archive.
@@ -69,10 +69,7 @@ fn expect(node: &Node, topic: &str, fields: &[&str], expected: &[&str]) {
         lines.sort_unstable();
         lines
     };
-    let is_complete = (0..READS_MAX * 5).any(|_| {
-        std::thread::sleep(PATIENCE / 600);
-        found().len() >= expected.len()
-    });
+    let is_complete = until_at_least(|| found().len(), expected.len());
     assert!(is_complete, "{topic}: {:?}\n{:#}\n{}", found(), status(node), node.stderr());
     assert_eq!(found(), expected, "{topic}\n{}", node.stderr());
 }
@@ -119,7 +116,7 @@ fn counts_go_on(node: &Node) {
     expect(node, "sessions", &["n"], &["kyoto 3", "morioka 3"]);
     expect(node, "items", &["n", "sum"], &["rice 2 7.5", "tea 4 330"]);
     let unpaid = || read_pairs(node, "paid").into_iter().filter(|(key, _)| key.len() == 1).count();
-    assert!(until(|| unpaid() > pairs.len()), "{:#}\n{}", status(node), node.stderr());
+    assert!(until_at_least(unpaid, pairs.len() + 1), "{:#}\n{}", status(node), node.stderr());
     let mut paid = read_pairs(node, "paid");
     paid.retain(|(key, value)| key.len() == 1 && value.contains("null"));
     assert_eq!(paid, [("c".to_owned(), r#"{"order":"c","payment":null}"#.to_owned())]);

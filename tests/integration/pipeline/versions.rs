@@ -39,7 +39,7 @@ fn versions_are_swapped_under_load_and_nothing_is_lost_or_duplicated() {
                 std::thread::sleep(std::time::Duration::from_millis(30));
             }
         }
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
     });
     for version in 2..=VERSIONS {
         let deployed =
@@ -52,7 +52,7 @@ fn versions_are_swapped_under_load_and_nothing_is_lost_or_duplicated() {
         assert_eq!(active(&node), u64::from(version));
     }
     load.join().expect("the load goes on to its end");
-    assert!(until(|| stored(&node, "out") >= RECORDS), "{:#}", status(&node));
+    assert!(until_at_least(|| stored(&node, "out"), RECORDS), "{:#}", status(&node));
     let mut found: Vec<usize> = read(&node, "out").iter().map(|value| value.parse().unwrap()).collect();
     found.sort_unstable();
     assert!(found.into_iter().eq(0..RECORDS), "each record is there once");
@@ -91,8 +91,8 @@ fn plugins_of_the_first_contract_keep_working() {
         sent += 1;
         let producer = producer(&node.bootstrap());
         produce(&producer, "in", &sent.to_string());
-        producer.flush(PATIENCE).expect("everything is acknowledged");
-        assert!(until(|| stored(node, "out") == sent), "{:#}\n{}", status(node), node.stderr());
+        producer.flush(patience()).expect("everything is acknowledged");
+        assert!(until_equal(|| stored(node, "out"), sent), "{:#}\n{}", status(node), node.stderr());
         assert_eq!((read(node, "in").len(), read(node, "v").len()), (sent, sent));
     };
     passes(&node);
@@ -131,15 +131,15 @@ fn a_version_that_crashes_is_rolled_back_for_good() {
     for _ in 0..1000 {
         produce(&producer, "in", "proof");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stored(&node, "out") == 1000), "{:#}\n{}", status(&node), node.stderr());
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stored(&node, "out"), 1000), "{:#}\n{}", status(&node), node.stderr());
     succeed(&plugin(&node, &["deploy", "p/f", HOSTILE, "--config", "{}", "--json"]));
     assert_eq!(active(&node), 2);
     for value in ["before", "panic", "after"] {
         produce(&producer, "in", value);
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
     }
-    assert!(until(|| stored(&node, "out") == 1003), "{:#}\n{}", status(&node), node.stderr());
+    assert!(until_equal(|| stored(&node, "out"), 1003), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!(active(&node), 1);
     let written_down = until(|| versions(&node)["active"] == 1);
     assert!(written_down, "{:#}\n{}", versions(&node), node.stderr());
@@ -193,13 +193,13 @@ fn a_stopped_stage_reports_its_lag() {
     succeed(&apply(&node, &file));
     let producer = producer(&node.bootstrap());
     produce(&producer, "in", "stop");
-    producer.flush(PATIENCE).expect("everything is acknowledged");
+    producer.flush(patience()).expect("everything is acknowledged");
     assert!(until(|| stage_of(&status(&node), "s")["state"] == "failed"), "{:#}", status(&node));
     for _ in 0..5 {
         produce(&producer, "in", "more");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stage_of(&status(&node), "s")["lag"] == 6), "{:#}", status(&node));
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stage_of(&status(&node), "s")["lag"].clone(), 6), "{:#}", status(&node));
     let metrics = runners::http_text(&node, "/metrics");
     assert!(metrics.contains("millstream_stage_lag{pipeline=\"p\",stage=\"s\"} 6"), "{metrics}");
 }
@@ -221,10 +221,10 @@ fn a_version_is_tried_on_some_partitions_first() {
         let record = BaseRecord::<(), str>::to("in").payload("x").partition(partition);
         producer.send(record).expect("there is room in the queue");
     }
-    producer.flush(PATIENCE).expect("everything is acknowledged");
-    assert!(until(|| stage_of(&status(&node), "s")["records_in"] == 2), "{:#}", status(&node));
+    producer.flush(patience()).expect("everything is acknowledged");
+    assert!(until_equal(|| stage_of(&status(&node), "s")["records_in"].clone(), 2), "{:#}", status(&node));
     // Consumers see a transaction when its markers are written, which may be after the stage has counted it.
-    assert!(until(|| stored(&node, "out") > 0), "{:#}", status(&node));
+    assert!(until_at_least(|| stored(&node, "out"), 1), "{:#}", status(&node));
     assert_eq!((stored(&node, "out"), &stage_of(&status(&node), "s")["records_out"]), (1, &json!(1)));
     let canary = stage_of(&status(&node), "s")["plugins"][0]["canary"].clone();
     let counts = |usage: &Value| json!([usage["calls"], usage["records_in"], usage["records_out"]]);
@@ -305,7 +305,7 @@ fn the_plugin_of_an_ingest_is_replaced_under_load_and_tried_on_some_partitions()
                 std::thread::sleep(std::time::Duration::from_millis(20));
             }
         }
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
     });
     for version in 2..=8 {
         let deployed =
@@ -327,7 +327,7 @@ fn the_plugin_of_an_ingest_is_replaced_under_load_and_tried_on_some_partitions()
                 .send(BaseRecord::<(), str>::to("in").payload(*value).partition(*partition))
                 .expect("there is room");
         }
-        producer.flush(PATIENCE).expect("everything is acknowledged");
+        producer.flush(patience()).expect("everything is acknowledged");
         // `--until-end` also works if the last records of a partition were dropped.
         let all = [
             "consume",

@@ -39,7 +39,7 @@ fn the_status_names_a_field_until_a_record_has_had_it() {
     assert!(until(|| warnings("large").contains("total")), "{:#}", status(&node));
     assert!(!warnings("large").contains("amout"), "{:#}", status(&node));
     produce(&producer, "in", r#"{"total": "1250.00"}"#);
-    assert!(until(|| stored(&node, "out") == 1), "{:#}", status(&node));
+    assert!(until_equal(|| stored(&node, "out"), 1), "{:#}", status(&node));
     assert!(until(|| warnings("large") == "[]"), "{:#}", status(&node));
     assert!(node.stop().status.success());
 }
@@ -94,7 +94,7 @@ stages:
     let producer = producer(&node.bootstrap());
     let record = BaseRecord::to("b").key("k").payload("1");
     producer.send(record).map_err(|(error, _)| error).expect("the queue has room");
-    assert!(until(|| stage_of(&status(&node), "join")["records_in"] == 1), "{:#}", status(&node));
+    assert!(until_equal(|| stage_of(&status(&node), "join")["records_in"].clone(), 1), "{:#}", status(&node));
     let validate = |pipeline: &str| admin(&node, &["validate", &text(&pipeline_file(pipeline).1)]).stderr;
     let warnings = validate(&pipeline.replace("[a, b]", "[a, c]"));
     assert!(warnings.contains("no longer reads a topic of its join while it"), "{warnings}");

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::http::Server;
 use super::schemas::{ORDER, avro, send_bytes};
 use super::{FILTER, millstream, produce, producer, read, stage_of, stored, succeed};
-use crate::node::{Ended, Node, PATIENCE, until, wait};
+use crate::node::{Ended, Node, patience, until, until_equal, wait};
 
 /// Counts the sales of each shop and minute. The source sends 50 sales of the first minute.
 const SALES: &str = "\
@@ -114,7 +114,7 @@ pub(super) fn runs_on(workers: usize) -> impl Fn(&Value) -> bool {
 fn send(node: &Node, topic: &str, values: impl Iterator<Item = Value>) {
     let producer = producer(&node.bootstrap());
     values.for_each(|value| produce(&producer, topic, &value.to_string()));
-    producer.flush(PATIENCE).expect("the node takes the records");
+    producer.flush(patience()).expect("the node takes the records");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn another_file_is_refused_unless_it_replaces_the_one_that_runs() {
     let unrelated = start("pipeline: copy\ntopics: {a: {}, b: {}}\nstages: {copy: {from: a, to: b}}\n", &[]);
     unrelated.await_stage("copy", runs_on(1));
     assert_eq!(succeed(&first.admin(&["pipeline", "list"])), json!(["large"]));
-    let count_is = |count: usize| until(|| read(&node, "large").len() == count);
+    let count_is = |count: usize| until_equal(|| read(&node, "large").len(), count);
     send(&node, "all", (0..30).map(|n| json!({"n": n})));
     assert!(count_is(20));
 
@@ -248,7 +248,7 @@ fn an_undeclared_topic_with_records_of_another_pipeline_is_refused() {
     let first = start(&file("first", ""), &[]);
     first.await_stage("b", runs_on(1));
     send(&node, "lines", (0..3).map(|n| json!({"n": n})));
-    assert!(until(|| read(&node, "first").len() == 3));
+    assert!(until_equal(|| read(&node, "first").len(), 3));
 
     let refusal = start(&file("second", ""), &[]).failure();
     assert!(refusal.contains("has records that pipeline second has not written"), "{refusal}");
@@ -301,7 +301,7 @@ fn a_stage_waits_for_its_registry_and_rejects_only_unknown_ids() {
         |stage: &Value| stage["state"] == "waiting" && stage["reason"].to_string().contains("answers 503");
     worker.await_stage("decode", waits);
     is_up.store(true, Ordering::SeqCst);
-    assert!(until(|| stored(&node, "bad") == 1), "{}", worker.stderr());
+    assert!(until_equal(|| stored(&node, "bad"), 1), "{}", worker.stderr());
     assert!(until(|| read(&node, "plain") == [r#"{"id":7,"city":"Oslo"}"#]), "{}", worker.stderr());
 }
 
@@ -326,7 +326,7 @@ fn the_letters_of_a_worker_are_replayed_after_it_has_stopped() {
     let worker = Worker::spawn(&node.bootstrap(), text, &[]);
     worker.await_stage("s", runs_on(1));
     send(&node, "in", (1..3).map(Value::from));
-    assert!(until(|| read(&node, "dead").len() == 2));
+    assert!(until_equal(|| read(&node, "dead").len(), 2));
     drop(worker);
     succeed(&millstream(&["dlq", "replay", "dead", "--json", "--bootstrap", &node.bootstrap()]));
     assert_eq!(read(&node, "in"), ["1", "2", "1", "2"]);

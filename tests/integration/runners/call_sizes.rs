@@ -99,7 +99,7 @@ async fn an_ingest_answers_for_all_parts_of_a_batch() {
     let mut stage = StageSpec { runner: None, position: Position::Ingest, ..fixture.sink("", OnError::Stop) };
     stage.plugins.push(above_8(SLOW));
     let inlines =
-        vec![InlineSpec { name: "in".to_owned(), stage, budget: DEADLINE, on_failure: OnFailure::Pass }];
+        vec![InlineSpec { name: "in".to_owned(), stage, budget: patience(), on_failure: OnFailure::Pass }];
     fixture
         .runtime
         .apply(&Pipeline { name: "test".to_owned(), topics: Vec::new(), inlines, stages: Vec::new() })

@@ -19,6 +19,7 @@ async fn a_throttled_sink_commits_before_it_waits() {
         fixture.apply(fixture.sink("copy", OnError::Stop)).await;
         fixture.until_committed(0, 2).await;
     };
+    // This deadline is the assertion.
     tokio::time::timeout(Duration::from_secs(20), swapped).await.expect("it does not wait for its share");
     assert_eq!(fixture.values("out"), ["a", "b"]);
     // The first version still has to wait for the time that it has used.

@@ -34,7 +34,7 @@ async fn a_record_that_crashes_the_plugin_is_skipped() {
             assert!(header(headers, PLUGIN).starts_with("runner@"), "{headers:?}");
             TapFate::DeadLettered
         };
-        let shown = tokio::time::timeout(DEADLINE, tap.news()).await.expect("it is shown").records;
+        let shown = tokio::time::timeout(patience(), tap.news()).await.expect("it is shown").records;
         assert_eq!(
             shown.iter().map(|record| (record.offset, record.fate)).collect::<Vec<_>>(),
             [(2, Some(fate))]
@@ -106,6 +106,7 @@ async fn a_sink_that_gets_one_record_at_a_time_notices_a_rebalance() {
     let partition = TopicPartition { topic: "in".into(), partition: 0 };
     fixture.cluster.revoke([partition]);
     let revoked = async { fixture.until_out(&["nothing"]).await };
+    // This deadline is the assertion.
     tokio::time::timeout(Duration::from_secs(8), revoked).await.expect("before the next record comes");
     // The next record arrives although nothing is committed. The record that crashes is found with the one before it.
     fixture.until_committed(0, 2).await;

@@ -13,7 +13,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use tempfile::TempDir;
 
 use crate::http_client;
-use crate::node::{Ended, Node, PATIENCE, Settings, run_to_end, until};
+use crate::node::{Ended, Node, Settings, patience, run_to_end, until};
 
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
@@ -87,7 +87,7 @@ pub(crate) fn secured(protocol: &str, more: &[(&str, &str)]) -> Node {
 /// Sends a GET with `USER:PASSWORD`, and returns its connection.
 fn get(node: &Node, path: &str, login: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(node.admin()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(patience())).unwrap();
     let login = match login {
         "" => String::new(),
         login => format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(login)),

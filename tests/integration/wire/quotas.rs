@@ -12,7 +12,7 @@ use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::produce_request::ProduceRequest;
 
 use super::{FETCH_BY_NAME, Node, Settings, client, fetch_request};
-use crate::node::PATIENCE;
+use crate::node::patience;
 use crate::wire_client::{ACKS_ALL, PRODUCE_BY_NAME, WireClient, batch_of, produce_request};
 
 /// Far less than the throttle times of these tests, which are two seconds.
@@ -44,7 +44,7 @@ fn check_muted(client: &mut WireClient, throttle_time_ms: i32) {
     client.stream.set_read_timeout(Some(MOMENT)).expect("a valid timeout");
     let early = client.stream.peek(&mut [0]).expect_err("nothing has come yet");
     assert!(matches!(early.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{early}");
-    client.stream.set_read_timeout(Some(PATIENCE)).expect("a valid timeout");
+    client.stream.set_read_timeout(Some(patience())).expect("a valid timeout");
     assert_eq!(client.receive::<MetadataRequest<'_>>(metadata, 9).throttle_time_ms, 0);
 }
 

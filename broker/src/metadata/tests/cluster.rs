@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_base::testing::tasks::{in_time, until};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -20,9 +21,6 @@ use super::{Answers, put};
 use crate::clock::SystemClock;
 use crate::ids::{BrokerId, TopicName};
 use crate::peer::{Connect, Connection, Hello, Member, TcpAcceptor, TcpConnector, listen};
-
-/// The time limit of each step. Elections take seconds.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 struct Broker {
     metadata: Metadata,
@@ -113,7 +111,7 @@ impl Broker {
                 );
             }
         };
-        tokio::time::timeout(PATIENCE, put).await.expect("a controller is elected in time");
+        in_time(put).await;
     }
 
     fn has(&self, name: &str) -> bool {
@@ -123,15 +121,6 @@ impl Broker {
 
 async fn bind() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").await.unwrap()
-}
-
-async fn until(condition: impl Fn() -> bool) {
-    let held = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, held).await.expect("the condition holds in time");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -193,7 +182,8 @@ async fn commands_do_not_wait_for_a_controller_that_was_replaced() {
     first.freeze().await;
     assert_eq!(second.metadata.controller(), Some(BrokerId(1)));
     let (put, id) = (second.put("without-the-first"), third.metadata.next_producer_id());
-    let done = tokio::time::timeout(PATIENCE / 2, async { tokio::join!(put, id) }).await;
+    // This deadline is the assertion.
+    let done = tokio::time::timeout(Duration::from_secs(15), async { tokio::join!(put, id) }).await;
     done.expect("both finish soon after an election").1.unwrap();
     for broker in [first, second, third] {
         broker.stop().await;
@@ -378,7 +368,7 @@ async fn a_new_cluster_at_the_address_of_a_member_is_given_up() {
     let begun = wiped().await.unwrap();
     third.stop().await;
     let third = Broker::start_on(bind().await, 3, dirs[2].path(), join).await.unwrap();
-    let why = tokio::time::timeout(PATIENCE, begun.metadata.failed()).await.unwrap();
+    let why = in_time(begun.metadata.failed()).await;
     assert!(why.contains("expects broker 1 here"), "{why}");
     begun.stop().await;
     let again = wiped().await.err().unwrap();

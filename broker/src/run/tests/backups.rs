@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use millstream_api::backups::{Backup, BackupAction, BackupJobState, BackupRequest};
 
-use super::tiering::{Bucket, TIERED, eventually};
+use super::tiering::{Bucket, TIERED};
 use super::transactions::{Writer, stable_offset};
 use super::*;
 use crate::group::OFFSETS_TOPIC;

@@ -98,6 +98,7 @@ async fn until_assigned(node: &Node, user: &Peer, request: &mut Heartbeat, expec
             }
         }
     };
+    // This deadline is the assertion: no member may wait for the end of another one's session.
     let ended = tokio::time::timeout(Duration::from_secs(60), heartbeats).await;
     assert!(ended.is_ok(), "{request:?} never got {expected:?}");
 }

@@ -7,7 +7,7 @@ use millstream_api::backups::BackupAction::{Delete, Restore, Verify};
 use millstream_api::backups::{Backup, BackupRequest};
 
 use super::backups::{request, restored};
-use super::tiering::{Bucket, TIERED, eventually};
+use super::tiering::{Bucket, TIERED};
 use super::transactions::Writer;
 use super::*;
 use crate::backup::{Archive, Progress};

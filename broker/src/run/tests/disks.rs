@@ -19,7 +19,10 @@ async fn the_space_of_a_deleted_topic_is_reclaimed_at_once() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIME_MAX, reclaimed).await.expect("reclaimed before the next check of retention");
+    // This deadline is the assertion.
+    tokio::time::timeout(Duration::from_secs(30), reclaimed)
+        .await
+        .expect("reclaimed before the next check of retention");
     node.stop().await;
 }
 

@@ -43,7 +43,7 @@ async fn groups_are_loaded_after_a_truncation_has_delayed_the_leader() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), served).await.unwrap();
+    in_time(served).await;
     node.stop().await;
 }
 
@@ -138,7 +138,7 @@ async fn offsets_of_a_topic_that_was_deleted_without_a_coordinator_are_deleted()
             .await
             .unwrap();
     };
-    tokio::time::timeout(Duration::from_secs(60), scenario).await.unwrap();
+    in_time(scenario).await;
 
     let node = Node::start_on(&node.stop().await, &[]).await.unwrap();
     let expected = Some([(names[1].clone(), id_of("kept"))].into());
@@ -147,6 +147,6 @@ async fn offsets_of_a_topic_that_was_deleted_without_a_coordinator_are_deleted()
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), swept).await.unwrap();
+    in_time(swept).await;
     node.stop().await;
 }

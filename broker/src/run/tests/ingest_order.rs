@@ -83,7 +83,10 @@ async fn produces_start_together_again_after_another_request() {
     stream.write_all(&sent).await.unwrap();
     answer(held.next().await);
     let both = async { [held.next().await, held.next().await] };
-    let both = tokio::time::timeout(TIME_MAX, both).await.expect("the third starts before the second ends");
+    // This deadline is the assertion.
+    let both = tokio::time::timeout(Duration::from_secs(30), both)
+        .await
+        .expect("the third starts before the second ends");
     both.into_iter().for_each(answer);
     let fetched_bytes = stream.read_u32().await.unwrap();
     stream.read_exact(&mut vec![0; fetched_bytes as usize]).await.unwrap();

@@ -75,7 +75,7 @@ async fn a_broker_stops_at_a_level_that_it_does_not_know() {
     let node = Node::start().await;
     let later = format!("{{\"level\": {}}}", LEVEL_MAX + 1).into_bytes();
     node.running.metadata().put_document("level", "cluster", later, None).await.unwrap();
-    let why = tokio::time::timeout(TIME_MAX, node.running.failed()).await.unwrap();
+    let why = in_time(node.running.failed()).await;
     assert!(why.ends_with("upgrade this broker"), "{why}");
     let again = Node::start_on(&node.stop().await, &[]).await;
     assert!(matches!(again, Err(StartError::Level(_))));

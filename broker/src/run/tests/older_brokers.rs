@@ -51,5 +51,5 @@ async fn a_broker_that_is_away_keeps_only_the_first_transaction_from_beginning()
     Writer::start(&[&used], V2).await;
     let used = Node::start_on(&used.stop().await, &FLAGS).await.unwrap();
     OldBroker::register(&used, address).await;
-    tokio::time::timeout(TIME_MAX, Writer::start(&[&used], V2)).await.expect("it may begin");
+    in_time(Writer::start(&[&used], V2)).await;
 }

@@ -27,7 +27,7 @@ async fn start() -> [Node; 2] {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIME_MAX, follows).await.expect("broker 2 follows in time");
+    in_time(follows).await;
     [first, second]
 }
 

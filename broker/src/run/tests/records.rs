@@ -69,9 +69,12 @@ async fn a_new_record_outlives_an_old_one_in_its_batch() {
     assert_eq!(node.produce("old", dated(Compression::Lz4, &[TIMESTAMP])).await.base_offset, 0);
     // When the old records of the other topic are gone, retention has run twice.
     for offset in 0..2 {
-        while node.list_offset("old", EARLIEST).await.0 == offset {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let deleted = async {
+            while node.list_offset("old", EARLIEST).await.0 == offset {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        in_time(deleted).await;
         node.produce("old", dated(Compression::None, &[TIMESTAMP])).await;
     }
     assert_eq!(node.list_offset("mixed", EARLIEST).await.0, 0);

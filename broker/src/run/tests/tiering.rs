@@ -50,15 +50,6 @@ impl Bucket {
     }
 }
 
-pub(super) async fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let held = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(TIME_MAX, held).await.expect(what);
-}
-
 impl Node {
     pub(super) fn replica_of(&self, topic: &str) -> Arc<Partition> {
         self.running.broker.reconcile();

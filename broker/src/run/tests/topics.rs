@@ -64,6 +64,7 @@ async fn requests_for_new_topics_end_soon_without_a_majority() {
         assert_eq!(first.create_all(&["a", "b", "c"], 100).await, [ErrorCode::REQUEST_TIMED_OUT; 3]);
         assert_eq!(first.auto_create(&["d", "e", "f"]).await, [ErrorCode::LEADER_NOT_AVAILABLE; 3]);
     };
+    // This deadline is the assertion.
     tokio::time::timeout(Duration::from_secs(10), asked).await.expect("there are answers soon");
     first.stop().await;
 }

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use millstream_base::testing::skip;
 use openssl::asn1::Asn1Time;
 use openssl::ec::{EcGroup, EcKey};
 use openssl::hash::MessageDigest;
@@ -397,9 +398,7 @@ fn the_files_of_keytool_are_read() {
             let Ok(output) = Command::new("keytool").args(arguments).args(store).output() else {
                 let is_required = std::env::var(KEYTOOL).is_ok_and(|value| value == "required");
                 assert!(!is_required, "can't run keytool, and {KEYTOOL} asks for it: install Java");
-                // Unlike `eprintln!`, this also shows for a test that passes.
-                let skipped = b"skipped the_files_of_keytool_are_read: it needs keytool of Java\n";
-                return std::io::Write::write_all(&mut std::io::stderr(), skipped).unwrap();
+                return skip("it needs keytool of Java");
             };
             assert!(output.status.success(), "{output:?}");
         }

@@ -1,5 +1,6 @@
 //! Tests of TCP connections.
 
+use millstream_base::testing::patience;
 use sha2::{Digest as _, Sha256};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
@@ -7,19 +8,17 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use super::*;
 use crate::http::{Share, TcpConnection, TcpError};
 
-const LONG: Duration = Duration::from_secs(60);
-
 async fn connect(client: &HttpClient, host: &str, port: u16) -> Result<TcpConnection, TcpError> {
     let slot = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
     let origin = Origin { scheme: Scheme::Tls, ..Origin::of_tcp(host, port).unwrap() };
-    client.connect_tcp(origin, Arc::new(Share::new(1)), slot, LONG).await
+    client.connect_tcp(origin, Arc::new(Share::new(1)), slot, patience()).await
 }
 
 #[tokio::test]
 async fn tls_needs_a_trusted_certificate_and_gives_its_hash() {
     let (address, pem) = tls_server();
     let mut stranger = connect(&HttpClient::default(), "localhost", address.port()).await.unwrap();
-    let refused = stranger.start_tls(&HttpClient::default().tls.usual, None, LONG).await;
+    let refused = stranger.start_tls(&HttpClient::default().tls.usual, None, patience()).await;
     assert!(
         matches!(&refused, Err(TcpError::Tls(text)) if text.contains("plugin.http.ca.file")),
         "{refused:?}"
@@ -30,10 +29,10 @@ async fn tls_needs_a_trusted_certificate_and_gives_its_hash() {
     let client = HttpClient::new(Some(file.path()), false).unwrap();
     let mut connection = connect(&client, "localhost", address.port()).await.unwrap();
     let request = b"GET /longer-than-the-limit-without-tls HTTP/1.1\r\n\r\n";
-    assert!(matches!(connection.write(request, LONG).await, Err(TcpError::NotGranted(_))));
-    connection.start_tls(&client.tls.usual, None, LONG).await.unwrap();
-    connection.write(request, LONG).await.unwrap();
-    assert_eq!(connection.read(4, LONG).await.unwrap(), b"HTTP");
+    assert!(matches!(connection.write(request, patience()).await, Err(TcpError::NotGranted(_))));
+    connection.start_tls(&client.tls.usual, None, patience()).await.unwrap();
+    connection.write(request, patience()).await.unwrap();
+    assert_eq!(connection.read(4, patience()).await.unwrap(), b"HTTP");
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     assert_eq!(connection.channel_binding(), Some(Sha256::digest(certificate.as_ref()).to_vec()));
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_api::stage::StageState;
+use millstream_base::testing::patience;
+use millstream_base::testing::tasks::in_time;
 use millstream_record::Compression;
 use prometheus_client::registry::Registry;
 use tokio::sync::Notify;
@@ -24,8 +26,6 @@ use crate::stage::{
     AnyPort, Delivery, OnError, PortError, PortFactory, PortRequest, RetryPolicy, RunnerSpec, RuntimeMetrics,
     StagePlugin, StageSpec, StageStatus,
 };
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A source that runs, and its cluster.
 struct Fixture {
@@ -54,7 +54,7 @@ impl Fixture {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(DEADLINE, held).await.expect("it comes to that in time")
+        in_time(held).await
     }
 
     /// Returns the number of messages that are written. The test sources write one at a time.
@@ -166,6 +166,6 @@ impl PortFactory for Unavailable {
 async fn a_stop_does_not_wait_until_a_port_is_open() {
     let opening = Arc::new(Notify::new());
     let runtime = start("(drop (call $send)) (call $done)", Unavailable(Arc::clone(&opening))).await;
-    tokio::time::timeout(DEADLINE, opening.notified()).await.expect("the source needs its port");
-    tokio::time::timeout(DEADLINE, runtime.shutdown()).await.expect("nobody waits for the port");
+    tokio::time::timeout(patience(), opening.notified()).await.expect("the source needs its port");
+    tokio::time::timeout(patience(), runtime.shutdown()).await.expect("nobody waits for the port");
 }

@@ -85,7 +85,7 @@ async fn an_idle_stage_takes_a_version_at_once() {
     let before = fixture.engine.instances();
     fixture.apply(vec![fixture.version(2, &guests::typed_identity())]).await;
     // The old instance ends although no records arrive.
-    fixture.until(|| fixture.engine.instances() == before).await;
+    until(|| fixture.engine.instances() == before).await;
 }
 
 #[tokio::test]

@@ -247,7 +247,7 @@ async fn a_stage_without_memory_waits_and_skips_nothing() {
         let reached = |cluster: &MemoryCluster| {
             cluster.committed(name, "in", 0).is_some_and(|offset| offset.next_offset == 1)
         };
-        tokio::time::timeout(DEADLINE, fixture.cluster.until(reached)).await.unwrap();
+        in_time(fixture.cluster.until(reached)).await;
     };
     fixture.append(0, &["a"]);
     fixture.apply(vec![named("first")]).await;
@@ -256,7 +256,7 @@ async fn a_stage_without_memory_waits_and_skips_nothing() {
     let second = || fixture.runtime.run_states().remove(1);
     let waits =
         |state| matches!(state, StageState::Waiting { reason } if reason.contains("plugin.memory.bytes.max"));
-    fixture.until(|| waits(second())).await;
+    until(|| waits(second())).await;
     assert_eq!(fixture.cluster.committed("second", "in", 0), None);
     fixture.apply(vec![named("second")]).await;
     is_committed("second").await;

@@ -108,7 +108,7 @@ async fn results_wait_for_the_commit_interval_or_a_pause() {
         fixture.apply(vec![stage]).await;
         for (calls, value) in (1..).zip(["a", "b", "c"]) {
             fixture.append(0, &[value]);
-            fixture.until(|| fixture.runtime.status()[0].plugins[0].usage.calls >= calls).await;
+            until(|| fixture.runtime.status()[0].plugins[0].usage.calls >= calls).await;
         }
         assert!(values(&fixture.cluster, "out", 0).is_empty());
         fixture.pause(true).await;

@@ -12,7 +12,7 @@ impl Fixture {
 async fn seen(tap: &Tap, count: usize) -> Vec<String> {
     let mut seen = Vec::new();
     while seen.len() < count {
-        let news = tokio::time::timeout(DEADLINE, tap.news()).await.expect("records pass");
+        let news = in_time(tap.news()).await;
         assert_eq!((news.missed, news.over), (0, false));
         for TapRecord { side, topic, partition, offset, fate, outputs, value, .. } in news.records {
             let value = String::from_utf8(value.unwrap()).unwrap();

@@ -14,7 +14,7 @@ async fn batches_gather_while_a_commit_is_in_flight() {
     fixture.cluster.hold_commits();
     for records in 2..=20 {
         fixture.append(0, &["x"]);
-        fixture.until(|| fixture.runtime.status()[0].plugins[0].usage.records_in == records).await;
+        until(|| fixture.runtime.status()[0].plugins[0].usage.records_in == records).await;
     }
     fixture.cluster.release_commits();
     fixture.until_committed(0, 20).await;

@@ -20,6 +20,8 @@ impl Fixture {
 
 /// So many turns that at one percent of a core the plugin waits for longer than any test.
 const LONG: u32 = 2_000_000_000;
+/// This deadline is an assertion: it is shorter than the wait of a plugin that is throttled.
+const SOON: std::time::Duration = std::time::Duration::from_secs(20);
 
 /// The usage is reported for each plugin of a chain. When an instance ends, its memory is no longer counted.
 #[tokio::test]
@@ -92,14 +94,14 @@ async fn the_lag_is_that_of_the_own_partitions_also_while_a_plugin_works() {
     }
     fixture.cluster.hold_commits();
     fixture.apply(vec![fixture.stage(&[retrying_second()])]).await;
-    fixture.until(|| matches!(fixture.runtime.run_states()[0], StageState::Waiting { .. })).await;
+    until(|| matches!(fixture.runtime.run_states()[0], StageState::Waiting { .. })).await;
     assert_eq!(fixture.runtime.status()[0].lag, 2);
 
     // The next port does not get partition 1.
     fixture.cluster.create_topic("in", 1);
     fixture.cluster.fail_commits([PortError::Unavailable("the broker restarts".to_owned())]);
     fixture.cluster.release_commits();
-    fixture.until(|| fixture.cluster.opened() == 2 && fixture.runtime.status()[0].lag == 0).await;
+    until(|| fixture.cluster.opened() == 2 && fixture.runtime.status()[0].lag == 0).await;
     fixture.runtime.shutdown().await;
 }
 
@@ -136,12 +138,12 @@ async fn a_plugin_that_waits_for_its_share_is_stopped_and_replaced_at_once() {
     let fixture = Fixture::new();
     fixture.apply(vec![fixture.busy(LONG, 1)]).await;
     ["a", "b", "c"].iter().for_each(|value| fixture.append(0, &[value]));
-    fixture.until(|| fixture.usage().throttled_us > 0).await;
+    until(|| fixture.usage().throttled_us > 0).await;
     // Its finished batch is committed before it waits. The other batches are not processed.
     fixture.until_committed(0, 1).await;
     assert_eq!((fixture.usage().calls, fixture.cluster.read("out", 0).len()), (1, 1));
     fixture.apply(vec![fixture.busy(1, 100)]).await;
-    fixture.until_committed(0, 3).await;
+    tokio::time::timeout(SOON, fixture.until_committed(0, 3)).await.expect("the new version does not wait");
     assert_eq!(fixture.usage().calls, 3);
 
     fixture.append(0, &["d"]);
@@ -150,10 +152,8 @@ async fn a_plugin_that_waits_for_its_share_is_stopped_and_replaced_at_once() {
     fixture.apply(vec![fixture.busy(LONG, 1)]).await;
     (0..2).for_each(|_| fixture.append(0, &["e"]));
     let throttled = fixture.usage().throttled_us;
-    fixture.until(|| fixture.usage().throttled_us > throttled).await;
-    tokio::time::timeout(DEADLINE, fixture.runtime.shutdown())
-        .await
-        .expect("it does not wait for the plugin");
+    until(|| fixture.usage().throttled_us > throttled).await;
+    tokio::time::timeout(SOON, fixture.runtime.shutdown()).await.expect("it does not wait for the plugin");
     assert_eq!(fixture.cluster.committed("test.stage", "in", 0).unwrap().next_offset, 4);
 }
 
@@ -167,7 +167,7 @@ async fn series_are_removed_with_their_stage_or_plugin() {
     (failing.name, failing.group) = ("failing".to_owned(), "failing".to_owned());
     fixture.apply(vec![stage.clone(), failing]).await;
     fixture.until_committed(0, 2).await;
-    fixture.until(|| matches!(fixture.runtime.run_states()[0], StageState::Failed(_))).await;
+    until(|| matches!(fixture.runtime.run_states()[0], StageState::Failed(_))).await;
     let text = fixture.metrics();
     let has = |text: &str, name: &str, labels: &str, value: &str| {
         let line = format!("stage_{name}{{pipeline=\"test\",{labels}}} {value}");

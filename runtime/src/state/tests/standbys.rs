@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use millstream_base::testing::tasks::until;
 
 use super::*;
 
@@ -40,12 +41,6 @@ fn other_node(fixture: &Fixture, tables: Vec<StageTable>) -> (StageStates, Watch
     };
     let clock = Arc::clone(&fixture.clock) as SharedClock;
     (StageStates::new(backend, clock, stage_changelog(), tables), watched)
-}
-
-async fn until(condition: impl Fn() -> bool) {
-    while !condition() {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
 }
 
 fn append_row(cluster: &MemoryCluster, partition: i32, key: &str, value: Option<&str>) {

@@ -108,7 +108,7 @@ impl<'a> Observation<'a> {
             let mut partitions = TopicPartitionList::new();
             partitions.add_partition(topic, 0);
             let committed =
-                group.committed_offsets(partitions, PATIENCE).map_err(|error| error.to_string())?;
+                group.committed_offsets(partitions, patience()).map_err(|error| error.to_string())?;
             let found = committed.elements().first().and_then(|element| element.offset().to_raw());
             let found = found.filter(|offset| *offset >= 0);
             if found != *expected {

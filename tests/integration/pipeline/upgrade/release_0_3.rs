@@ -80,10 +80,9 @@ fn stages_continue(node: &Node) {
 #[track_caller]
 fn expect_sent(node: &Node, source: &str, state: &str, known: usize, expected: &[&str]) {
     let sent = || consume(node, source, "%s|%h\\n");
-    let is_complete = (0..READS_MAX * 5).any(|_| {
-        std::thread::sleep(PATIENCE / 600);
-        sent().len() >= known + expected.len() && stage_of(&status(node), source)["state"] == state
-    });
+    let progress = || (sent().len(), stage_of(&status(node), source)["state"] == state);
+    let is_complete =
+        until_observed(progress, |(count, has_state)| *count >= known + expected.len() && *has_state);
     assert!(is_complete, "{source}: {:?}\n{:#}\n{}", sent().get(known..), status(node), node.stderr());
     assert_eq!(&sent()[known..], expected, "{source}\n{}", node.stderr());
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http_client;
-use crate::node::{Ended, PATIENCE, Port, Process, run_to_end, until};
+use crate::node::{Ended, Port, Process, patience, run_to_end, until};
 
 /// A busy machine must not fence a broker that runs.
 const SESSION_MS: &str = "30000";
@@ -123,7 +123,7 @@ impl Broker {
 
     /// Sends a probe as Kubernetes does: without a login, and without checking the certificate.
     pub(super) fn probe(&self, path: &str) -> Option<u16> {
-        Some(http_client::agent(Some(PATIENCE)).get(self.admin_url() + path).call().ok()?.status().as_u16())
+        Some(http_client::agent(Some(patience())).get(self.admin_url() + path).call().ok()?.status().as_u16())
     }
 
     #[track_caller]
