@@ -31,20 +31,12 @@ fails() {
   fi
 }
 
-# eventually COMMAND...: polls until the command succeeds, for 90 s at most: machines are busy.
-eventually() {
-  local deadline=$((SECONDS + 90))
-  until "$@"; do
-    [ "$SECONDS" -lt "$deadline" ] || { printf 'not within 90 s: %s\n' "$*"; return 1; }
-    read -rt 0.2 <> <(:) || :
-  done
-}
-
-# run_tests [TEST ...]: those, or all that are defined.
+# run_tests [TEST ...]: those, or all that are defined. The others count as skipped.
 run_tests() {
-  local passed=0 failed=0 tests=("$@") name log code
+  local passed=0 failed=0 tests=("$@") defined name log code
   log=$(mktemp)
-  [ $# -gt 0 ] || mapfile -t tests < <(declare -F | sed -n 's/^declare -f \(test_.*\)/\1/p')
+  mapfile -t defined < <(declare -F | sed -n 's/^declare -f \(test_.*\)/\1/p')
+  [ $# -gt 0 ] || tests=("${defined[@]}")
   for name in "${tests[@]}"; do
     # Not as a condition: bash would ignore `set -e` inside one.
     (set -euo pipefail; "$name") > "$log" 2>&1
@@ -59,7 +51,7 @@ run_tests() {
     fi
   done
   rm -f "$log"
-  echo "$passed $failed" > "${COUNTS:-/dev/null}"
+  echo "$passed $failed $((${#defined[@]} - passed - failed))" > "${COUNTS:-/dev/null}"
   [ "$failed" -eq 0 ]
 }
 
@@ -113,7 +105,7 @@ tool() {
   if [ -n "${SECURITY_PROPERTIES:-}" ]; then set -- "$1" --command-config "$SECURITY_PROPERTIES" "${@:2}"; fi
   local share=-XX:SharedArchiveFile=$kafka_classes written=$kafka_classes.$BASHPID code=0
   if [ ! -f "$kafka_classes" ]; then share=-XX:ArchiveClassesAtExit=$written; fi
-  timeout 90 java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m "$share" -Xlog:disable -cp "$kafka_tools/*" "$@" \
+  timeout "$patience" java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m "$share" -Xlog:disable -cp "$kafka_tools/*" "$@" \
     2> >(grep -v -i log4j >&2) || code=$?
   if [ -f "$written" ]; then mv "$written" "$kafka_classes"; fi
   return $code

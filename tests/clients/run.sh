@@ -6,7 +6,7 @@
 # Suites: kcat cli python kafkajs java groups franz-go, and for Millstream alone plugins and registry, with a node whose admin
 # listener is $MILLSTREAM_ADMIN, and secure, kafka-tools, access, workers, mirror and differential, which start brokers of their own;
 # without arguments, all of them but differential. What a suite needs is fetched with the client's own package manager into
-# $CLIENTS_CACHE. The last line is "N passed, N failed"; the exit code is 0 only if nothing failed.
+# $CLIENTS_CACHE. The last line is "N passed, N failed, N skipped"; the exit code is 0 only if nothing failed.
 #
 # --gate runs the fixed part that .ci/run has time for: all of kcat, cli, python, kafkajs, plugins and registry, and some tests of
 # java, groups, secure and workers.
@@ -22,6 +22,7 @@ starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == workers || $1 =
 is_gate=
 if [ "${1:-}" = --gate ]; then
   is_gate=1
+  for suite in franz-go kafka-tools access; do echo "skipped: $suite: --gate leaves out this suite"; done
   set -- kcat cli java groups python kafkajs secure plugins registry workers
 fi
 suites=("$@")
@@ -45,21 +46,21 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 run_suite() {
-  local suite=$1 started=$SECONDS code passed failed
+  local suite=$1 started=$SECONDS code passed failed skipped
   shift
   echo "== $suite"
-  # A suite writes its counts into $COUNTS, as "PASSED FAILED"; one that dies before that has failed.
+  # A suite writes its counts into $COUNTS, as "PASSED FAILED [SKIPPED]"; one that dies before that has failed.
   COUNTS="$work/$suite" timeout --kill-after=10 "$suite_seconds_max" "$here/$suite/run.sh" "$@"
   code=$?
-  passed=0 failed=1
+  passed=0 failed=1 skipped=0
   if [ -s "$work/$suite" ]; then
-    read -r passed failed < "$work/$suite"
+    read -r passed failed skipped < "$work/$suite"
     # Never let a suite that says it failed count as a success.
     if [ "$code" -ne 0 ] && [ "$failed" -eq 0 ]; then failed=1; fi
     if [ "$passed" -eq 0 ] && [ "$failed" -eq 0 ]; then failed=1; fi
   fi
-  echo "-- $suite: $passed passed, $failed failed in $((SECONDS - started)) s"
-  echo "$passed $failed" > "$work/total-$suite"
+  echo "-- $suite: $passed passed, $failed failed, ${skipped:-0} skipped in $((SECONDS - started)) s"
+  echo "$passed $failed ${skipped:-0}" > "$work/total-$suite"
 }
 
 if [ -n "$is_gate" ]; then
@@ -90,6 +91,6 @@ else
   wait
 fi
 cat "$work/output"
-read -r total_passed total_failed < <(cat "$work"/total-* | awk '{ passed += $1; failed += $2 } END { print passed, failed }')
-echo "$total_passed passed, $total_failed failed"
+read -r total_passed total_failed total_skipped < <(awk '{ p += $1; f += $2; s += $3 } END { print p, f, s }' "$work"/total-*)
+echo "$total_passed passed, $total_failed failed, $total_skipped skipped"
 [ "$total_failed" -eq 0 ]

@@ -11,7 +11,7 @@ import fastavro
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
 from avro_values import MONEY, Generator
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, PATIENCE, equal, run_tests, until_at_least
 from node import Node
 
 ROUNDS, FIELDS, RECORDS = (1, 40, 20) if IS_GATE else (8, 80, 60)
@@ -54,7 +54,7 @@ def send(node: Node, topic: str, records: list[tuple[bytes | None, bytes]]) -> N
     producer = Producer({"bootstrap.servers": node.bootstrap, "enable.idempotence": True})
     for key, value in records:
         producer.produce(topic, value, key, timestamp=1_700_000_000_000)
-    equal(0, producer.flush(120))
+    equal(0, producer.flush(PATIENCE))
 
 
 def receive(node: Node, topic: str, count: int) -> list[bytes]:
@@ -62,14 +62,14 @@ def receive(node: Node, topic: str, count: int) -> list[bytes]:
     consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
     values: list[bytes] = []
 
-    def has_all() -> bool:
+    def received() -> int:
         values.extend(record.value() or b"" for record in consumer.consume(count, 0.1) if not record.error())
         stages = [] if len(values) >= count else node.status()["stages"]
         assert not any(stage["state"] == "failed" or stage["records_rejected"] for stage in stages), stages
-        return len(values) >= count
+        return len(values)
 
     try:
-        eventually(has_all, f"{topic} has {count} records", 300)
+        until_at_least(received, count, f"{topic} has {count} records")
     finally:
         consumer.close()
     return values

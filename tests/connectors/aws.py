@@ -205,7 +205,7 @@ def test_errors_of_the_store_are_plain_and_come_in_time(store: Store) -> None:
             started = time.monotonic()
             with bucket.failing(fault):
                 fails(node, words, *offline())
-            assert time.monotonic() - started < 30
+            assert time.monotonic() - started < 30  # This deadline is the assertion.
         node.variables = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{free_port()}"}
         fails(node, "does not answer", *offline())
         hold = Hold("PUT", bucket.prefix)
@@ -217,6 +217,7 @@ def test_errors_of_the_store_are_plain_and_come_in_time(store: Store) -> None:
             started = time.monotonic()
             node.stop()
             command.kill()
+            # This deadline is the assertion.
             assert time.monotonic() - started < 8, "the request has delayed the shutdown"
             hold.release()
 

@@ -15,7 +15,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 import bank
 from brokers import MIB, SEED, TIERED, Brokers, Topic, assert_prefix, assert_same, metric
 from buckets import Bucket, Hold, busy, down, flaky, log_in, slow
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, WAIT_MAX, equal, eventually, not_in_gate, run_tests
 from node import Node
 from object_store import Store
 
@@ -43,7 +43,7 @@ def job(node: Node, *arguments: str) -> Backup:
 
 def job_after_kill(node: Node, *arguments: str) -> Backup:
     """The cluster refuses new jobs until it notices that the last one has died."""
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + 60  # This deadline is the assertion.
     while (done := start(node, *arguments).result()).returncode and time.monotonic() < deadline:
         print(f"  retrying after: {done.stderr.strip()[-200:]}")
         time.sleep(3)
@@ -73,23 +73,23 @@ def test_a_restore_has_records_and_offsets_and_no_open_transaction(store: Store)
         with closing(Consumer(old.client() | {"group.id": "billing"})) as consumer:
             consumer.commit(offsets=[TopicPartition("orders", 1, 17)], asynchronous=False)
         producer = Producer(old.client() | {"transactional.id": "open"})
-        producer.init_transactions(60)
+        producer.init_transactions(PATIENCE)
         producer.begin_transaction()
         producer.produce("orders", "committed after the backup", partition=0)
-        equal(0, producer.flush(60))
+        equal(0, producer.flush(PATIENCE))
         backup = job(old.node, "create")
-        producer.commit_transaction(60)
+        producer.commit_transaction(PATIENCE)
         equal([backup["id"]], listed(old.node))
         job(old.node, "verify")
     with Brokers(1, bucket.backups) as new:
         job(new.node, "restore")
         topic.check(new)
         with closing(Consumer(new.client() | {"group.id": "billing"})) as consumer:
-            equal(17, consumer.committed([TopicPartition("orders", 1)], 60)[0].offset)
+            equal(17, consumer.committed([TopicPartition("orders", 1)], PATIENCE)[0].offset)
         # A transaction that is still open would hide this record.
         producer = Producer(new.client())
         producer.produce("orders", "new", partition=0)
-        equal(0, producer.flush(60))
+        equal(0, producer.flush(PATIENCE))
         equal([b"new"], [record.value for record in new.read("orders", 2)[0][len(topic.logs[0]) :]])
 
 
@@ -111,7 +111,7 @@ def back_up_with_a_kill(brokers: Brokers, chance: random.Random) -> Backup:
 
 def wait_for_a_new_total(brokers: Brokers) -> None:
     before = len(brokers.read("totals", 1)[0])
-    eventually(lambda: len(brokers.read("totals", 1)[0]) > before, "the pipeline closes a window", 300)
+    eventually(lambda: len(brokers.read("totals", 1)[0]) > before, "the pipeline closes a window", WAIT_MAX)
 
 
 @not_in_gate

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from brokers import SEED, Brokers, Logs, Record
-from checks import equal, eventually
+from checks import PATIENCE, WAIT_MAX, equal, eventually
 from joins import PAST, builtin, kept
 
 TELLERS = 2
@@ -50,7 +50,7 @@ def retry(call: Callable[[], object]) -> None:
             raise
         return True
 
-    eventually(succeeds, "a step of a transaction succeeds", 240)
+    eventually(succeeds, "a step of a transaction succeeds", WAIT_MAX)
 
 
 class Teller:
@@ -63,7 +63,7 @@ class Teller:
         self.chance = random.Random(f"{SEED} {number} {len(earlier)}")
         with contextlib.closing(Consumer(brokers.client() | {"group.id": f"teller-{number}"})) as consumer:
             self.group = consumer.consumer_group_metadata()
-            (position,) = consumer.committed([TopicPartition("transfers", number)], 120)
+            (position,) = consumer.committed([TopicPartition("transfers", number)], PATIENCE)
             equal(self.committed, max(position.offset, 0))
         settings = {"transactional.id": f"teller-{number}", "transaction.timeout.ms": 300_000}
         self.producer = Producer(brokers.client() | settings)

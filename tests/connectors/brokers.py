@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from checks import equal, eventually
+from checks import PATIENCE, WAIT_MAX, equal, eventually, until_observed
 from node import Node
 
 SEED = int(os.environ.get("SEED", "1"))
@@ -74,7 +74,7 @@ def list_offset(node: Node, topic: str, partition: int, timestamp: int) -> int |
     body = struct.pack(">ibBB", -1, 0, 2, len(topic) + 1) + topic.encode()
     body += struct.pack(">Biiq3x", 2, partition, -1, timestamp)
     host, port = node.bootstrap.split(":")
-    with socket.create_connection((host, int(port)), 120) as connection, connection.makefile("rb") as answers:
+    with socket.create_connection((host, int(port)), PATIENCE) as connection, connection.makefile("rb") as answers:
         connection.sendall(struct.pack(">i", len(header + body)) + header + body)
         answer = answers.read(int.from_bytes(answers.read(4), "big"))
     error, _time, offset, _epoch = struct.unpack(">hqqi3x", answer[-25:])
@@ -126,7 +126,7 @@ class Brokers(contextlib.ExitStack):
         return any(word in problem["what"].lower() for problem in problems)
 
     def topics(self) -> set[str]:
-        return {name for name in AdminClient(self.client()).list_topics(timeout=60).topics if name[0] != "_"}
+        return {name for name in AdminClient(self.client()).list_topics(timeout=PATIENCE).topics if name[0] != "_"}
 
     def wait_until_in_sync(self) -> None:
         def is_in_sync(node: Node) -> bool:
@@ -190,7 +190,10 @@ class Reader:
         return not self.unfinished
 
     def finish(self) -> Logs:
-        assert self.reaches_end(180), f"the reader is stuck after {[len(log) for log in self.logs]} records"
+        def read() -> tuple[bool, list[int]]:
+            return self.reaches_end(1), [len(log) for log in self.logs]
+
+        until_observed(read, lambda progress: progress[0], "the reader reaches the end", pause_max=0)
         return self.logs
 
     def close(self) -> None:
@@ -220,14 +223,14 @@ class Topic:
         errors = []
         settings = {"enable.idempotence": True, "batch.size": 65536, "delivery.report.only.error": True}
         producer = Producer(self.brokers.client() | settings | {"on_delivery": lambda error, _: errors.append(error)})
-        producer.list_topics(self.name, 60)
+        producer.list_topics(self.name, PATIENCE)
         for _ in range(mebibytes * RECORDS_PER_MIB):
             for partition, log in enumerate(self.logs):
                 offset = log[-1].offset + 1 if log else 0
                 record = Record(offset, self.first_time + 10 * offset, b"%d" % offset, self.value(offset))
                 producer.produce(self.name, record.value, record.key, partition, timestamp=record.time)
                 log.append(record)
-        equal((0, []), (producer.flush(180), errors))
+        equal((0, []), (producer.flush(WAIT_MAX), errors))
 
     def check(self, brokers: Brokers | None = None) -> None:
         """Reads the whole topic, or its copy in another cluster."""

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-from checks import equal, eventually
+from checks import PATIENCE, WAIT_MAX, equal, eventually
 from object_store import Answer, Fault, Store
 
 NUMBERS = itertools.count()
@@ -73,7 +73,7 @@ class Hold:
         is_wanted = method == self.method and f"/{self.part}" in path.partition("?")[0]
         if not (is_wanted and self.first.acquire(blocking=False)):
             return ask()
-        self.released.wait(600)
+        self.released.wait(WAIT_MAX)
         answer = ask()
         self.answered.set()
         return answer
@@ -83,7 +83,7 @@ class Hold:
 
     def release(self) -> None:
         self.released.set()
-        assert self.answered.wait(60)
+        assert self.answered.wait(PATIENCE)
 
 
 class Bucket:

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 from service import Service
 
 from certificates import Certificates
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests, until_at_least, until_equal
 from node import Node
 from platforms import Cluster
 
@@ -47,7 +47,7 @@ def send(node, name, numbers, *flags):
 
 def check(node, name, numbers):
     """Each key has the squares of its numbers, in their order."""
-    eventually(lambda: len(node.records(f"{name}.out")) >= len(numbers), "all outputs")
+    until_at_least(lambda: len(node.records(f"{name}.out")), len(numbers), "all outputs")
     found = [json.loads(value) for _, value in sorted(node.records(f"{name}.out"), key=lambda record: int(record[0]))]
     equal([{"n": n, "response": n * n} for n in sorted(numbers, key=lambda n: n % 17)], found)
 
@@ -94,7 +94,7 @@ def test_a_stage_waits_for_a_failing_service_and_keeps_its_other_answers(node):
     service = Service(failing)
     node.apply(pipeline("fail", service, {"retries": 1}))
     send(node, "fail", range(50))
-    eventually(lambda: len(service.requests) > 53, "the batch is repeated")
+    until_at_least(lambda: len(service.requests), 54, "the batch is repeated")
     attempts = [request.at for request in service.requests if number_of(request) == 49]
     assert attempts[4] - attempts[3] >= 2, "the second wait is twice the first"
     status_says(node, "answers 500")
@@ -145,7 +145,7 @@ def test_endless_answers_are_dead_letters(node):
     before = peak_mib()
     send(node, "large", range(256))
     check(node, "large", range(0, 256, 2))
-    eventually(lambda: len(node.records("large.bad")) == 128, "the dead letters")
+    until_equal(lambda: len(node.records("large.bad")), 128, "the dead letters")
     status_says(node, "more than 4 MiB")
     assert peak_mib() - before < 256, peak_mib() - before
 
@@ -234,7 +234,7 @@ def test_a_sink_copies_a_table_in_the_order_of_each_key(node):
     node.apply(copy)
     records = [{"key": key, "value": value} for key, value in [("x", "bad"), *changes]]
     node.request("POST", "topics/copy.in/records?format=records", records)
-    eventually(lambda: len(accepted) > 100, "the first requests")
+    until_at_least(lambda: len(accepted), 101, "the first requests")
     equal((10, 10), (service.busy_max, service.connections))
     copy["plugins"]["ask"]["config"]["headers"] = {"version": "2"}
     node.apply(copy)
@@ -290,6 +290,6 @@ if __name__ == "__main__":
     shared.settings["plugin.http.ca.file"] = str(shared.directory / "root.crt")
     shared.secret("token", TOKEN)
     tests = [test for name, test in globals().items() if name.startswith("test_")]
-    tests = [test for test in tests if not (IS_GATE and re.search("hangs|endless|slow|silent", test.__name__))]
+    tests = [not_in_gate(test) if re.search("hangs|endless|slow|silent", test.__name__) else test for test in tests]
     with shared:
         run_tests(tests, shared)

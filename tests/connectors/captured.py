@@ -6,7 +6,7 @@ import re
 from decimal import Decimal
 from typing import Any
 
-from checks import equal, eventually
+from checks import WAIT_MAX, equal, eventually
 from node import Node
 from servers import Postgres
 
@@ -143,7 +143,7 @@ class Captured:
                 assert self.status().get("state") != "failed", self.status()["reason"]
                 return False
 
-            eventually(has_arrived, "the source catches up", 600)
+            eventually(has_arrived, "the source catches up", WAIT_MAX)
 
     def values(self, table: str) -> list[Any]:
         self.catch_up()

@@ -6,7 +6,7 @@ from typing import Any
 from confluent_kafka import Producer
 
 from captured import Captured, Row
-from checks import eventually, run_tests
+from checks import PATIENCE, eventually, run_tests, until_equal
 from node import Node
 from servers import Postgres
 
@@ -65,9 +65,9 @@ def test_neither_a_reader_nor_a_header_changes_what_records_mean(node: Node, _: 
     for topic in ("kept", "plain"):
         for x in (1, 2):
             producer.produce(topic, key="k", value=json.dumps({"x": x}), headers={"millstream.row": ""})
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
     expected = [[("[]", '{"x":1}'), ("[]", last)] for last in ('{"x":2}', '{"x":3}')]
-    eventually(lambda: [node.records(to) for to in stages] == expected, "only the table's row is replaced")
+    until_equal(lambda: [node.records(to) for to in stages], expected, "only the table's row is replaced")
 
 
 def main() -> None:

@@ -4,13 +4,12 @@ $PLATFORMS chooses among `node`, `cluster` and `workers`. The gate has only the 
 """
 
 import json
-import os
 
 import changing_rows
 import joins
 from captured import Row
 from changing_rows import builtin
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
 from joins import kept, produce, values
 from node import Node
 from platforms import Cluster, Workers
@@ -193,7 +192,7 @@ def test_look_ups_wait_for_the_file_of_their_table(node: Node, _: Postgres) -> N
     pipeline["stages"]["key"] = builtin("rekey", by="id") | {"from": "loaded.lines", "to": "loaded.names"}
     pipeline["stages"]["s0"]["tables"] = {"name": "loaded.names"}
     node.apply(pipeline)
-    eventually(lambda: len(node.records("loaded.out")) == 200, "all are answered")
+    until_equal(lambda: len(node.records("loaded.out")), 200, "all are answered")
     equal([], [value for value in values(node, "loaded.out") if value["name"] != {"id": value["id"]}])
 
 
@@ -238,7 +237,7 @@ def main() -> None:
         joins.test_look_ups_wait_for_the_snapshot_and_follow_a_truncate,
     ]
     with Postgres() as server:
-        for name in os.environ.get("PLATFORMS", "node" if IS_GATE else "node cluster workers").split():
+        for name in chosen_platforms():
             print(f"on the {name}:", flush=True)
             node = {"node": Node, "cluster": Cluster, "workers": Workers}[name]()
             (node.directory / "files").mkdir()

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from backups import check_restore, expect_failure, job, listed
 from brokers import RECORDS_PER_MIB, TIERED, Brokers, Topic, assert_same, metric
 from buckets import Bucket, busy, log_in, unusual
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import equal, eventually, not_in_gate, run_tests, until_equal
 from joins import builtin
 from node import Node
 from object_store import Answer, Fault, Store
@@ -164,7 +164,7 @@ def test_a_partial_restore_pauses_a_pipeline_and_names_its_lost_plugin(store: St
     with Brokers(1, bucket.backups) as old:
         Topic(old, "orders").write(1)
         old.node.apply(pipeline)
-        eventually(lambda: len(old.read("out", 1)[0]) == RECORDS_PER_MIB, "the stage has read all")
+        until_equal(lambda: len(old.read("out", 1)[0]), RECORDS_PER_MIB, "the stage has read all")
         job(old.node, "create")
     for key in bucket.objects("backup-data"):
         store.client.delete_object(Bucket="lake", Key=key)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, WAIT_MAX, equal, eventually, not_in_gate, run_tests
 from node import Node
 from object_store import Store
 from plugin_files import PluginFiles
@@ -74,7 +74,7 @@ def test_jobs_print_post_and_write_the_same(copies: Copies) -> None:
         hook = [f"--set=HOST=http://127.0.0.1:{server.server_port}", "--set=THRESHOLD=0"] if job == "alert" else []
         lines = (CATALOGUE if job == "quakes-by-month" else LOG).read_text()
         command = [copies.node.program, "run", copy / f"jobs/{job}.yaml", "--until-end", *hook]
-        done = subprocess.run(command, input=lines, capture_output=True, text=True, timeout=300)
+        done = subprocess.run(command, input=lines, capture_output=True, text=True, timeout=WAIT_MAX)
         assert done.returncode == 0, done.stderr
         return sorted(done.stdout.splitlines()) + posts + written_lines(copy / "jobs")
 
@@ -132,7 +132,7 @@ def test_the_earthquakes_reach_the_same_topics_and_files(copies: Copies) -> None
 def test_a_run_until_the_end_refuses_a_source_that_never_ends(copies: Copies) -> None:
     for copy in (copies.original, copies.renamed):
         command = [copies.node.program, "run", copy / "earthquakes/pipeline.yaml", "--until-end"]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
         assert done.returncode == 1 and "catalogue" in done.stderr and "--until-end" in done.stderr, done.stderr
 
 

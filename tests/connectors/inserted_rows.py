@@ -4,13 +4,12 @@ $PLATFORMS chooses among `node`, `cluster` and `workers`. The gate has only the 
 """
 
 import itertools
-import os
 from collections import Counter
 
 from confluent_kafka import Producer
 
 from captured import Row
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
 from joins import builtin, kept, produce, values
 from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
 from node import Node
@@ -95,7 +94,7 @@ def test_windows_know_the_rows_that_they_read_without_their_check(node: Node) ->
     producer.begin_transaction()
     for key in range(20):
         producer.produce("older.in", key=str(key), value="{}")
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
     producer.abort_transaction()
     for key, stage in enumerate([unchecked, checked, unchecked, checked], 1):
         count_row(key, stage)
@@ -114,7 +113,7 @@ def test_windows_stop_if_compaction_hides_a_row_from_their_new_check(_: Node) ->
     with Node(COMPACTING) as node:
         node.apply(on_rows("hidden", HOURLY | {"read": "events", "idle": "never"}))
         produce(node, "hidden.in", [(0, {"g": 1, "at": 0})])
-        eventually(lambda: [of["records_in"] for of in stages(node, "hidden")] == [1, 1], "the row is read")
+        until_equal(lambda: [of["records_in"] for of in stages(node, "hidden")], [1, 1], "the row is read")
         node.run("pipeline", "pause", "hidden")
         produce(node, "hidden.in", [(0, {"g": 1, "at": 1})])
         eventually(is_compacted, "the first version is removed")
@@ -132,7 +131,7 @@ def test_windows_from_before_plans_continue_on_a_compacted_topic(_: Node) -> Non
     with Node({"cluster.level.max": "3"}) as node:
         node.apply(file)
         produce(node, "hours.in", enumerate([{"g": 1, "at": 0}] * 3))
-        eventually(lambda: [of["records_in"] for of in stages(node, "hours")] == [3, 3], "the rows are read")
+        until_equal(lambda: [of["records_in"] for of in stages(node, "hours")], [3, 3], "the rows are read")
         raise_level(node, 4)
         assert "needs cluster level 5" in node.attempt("apply", node.write(file)).stderr
         raise_level(node, 5)
@@ -207,7 +206,7 @@ def test_only_other_inputs_may_outgrow_the_check(node: Node) -> None:
     file["stages"]["first"]["from"] = ["grown.in", "grown.events"]
     node.apply(file)
     produce(node, "grown.events", ROWS)
-    eventually(lambda: len(node.records("grown.mid")) == sum(sizes(ROWS[:100] + ROWS, 1)), "both inputs pass")
+    until_equal(lambda: len(node.records("grown.mid")), sum(sizes(ROWS[:100] + ROWS, 1)), "both inputs pass")
     node.run("topic", "alter", "grown.in", "--partitions", "7")
     produce(node, "grown.in", ROWS[100:])
     expect_failure(node, "grown", "the update of a moved row")
@@ -248,7 +247,7 @@ def test_a_row_in_two_partitions_stops_the_stage(node: Node) -> None:
     producer = Producer({"bootstrap.servers": node.bootstrap})
     for partition in (0, 1):
         producer.produce("moved.in", key="k", value='{"g":1}', partition=partition)
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
     expect_failure(node, "moved", "would not meet in one state")
 
 
@@ -316,7 +315,7 @@ def main() -> None:
         test_no_letter_returns_with_a_known_key,
         test_totals_from_before_plans_continue_until_a_row_changes,
     ]
-    for name in os.environ.get("PLATFORMS", "node" if IS_GATE else "node cluster workers").split():
+    for name in chosen_platforms():
         print(f"on the {name}:", flush=True)
         with {"node": Node, "cluster": Cluster, "workers": Workers}[name]() as node:
             run_tests(tests + (of_node if name == "node" else []), node)

@@ -8,7 +8,7 @@ from confluent_kafka import Producer
 
 from captured import Captured, Row
 from changing_rows import builtin
-from checks import eventually, not_in_gate, run_tests
+from checks import PATIENCE, eventually, not_in_gate, run_tests, until_equal
 from node import Node
 from servers import Postgres
 
@@ -29,7 +29,7 @@ def produce(node: Node, topic: str, records: Iterable[tuple[object, Row | None]]
     for key, value in records:
         time = PAST + value["at"] if value and "at" in value else 0
         producer.produce(topic, key=str(key), value=json.dumps(value) if value else None, timestamp=time)
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
 
 
 def values(node: Node, topic: str) -> list[Row]:
@@ -92,14 +92,14 @@ def test_look_ups_wait_for_the_snapshot_and_follow_a_truncate(node: Node, server
         }
 
         def check(count: int, first: int) -> None:
-            eventually(lambda: len(node.records("answered")) == count, "all are answered")
+            until_equal(lambda: len(node.records("answered")), count, "all are answered")
             expected = [{"id": key, "c": key % first if key >= first else None} for key in range(200)]
             assert values(node, "answered")[-200:] == expected
 
         node.apply(pipeline)
         check(200, 3)
         shop.sql("TRUNCATE customers;" + CUSTOMERS.format(100))
-        eventually(lambda: len(node.records("flat")) == 598 + 1 + 501, "the changes arrive")
+        until_equal(lambda: len(node.records("flat")), 598 + 1 + 501, "the changes arrive")
         # A source that has caught up once need not run.
         node.run("pipeline", "pause", f"{shop.name}/capture")
         node.kill()
@@ -115,7 +115,7 @@ def test_dedupe_keeps_the_order_of_each_key_and_shows_what_waits(node: Node, _: 
     produce(node, "twice", [(number % 200, {"id": number % 800, "at": 0}) for number in range(1600)])
     eventually(lambda: "1600 record(s) wait" in node.run("status"), "the status shows them")
     node.apply(pipeline | {"stages": {"s": stage}})
-    eventually(lambda: len(node.records("once")) == 800, "the backlog passes without a flush")
+    until_equal(lambda: len(node.records("once")), 800, "the backlog passes without a flush")
     ids = [value["id"] for value in values(node, "once")]
     assert sorted(ids, key=lambda number: number % 200) == sorted(range(800), key=lambda number: number % 200)
 
@@ -158,7 +158,7 @@ def test_an_inner_join_does_not_delay_the_windows_behind_it(node: Node, _: Postg
     node.apply({"pipeline": "inner", "topics": dict.fromkeys(["a", "b", "pairs", "n"], kept(3)), "stages": stages})
     for topic in "ab":
         produce(node, topic, [(at, {"at": at}) for at in range(0, 5500, 10)])
-    eventually(lambda: [value["n"] for value in values(node, "n")] == [100] * 5, "five windows close")
+    until_equal(lambda: [value["n"] for value in values(node, "n")], [100] * 5, "five windows close")
     del stages["join"]["config"]["within"]
     refused = node.attempt("validate", node.write({"pipeline": "other", "stages": {"join": stages["join"]}}))
     assert "joins tables, but topic a has events" in refused.stderr, refused
@@ -204,7 +204,7 @@ def test_envelopes_delete_and_truncate_behind_a_projection(node: Node, _: Postgr
     for at, (op, partition, key) in enumerate(zip("tcctcccd", "10200122", "-ab-cdee", strict=True)):
         value = json.dumps({"op": op, "before": None, "after": {"v": 1 << at} if op == "c" else None, "source": {}})
         producer.produce("changes", value, key.strip("-") or None, int(partition), timestamp=PAST + at)
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
     plugins = [
         builtin("jq", program="{v: .after.v}"),
         builtin("aggregate", by=[], values={"n": "count", "v": {"sum": "v"}}),

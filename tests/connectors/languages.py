@@ -17,7 +17,7 @@ from service import Service
 
 from batch_keys import Ledger, check_letters, check_restarts
 from call_keys import check_kill, check_replays
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, PATIENCE, equal, run_tests, until_at_least
 from node import Node
 from platforms import Cluster, Workers
 
@@ -62,11 +62,11 @@ def send(node, topic, records):
     producer = Producer({"bootstrap.servers": node.bootstrap, "partitioner": "murmur2", "enable.idempotence": True})
     for key, value, timestamp in records:
         producer.produce(topic, value, key, timestamp=timestamp)
-    equal(0, producer.flush(120))
+    equal(0, producer.flush(PATIENCE))
 
 
 def outputs(node, topic, count):
-    eventually(lambda: len(set(node.records(topic))) >= count, f"{count} different records in {topic}")
+    until_at_least(lambda: len(set(node.records(topic))), count, f"{count} different records in {topic}")
     return node.records(topic)
 
 
@@ -218,8 +218,12 @@ def test_a_data_file_of_100_mb_reaches_every_broker_and_worker(node):
             assert platform is Workers or "has no copy" not in nodes.log()
 
 
-if __name__ == "__main__" and not IS_GATE:
+if __name__ == "__main__":
+    tests = [test for name, test in globals().items() if name.startswith("test_")]
+    if IS_GATE:
+        print(f"0 passed, 0 failed, {len(tests)} skipped")
+        raise SystemExit
     for variable in ("CARGO_TARGET_DIR", "RUSTC_WORKSPACE_WRAPPER", "RUSTFLAGS"):
         os.environ.pop(variable, None)
     with Node() as shared:
-        run_tests([test for name, test in globals().items() if name.startswith("test_")], shared)
+        run_tests(tests, shared)

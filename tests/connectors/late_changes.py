@@ -5,7 +5,7 @@ from confluent_kafka.admin import AdminClient
 from stage_edges import send
 
 from captured import Captured, Row
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, equal, eventually, not_in_gate, run_tests, until_equal
 from joins import PAST, builtin, kept, produce, values
 from lifecycle import BY_GROUP, COUNT, expect_failure, pipeline, reset, stages
 from node import Node
@@ -103,7 +103,7 @@ def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) ->
     def ask(partition: int) -> None:
         producer = Producer({"bootstrap.servers": node.bootstrap})
         producer.produce("ask", "{}", str(partition), partition)
-        assert producer.flush(120) == 0
+        assert producer.flush(PATIENCE) == 0
 
     with Cluster() as node:
         stage = builtin("enrich", table="c") | {"tables": {"c": {"topic": "rows", "partitioned": True}}}
@@ -112,8 +112,8 @@ def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) ->
         for partition in range(3):
             change(node, "rows", partition, str(partition), 0)
             ask(partition)
-        eventually(lambda: [bool(of["c"]) for of in values(node, "t")] == [True] * 3, "all are found")
-        eventually(lambda: [of["partitions"] for of in stages(node, "t")[0]["tables"]] == [1] * 3, "each has one")
+        until_equal(lambda: [bool(of["c"]) for of in values(node, "t")], [True] * 3, "all are found")
+        until_equal(lambda: [of["partitions"] for of in stages(node, "t")[0]["tables"]], [1] * 3, "each has one")
         node.request("POST", "topics/rows/settings", {"settings": {"cleanup.policy": "delete"}})
         eventually(lambda: change(node, "rows", 0, None, 1) or len(node.records("rows")) > 3, "the TRUNCATE is stored")
         ask(1)
@@ -127,7 +127,7 @@ def test_the_state_shows_chosen_partitions_and_the_keys_of_versions(_: Node) -> 
         producer = Producer({"bootstrap.servers": node.bootstrap})
         for key in range(12):
             producer.produce(topic, "{}", str(key), (key + shift) % 3, timestamp=PAST)
-        assert producer.flush(120) == 0
+        assert producer.flush(PATIENCE) == 0
 
     count = builtin("aggregate", values={"n": "count"})
     join = builtin("join", topics=["paid", "rates"], as_of="rates") | {"from": ["paid", "rates"], "to": "join"}

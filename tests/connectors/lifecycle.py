@@ -3,7 +3,7 @@
 import json
 
 from captured import Row
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import equal, eventually, not_in_gate, run_tests, until_equal
 from joins import builtin, produce, values
 from node import Node
 from table_edges import expect
@@ -90,7 +90,7 @@ def test_readers_follow_the_kind_of_a_deployed_version(node: Node) -> None:
     node.run("plugin", "deploy", "d/count", "--config", json.dumps(BY_GROUP["config"]))
     node.apply(total)
     produce(node, "d.in", enumerate({"g": g} for g in (1, 1, 1, 2)))
-    eventually(lambda: len(node.records("d.total")) == 4, "all are counted")
+    until_equal(lambda: len(node.records("d.total")), 4, "all are counted")
     expect(node, "d.total", {"[]": {"n": 2}})
 
 
@@ -141,7 +141,7 @@ def test_open_windows_outlast_the_deletion_of_their_pipeline(node: Node) -> None
     file = pipeline("w", "w.in", builtin("aggregate", window="1h", values={"n": "count"}) | {"idle": "never"})
     node.apply(file)
     produce(node, "w.in", [("k", {"at": 1})] * 2)
-    eventually(lambda: stages(node, "w")[0]["records_in"] == 2, "the window is open")
+    until_equal(lambda: stages(node, "w")[0]["records_in"], 2, "the window is open")
     assert "open windows" in node.attempt("pipeline", "delete", "w").stderr
     produce(node, "w.in", [("k", {"at": 1})])
     node.apply(file)

@@ -5,7 +5,6 @@ $PLATFORMS chooses among `node`, `cluster` and `workers`. The gate has only the 
 
 import asyncio
 import json
-import os
 import threading
 import time
 from contextlib import closing
@@ -16,7 +15,7 @@ from service import Request, Service
 
 from captured import Row
 from changing_rows import builtin
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, WAIT_MAX, chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
 from joins import produce, values
 from node import Node
 from platforms import Cluster, Workers
@@ -91,12 +90,12 @@ class Table:
         return " ".join(self.server.sql(f"SELECT id FROM {self.name} WHERE id > 0 ORDER BY 1").split())
 
     def expect(self, amount: int, ids: str) -> None:
-        eventually(lambda: total(self.node, f"{self.name}.sum") == amount, f"the sum is {amount}")
+        until_equal(lambda: total(self.node, f"{self.name}.sum"), amount, f"the sum is {amount}")
         eventually(lambda: self.copied() == ids, f"the copy has the rows {ids}")
 
     def lose_the_delete(self) -> None:
         produce(self.node, self.rows, [("1", None)])
-        eventually(lambda: not has_tombstone(self.node, self.rows), "the tombstone expires", 300)
+        eventually(lambda: not has_tombstone(self.node, self.rows), "the tombstone expires", WAIT_MAX)
         produce(self.node, self.rows, [("3", {"id": 3, "amount": 1})])
 
     def reason_of_stop(self, name: str) -> str:
@@ -212,12 +211,12 @@ def test_a_new_reader_that_fails_at_a_bad_record_misses_no_delete(node: Node, _:
     topics = {"bad.kept": {"partitions": 1, "config": {"cleanup.policy": "compact"}}, "bad.sum": {}}
     node.apply({"pipeline": "bad", "topics": topics, "stages": stages})
     expect_stop(node, "bad", "keep", "offset 12")
-    eventually(lambda: total(node, "bad.sum") == 105, "the first rows are counted")
+    until_equal(lambda: total(node, "bad.sum"), 105, "the first rows are counted")
     admin = AdminClient({"bootstrap.servers": node.bootstrap})
     entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in config.items()]
     topic = ConfigResource("topic", "bad.rows", incremental_configs=entries)
-    admin.incremental_alter_configs([topic])[topic].result(60)
-    eventually(lambda: not has_tombstone(node, "bad.rows"), "the tombstone expires", 300)
+    admin.incremental_alter_configs([topic])[topic].result(PATIENCE)
+    eventually(lambda: not has_tombstone(node, "bad.rows"), "the tombstone expires", WAIT_MAX)
     produce(node, "bad.rows", [("3", {"id": 3, "amount": 1})])
     node.run("pipeline", "pause", "bad")
     node.run("pipeline", "resume", "bad")
@@ -227,7 +226,7 @@ def test_a_new_reader_that_fails_at_a_bad_record_misses_no_delete(node: Node, _:
     recreate(node, "bad.kept", "-p", "1", "--config", "cleanup.policy=compact")
     node.run("pipeline", "reset", "bad", "--to", "beginning", "--force")
     node.run("pipeline", "resume", "bad")
-    eventually(lambda: total(node, "bad.sum") == 6, "the sum is 6")
+    until_equal(lambda: total(node, "bad.sum"), 6, "the sum is 6")
 
 
 @not_in_gate
@@ -244,7 +243,7 @@ def test_an_unwatched_group_stops_only_at_an_old_gap(node: Node, _: Postgres) ->
         produce(node, topic, [(0, {"id": 0})])
         return [key for key, _value in node.records(topic)].count("2") == 1
 
-    eventually(lambda: has_gap("old") and has_gap("young"), "both topics are compacted", 300)
+    eventually(lambda: has_gap("old") and has_gap("young"), "both topics are compacted", WAIT_MAX)
     stages = {name: {"from": name, "to": f"{name}.copy"} for name in times}
     node.apply({"pipeline": "unwatched", "topics": {f"{name}.copy": {} for name in times}, "stages": stages})
     expect_stop(node, "unwatched", "old", "tombstones of topic old")
@@ -259,7 +258,7 @@ def recreate(node: Node, topic: str, *flags: str) -> None:
 def wait_for_workers(node: Node, pipeline: str, name: str, lag: int) -> None:
     """Kafka tells nobody of a deletion, so workers know only the records that they have seen waiting."""
     if isinstance(node, Workers):
-        eventually(lambda: stage(node, pipeline, name)["lag"] == lag, "the workers see the records")
+        until_equal(lambda: stage(node, pipeline, name)["lag"], lag, "the workers see the records")
 
 
 @not_in_gate
@@ -269,10 +268,10 @@ def test_a_recreated_input_is_a_loss_only_with_unread_records(node: Node, _: Pos
     write_events(node, "again.in", 30, [0, 1, 2])
     wait_for_workers(node, "again", "sum.by", 30)
     node.run("pipeline", "resume", "again")
-    eventually(lambda: total(node, "again.sum") == 30, "the first topic is read")
+    until_equal(lambda: total(node, "again.sum"), 30, "the first topic is read")
     recreate(node, "again.in", "-p", "3")
     write_events(node, "again.in", 60, [0, 1, 2])
-    eventually(lambda: total(node, "again.sum") == 90, "the second topic is read")
+    until_equal(lambda: total(node, "again.sum"), 90, "the second topic is read")
     assert not check_fails(node, "again.in")
 
     node.run("pipeline", "pause", "again")
@@ -281,14 +280,14 @@ def test_a_recreated_input_is_a_loss_only_with_unread_records(node: Node, _: Pos
     recreate(node, "again.in", "-p", "3")
     write_events(node, "again.in", 300, [0, 1, 2])
     node.run("pipeline", "resume", "again")
-    eventually(lambda: total(node, "again.sum") == 390, "the third topic is read")
+    until_equal(lambda: total(node, "again.sum"), 390, "the third topic is read")
     node.stop()
     node.start()
-    eventually(lambda: stage(node, "again", "sum.by")["records_lost"] == 7, "the loss is shown")
+    until_equal(lambda: stage(node, "again", "sum.by")["records_lost"], 7, "the loss is shown")
     node.run("topic", "delete", "again.in")
     eventually(lambda: check_fails(node, "topic again.in was deleted with unread records"), "the loss stays")
     node.run("pipeline", "acknowledge", "again")
-    eventually(lambda: stage(node, "again", "sum.by")["records_lost"] == 0, "the loss is gone")
+    until_equal(lambda: stage(node, "again", "sum.by")["records_lost"], 0, "the loss is gone")
 
 
 @not_in_gate
@@ -346,16 +345,16 @@ def write_events(node: Node, topic: str, count: int, partitions: list[int], age_
     for at in range(count):
         time_ms = int(time.time() * 1000) - age_ms
         producer.produce(topic, '{"amount": 1}', partition=partitions[at % len(partitions)], timestamp=time_ms)
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
 
 
 def delete_all(node: Node, topic: str) -> None:
     """Moves the log starts to the ends, as retention does."""
     with closing(Consumer({"bootstrap.servers": node.bootstrap, "group.id": "ends"})) as consumer:
-        ends = [consumer.get_watermark_offsets(TopicPartition(topic, at), 60)[1] for at in range(3)]
+        ends = [consumer.get_watermark_offsets(TopicPartition(topic, at), PATIENCE)[1] for at in range(3)]
     admin = AdminClient({"bootstrap.servers": node.bootstrap})
     for deletion in admin.delete_records([TopicPartition(topic, at, end) for at, end in enumerate(ends)]).values():
-        deletion.result(60)
+        deletion.result(PATIENCE)
 
 
 def events(name: str) -> Row:
@@ -367,22 +366,22 @@ def test_records_that_expire_get_a_warning_and_their_loss_stays(node: Node, _: P
     node.apply(events("late"))
     # The group never commits in the third partition.
     write_events(node, "late.in", 300, [0, 1], age_ms=50 * 60_000)
-    eventually(lambda: total(node, "late.sum") == 300, "the first records are counted")
+    until_equal(lambda: total(node, "late.sum"), 300, "the first records are counted")
     node.run("pipeline", "pause", "late")
     write_events(node, "late.in", 300, [0, 1, 2], age_ms=40 * 60_000)
-    eventually(lambda: stage(node, "late", "sum.by")["records_expiring"] == 300, "the status warns")
+    until_equal(lambda: stage(node, "late", "sum.by")["records_expiring"], 300, "the status warns")
     assert "300 unread record(s) of topic late.in may be deleted soon" in node.run("status")
     assert not check_fails(node, "late.in")
 
     delete_all(node, "late.in")
-    eventually(lambda: stage(node, "late", "sum.by")["records_lost"] == 300, "the paused stage shows the loss")
+    until_equal(lambda: stage(node, "late", "sum.by")["records_lost"], 300, "the paused stage shows the loss")
     write_events(node, "late.in", 300, [0, 1, 2])
     node.run("pipeline", "resume", "late")
-    eventually(lambda: total(node, "late.sum") == 600, "the other records are counted")
+    until_equal(lambda: total(node, "late.sum"), 600, "the other records are counted")
     node.stop()
     node.start()
     eventually(lambda: check_fails(node, "records of topic late.in were deleted"), "the check fails after a restart")
-    eventually(lambda: stage(node, "late", "sum.by")["records_lost"] == 300, "the loss counts once")
+    until_equal(lambda: stage(node, "late", "sum.by")["records_lost"], 300, "the loss counts once")
     assert 'millstream_stage_lost_records{pipeline="late",stage="sum.by"}' in node.metrics()
 
     node.run("pipeline", "acknowledge", "late/sum")
@@ -394,30 +393,30 @@ def test_records_that_expire_get_a_warning_and_their_loss_stays(node: Node, _: P
 def test_records_that_expire_while_the_pipeline_is_away_are_a_loss(node: Node, _: Postgres) -> None:
     node.apply(events("gone"))
     write_events(node, "gone.in", 300, [0, 1])
-    eventually(lambda: total(node, "gone.sum") == 300, "the first records are counted")
+    until_equal(lambda: total(node, "gone.sum"), 300, "the first records are counted")
     node.stop()
     write_events(node, "gone.in", 300, [0, 1, 2])
     delete_all(node, "gone.in")
     node.start()
-    eventually(lambda: stage(node, "gone", "sum.by")["records_lost"] == 300, "the loss is found without new records")
+    until_equal(lambda: stage(node, "gone", "sum.by")["records_lost"], 300, "the loss is found without new records")
 
 
 @not_in_gate
 def test_a_stage_that_waits_has_the_lag_of_its_group(node: Node, _: Postgres) -> None:
     node.run("topic", "create", "blocked.rows", "--config", "cleanup.policy=compact")
     producer = Producer({"bootstrap.servers": node.bootstrap, "transactional.id": "open"})
-    producer.init_transactions(120)
+    producer.init_transactions(PATIENCE)
     producer.begin_transaction()
     producer.produce("blocked.rows", "{}", "1")
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
     pipeline = events("blocked")
     look_up = builtin("enrich", table="row", by="amount") | {"tables": {"row": "blocked.rows"}}
     pipeline["stages"] = {"look": look_up | {"from": "blocked.in", "to": "blocked.sum"}}
     node.apply(pipeline)
     write_events(node, "blocked.in", 50, [0, 1, 2])
-    eventually(lambda: stage(node, "blocked", "look")["lag"] == 50, "the lag has all records")
-    producer.commit_transaction(120)
-    eventually(lambda: stage(node, "blocked", "look")["lag"] == 0, "the lag ends")
+    until_equal(lambda: stage(node, "blocked", "look")["lag"], 50, "the lag has all records")
+    producer.commit_transaction(PATIENCE)
+    until_equal(lambda: stage(node, "blocked", "look")["lag"], 0, "the lag ends")
     equal(50, len(node.records("blocked.sum")))
 
 
@@ -426,7 +425,7 @@ def test_records_behind_the_call_of_a_timer_are_lag(node: Node, _: Postgres) -> 
     may_answer = threading.Event()
 
     async def answer(request: Request) -> None:
-        await asyncio.to_thread(may_answer.wait, 240)
+        await asyncio.to_thread(may_answer.wait, WAIT_MAX)
         request.reply(1)
 
     service = Service(answer)
@@ -438,9 +437,9 @@ def test_records_behind_the_call_of_a_timer_are_lag(node: Node, _: Postgres) -> 
     produce(node, "timed.in", [("a", {"id": 0})])
     eventually(lambda: service.requests, "the window's timer makes its call")
     produce(node, "timed.in", [("a", {"id": 1})] * 50)
-    eventually(lambda: stage(node, "timed", "count")["lag"] == 50, "the lag has all records")
+    until_equal(lambda: stage(node, "timed", "count")["lag"], 50, "the lag has all records")
     may_answer.set()
-    eventually(lambda: stage(node, "timed", "count")["lag"] == 0, "the lag ends")
+    until_equal(lambda: stage(node, "timed", "count")["lag"], 0, "the lag ends")
 
 
 @not_in_gate
@@ -448,19 +447,19 @@ def test_a_restore_keeps_a_loss_and_adds_none(node: Node, _: Postgres) -> None:
     with type(node)() as old:
         old.apply(events("saved"))
         write_events(old, "saved.in", 30, [0, 1, 2])
-        eventually(lambda: total(old, "saved.sum") == 30, "the first records are counted")
+        until_equal(lambda: total(old, "saved.sum"), 30, "the first records are counted")
         old.run("pipeline", "pause", "saved")
         write_events(old, "saved.in", 7, [0, 1, 2])
         delete_all(old, "saved.in")
         write_events(old, "saved.in", 30, [0, 1, 2])
         old.run("pipeline", "resume", "saved")
-        eventually(lambda: total(old, "saved.sum") == 60, "the offsets no longer show the loss")
+        until_equal(lambda: total(old, "saved.sum"), 60, "the offsets no longer show the loss")
         old.run("pipeline", "pause", "saved")
         write_events(old, "saved.in", 30, [0, 1, 2])
         back_up(old)
         with restored(old, type(node)()) as new:
             new.run("pipeline", "resume", "saved")
-            eventually(lambda: total(new, "saved.sum") == 90, "the unread records are counted")
+            until_equal(lambda: total(new, "saved.sum"), 90, "the unread records are counted")
             equal(7, stage(new, "saved", "sum.by")["records_lost"])
             assert check_fails(new, "records of topic saved.in were deleted")
 
@@ -471,14 +470,16 @@ def test_a_sink_has_no_lag_behind_an_aborted_transaction(node: Node, _: Postgres
     sinks = {"send": {"from": "aborted.in", "plugin": "send"}}
     node.apply({"pipeline": "aborted", "topics": {"aborted.in": {}}, "plugins": {"send": plugin}, "sinks": sinks})
     producer = Producer({"bootstrap.servers": node.bootstrap, "transactional.id": "aborted"})
-    producer.init_transactions(120)
+    producer.init_transactions(PATIENCE)
     producer.begin_transaction()
     producer.produce("aborted.in", "{}", partition=0)
-    assert producer.flush(120) == 0
-    producer.abort_transaction(120)
+    assert producer.flush(PATIENCE) == 0
+    producer.abort_transaction(PATIENCE)
     with closing(Consumer({"bootstrap.servers": node.bootstrap, "group.id": "aborted.send"})) as group:
-        eventually(lambda: group.committed([TopicPartition("aborted.in", 0)], 60)[0].offset == 2, "the group passes it")
-    eventually(lambda: stage(node, "aborted", "send")["lag"] == 0, "the sink has no lag")
+        eventually(
+            lambda: group.committed([TopicPartition("aborted.in", 0)], PATIENCE)[0].offset == 2, "the group passes it"
+        )
+    until_equal(lambda: stage(node, "aborted", "send")["lag"], 0, "the sink has no lag")
 
 
 def main() -> None:
@@ -505,7 +506,7 @@ def main() -> None:
     ]
     of_workers = [*away, *others, test_records_that_expire_while_the_pipeline_is_away_are_a_loss]
     with Postgres() as server:
-        for name in os.environ.get("PLATFORMS", "node" if IS_GATE else "node cluster workers").split():
+        for name in chosen_platforms():
             # Without a hold, each tombstone is beyond its bound.
             runs = [(of_workers, "0")] if name == "workers" else [(held + away, "3600000"), (others, "0")]
             for tests, hold_ms in runs:

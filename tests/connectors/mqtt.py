@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from certificates import Certificates
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, equal, eventually, not_in_gate, run_tests, until_equal
 from node import Node
 from servers import apt_install, free_port
 
@@ -57,7 +57,7 @@ class Mosquitto:
     def client(self, program: str, *arguments: str, stdin: str = "") -> list[str]:
         login = ["-h", "127.0.0.1", "-p", str(self.port), "-u", "ada", "-P", PASSWORD, "-q", "1"]
         command = [program, *login, *arguments]
-        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120, check=True)
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=PATIENCE, check=True)
         return done.stdout.splitlines()
 
     def plugin(self, config: dict[str, Any], secret: str = "mqtt", legacy: bool = False) -> dict[str, Any]:
@@ -81,7 +81,7 @@ def await_status(node: Node, text: str) -> None:
 def no_message_is_lost_when_the_node_is_killed(node: Node, broker: Mosquitto) -> None:
     node.apply(source("new", broker.plugin({"subscribe": ["open/in/a", "open/in/+"]})))
     node.apply(source("old", broker.plugin({"subscribe": ["open/in/#"]}, legacy=True)))
-    eventually(lambda: json.dumps(node.status()).count('"subscribed"') == 2, "both subscribe")
+    until_equal(lambda: json.dumps(node.status()).count('"subscribed"'), 2, "both subscribe")
     sent = [(f"open/in/{part}", json.dumps({"n": number})) for part in "ab" for number in range(500)]
     for topic in ["open/in/a", "open/in/b"]:
         lines = "".join(f"{value}\n" for key, value in sent if key == topic)
@@ -107,7 +107,7 @@ def records_are_published_and_refused_ones_are_dead_letters(node: Node, broker: 
 
     # Mosquitto may disconnect when it refuses a message. The sink must not repeat the poll, and be refused again.
     produce([good[0], "closed 2", "open/# 1", good[1]], "-p", "0")
-    eventually(lambda: sorted(node.records("refused")) == [("closed", "2"), ("open/#", "1")], "two dead letters")
+    until_equal(lambda: sorted(node.records("refused")), [("closed", "2"), ("open/#", "1")], "two dead letters")
     produce(good[2:])
     equal(sorted(good), sorted(broker.client("mosquitto_sub", *session, "-v", "-C", "300")))
 

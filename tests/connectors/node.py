@@ -12,6 +12,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
+from checks import PATIENCE, WAIT_MAX
 from servers import free_port
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
@@ -69,7 +70,7 @@ class Node:
 
     def stop(self) -> None:
         assert self.process
-        assert self.process.stop(120) == 0
+        assert self.process.stop(PATIENCE) == 0
 
     def kill(self) -> None:
         if self.process:
@@ -89,7 +90,7 @@ class Node:
             os.environ | self.variables | {"MILLSTREAM_ADMIN": self.admin, "MILLSTREAM_BOOTSTRAP": self.bootstrap}
         )
         command = [self.program, *arguments]
-        return subprocess.run(command, input=stdin, capture_output=True, text=True, env=environment, timeout=600)
+        return subprocess.run(command, input=stdin, capture_output=True, text=True, env=environment, timeout=WAIT_MAX)
 
     def run(self, *arguments: str, stdin: str = "") -> str:
         """Runs a command that must succeed, and returns its output."""
@@ -99,7 +100,7 @@ class Node:
 
     def request(self, method: str, route: str, body: object = None) -> str:
         """Calls a route below /v1, which is much cheaper than a command. Returns the answer's text."""
-        with closing(HTTPConnection(self.admin, timeout=300)) as connection:
+        with closing(HTTPConnection(self.admin, timeout=WAIT_MAX)) as connection:
             content = None if body is None else json.dumps(body)
             connection.request(method, f"/v1/{route}", content, {"Content-Type": "application/json"})
             answer = connection.getresponse()
@@ -109,7 +110,7 @@ class Node:
         return text
 
     def metrics(self) -> str:
-        with closing(HTTPConnection(self.admin, timeout=60)) as connection:
+        with closing(HTTPConnection(self.admin, timeout=PATIENCE)) as connection:
             connection.request("GET", "/metrics")
             return connection.getresponse().read().decode()
 

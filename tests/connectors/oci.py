@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import WAIT_MAX, equal, eventually, not_in_gate, run_tests, until_at_least
 from node import Node
 from servers import apt_install, free_port
 
@@ -109,7 +109,7 @@ def environment(**values: str) -> Iterator[None]:
 
 
 def tool(*command: str, stdin: str = "") -> str:
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=600)
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=WAIT_MAX)
     assert done.returncode == 0, f"{' '.join(command)}:\n{done.stdout}{done.stderr}"
     return done.stdout
 
@@ -120,7 +120,7 @@ def plugin(*arguments: str, stdin: str = "") -> dict[str, Any]:
 
 def refused(expected: str, *arguments: str, stdin: str = "") -> None:
     command = [os.environ["MILLSTREAM"], *arguments]
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=600)
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=WAIT_MAX)
     assert done.returncode in (1, 2) and expected in done.stderr, f"{arguments}:\n{done.stdout}{done.stderr}"
     assert PASSWORD not in done.stdout + done.stderr
 
@@ -157,7 +157,7 @@ def running(node: Node) -> str | None:
 
 def check_output(node: Node, expected: list[str]) -> None:
     node.run("produce", "-t", "in", stdin="\n".join(LINES))
-    eventually(lambda: len(node.records("out")) >= len(expected), "the output is complete")
+    until_at_least(lambda: len(node.records("out")), len(expected), "the output is complete")
     equal(expected, [value for _, value in node.records("out")])
 
 
@@ -165,7 +165,7 @@ def call(node: Node, path: str, body: dict[str, Any] | None = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"http://{node.admin}{path}", data, {"content-type": "application/json"})
     try:
-        with urllib.request.urlopen(request, timeout=600) as response:
+        with urllib.request.urlopen(request, timeout=WAIT_MAX) as response:
             return json.load(response)
     except urllib.error.HTTPError as error:
         raise AssertionError(f"{path} answers {error.code}: {error.read().decode()}") from None
@@ -352,7 +352,7 @@ def run_keeps_its_tags_when_it_reloads(_: Registry) -> None:
 
             def check(expected: list[str]) -> None:
                 print(*LINES, sep="\n", file=process.stdin, flush=True)
-                eventually(lambda: out.read_text().count("\n") >= len(expected), "the output is complete")
+                until_at_least(lambda: out.read_text().count("\n"), len(expected), "the output is complete")
                 equal(expected, out.read_text().splitlines())
 
             try:
@@ -377,13 +377,10 @@ def main() -> None:
         a_login_over_tls_comes_from_flags_the_environment_or_docker,
         plain_http_beyond_loopback_needs_a_flag,
         apply_pins_a_signed_plugin,
+        not_in_gate(a_directory_of_pipelines_keeps_its_pins),
+        not_in_gate(commands_without_a_node_take_references),
+        not_in_gate(run_keeps_its_tags_when_it_reloads),
     ]
-    if not IS_GATE:
-        tests += [
-            a_directory_of_pipelines_keeps_its_pins,
-            commands_without_a_node_take_references,
-            run_keeps_its_tags_when_it_reloads,
-        ]
     # The tests use neither the logins nor the proxies of the user, and of the cache only the compiled plugins.
     for name in list(os.environ):
         if name.upper().endswith("_PROXY") or name.startswith(("MILLSTREAM_OCI_", "REGISTRY_")):

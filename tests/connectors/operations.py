@@ -3,7 +3,7 @@
 import json
 
 from captured import Captured
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from node import Node, RequestError
 from servers import Postgres
 
@@ -77,4 +77,4 @@ if __name__ == "__main__":
     ]
     with Postgres() as postgres, Node() as shared:
         shared.secret("postgres", postgres.PASSWORD)
-        run_tests(tests[:1] if IS_GATE else tests, shared, postgres)
+        run_tests([tests[0], *map(not_in_gate, tests[1:])], shared, postgres)

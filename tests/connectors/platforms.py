@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from checks import eventually
+from checks import PATIENCE, eventually
 from node import Node, Process
 from servers import free_port
 
@@ -75,7 +75,7 @@ class Workers(Node):
         for worker in self.workers:
             worker.child.terminate()
         while self.workers:
-            self.workers[-1].child.wait(120)
+            self.workers[-1].child.wait(PATIENCE)
             self.workers.pop()
 
     def kill(self) -> None:

@@ -4,7 +4,7 @@ import re
 import subprocess
 
 from captured import Captured, Row, parse
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests, until_at_least
 from node import Node
 from servers import Postgres
 
@@ -222,7 +222,7 @@ def test_kills_while_rows_are_read_again(node: Node, server: Postgres) -> None:
     with Captured(node, server, schema) as shop:
         shop.start("items")
         shop.sql("ALTER TABLE items ADD more int DEFAULT 7")
-        eventually(lambda: shop.status()["records_out"] > rows, "rows are read again")
+        until_at_least(lambda: shop.status()["records_out"], rows + 1, "rows are read again")
         node.kill()
         shop.sql("UPDATE items SET n = 1 WHERE id % 97 = 0; DELETE FROM items WHERE id % 89 = 0")
         server.kill()

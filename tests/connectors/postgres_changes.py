@@ -14,7 +14,7 @@ from pathlib import Path
 import yaml
 
 from captured import UNAVAILABLE, Captured, Row, parse
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import IS_GATE, WAIT_MAX, equal, eventually, not_in_gate, run_tests, until_equal
 from node import Node
 from servers import Postgres
 
@@ -121,7 +121,7 @@ def test_names_with_quotes(node: Node, server: Postgres) -> None:
         shop.sql(f"UPDATE {table} SET n = 1")
         shop.compare(table)
         shop.sql(f"ALTER TABLE {table} ADD {more} int DEFAULT 7")
-        eventually(lambda: len(shop.values(table)) == 3, "the table is read again")
+        until_equal(lambda: len(shop.values(table)), 3, "the table is read again")
         equal(server.rows(f"TABLE {table}", shop.name), [shop.values(table)[-1]["after"]])
 
 
@@ -181,9 +181,9 @@ def test_totals_and_look_ups(node: Node, server: Postgres) -> None:
         def enriched() -> list[Row]:
             return [row for _, value in node.records("enriched") if (row := parse(value)) and row["after"]]
 
-        eventually(lambda: totals() == expected, "the totals are those of SQL")
+        until_equal(totals, expected, "the totals are those of SQL")
         eventually(lambda: "`changes: count`" in json.dumps(node.status()), "the count of changes stops")
-        eventually(lambda: len(enriched()) == 300, "each insert and update is enriched")
+        until_equal(lambda: len(enriched()), 300, "each insert and update is enriched")
         for row in enriched():
             equal(f"user {row['after']['id'] % 7}", row["user"]["after"]["name"])
 
@@ -196,7 +196,7 @@ def test_a_transaction_of_1_gb(_: Node, server: Postgres) -> None:
         node.secret("postgres", server.PASSWORD)
         shop.start("items")
         shop.sql(f"INSERT INTO items SELECT n, 0, repeat(md5(n::text), 250) FROM generate_series(1, {rows}) n")
-        eventually(lambda: shop.status()["records_out"] > 0, "a part is committed", 600)
+        eventually(lambda: shop.status()["records_out"] > 0, "a part is committed", WAIT_MAX)
         node.kill()
         node.start()
         shop.catch_up()

@@ -5,7 +5,7 @@ import random
 from typing import Any
 
 from captured import Captured
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests, until_equal
 from node import Node
 from pgbouncer import PgBouncer
 from servers import Postgres
@@ -441,7 +441,7 @@ def test_triggers_fire_unless_the_sink_is_a_replica(node: Node, server: Postgres
     with Captured(node, server, FAMILY + ROWS) as shop:
         copy = Copy(shop, FAMILY + trigger, ["parents"], 1, "postgres")
         assert "has a trigger" in copy.start()
-        eventually(lambda: copy.sql("SELECT sum(n) FROM parents") == "140", "the trigger fires")
+        until_equal(lambda: copy.sql("SELECT sum(n) FROM parents"), "140", "the trigger fires")
         shop.pause()
         copy.config["replica"] = True
         node.apply(copy.pipeline)

@@ -6,7 +6,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 from captured import Captured
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests, until_equal
 from node import Node
 from platforms import Cluster
 from servers import Postgres
@@ -317,7 +317,7 @@ def test_a_copy_keeps_only_its_rows(node: Node, server: Postgres) -> None:
         node.apply(pipeline | {"sinks": {"out": {"plugin": "out", "from": shop.topic_of("items")}}})
         shop.shows("streaming")
         shop.sql("TRUNCATE items; INSERT INTO items VALUES (7, 7)")
-        eventually(lambda: shop.sql("SELECT n FROM copy") == "7", "the TRUNCATE is copied")
+        until_equal(lambda: shop.sql("SELECT n FROM copy"), "7", "the TRUNCATE is copied")
         shop.command("delete", "--clean-up")
         equal("", shop.sql(f"{LEFT} UNION SELECT relname FROM pg_class WHERE relname ~ 'millstream'"))
         equal("7", shop.sql("SELECT n FROM copy"))

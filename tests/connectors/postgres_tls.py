@@ -8,7 +8,7 @@ from typing import Any
 
 from captured import Captured
 from certificates import AUTHORITY, Certificates
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, equal, run_tests, until_equal
 from node import Node
 from servers import Postgres
 
@@ -133,7 +133,7 @@ def test_a_copy_begins_when_its_certificate_is_replaced(node: Node, server: Post
         files.make("ada", "ada")
         shop.shows("streaming")
         shop.sql("INSERT INTO items VALUES (2)")
-        eventually(lambda: server.sql("SELECT id FROM copied ORDER BY id") == "1\n2", "both rows are copied")
+        until_equal(lambda: server.sql("SELECT id FROM copied ORDER BY id"), "1\n2", "both rows are copied")
         equal("/CN=ada", server.sql("SELECT DISTINCT client_dn FROM pg_stat_ssl WHERE ssl"))
 
 

@@ -14,7 +14,7 @@ from mqtt import PASSWORD, Mosquitto, source
 from service import Service
 
 from captured import Captured, Row
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import equal, eventually, not_in_gate, run_tests, until_at_least, until_equal
 from node import Node
 from object_store import Store
 from platforms import Cluster
@@ -58,7 +58,7 @@ def send(node: Node, numbers: Iterable[int], *flags: str) -> None:
 
 
 def has_committed(node: Node, name: str, count: int) -> None:
-    eventually(lambda: in_state(node, name, "running")["records_in"] == count, f"{name} commits {count} records")
+    until_equal(lambda: in_state(node, name, "running")["records_in"], count, f"{name} commits {count} records")
 
 
 def sink(plugin: str, config: Row, grants: Row) -> Row:
@@ -267,7 +267,7 @@ def test_capture_stops_at_a_slot_that_has_moved_on() -> None:
             new.run("pipeline", "pause", name)
             new.run("pipeline", "reset", name, "--to", "beginning")
             new.run("pipeline", "resume", name)
-            eventually(lambda: len(dict(new.records(shop.topic_of("t")))) == 2, "the snapshot has both rows")
+            until_equal(lambda: len(dict(new.records(shop.topic_of("t")))), 2, "the snapshot has both rows")
             equal("1", shop.sql("SELECT count(*) FROM pg_replication_slots WHERE NOT temporary"))
 
 
@@ -282,7 +282,7 @@ def test_capture_continues_at_a_slot_that_has_not_moved() -> None:
         shop.sql("INSERT INTO t VALUES (2)")
         new.run("backup", "restore", "--from", str(old.directory / "backups"))
         new.run("pipeline", "resume", shop.name)
-        eventually(lambda: len(new.records(shop.topic_of("t"))) >= 2, "the change arrives")
+        until_at_least(lambda: len(new.records(shop.topic_of("t"))), 2, "the change arrives")
         equal(["r", "c"], [json.loads(value)["op"] for _, value in new.records(shop.topic_of("t"))])
 
 
@@ -370,10 +370,10 @@ def test_three_brokers_get_schemas_views_and_all_versions_of_uploaded_plugins() 
         with restored(old, Cluster()) as new:
             equal(offsets, json.loads(new.request("GET", "group?name=g"))["partitions"])
             equal(2, len(new.records("large")))
-            eventually(lambda: len(new.records("out")) == 2, "the outputs of the second version")
+            until_equal(lambda: len(new.records("out")), 2, "the outputs of the second version")
             new.run("plugin", "rollback", "p/own")
             send(new, [1, 3])
-            eventually(lambda: len(new.records("out")) == 3, "the output of the first version")
+            until_equal(lambda: len(new.records("out")), 3, "the output of the first version")
             assert new.attempt("produce", "-t", "typed", stdin='{"n":"text"}\n').returncode != 0
             equal([("", '{"n":1}')], new.records("typed"))
 

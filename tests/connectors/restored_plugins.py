@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from checks import equal, eventually, run_tests
+from checks import equal, eventually, run_tests, until_at_least
 from node import Node
 from plugin_files import PluginFiles
 from restored_pipelines import back_up, send
@@ -29,7 +29,7 @@ def back_up_signed_plugin(old: Node) -> None:
 
 
 def has_kept(node: Node, *numbers: int) -> None:
-    eventually(lambda: len(node.records("out")) >= len(numbers), f"the filter keeps {numbers}")
+    until_at_least(lambda: len(node.records("out")), len(numbers), f"the filter keeps {numbers}")
     equal([("", f'{{"n":{n}}}') for n in numbers], node.records("out"))
 
 

@@ -44,7 +44,7 @@ if [ $# -eq 0 ]; then
       sed -n 's/^def \(test_\w*\).*/\1/p' "$here/languages.py" | xargs -n 2 | sed 's/ /,/; s/^/languages:/')
   fi
   if ! command -v micromamba > /dev/null; then
-    echo "skipped: PostgreSQL 13 and 18 come from conda-forge, and this machine has no micromamba"
+    skip "PostgreSQL 13 and 18" "they come from conda-forge, and this machine has no micromamba"
   elif [ ${#part[@]} -gt 0 ]; then
     names+=(postgres_publications@18)
   else

@@ -15,7 +15,7 @@ import duckdb
 
 from buckets import Bucket, unusual
 from captured import Captured
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import IS_GATE, PATIENCE, WAIT_MAX, equal, eventually, not_in_gate, run_tests, until_at_least, until_equal
 from node import Node
 from object_store import Answer, Fault, Store
 from servers import Postgres
@@ -33,7 +33,7 @@ MERGED = "read_parquet(FILES, union_by_name = true)"
 
 def dead_letters(piped: Piped, count: int) -> list[tuple[str, str]]:
     """The end of a transaction may reach the group's offsets before the dead letter topic."""
-    eventually(lambda: len(piped.letters()) >= count, f"{count} dead letters")
+    until_at_least(lambda: len(piped.letters()), count, f"{count} dead letters")
     return piped.letters()
 
 
@@ -128,7 +128,7 @@ def test_inferred_columns_widen_and_kills_cause_no_duplicate(node: Node, store: 
             store.fault = kill_after(fatal) if fatal else None
             node.attempt("pipeline", "resume", piped.name)
             if fatal:
-                assert killed.wait(120)
+                assert killed.wait(PATIENCE)
                 node.start()
             piped.catch_up()
         store.fault = None
@@ -218,7 +218,7 @@ def test_kills_between_two_objects_and_lost_answers_cause_no_duplicate(node: Nod
             killed.clear()
             store.fault = fault
             node.attempt("pipeline", "resume", piped.name)
-            assert killed.wait(120)
+            assert killed.wait(PATIENCE)
             node.start()
         piped.catch_up()
         store.fault = None
@@ -245,7 +245,7 @@ def test_the_status_names_a_failing_store_and_a_stop_writes_everything(node: Nod
         # A healthy store may take longer than a second on a busy machine.
         node.apply(piped.pipeline(**store.config(piped.name), roll_ms="1h"))
         piped.produce((None, {"id": n}) for n in range(100))
-        eventually(lambda: piped.status()["records_uncommitted"] == 100, "the sink has the records")
+        until_equal(lambda: piped.status()["records_uncommitted"], 100, "the sink has the records")
         node.run("pipeline", "pause", piped.name)
         equal([(100, 4950)], select(store, piped.name, "SELECT count(*), sum(id) FROM FILES", "jsonl"))
 
@@ -278,7 +278,7 @@ def test_a_run_until_the_end_writes_many_folders_in_bounded_memory(node: Node, s
     }
     lines = "".join(json.dumps({"id": n, "n": n % folders, "text": f"{n:0200}"}) + "\n" for n in range(count))
     command = [node.program, "run", node.write(pipeline), "--until-end"]
-    done = subprocess.run(command, input=lines, capture_output=True, text=True, timeout=900)
+    done = subprocess.run(command, input=lines, capture_output=True, text=True, timeout=2 * WAIT_MAX)
     assert done.returncode == 0, done.stderr
     query = f"SELECT count(*), count(DISTINCT id), bool_and(n = id % {folders} AND text::int = id) FROM FILES"
     equal([(count, count, True)], select(store, "run", query))
@@ -304,12 +304,12 @@ def test_a_former_owner_that_wakes_up_adds_nothing(node: Node, store: Store) -> 
         piped.produce((str(n), {"id": n, "kind": n % 7}) for n in range(1000))
         store.fault = fault
         with piped.worker(**config) as former:
-            assert frozen.wait(120)
+            assert frozen.wait(PATIENCE)
             piped.produce((str(n), {"id": n, "kind": n % 7}) for n in range(1000, 2000))
             with piped.worker(**config):
                 piped.catch_up()
                 released.set()
-                assert written.wait(120)
+                assert written.wait(PATIENCE)
                 former.send_signal(signal.SIGCONT)
             # Only the former owner is left for these.
             piped.produce((str(n), {"id": n, "kind": n % 7}) for n in range(2000, 3000))

@@ -15,7 +15,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
-from checks import eventually
+from checks import PATIENCE, eventually
 
 
 def free_port() -> int:
@@ -153,7 +153,7 @@ class Postgres:
         """Shuts the server down, as `pg_ctl stop` does."""
         assert self.process
         self.process.send_signal(signal.SIGINT)
-        self.process.wait(120)
+        self.process.wait(PATIENCE)
 
     def signal_all(self, number: int) -> None:
         """Sends a signal to the server and to each of its processes. SIGSTOP makes it hang, until SIGCONT."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
-from checks import eventually
+from checks import PATIENCE, eventually, until_equal
 from node import Node
 
 NUMBERS = itertools.count()
@@ -58,8 +58,8 @@ class Piped:
             key, value = (part if part is None or isinstance(part, str) else json.dumps(part) for part in record)
             producer.produce(self.name, key=key, value=value, headers=headers)
             if count % 50_000 == 0:
-                producer.flush(120)
-        assert producer.flush(120) == 0
+                producer.flush(PATIENCE)
+        assert producer.flush(PATIENCE) == 0
 
     def status(self) -> dict[str, Any]:
         return next((stage for stage in self.node.status()["stages"] if stage["pipeline"] == self.name), {})
@@ -75,16 +75,15 @@ class Piped:
         """Waits until the group has committed all records."""
         consumer = Consumer({"bootstrap.servers": self.node.bootstrap, "group.id": self.name})
         partitions = [TopicPartition(self.name, number) for number in range(self.partitions)]
-        ends = [consumer.get_watermark_offsets(partition, 60)[1] for partition in partitions]
+        ends = [consumer.get_watermark_offsets(partition, PATIENCE)[1] for partition in partitions]
 
-        def is_done() -> bool:
-            if [max(found.offset, 0) for found in consumer.committed(partitions, 60)] == ends:
-                return True
-            assert self.status().get("state") != "failed", self.status()["reason"]
-            return False
+        def committed() -> list[int]:
+            offsets = [max(found.offset, 0) for found in consumer.committed(partitions, PATIENCE)]
+            assert offsets == ends or self.status().get("state") != "failed", self.status()["reason"]
+            return offsets
 
         try:
-            eventually(is_done, "the sink catches up")
+            until_equal(committed, ends, "the sink catches up")
         finally:
             consumer.close()
 
@@ -94,7 +93,7 @@ class Piped:
         partition = TopicPartition(f"{self.name}.bad", 0, 0)
         # A transaction may have ended for the group's offsets, and not yet for its dead letters.
         uncommitted = Consumer(settings | {"isolation.level": "read_uncommitted"})
-        end = uncommitted.get_watermark_offsets(partition, 60)[1]
+        end = uncommitted.get_watermark_offsets(partition, PATIENCE)[1]
         uncommitted.close()
         consumer = Consumer(settings | {"enable.auto.commit": False, "fetch.wait.max.ms": 10})
         consumer.assign([partition])

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
-from checks import not_in_gate, run_tests
+from checks import WAIT_MAX, not_in_gate, run_tests
 from node import Node
 
 
@@ -59,7 +59,7 @@ def acknowledged(nodes: Sequence[Node], count: int) -> int:
     errors: list[object] = []
     for number in range(count):
         producer.produce("t", str(number), partition=number % 3, on_delivery=lambda error, _: errors.append(error))
-    producer.flush(180)
+    producer.flush(WAIT_MAX)
     return errors.count(None)
 
 

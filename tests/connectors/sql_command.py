@@ -14,7 +14,7 @@ from typing import Any
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, PATIENCE, equal, run_tests, until_equal
 from node import Node, RequestError
 
 
@@ -233,9 +233,9 @@ def test_follow_prints_changes_until_it_is_interrupted(node: Node) -> None:
     command = [node.program, "sql", "--json", "--follow", "-b", node.bootstrap, query]
     with printed.open("w") as out, subprocess.Popen(command, stdout=out, env=os.environ | node.variables) as process:
         try:
-            eventually(lambda: present() == [("a", 2)], "the first result")
+            until_equal(present, [("a", 2)], "the first result")
             node.run("produce", "-t", "votes", stdin='{"name":"b"}\n' * 2)
-            eventually(lambda: present() == [("b", 3)], "the changed result")
+            until_equal(present, [("b", 3)], "the changed result")
         finally:
             process.send_signal(signal.SIGINT)
     equal((0, []), (process.returncode, os.listdir(node.variables["TMPDIR"])))
@@ -255,7 +255,7 @@ def test_a_query_stops_at_records_that_were_deleted_before_it_read_them(node: No
             for deleted in admin.delete_records([TopicPartition("brief", 0, 2)]).values():
                 deleted.result()
             process.send_signal(signal.SIGCONT)
-            _, errors = process.communicate(timeout=60)
+            _, errors = process.communicate(timeout=PATIENCE)
         finally:
             process.kill()
     equal(1, process.returncode)

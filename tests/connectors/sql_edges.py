@@ -14,7 +14,7 @@ from languages import build, project
 
 from captured import Row
 from changing_rows import builtin
-from checks import IS_GATE, equal, eventually, not_in_gate, run_tests
+from checks import IS_GATE, equal, eventually, not_in_gate, run_tests, until_at_least, until_equal
 from node import Node, RequestError
 from random_pipelines import export
 from sql_inputs import PAST
@@ -463,7 +463,7 @@ def test_an_idle_join_as_of_a_time_releases_its_last_event(node: Node) -> None:
     job = Job(node, sql, time="at", grace="5s", idle="1s").apply()
     job.send_events("f", 0, 3)
     job.send_events("e", 2, 9)
-    eventually(lambda: sorted(job.rows(is_table=False)) == [("PT2S",), ("PT6S",)], "both events are written")
+    until_equal(lambda: sorted(job.rows(is_table=False)), [("PT2S",), ("PT6S",)], "both events are written")
     job.delete()
 
 
@@ -478,7 +478,7 @@ def test_events_wait_for_their_versions_after_a_delete_and_a_flush(node: Node) -
     job.expect(("PT2S",), is_table=False)
     before = job.total("records_in")
     job.send_events("e", 63)
-    eventually(lambda: job.total("records_in") >= before + 2, "the join has read the event")
+    until_at_least(lambda: job.total("records_in"), before + 2, "the join has read the event")
     job.send_events("t", 60)
     job.expect(("PT2S",), ("PT3S",), is_table=False)
     job.delete()

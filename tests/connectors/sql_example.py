@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.request import Request, urlopen
 
 from captured import Captured, Row, parse
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, PATIENCE, equal, eventually, run_tests
 from node import Node
 from servers import Postgres, free_port
 
@@ -264,7 +264,7 @@ def test_a_server_that_hangs_delays_no_other_change(node: Node, server: Postgres
     hanging = capturing(server, port)
     other = {"pipeline": "other", "topics": {"a": {}, "b": {}}, "stages": {"copy": {"from": "a", "to": "b"}}}
     with ThreadPoolExecutor() as pool, socket.create_server(("127.0.0.1", port)) as listener:
-        listener.settimeout(120)
+        listener.settimeout(PATIENCE)
         refused = pool.submit(check, node, "apply", hanging, False, 'source "capture" can\'t describe', str(port))
         with listener.accept()[0]:
             node.apply(other)

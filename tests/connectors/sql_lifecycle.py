@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from captured import Captured, Row
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import equal, eventually, not_in_gate, run_tests, until_at_least, until_equal
 from joins import builtin, produce, values
 from node import Node
 from servers import Postgres
@@ -23,7 +23,7 @@ def expect(node: Node, topic: str, rows: list[Row]) -> None:
         return sorted((json.loads(row) for row in dict(node.records(topic)).values() if row), key=str)
 
     try:
-        eventually(lambda: present() == sorted(rows, key=str), topic)
+        until_equal(present, sorted(rows, key=str), topic)
     except AssertionError:
         equal(sorted(rows, key=str), present())
 
@@ -243,7 +243,7 @@ def test_a_sink_follows_a_stage_that_becomes_a_query_and_back(node: Node) -> Non
 
 
 def wait_for_rows(base: Captured, rows: list[str]) -> None:
-    eventually(lambda: base.sql("TABLE counts ORDER BY 1").split() == rows, str(rows))
+    until_equal(lambda: base.sql("TABLE counts ORDER BY 1").split(), rows, str(rows))
 
 
 @not_in_gate
@@ -299,14 +299,14 @@ def test_a_replay_counts_no_row_twice(node: Node) -> None:
         node.apply({"pipeline": "letters", "topics": topics, "stages": {"s": stage}})
 
     def replay(letters: int, remark: str) -> None:
-        eventually(lambda: len(node.records("dead")) >= letters, "the letters")
+        until_at_least(lambda: len(node.records("dead")), letters, "the letters")
         done = node.attempt("dlq", "replay", "dead")
         assert remark in done.stdout + done.stderr, done
 
     apply("SELECT count(*) AS n FROM parts WHERE 6 / n > 0")
     produce(node, "parts", enumerate({"n": n} for n in range(3)))
     replay(1, "parts")
-    eventually(lambda: len(node.records("dead")) == 2, "the replayed record is rejected again")
+    until_equal(lambda: len(node.records("dead")), 2, "the replayed record is rejected again")
     expect(node, "sums", [{"n": 2}])
     refused(node, "shuffle of a query", "dlq", "replay", "dead", "--to", "__by.letters.s")
     apply("SELECT sum(n + 1) AS n FROM parts")

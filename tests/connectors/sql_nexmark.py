@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from confluent_kafka import Producer
 
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, WAIT_MAX, equal, eventually, not_in_gate, run_tests
 from nexmark_example import FILE, PIPELINE, for_postgres, generate, load, new_server
 from node import Node
 
@@ -19,7 +19,7 @@ def produce(node: Node, events: Sequence[generate.Event]) -> None:
     for number, event in enumerate(events):
         partition = number % PIPELINE["topics"][event.topic]["partitions"]
         producer.produce(event.topic, event.line(), partition=partition, timestamp=event.arrival_ms)
-    equal(0, producer.flush(120))
+    equal(0, producer.flush(PATIENCE))
 
 
 def total(node: Node, counter: str) -> int:
@@ -70,7 +70,9 @@ def test_all_results_are_exact_after_kills() -> None:
         node.run("apply", str(FILE))
         for part in (events[:-8000], events[-8000:-4000]):
             produce(node, part)
-            eventually(lambda: total(node, "records_in") > 40_000, "the stages have committed some of their work", 300)
+            eventually(
+                lambda: total(node, "records_in") > 40_000, "the stages have committed some of their work", WAIT_MAX
+            )
             node.kill()
             node.start()
         produce(node, events[-4000:])

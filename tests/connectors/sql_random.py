@@ -17,7 +17,7 @@ from decimal import Decimal
 from typing import Any
 
 from captured import Row, parse
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import IS_GATE, WAIT_MAX, equal, eventually, run_tests
 from node import Node, RequestError
 from random_pipelines import SETTINGS, export
 from servers import Postgres
@@ -71,7 +71,7 @@ def wait_until_caught_up(node: Node) -> list[Row]:
         are_done = all(of["state"] == "failed" or (of["state"], of["lag"]) == ("running", 0) for of in stages)
         return stages if are_done and looks[-2:-1] == looks[-1:] else None
 
-    return eventually(calm_stages, "the stages catch up", 600)
+    return eventually(calm_stages, "the stages catch up", WAIT_MAX)
 
 
 def patiently(check: Callable[[], None]) -> None:

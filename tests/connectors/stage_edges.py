@@ -4,7 +4,7 @@ from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from captured import Captured, Row
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, equal, eventually, not_in_gate, run_tests, until_equal
 from joins import PAST, builtin, kept, produce, values
 from node import Node
 from platforms import Cluster
@@ -18,7 +18,7 @@ def send(node: Node, topic: str, keys: range, partitioner: str) -> None:
     producer = Producer({"bootstrap.servers": node.bootstrap, "partitioner": partitioner})
     for key in keys:
         producer.produce(topic, "{}", str(key), timestamp=PAST)
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
 
 
 def stage_status(node: Node, pipeline: str, stage: str) -> Row:
@@ -71,7 +71,7 @@ def check_late_record(node: Node, name: str, partitions: int, entry: str, reason
         equal(0, stage_status(node, name, "count")["records_late"])
         count["config"]["late"] = "drop"
         node.apply(pipeline)
-    eventually(lambda: stage_status(node, name, "count")["records_late"] == 1, "the record is dropped")
+    until_equal(lambda: stage_status(node, name, "count")["records_late"], 1, "the record is dropped")
     node.run("pipeline", "delete", name)
 
 
@@ -131,7 +131,7 @@ def test_a_rejected_update_leaves_a_copy_only_if_the_file_says_so(node: Node) ->
         stages["shared"]["read"] = "table"
         node.apply(pipeline)
         expect(node, "shared.sum", {"[]": {"x": 2}})
-        eventually(lambda: shop.sql("TABLE copy") == "2|2", "the row leaves the copy")
+        until_equal(lambda: shop.sql("TABLE copy"), "2|2", "the row leaves the copy")
 
 
 @not_in_gate
@@ -143,7 +143,7 @@ def test_a_partitioned_look_up_follows_a_truncate_on_each_broker(_: Node) -> Non
         for at, key in enumerate([*"012345678", None, "7"]):
             change(node, "rows", -1, key, at)
         produce(node, "ask", [(key, {"id": key}) for key in range(9)])
-        eventually(lambda: len(node.records("out")) == 9, "all are answered")
+        until_equal(lambda: len(node.records("out")), 9, "all are answered")
         equal([7], [of["id"] for of in values(node, "out") if of["c"]])
 
 

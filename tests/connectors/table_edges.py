@@ -5,7 +5,7 @@ import json
 from confluent_kafka import Producer
 
 from captured import Captured, Row
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, equal, eventually, not_in_gate, run_tests, until_equal
 from joins import CUSTOMERS, PAST, SHOP, builtin, kept, produce, values
 from node import Node
 from servers import Postgres
@@ -19,7 +19,7 @@ def expect(node: Node, topic: str, rows: Row) -> None:
         return {key: json.loads(row) for key, row in dict(node.records(topic)).items() if row}
 
     try:
-        eventually(lambda: present() == rows, topic)
+        until_equal(present, rows, topic)
     except AssertionError:
         equal(rows, present())
 
@@ -33,7 +33,7 @@ def change(node: Node, topic: str, partition: int, key: str | None, at: int, tab
     value = {"op": "c" if key else "t", "after": key and {"g": key}, "source": {"table": table}}
     producer = Producer({"bootstrap.servers": node.bootstrap})
     producer.produce(topic, json.dumps(value), key, partition, timestamp=PAST + at)
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
 
 
 def test_a_reset_deletes_the_results_that_do_not_come_again(node: Node, _: Postgres) -> None:
@@ -177,7 +177,7 @@ def test_a_header_does_not_make_rows_of_events(node: Node, _: Postgres) -> None:
     producer = Producer({"bootstrap.servers": node.bootstrap})
     for headers in ({"millstream.row": "0 0"}, {}, {"millstream.row": "0 1"}):
         producer.produce("h.in", "{}", "k", headers=headers)
-    assert producer.flush(120) == 0
+    assert producer.flush(PATIENCE) == 0
     expect(node, "h.out", {"k": {"n": 3}})
 
 
@@ -197,12 +197,12 @@ def test_filtered_totals_and_their_reset_reach_postgres(node: Node, server: Post
         }
         node.apply(pipeline)
         produce(node, "f.in", enumerate({"g": g, "h": "a"} for g in (1, 2, 2, 3)))
-        eventually(lambda: shop.sql("TABLE rare ORDER BY 1").split() == ["1|a|1", "3|a|1"], "a group is dropped")
+        until_equal(lambda: shop.sql("TABLE rare ORDER BY 1").split(), ["1|a|1", "3|a|1"], "a group is dropped")
         first["config"]["gte"] = 2
         node.apply(pipeline)
         for command in (["pause"], ["reset", "--to", "beginning"], ["resume"]):
             node.run("pipeline", *command, "f")
-        eventually(lambda: shop.sql("TABLE rare") == "3|a|1", "the old result is deleted")
+        until_equal(lambda: shop.sql("TABLE rare"), "3|a|1", "the old result is deleted")
         node.run("pipeline", "delete", "f")
 
 
@@ -226,9 +226,9 @@ def test_ranks_and_renamed_groups_reach_postgres(node: Node, server: Postgres) -
         plugins = {"rows": {"file": "builtin:postgres", "grants": server.grants()}}
         node.apply({"pipeline": "k", "topics": {"k.in": TABLE}, "plugins": plugins, "stages": stages, "sinks": sinks})
         produce(node, "k.in", [(key, {"id": key, "source": {"app": "web"}}) for key in (10, 20)])
-        eventually(lambda: shop.sql("TABLE ranks ORDER BY 1").split() == ["10|1", "20|2"], "both have a rank")
+        until_equal(lambda: shop.sql("TABLE ranks ORDER BY 1").split(), ["10|1", "20|2"], "both have a rank")
         produce(node, "k.in", [(10, {"id": 10, "source": {"app": "other"}})])
-        eventually(lambda: shop.sql("SELECT * FROM ranks, groups") == "20|1|20|web", "one row is left")
+        until_equal(lambda: shop.sql("SELECT * FROM ranks, groups"), "20|1|20|web", "one row is left")
         expect_stop(node, "replaces the one with its rank")
         equal("", shop.sql("TABLE ids"))
         node.run("pipeline", "delete", "k")
@@ -250,7 +250,7 @@ def test_a_truncate_that_has_changed_its_partition_goes_by_time(node: Node, _: P
         node.run("pipeline", "flush", "m")
     expect(node, "m.out", {"new": {"after.g": "new", "n": 1}})
     produce(node, "m.ask", [(0, {"id": "new"}), (0, {"id": "old"})])
-    eventually(lambda: [bool(of["c"]) for of in values(node, "m.answer")] == [True, False], "only the new row is found")
+    until_equal(lambda: [bool(of["c"]) for of in values(node, "m.answer")], [True, False], "only the new row is found")
 
     change(node, "m.in", 0, "new", 4, table="b")
     expect_stop(node, "two captured tables")
@@ -262,7 +262,7 @@ def test_a_truncate_that_has_changed_its_partition_goes_by_time(node: Node, _: P
     }
     node.attempt("apply", node.write({"pipeline": "m", "topics": topics, "stages": stages}))
     produce(node, "m.ask", [(0, {"id": "old"}), (0, {"id": "new"})])
-    eventually(lambda: [bool(of["c"]) for of in values(node, "m.answer")[2:]] == [False, True], "the old row is gone")
+    until_equal(lambda: [bool(of["c"]) for of in values(node, "m.answer")[2:]], [False, True], "the old row is gone")
     expect_stop(node, "can't follow a TRUNCATE")
     node.run("pipeline", "delete", "m")
 
@@ -276,11 +276,11 @@ def test_a_partitioned_look_up_follows_a_captured_truncate(node: Node, server: P
         table = {"topic": shop.topic_of("customers"), "partitioned": True}
         stage = builtin("enrich", table="c") | {"from": "p.ask", "by": "$key", "tables": {"c": table}, "to": "p.answer"}
         node.apply(pipeline | {"stages": {"s": stage}})
-        eventually(lambda: len(shop.records("customers")) == 600, "the snapshot arrives")
+        until_equal(lambda: len(shop.records("customers")), 600, "the snapshot arrives")
         shop.sql("TRUNCATE customers; INSERT INTO customers VALUES (7, 7)")
-        eventually(lambda: len(shop.records("customers")) == 602, "the changes arrive")
+        until_equal(lambda: len(shop.records("customers")), 602, "the changes arrive")
         produce(node, "p.ask", [(f'{{"id":{key}}}', {"id": key}) for key in range(30)])
-        eventually(lambda: len(node.records("p.answer")) == 30, "all are answered")
+        until_equal(lambda: len(node.records("p.answer")), 30, "all are answered")
         equal([7], [of["id"] for of in values(node, "p.answer") if of["c"]])
 
 
@@ -299,7 +299,7 @@ def test_look_ups_wait_again_for_a_source_with_other_options(node: Node, _: Post
     apply(2)
     eventually(lambda: "w/load has not caught up" in str(node.status()), "the stage waits")
     node.run("pipeline", "resume", "w/load")
-    eventually(lambda: len(node.records("w.answer")) == 2, "the second is answered")
+    until_equal(lambda: len(node.records("w.answer")), 2, "the second is answered")
     equal(values(node, "w.rows")[1], values(node, "w.answer")[1]["c"])
 
 

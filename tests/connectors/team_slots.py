@@ -8,7 +8,7 @@ from http.client import HTTPConnection
 from select import select
 
 from brokers import RECORDS_PER_MIB, Brokers, Topic
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, WAIT_MAX, equal, eventually, not_in_gate, run_tests
 from node import Node
 
 TEAMS = {"alice": "shop.", "bob": "shop.", "carol": "bank."}
@@ -46,7 +46,7 @@ def limit_reads(node: Node, user: str, bytes_per_second: int) -> None:
     request = struct.pack(">hhihii", 49, 0, 0, -1, 1, 1) + text("user") + text(user)
     request += struct.pack(">i", 1) + text("consumer_byte_rate") + struct.pack(">d2x", bytes_per_second)
     host, port = node.bootstrap.split(":")
-    with socket.create_connection((host, int(port)), 120) as connection, connection.makefile("rb") as answers:
+    with socket.create_connection((host, int(port)), PATIENCE) as connection, connection.makefile("rb") as answers:
         connection.sendall(struct.pack(">i", len(request)) + request)
         equal((0,), struct.unpack(">16xh", answers.read(18)))
 
@@ -55,7 +55,7 @@ class Count(HTTPConnection):
     """Sends a query for the number of records."""
 
     def __init__(self, node: Node, user: str) -> None:
-        super().__init__(node.admin, timeout=300)
+        super().__init__(node.admin, timeout=WAIT_MAX)
         login = base64.b64encode(f"{user}:password-of-{user}".encode()).decode()
         headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
         self.request("POST", "/v1/sql", json.dumps({"sql": f'SELECT count(*) FROM "{TEAMS[user]}in"'}), headers)
@@ -79,9 +79,9 @@ def two_users_of_a_team_leave_a_slot_for_another_team(count: int = 1) -> None:
             limit_reads(node, user, 50_000)
         secure(brokers)
         # The first query compiles the plugin, which can take longer than a query may.
-        eventually(lambda: Count(node, "carol").result()[0] == 200, "the node answers queries", 600)
+        eventually(lambda: Count(node, "carol").result()[0] == 200, "the node answers queries", WAIT_MAX)
         queries = [Count(node, user) for user in ("alice", "alice", "bob")]
-        refused = select(queries, [], [], 300)[0][0]
+        refused = select(queries, [], [], WAIT_MAX)[0][0]
         queries.remove(refused)
         equal((429, "the node is busy with other queries: try again"), refused.result())
         equal((200, RECORDS_PER_MIB), Count(node, "carol").result())

@@ -28,7 +28,7 @@ from brokers import (
 )
 from buckets import Bucket, Hold, busy, down, flaky, log_in, slow
 from changing_rows import builtin
-from checks import equal, eventually, not_in_gate, run_tests
+from checks import PATIENCE, WAIT_MAX, equal, eventually, not_in_gate, run_tests, until_equal, until_observed
 from object_store import Store
 
 
@@ -122,15 +122,15 @@ def test_read_committed_skips_cold_aborted_transactions(store: Store) -> None:
         topic = Topic(brokers, "events", TIERED, replicas=1)
         settings = brokers.client() | {"transaction.timeout.ms": 600_000, "batch.size": 65536}
         long, short = (Producer(settings | {"transactional.id": name}) for name in ("long", "short"))
-        long.init_transactions(60)
-        short.init_transactions(60)
+        long.init_transactions(PATIENCE)
+        short.init_transactions(PATIENCE)
         sent = []
 
         def send(producer: Producer, count: int, commits: bool) -> None:
             for _ in range(count):
                 sent.append((b"committed" if commits else b"aborted", topic.value(len(sent))))
                 producer.produce(topic.name, sent[-1][1], sent[-1][0])
-            equal(0, producer.flush(60))
+            equal(0, producer.flush(PATIENCE))
 
         # The last long transaction begins in the bucket, and has its marker on the disk.
         for long_commits in (False, True, False):
@@ -139,8 +139,8 @@ def test_read_committed_skips_cold_aborted_transactions(store: Store) -> None:
                 send(long, 10, long_commits)
                 short.begin_transaction()
                 send(short, 50, short_commits)
-                (short.commit_transaction if short_commits else short.abort_transaction)(60)
-            (long.commit_transaction if long_commits else long.abort_transaction)(60)
+                (short.commit_transaction if short_commits else short.abort_transaction)(PATIENCE)
+            (long.commit_transaction if long_commits else long.abort_transaction)(PATIENCE)
             topic.wait_until_tiered()
         # The second leader has never had the cold records.
         first = brokers.nodes.index(topic.leader()) + 1
@@ -222,7 +222,7 @@ def test_local_data_stays_while_the_bucket_is_down_or_busy(store: Store) -> None
                 topic = Topic(brokers, "events", TIERED)
                 topic.write(4)
                 brokers.restart(brokers.node)
-                eventually(lambda: brokers.has_problem("tiered"), "the status has the failure", 300)
+                eventually(lambda: brokers.has_problem("tiered"), "the status has the failure", WAIT_MAX)
                 assert metric(brokers.node, "tiered_errors_total") > 0
                 assert metric(brokers.node, "tiered_pending_bytes") >= 2 * MIB
                 equal(0, topic.offset(EARLIEST_LOCAL))
@@ -259,7 +259,7 @@ def test_no_consumer_skips_an_unreachable_damaged_or_missing_object(store: Store
                 # This empties the caches.
                 brokers.restart(node)
                 reader = brokers.enter_context(closing(Reader(brokers, topic.name, [0])))
-                eventually(lambda: metric(node, "tiered_errors_total"), f"{kind}: the read fails", 300)
+                eventually(lambda: metric(node, "tiered_errors_total"), f"{kind}: the read fails", WAIT_MAX)
                 assert not reader.reaches_end(3), f"{kind}: the consumer has reached the end"
                 assert_prefix(topic.logs, reader.logs)
                 if kind in faults:
@@ -279,8 +279,10 @@ def test_a_stage_that_cannot_read_the_bucket_has_its_lag(store: Store) -> None:
             brokers.restart(node)
             stages = {"copy": {"from": topic.name, "to": "copied"}}
             node.apply({"pipeline": "copy", "topics": {"copied": {}}, "stages": stages})
-            eventually(lambda: node.status()["stages"][0]["lag"] == len(topic.logs[0]), "the lag has all records")
-        eventually(lambda: node.status()["stages"][0]["lag"] == 0, "the stage catches up", 300)
+            until_equal(lambda: node.status()["stages"][0]["lag"], len(topic.logs[0]), "the lag has all records")
+        until_observed(
+            lambda: node.status()["stages"][0]["lag"], lambda lag: lag == 0, "the stage catches up", WAIT_MAX
+        )
         equal(len(topic.logs[0]), node.status()["stages"][0]["records_in"])
 
 

@@ -1,7 +1,6 @@
 """State stays right after old records of changelogs and shuffles were deleted."""
 
 import json
-import os
 import shutil
 import time
 from collections.abc import Callable
@@ -10,7 +9,7 @@ from contextlib import closing
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from captured import Row
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import PATIENCE, WAIT_MAX, chosen_platforms, equal, eventually, run_tests, until_equal
 from joins import PAST, builtin, kept, values
 from node import Node
 from platforms import Cluster, Workers
@@ -47,13 +46,13 @@ class Stream:
             for topic, rows in [("orders", orders + repeated), ("payments", payments)]:
                 for at, row in enumerate(rows):
                     producer.produce(topic, json.dumps(row), str(at), at % PARTITIONS, timestamp=PAST + step * 1000)
-            assert producer.flush(120) == 0
+            assert producer.flush(PATIENCE) == 0
             self.steps.append(orders)
             self.pairs += [{"unique": order, "payments": of} for order, of in zip(paid, payments, strict=True)]
             time.sleep(0.25)
 
     def feed_until(self, is_done: Callable[[], bool], what: str) -> None:
-        eventually(lambda: self.feed("busy") or is_done(), what, 300)
+        eventually(lambda: self.feed("busy") or is_done(), what, WAIT_MAX)
 
     def feed_rare_shops(self) -> None:
         """Changes totals that stay the same otherwise, so that only a rewrite keeps them in the changelog."""
@@ -73,7 +72,7 @@ class Stream:
             return {key.strip('"'): (row["n"], row["sum"]) for key, row in rows.items()}
 
         try:
-            eventually(lambda: present() == expected, "the totals are right")
+            until_equal(present, expected, "the totals are right")
         except AssertionError:
             print(self.node.attempt("status").stdout)
             equal(expected, present())
@@ -86,7 +85,7 @@ def wait_for_trims(stream: Stream) -> None:
 
             def is_trimmed(partition: TopicPartition = partition) -> bool:
                 try:
-                    return bool(consumer.get_watermark_offsets(partition, timeout=60)[0] > 0)
+                    return bool(consumer.get_watermark_offsets(partition, timeout=PATIENCE)[0] > 0)
                 except KafkaException as error:
                     # Unlike a fetch, this call does not follow a new leader by itself.
                     if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION:
@@ -136,7 +135,7 @@ def test_results_are_exact_after_trims_with_current_old_and_lost_stores(node: No
 
 
 def main() -> None:
-    for name in os.environ.get("PLATFORMS", "node" if IS_GATE else "node cluster workers").split():
+    for name in chosen_platforms():
         print(f"on the {name}:", flush=True)
         node = {"node": Node, "cluster": Cluster, "workers": Workers}[name]()
         if name == "workers":

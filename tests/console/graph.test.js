@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 
-import { checkAccessibility, eventually, openConsole, screenshots, startNode } from './harness.js';
+import { checkAccessibility, eventually, openConsole, screenshots, startNode, WAIT_MAX_MS } from './harness.js';
 import { rowsOf } from './harness/tables.js';
 
 let node;
@@ -29,7 +29,7 @@ test('an empty node shows commands that work, and starts and removes the demo', 
   assert.equal(await run(read), '{"id":1}\n');
 
   await page.getByRole('button', { name: 'Start the demo' }).click();
-  await nodeOf(page, /^stage check, running/).waitFor({ timeout: 300_000 });
+  await nodeOf(page, /^stage check, running/).waitFor({ timeout: WAIT_MAX_MS });
   const { nodes } = await node.api('GET', '/v1/pipelines/demo/graph');
   const places = await placesOf(page);
   assert.equal(places.length, nodes.length);

@@ -25,6 +25,7 @@ if [ $# = 0 ]; then
 elif [ "$1" = --gate ]; then
     node/console/check.sh
     mapfile -t files < <(printf '%s\n' tests/console/*.test.js | grep -vE '/(graph|groups|history|register|sorting)\.')
+    echo "skipped: graph, groups, history, register and sorting: --gate leaves them out"
 else
     files=()
     for name; do files+=("tests/console/$name.test.js"); done

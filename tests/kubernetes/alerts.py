@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from checks import equal, eventually, run_tests
+from checks import PATIENCE, equal, eventually, run_tests
 from node import Node
 from programs import PACKAGING, run
 
@@ -38,7 +38,7 @@ def each_alert_is_tested_firing_and_not_firing() -> None:
 def scrape(node: Node) -> Metrics:
     metrics: Metrics = defaultdict(list, up=[({}, 1.0)])
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://{node.admin}/metrics", timeout=120) as answer:
+    with opener.open(f"http://{node.admin}/metrics", timeout=PATIENCE) as answer:
         for name, labels, value in re.findall(r"^(\w+)(\{.*\})? (\S+)$", answer.read().decode(), re.MULTILINE):
             metrics[name].append(({key: text for key, _, text in LABEL.findall(labels)}, float(value)))
     return metrics

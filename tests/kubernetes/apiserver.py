@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from checks import equal, eventually, run_tests
+from checks import WAIT_MAX, equal, eventually, run_tests
 from programs import NAME, NAMESPACE, RELEASE, VARIANTS, Object, attempt, find, helm, refused, render, run
 
 KUBECTL = ("kubectl", "-n", NAMESPACE)
@@ -51,7 +51,7 @@ def api_server(directory: Path) -> Iterator[None]:
         return attempt("kubectl", "get", "--raw", "/readyz").returncode == 0
 
     try:
-        eventually(is_ready, "the API server starts", 300)
+        eventually(is_ready, "the API server starts", WAIT_MAX)
         run("kubectl", "create", "namespace", NAMESPACE)
         run("kubectl", "label", "namespace", NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
         yield

@@ -5,7 +5,7 @@ import os
 import shutil
 from pathlib import Path
 
-from checks import equal, eventually, run_tests
+from checks import WAIT_MAX, equal, eventually, run_tests, until_equal
 from containers import ENTRYPOINT, Container, Host, Machine
 from programs import PACKAGING, run
 
@@ -48,7 +48,9 @@ def the_example_runs_for_the_host_and_for_containers(machine: Machine) -> None:
         (Container(machine, "host", None, knows_names=False), "localhost:29092", "localhost:29644"),
         (Container(machine, "other", Host("inside")), "millstream:19092", "millstream:9644"),
     ]
-    eventually(lambda: node.attempt("topic", "describe", "large-orders").returncode == 0, "the file is applied", 600)
+    eventually(
+        lambda: node.attempt("topic", "describe", "large-orders").returncode == 0, "the file is applied", WAIT_MAX
+    )
     first = node.run("consume", "--topic", "large-orders", "--from", "beginning", "--max", "3").splitlines()
     for client, _, admin in clients:
         assert "orders" in client.run("pipeline", "list", "--admin", admin)
@@ -56,7 +58,7 @@ def the_example_runs_for_the_host_and_for_containers(machine: Machine) -> None:
     orders = node.records("orders")
     large = sorted(order for order in orders if json.loads(order)["amount"] > 50)
     assert set(first) <= set(large)
-    eventually(lambda: sorted(node.records("large-orders")) == large, "the stage has kept the large orders")
+    until_equal(lambda: sorted(node.records("large-orders")), large, "the stage has kept the large orders")
 
     node.stop()
     node = start(machine)

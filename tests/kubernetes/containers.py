@@ -13,6 +13,7 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from checks import WAIT_MAX
 from programs import attempt, run
 
 # As in the image.
@@ -151,7 +152,7 @@ class Container:
     def stop(self) -> None:
         self.assert_running()
         os.kill(self.pid, signal.SIGTERM)
-        assert self.process.wait(300) == 0, self.log()
+        assert self.process.wait(WAIT_MAX) == 0, self.log()
 
     def kill(self) -> None:
         if self.process.poll() is None:

@@ -8,7 +8,7 @@ import re
 import shutil
 from pathlib import Path
 
-from checks import eventually
+from checks import WAIT_MAX, eventually
 from containers import ENTRYPOINT, INSIDE, OUTSIDE, Container, Host, Machine
 from programs import NAME, NAMESPACE, Object, attempt, find, render, run
 
@@ -131,7 +131,7 @@ class Kubernetes:
 
     def wait_until_ready(self) -> None:
         for pod in self.pods.values():
-            eventually(lambda pod=pod: pod.probe("readinessProbe"), f"{pod.name} is ready", 300)
+            eventually(lambda pod=pod: pod.probe("readinessProbe"), f"{pod.name} is ready", WAIT_MAX)
             assert pod.probe("livenessProbe")
             pod.is_ready = True
         self.publish()

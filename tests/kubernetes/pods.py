@@ -9,7 +9,7 @@ import shutil
 from pathlib import Path
 
 from certificates import Certificates
-from checks import IS_GATE, equal, eventually, run_tests
+from checks import equal, eventually, not_in_gate, run_tests
 from containers import OUTSIDE, Container, Machine
 from kubelet import Kubernetes
 from programs import NAME, NAMESPACE, WITH_BUCKETS, Object, attempt, find, helm, refused, run
@@ -228,4 +228,4 @@ if __name__ == "__main__":
         pipelines_get_the_secrets_and_folders_of_the_values,
     ]
     with Machine() as the_machine:
-        run_tests([pods_form_a_cluster_for_clients_inside_and_outside, *([] if IS_GATE else long_tests)], the_machine)
+        run_tests([pods_form_a_cluster_for_clients_inside_and_outside, *map(not_in_gate, long_tests)], the_machine)

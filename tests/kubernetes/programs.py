@@ -7,6 +7,8 @@ from typing import Any
 
 import yaml
 
+from checks import WAIT_MAX
+
 PACKAGING = Path(__file__).resolve().parents[2] / "packaging"
 CHART = PACKAGING / "helm/millstream"
 RELEASE, NAMESPACE = "shop", "streams"
@@ -17,7 +19,7 @@ Object = dict[str, Any]
 
 
 def attempt(*command: str | Path, stdin: str = "", **options: Any) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=600, **options)
+    return subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=WAIT_MAX, **options)
 
 
 def run(*command: str | Path, stdin: str = "", **options: Any) -> str:

@@ -52,6 +52,7 @@ part=()
 names=(alerts chart apiserver compose pods)
 if [ "${1:-}" = --gate ]; then
   part=(--gate) names=(alerts chart pods)
+  skip "apiserver and compose" "--gate leaves them out"
   shift
 fi
 share=
@@ -87,7 +88,7 @@ for name in "${names[@]}"; do
   if [[ $script =~ ^(apiserver|compose|pods)$ ]]; then
     from_apt ip iproute2; from_apt nft nftables; from_apt bwrap bubblewrap
     if ! "${alone[@]}" sh -c 'ip link add probe type bridge && nft add table ip probe && bwrap --ro-bind / / true'; then
-      echo "-- $name: SKIPPED, because it needs the right to make namespaces"
+      skip "$name" "it needs the right to make namespaces"
       continue
     fi
     prefix=("${alone[@]}")

@@ -8,8 +8,8 @@
 # in LANGUAGE/ROLE. Without arguments, all of them run. tests/connectors/languages.py compares the languages through faults.
 # --part runs each Nth plugin, from the Kth on.
 # --gate is the part that .ci/run has time for: one plugin in each language, each role at least once, and a small input.
-# Toolchains are installed with their own package managers. The last line is "N passed, N failed"; the exit code is 0 only
-# if nothing failed.
+# Toolchains are installed with their own package managers. The last line is "N passed, N failed, N skipped"; the exit code
+# is 0 only if nothing failed.
 set -uo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -21,6 +21,9 @@ export MILLSTREAM_BOOTSTRAP=${BOOTSTRAP:-127.0.0.1:9092} MILLSTREAM_ADMIN=${MILL
 unset CARGO_TARGET_DIR RUSTC_WORKSPACE_WRAPPER RUSTFLAGS
 
 roles=(transform count source sink)
+all=({rust,js}-{transform,count,source,sink} js-{webhook,schemas,faults,libraries,values}
+  python-{transform,count,source,sink,webhook,redis,faults,libraries,values}
+  {c,go}-{transform,count,source,sink} go-{faults,libraries})
 is_gate=
 if [ "${1:-}" = --gate ]; then
   is_gate=1
@@ -32,7 +35,7 @@ if [ "${1:-}" = --part ]; then
   shift 2
 fi
 wanted=("$@")
-[ ${#wanted[@]} -gt 0 ] || wanted=(rust js js-{webhook,schemas,faults,libraries,values} python python-{webhook,redis,faults,libraries,values} c go go-{faults,libraries})
+[ ${#wanted[@]} -gt 0 ] || wanted=("${all[@]}")
 plugins=()
 for one in "${wanted[@]}"; do
   case $one in
@@ -47,8 +50,9 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # The catalogue of earthquakes where it is at hand, and the example's log otherwise.
-input=$root/../shared/data/earthquakes.csv contains=,ML, mask=,NN,
+input=${MILLSTREAM_TEST_DATA:+$(realpath -m "$MILLSTREAM_TEST_DATA/earthquakes.csv")} contains=,ML, mask=,NN,
 if [ -n "$is_gate" ] || [ ! -f "$input" ]; then
+  [ -n "$is_gate" ] || skip "the large input" "MILLSTREAM_TEST_DATA names no directory with earthquakes.csv"
   input=$root/examples/access-log/access.log contains=' 404 ' mask=Mozilla
 fi
 # The expected output of a template's plugin, computed without the plugin.
@@ -68,7 +72,7 @@ install_packages() {
   $sudo apt-get install -y -qq "${packages[@]}"
 }
 
-has_all() { [ "$("$MILLSTREAM" consume --topic "$1" --from beginning --until-end | wc -l)" -ge "$2" ]; }
+has_all() { observed=$("$MILLSTREAM" consume --topic "$1" --from beginning --until-end | wc -l); [ "$observed" -ge "$2" ]; }
 
 # Checks the output of each role's plugin once it runs. The plugin's name is `name`.
 does_transform() {
@@ -113,7 +117,7 @@ does_count() {
 }
 
 # has_count KEY COUNT: the state can be read as soon as the stage has opened it.
-has_count() { [ "$("$MILLSTREAM" state get "$name/count/counts" "$1")" = "$2" ]; }
+has_count() { observed=$("$MILLSTREAM" state get "$name/count/counts" "$1"); [ "$observed" = "$2" ]; }
 
 # It is swapped in the middle, and goes on where it was.
 does_source() {
@@ -264,5 +268,7 @@ if [ ${#others[@]} -gt 0 ]; then lane others "${others[@]}" & fi
 wait
 cat "$work/lane-others" "$work/lane-python"
 read -r passed failed < <(cat "$work"/counts-* | awk '{ passed += $1; failed += $2 } END { print passed, failed }')
-echo "$passed passed, $failed failed"
+skipped=0
+[ -z "$is_gate" ] || skipped=$((${#all[@]} - ${#plugins[@]}))
+echo "$passed passed, $failed failed, $skipped skipped"
 [ "$failed" -eq 0 ] && [ "$passed" -eq ${#plugins[@]} ]

@@ -11,12 +11,12 @@ import subprocess
 import time
 from pathlib import Path
 
+from checks import PATIENCE, WAIT_MAX
 from node import Node
 
 BLOCK = re.compile(r"(?:`([^`\n]+)`:\n\n)?^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # These commands only read, and a reader types them later than a script does.
 REPEATABLE = re.compile("millstream (status|plugin logs|group describe)")
-PATIENCE_S = 120
 
 
 def matches(expected: str, output: str) -> bool:
@@ -36,7 +36,7 @@ def patch(file: Path, diff: str) -> None:
 def run(command: str, expected: str, directory: Path, node: Node) -> None:
     addresses = {"MILLSTREAM_ADMIN": node.admin, "MILLSTREAM_BOOTSTRAP": node.bootstrap}
     script = f'millstream() {{ "$MILLSTREAM" "$@"; }}; set -o pipefail; exec 2>&1; {command}'
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + PATIENCE
     is_repeatable = REPEATABLE.match(command)
     while True:
         done = subprocess.run(
@@ -45,7 +45,7 @@ def run(command: str, expected: str, directory: Path, node: Node) -> None:
             env=os.environ | addresses,
             capture_output=True,
             text=True,
-            timeout=900,
+            timeout=2 * WAIT_MAX,
         )
         if matches(expected, done.stdout) and done.returncode == 0:
             return

@@ -27,15 +27,6 @@ has() {
     echo "ok: $1"
 }
 
-# wait_for COMMAND...
-wait_for() {
-    local deadline=$((SECONDS + 300))
-    until "$@"; do
-        [ $SECONDS -lt $deadline ] || { echo "FAILED: after 300 s, this still fails: $*" >&2; exit 1; }
-        sleep 0.1
-    done
-}
-
 # mount_system ROOT: gives it /proc and the devices that a container has.
 mount_system() {
     mount -t proc proc "$1/proc"
@@ -58,7 +49,7 @@ produce() {
 }
 check_records() {
     same "$1" "$(seq 1000 | xargs)" \
-        "$("${@:2}" consume --topic numbers --from beginning --max 1000 --timeout 300 --bootstrap 127.0.0.1:9092 | xargs)"
+        "$("${@:2}" consume --topic numbers --from beginning --max 1000 --timeout "$wait_max" --bootstrap 127.0.0.1:9092 | xargs)"
 }
 
 # check_authorities FILE MILLSTREAM...: librdkafka trusts a node if, and only if, FILE has the node's authority.

@@ -14,10 +14,10 @@ here=$(dirname "$(realpath "$0")")
 # shellcheck source=packaging/tools.sh
 . "$here/../../packaging/tools.sh"
 
-parts=(files image lint install service portable) release=''
+parts=(files image lint install service portable) release='' skips=0
 while [[ ${1:-} == --* ]]; do
     case $1 in
-        --gate) parts=(files image) ;;
+        --gate) skips=$((${#parts[@]} - 2)) parts=(files image) ;;
         --release) release=$(realpath "${2:?--release needs a directory}"); shift ;;
         *) fail "unknown option $1" ;;
     esac
@@ -68,7 +68,7 @@ prepare_old_glibc() {
 }
 
 isolated=(unshare --mount --net --pid --fork --kill-child --mount-proc)
-passed=0 skips=0 failed=()
+passed=0 failed=()
 for part in "${parts[@]}"; do
     echo "== $part"
     started=$SECONDS skipped='' runner=(${sudo:+"$sudo"} "${isolated[@]}")
@@ -83,10 +83,10 @@ for part in "${parts[@]}"; do
         portable) prepare_old_glibc ;;
     esac
     if [ -n "$skipped" ]; then
-        echo "skipped: $skipped"
+        skip "$part" "$skipped"
         skips=$((skips + 1))
     elif "${runner[@]}" env -i HOME="$HOME" PATH="$PATH:/usr/sbin:/sbin" LC_ALL=C.UTF-8 RELEASE="$release" WORK="$work" \
-        timeout --kill-after=20 900 bash "$here/$part.sh"; then
+        MILLSTREAM_TEST_PATIENCE="${MILLSTREAM_TEST_PATIENCE:-}" timeout --kill-after=20 900 bash "$here/$part.sh"; then
         passed=$((passed + 1))
     else
         failed+=("$part")

@@ -36,12 +36,12 @@ has_booted() {
 property() { inside systemctl show --value --property "$1" millstream; }
 is() { [ "$(property "$1")" = "$2" ]; }
 serves() { [[ $(inside journalctl --output cat "_SYSTEMD_INVOCATION_ID=$(property InvocationID)") == *"ready: "* ]]; }
-wait_for has_booted
+within=$wait_max eventually has_booted
 
 inside dpkg --install /opt/first.deb
 same "the installation starts no broker" inactive "$(property ActiveState)"
 inside systemctl enable --now millstream
-wait_for serves
+within=$wait_max eventually serves
 first=$(property MainPID)
 same "the broker has no capabilities, and a filter of system calls" "0000000000000000 1 2" \
     "$(inside grep -E '^(CapBnd|NoNewPrivs|Seccomp):' "/proc/$first/status" | cut -f 2 | xargs)"
@@ -59,10 +59,10 @@ inside millstream apply /opt/pipeline.yaml --admin 127.0.0.1:9644
 amounts() { seq -f '{"amount":%g}' "$@"; }
 amounts 10 | inside millstream produce --topic amounts --bootstrap 127.0.0.1:9092
 same "a plugin is compiled and runs" "$(amounts 8 10)" \
-    "$(inside millstream consume --topic large --from beginning --max 3 --timeout 300 --bootstrap 127.0.0.1:9092)"
+    "$(inside millstream consume --topic large --from beginning --max 3 --timeout "$wait_max" --bootstrap 127.0.0.1:9092)"
 
 inside dpkg --install /opt/next.deb
-wait_for serves
+within=$wait_max eventually serves
 [ "$(property MainPID)" != "$first" ]
 check_records "an upgrade restarts the broker, which keeps the records" inside millstream
 
@@ -71,12 +71,12 @@ same "the removal stops the broker" "" "$(pgrep --exact millstream || true)"
 same "the removal disables the service" "" "$(find root/etc/systemd -name 'millstream*')"
 inside dpkg --install /opt/next.deb
 inside systemctl start millstream
-wait_for serves
+within=$wait_max eventually serves
 check_records "the data stays" inside millstream
 
 echo no.such.key=1 >>root/etc/millstream/server.properties
 inside systemctl restart millstream
-wait_for is ActiveState failed
+within=$wait_max eventually is ActiveState failed
 same "a wrong configuration is not tried again" "2 0" "$(property ExecMainStatus) $(property NRestarts)"
 
 # The steps of docs/guides/install.md for a secured broker.
@@ -87,5 +87,5 @@ start_node node.log inside runuser -u millstream -- millstream up --config /etc/
 kill "$(pgrep --exact millstream)"
 wait "$node"
 inside systemctl start millstream
-wait_for serves
+within=$wait_max eventually serves
 has "the service stays secured" "$(inside journalctl --output cat --unit millstream)" "admin on https://"

@@ -30,7 +30,7 @@ fi
 
 go vet millstream/... ./...
 go test -vet=off millstream/... ./... | grep -v 'no test files'
-[ "${1:-}" != --gate ] || exit 0
+[ "${1:-}" != --gate ] || { echo "skipped: staticcheck: --gate leaves it out"; exit 0; }
 
 staticcheck_version=v0.7.0
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/millstream-ci/staticcheck-$staticcheck_version

@@ -31,7 +31,7 @@ if grep -nE '\]\((\.\./|docs/|sdk/)' -r "$work"/millstream-* --include='*.rs' --
   exit 1
 fi
 echo "ok   the packages have their license, their README and the contract"
-[ "${1:-}" != --gate ] || exit 0
+[ "${1:-}" != --gate ] || { skip "the example of the front page" "--gate leaves it out"; exit 0; }
 
 # block FENCE [N]: prints the Nth block of code on the front page that begins with this fence.
 block() {
@@ -59,5 +59,5 @@ start_on_free_ports "$work/log" "$work/data"
 export MILLSTREAM_BOOTSTRAP=$kafka MILLSTREAM_ADMIN=$admin
 mkdir "$work/bin"
 ln -s "$MILLSTREAM" "$work/bin/millstream"
-equal "ada 130" "$(PATH=$work/bin:$PATH timeout 600 bash -e <(block sh 2) | tail -n 1)" "the example's output"
+equal "ada 130" "$(PATH=$work/bin:$PATH timeout "$wait_max" bash -e <(block sh 2) | tail -n 1)" "the example's output"
 echo "ok   the example runs on a node"

@@ -7,6 +7,8 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from patience import WAIT_MAX
+
 ANY_PORTS = ("--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--inter-broker", "127.0.0.1:0")
 
 
@@ -36,15 +38,15 @@ class Process:
 
     def wait_until_ready(self, mark: str = 'ready: .*Kafka clients|"ready":true', interval: float = 0.02) -> str:
         """Returns the first line that matches `mark`. With `--json`, it has the addresses `kafka` and `admin`."""
-        deadline = time.monotonic() + 180
+        deadline = time.monotonic() + WAIT_MAX
         while True:
             self.require_running()
             if line := re.search(f"^.*({mark}).*\n", self.output(), re.MULTILINE):
                 return line[0]
-            assert time.monotonic() < deadline, f"the node is not ready after 180 s:\n{self.output()[-3000:]}"
+            assert time.monotonic() < deadline, f"the node is not ready after {WAIT_MAX:g} s:\n{self.output()[-3000:]}"
             time.sleep(interval)
 
-    def stop(self, seconds: float = 180) -> int:
+    def stop(self, seconds: float = WAIT_MAX) -> int:
         """Sends SIGTERM, and returns the exit code. After a timeout, it kills the process and fails."""
         self.child.terminate()
         try:

@@ -1,5 +1,7 @@
 # shellcheck shell=bash disable=SC2034 # the tests use the addresses
 # Starts and stops the nodes of the tests that are shell scripts.
+# shellcheck source=tests/support/patience.sh
+. "${BASH_SOURCE[0]%/*}/patience.sh"
 
 # launch_node LOG COMMAND...: sets `node` to the process id. With node_stderr=2, only stdout goes to the log.
 launch_node() {
@@ -8,12 +10,12 @@ launch_node() {
   node=$!
 }
 
-# wait_for_node LOG: returns when the node is ready. Prints the log and fails if the node ends, or after 300 s.
+# wait_for_node LOG: returns when the node is ready. Prints the log and fails if the node ends, or takes too long.
 wait_for_node() {
-  local deadline=$((SECONDS + 300))
+  local deadline=$((SECONDS + wait_max))
   until grep -q 'ready: .*Kafka clients' "$1"; do
     if ! kill -0 "$node" 2> /dev/null || [ "$SECONDS" -ge "$deadline" ]; then
-      { cat "$1"; echo "FAILED: the node has ended, or is not ready after 300 s"; } >&2
+      { cat "$1"; echo "FAILED: the node has ended, or is not ready after $wait_max s"; } >&2
       return 1
     fi
     sleep 0.1

@@ -85,7 +85,7 @@ start_servers() {
 
 # run_program CLASS [ARGUMENT ...]: its first arguments are the ports of both servers.
 run_program() {
-  timeout 600 "${java[@]}" -cp "$work/classes:$kafka_tools/*" "$1" "$base" $((base + 2)) "${@:2}"
+  timeout "$wait_max" "${java[@]}" -cp "$work/classes:$kafka_tools/*" "$1" "$base" $((base + 2)) "${@:2}"
 }
 
 # compare CLASS [ARGUMENT ...]: runs a program whose output has a line `counts PASSED FAILED`.

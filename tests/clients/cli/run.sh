@@ -8,7 +8,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 millstream=$(find_millstream) || exit 1
 export MILLSTREAM_BOOTSTRAP=$BOOTSTRAP
 
-m() { timeout 60 "$millstream" "$@"; }
+m() { timeout "$patience" "$millstream" "$@"; }
 # exits CODE COMMAND...: prints the output, and checks the exit code.
 exits() {
   local expected=$1 code=0; shift

@@ -44,6 +44,6 @@ count() { grep -c "^--- $1: " "$log"; }
 failed=$(count FAIL)
 # A panic or a timeout ends the run without naming a test.
 [ "$failed" -gt 0 ] || [ $code -eq 0 ] || failed=1
-grep '^--- SKIP: ' "$log" | sed 's/^--- SKIP: /skipped /'
-echo "$(count PASS) $failed" > "${COUNTS:-/dev/null}"
+grep '^--- SKIP: ' "$log" | sed 's/^--- SKIP: /skipped: /'
+echo "$(count PASS) $failed $(count SKIP)" > "${COUNTS:-/dev/null}"
 exit $code

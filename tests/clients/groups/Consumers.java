@@ -40,6 +40,9 @@ public class Consumers {
 
     public static void main(String[] arguments) {
         var names = arguments.length > 2 ? List.of(arguments).subList(2, arguments.length) : List.copyOf(TESTS.keySet());
+        for (var name : TESTS.keySet()) {
+            if (!names.contains(name)) System.out.println("skipped: " + name + ": the command line leaves it out");
+        }
         var threads = Executors.newFixedThreadPool(TESTS_AT_A_TIME);
         var runs = names.stream().map(name -> CompletableFuture.supplyAsync(() -> run(arguments[0], arguments[1], name), threads));
         System.exit(runs.toList().stream().map(CompletableFuture::join).toList().contains(false) ? 1 : 0);

@@ -13,7 +13,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 quiet=-Dorg.slf4j.simpleLogger.defaultLogLevel=off
 
-m() { timeout 90 "$millstream" "$@"; }
+m() { timeout "$patience" "$millstream" "$@"; }
 kafka() { tool "$quiet" "org.apache.kafka.tools.$1" --bootstrap-server "$BOOTSTRAP" "${@:2}"; }
 groups() { kafka consumer.group.ConsumerGroupCommand "$@"; }
 configs() { kafka ConfigCommand --entity-type groups "$@"; }
@@ -126,8 +126,11 @@ touch "$work/java" "$work/shell"
 if [ $# -eq 0 ] || [ ${#of_java[@]} -gt 0 ]; then
   { run_java "${of_java[@]}" > "$work/java" || grep -q ^FAIL "$work/java" || echo 'FAIL Consumers.java' >> "$work/java"; } &
 fi
-if [ $# -eq 0 ] || [ ${#of_shell[@]} -gt 0 ]; then run_tests "${of_shell[@]}" > "$work/shell"; fi
+if [ $# -eq 0 ] || [ ${#of_shell[@]} -gt 0 ]; then COUNTS=$work/counts run_tests "${of_shell[@]}" > "$work/shell"; fi
 wait
 cat "$work/java" "$work/shell" | tee "$work/all"
-echo "$(grep -c '^ok ' "$work/all") $(grep -c '^FAIL ' "$work/all")" > "${COUNTS:-/dev/null}"
+skipped=0
+if [ -s "$work/counts" ]; then read -r _ _ skipped < "$work/counts"; fi
+skipped=$((skipped + $(grep -c '^skipped: ' "$work/all")))
+echo "$(grep -c '^ok ' "$work/all") $(grep -c '^FAIL ' "$work/all") $skipped" > "${COUNTS:-/dev/null}"
 ! grep -q '^FAIL ' "$work/all"

@@ -127,7 +127,7 @@ test_groups() {
 test_the_members_of_a_group_are_described() {
   local topic group; topic=$(fresh) group=$(fresh group)
   create "$topic" --partitions 2
-  timeout 90 java -cp "$kafka_tools/*" org.apache.kafka.tools.VerifiableConsumer --bootstrap-server "$BOOTSTRAP" \
+  timeout "$patience" java -cp "$kafka_tools/*" org.apache.kafka.tools.VerifiableConsumer --bootstrap-server "$BOOTSTRAP" \
     --topic "$topic" --group-id "$group" --group-instance-id static-one > /dev/null 2>&1 & member=$!
   trap 'kill $member' EXIT
   has_both() {
@@ -152,7 +152,7 @@ test_what_the_verifiable_producer_sent_the_verifiable_consumer_gets() {
 
 test_transactions() {
   # It prints the name of each test before it runs.
-  timeout 120 java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$kafka_tools/*" "$here/Transactions.java" \
+  timeout "$patience" java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$kafka_tools/*" "$here/Transactions.java" \
     "$BOOTSTRAP" "$(fresh)"
 }
 

@@ -49,7 +49,7 @@ api_versions() { tool org.apache.kafka.tools.BrokerApiVersionsCommand --bootstra
 transactions() { tool org.apache.kafka.tools.TransactionsCommand --bootstrap-server "$BOOTSTRAP" "$@"; }
 features() { tool org.apache.kafka.tools.FeatureCommand --bootstrap-server "$BOOTSTRAP" "$@"; }
 cluster() { tool org.apache.kafka.tools.ClusterTool "$1" --bootstrap-server "$BOOTSTRAP" "${@:2}"; }
-m() { timeout 90 "$millstream" "$@"; }
+m() { timeout "$patience" "$millstream" "$@"; }
 field() { python3 -c 'import json, sys; print(eval("d" + sys.argv[1], {"d": json.load(sys.stdin)}))' "$1"; }
 
 # plan TOPIC REPLICAS...: a reassignment's file, a list like 1,2 for each partition.
@@ -280,7 +280,7 @@ test_log_dirs_are_described() {
 
 # open_transaction TOPIC ID: leaves a transaction open that has one record in partition 0.
 open_transaction() {
-  timeout 90 java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$kafka_tools/*" "$here/../java/Transactions.java" \
+  timeout "$patience" java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$kafka_tools/*" "$here/../java/Transactions.java" \
     "$BOOTSTRAP" open "$1" "$2" 600000
 }
 # committed TOPIC: what consumers get that read only committed records.

@@ -3,9 +3,9 @@
 const assert = require('node:assert')
 const { test } = require('node:test')
 const { CompressionTypes, ConfigResourceTypes } = require('kafkajs')
-const { fresh, makeTopic, read, send, startConsumer, withAdmin } = require('./broker')
+const { PATIENCE_MS, fresh, makeTopic, read, send, startConsumer, withAdmin } = require('./broker')
 
-const options = { timeout: 60_000 }
+const options = { timeout: PATIENCE_MS }
 
 test('topics are created, listed, extended and deleted', options, async () => {
   const topic = fresh()

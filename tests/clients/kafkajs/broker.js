@@ -9,6 +9,8 @@ const snappy = require('kafkajs-snappy')
 const lz4 = require('lz4-napi')
 const zstd = require('@bokuweb/zstd-wasm')
 
+// How long a test may take.
+const PATIENCE_MS = 120_000 * Number(process.env.MILLSTREAM_TEST_PATIENCE || 1)
 const run = randomBytes(4).toString('hex')
 let names = 0
 
@@ -119,4 +121,4 @@ async function read(topic, count, options) {
   }
 }
 
-module.exports = { CompressionTypes, fresh, kafka, makeTopic, read, send, startConsumer, withAdmin }
+module.exports = { CompressionTypes, PATIENCE_MS, fresh, kafka, makeTopic, read, send, startConsumer, withAdmin }

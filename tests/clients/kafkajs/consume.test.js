@@ -2,9 +2,9 @@
 
 const assert = require('node:assert')
 const { test } = require('node:test')
-const { fresh, kafka, makeTopic, read, send, startConsumer, withAdmin } = require('./broker')
+const { PATIENCE_MS, fresh, kafka, makeTopic, read, send, startConsumer, withAdmin } = require('./broker')
 
-const options = { timeout: 60_000 }
+const options = { timeout: PATIENCE_MS }
 const numbers = (from, to) => Array.from({ length: to - from }, (_, i) => `${from + i}`)
 
 test('from any offset', options, async () => {

@@ -3,9 +3,9 @@
 const assert = require('node:assert')
 const { randomBytes } = require('node:crypto')
 const { test } = require('node:test')
-const { CompressionTypes, fresh, kafka, makeTopic, read, send, startConsumer } = require('./broker')
+const { CompressionTypes, PATIENCE_MS, fresh, kafka, makeTopic, read, send, startConsumer } = require('./broker')
 
-const options = { timeout: 60_000 }
+const options = { timeout: PATIENCE_MS }
 const values = count => Array.from({ length: count }, (_, i) => `a value that repeats and so compresses, ${i}`)
 
 for (const acks of [0, 1, -1]) {

@@ -20,5 +20,5 @@ KAFKAJS_NO_PARTITIONER_WARNING=1 node --test --test-reporter=spec --test-reporte
   --test-reporter=tap --test-reporter-destination="$report" "$@" .
 code=$?
 count() { sed -n "s/^# $1 //p" "$report" | tail -1; }
-echo "$(count pass) $(($(count fail) + $(count cancelled)))" > "${COUNTS:-/dev/null}"
+echo "$(count pass) $(($(count fail) + $(count cancelled))) $(count skipped)" > "${COUNTS:-/dev/null}"
 exit $code

@@ -4,10 +4,10 @@
 
 const assert = require('node:assert')
 const { test } = require('node:test')
-const { kafka, makeTopic, send } = require('./broker')
+const { PATIENCE_MS, kafka, makeTopic, send } = require('./broker')
 
 const { PRIVATE } = process.env
-const options = { timeout: 60_000, skip: !PRIVATE && 'needs a secured cluster' }
+const options = { timeout: PATIENCE_MS, skip: !PRIVATE && 'needs a secured cluster' }
 
 test('a topic without permission is refused', options, async () => {
   const sent = send(PRIVATE, [{ value: 'x' }], { producer: { retry: { retries: 0 } } })

@@ -3,9 +3,9 @@
 const assert = require('node:assert')
 const { test } = require('node:test')
 const { setTimeout: pause } = require('node:timers/promises')
-const { fresh, kafka, makeTopic, read, send, startConsumer, withAdmin } = require('./broker')
+const { PATIENCE_MS, fresh, kafka, makeTopic, read, send, startConsumer, withAdmin } = require('./broker')
 
-const options = { timeout: 60_000 }
+const options = { timeout: PATIENCE_MS }
 const TIMEOUT_MS = 3000
 
 // Begins a transaction. If `use` does not end it, it stays open: kafkajs does not abort it when it disconnects.

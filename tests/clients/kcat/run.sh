@@ -10,7 +10,7 @@ fi
 
 produce() { kcat -b "$BOOTSTRAP" -P -t "$@"; }
 # Reads to the end of every partition.
-consume() { timeout 30 kcat -b "$BOOTSTRAP" -C -e -q -t "$@"; }
+consume() { timeout "$patience" kcat -b "$BOOTSTRAP" -C -e -q -t "$@"; }
 
 test_a_topic_is_created_by_producing() {
   local topic; topic=$(fresh)
@@ -97,7 +97,7 @@ test_a_group_goes_on_where_it_stopped() {
   local topic group; topic=$(fresh) group=$(fresh group)
   seq 1 10 | produce "$topic" -p 0
   group_consume() {
-    timeout 60 kcat -b "$BOOTSTRAP" -q -X auto.offset.reset=earliest "$@" -G "$group" "$topic"
+    timeout "$patience" kcat -b "$BOOTSTRAP" -q -X auto.offset.reset=earliest "$@" -G "$group" "$topic"
   }
   equal "$(seq 1 4)" "$(group_consume -c 4)" "first run"
   equal "$(seq 5 10)" "$(group_consume -e)" "second run"

@@ -4,10 +4,10 @@
 
 const assert = require('node:assert')
 const { test } = require('node:test')
-const { fresh, kafka, send, startConsumer, withAdmin } = require(`${process.env.KAFKAJS}/broker`)
+const { PATIENCE_MS, fresh, kafka, send, startConsumer, withAdmin } = require(`${process.env.KAFKAJS}/broker`)
 
 const { CHECKED, MASKED } = process.env
-const options = { timeout: 60_000 }
+const options = { timeout: PATIENCE_MS }
 const good = JSON.stringify({ amount: 1, card: '4711' })
 const dropped = JSON.stringify({ amount: -1, card: '4711' })
 const messages = values => values.map(value => ({ value, partition: 1 }))

@@ -32,7 +32,7 @@ count() { passed=$((passed + ${1:-0})) failed=$((failed + ${2:-1})); }
 for suite in java kafkajs python; do
   [ -d "$cache/$suite" ] || { echo "run the suite $suite before this one: it fetches the client" >&2; exit 1; }
 done
-java() { timeout 120 java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$cache/java/*" "$@" 2> >(grep -v -i -E 'log4j|slf4j' >&2); }
+java() { timeout "$patience" java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$cache/java/*" "$@" 2> >(grep -v -i -E 'log4j|slf4j' >&2); }
 
 described() {
   java org.apache.kafka.tools.consumer.group.ConsumerGroupCommand --bootstrap-server "$BOOTSTRAP" --describe --group "$COUNTERS"
@@ -44,7 +44,7 @@ test_the_tool_shows_the_members_and_the_lag_of_a_plugin() {
   eventually read_up
 }
 COUNTS=$work/shell run_tests
-read -r ok bad < "$work/shell"; count "$ok" "$bad"
+read -r ok bad _ < "$work/shell"; count "$ok" "$bad"
 
 java "$here/Plugins.java" "$BOOTSTRAP" "$CHECKED" "$MASKED" | tee "$work/java"
 read -r _ ok bad < <(grep '^counts ' "$work/java" ); count "$ok" "$bad"

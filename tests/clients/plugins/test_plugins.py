@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 from confluent_kafka import KafkaError, TopicPartition
 
-from conftest import BOOTSTRAP, eventually, fresh, poll_records, send, send_ok
+from conftest import BOOTSTRAP, PATIENCE, eventually, fresh, poll_records, send, send_ok
 
 CHECKED, MASKED = os.environ["CHECKED"], os.environ["MASKED"]
 COUNTED, COUNTS, COUNTERS = os.environ["COUNTED"], os.environ["COUNTS_TOPIC"], os.environ["COUNTERS"]
@@ -47,8 +47,8 @@ def test_a_group_reads_a_view_commits_and_goes_on(make_consumer):
     consumer.close()
     partition = TopicPartition(MASKED, 0)
     other = make_consumer(group)
-    assert other.committed([partition], timeout=10)[0].offset == first + 3
-    assert other.get_watermark_offsets(partition, timeout=10)[1] == first + 3
+    assert other.committed([partition], timeout=PATIENCE)[0].offset == first + 3
+    assert other.get_watermark_offsets(partition, timeout=PATIENCE)[1] == first + 3
     send_ok(CHECKED, [GOOD])
     other.subscribe([MASKED])
     assert poll_records(other, 1)[0].offset() == first + 3
@@ -119,7 +119,7 @@ def test_a_plugin_and_a_consumer_share_a_group_and_survive_each_other(make_consu
 
     def committed():
         partitions = [TopicPartition(COUNTED, partition) for partition in range(4)]
-        offsets = member_of_group.committed(partitions, timeout=10)
+        offsets = member_of_group.committed(partitions, timeout=PATIENCE)
         return [offset.offset for offset in offsets]
 
     # The suite's first test had the plugin count 100.
@@ -139,7 +139,7 @@ def test_a_plugin_and_a_consumer_share_a_group_and_survive_each_other(make_consu
     places = committed()
     url = f"http://{os.environ['MILLSTREAM_ADMIN']}/v1/pipelines/{PIPELINE}"
     request = urllib.request.Request(url, method="DELETE")
-    urllib.request.urlopen(request, timeout=60).close()
+    urllib.request.urlopen(request, timeout=PATIENCE).close()
     member = Member()
     try:
         produce()

@@ -3,15 +3,20 @@
 import contextlib
 import itertools
 import os
+import sys
 import time
 import uuid
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+import patience
+from patience import PATIENCE
+
 BOOTSTRAP = os.environ.get("BOOTSTRAP", "127.0.0.1:9092")
-PATIENCE_SECONDS = 30
 RUN = uuid.uuid4().hex[:8]
 counter = itertools.count()
 
@@ -30,14 +35,9 @@ def fresh(kind="t"):
     return f"compat-python-{RUN}-{kind}{next(counter)}"
 
 
-def eventually(check, what):
-    """Polls until `check` returns something true, and returns that."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while True:
-        result = check()
-        if result:
-            return result
-        assert time.monotonic() < deadline, f"not within {PATIENCE_SECONDS} s: {what}"
+def eventually(check, what, within=PATIENCE):
+    """Makes no pauses, because many checks poll a consumer."""
+    return patience.eventually(check, what, within, pause_max=0)
 
 
 def producer(**config):
@@ -55,7 +55,7 @@ def send(topic, records, **config):
     for record in records:
         client.produce(topic, on_delivery=lambda error, message: reports.append((error, message)), **record)
         client.poll(0)
-    assert client.flush(PATIENCE_SECONDS) == 0, "records are still waiting to be delivered"
+    assert client.flush(PATIENCE) == 0, "records are still waiting to be delivered"
     assert len(reports) == len(records)
     return reports
 
@@ -66,8 +66,8 @@ def send_ok(topic, records, **config):
     return [message for _, message in reports]
 
 
-def poll_records(consumer, count, seconds=PATIENCE_SECONDS):
-    """Up to `count` records, as they come within `seconds`."""
+def poll_records(consumer, count, seconds=PATIENCE):
+    """Up to `count` records, until none has come for `seconds`."""
     messages = []
     deadline = time.monotonic() + seconds
     while len(messages) < count and time.monotonic() < deadline:
@@ -77,10 +77,11 @@ def poll_records(consumer, count, seconds=PATIENCE_SECONDS):
         if message.error():
             raise KafkaException(message.error())
         messages.append(message)
+        deadline = time.monotonic() + seconds
     return messages
 
 
-def poll_values(consumer, count, seconds=PATIENCE_SECONDS):
+def poll_values(consumer, count, seconds=PATIENCE):
     return [message.value() for message in poll_records(consumer, count, seconds)]
 
 
@@ -96,7 +97,7 @@ def make_topic(admin):
         admin.create_topics([NewTopic(name, partitions, 1, config=dotted(config))])[name].result()
 
         def led():
-            topic = admin.list_topics(name, timeout=10).topics[name]
+            topic = admin.list_topics(name, timeout=PATIENCE).topics[name]
             return topic.error is None and [p.leader >= 0 for p in topic.partitions.values()] == [True] * partitions
 
         eventually(led, f"leaders for {name}")
@@ -135,7 +136,7 @@ def read_all(make_consumer):
 
     def read(topic, partition=0, offset=0):
         consumer = make_consumer()
-        _, end = consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=10)
+        _, end = consumer.get_watermark_offsets(TopicPartition(topic, partition), timeout=PATIENCE)
         consumer.assign([TopicPartition(topic, partition, offset)])
         messages = poll_records(consumer, end - offset)
         assert [message.offset() for message in messages] == list(range(offset, end))

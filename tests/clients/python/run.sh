@@ -12,13 +12,13 @@ if ! cmp -s "$here/requirements.txt" "$venv/requirements.txt"; then
 fi
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
-"$venv/bin/pytest" -q -p no:cacheprovider --tb=short --junit-xml="$report" "$here" "$@"
+"$venv/bin/pytest" -q -rfEs -p no:cacheprovider --tb=short --junit-xml="$report" "$here" "$@"
 code=$?
 [ -s "$report" ] && python3 - "$report" > "${COUNTS:-/dev/null}" <<'PYTHON'
 import sys, xml.etree.ElementTree as tree
 suite = tree.parse(sys.argv[1]).getroot().find("testsuite")
 count = lambda name: int(suite.get(name))
 failed = count("failures") + count("errors")
-print(count("tests") - failed - count("skipped"), failed)
+print(count("tests") - failed - count("skipped"), failed, count("skipped"))
 PYTHON
 exit $code

@@ -11,13 +11,13 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import ConfigResource, NewPartitions, NewTopic, OffsetSpec, ResourceType
 
-from conftest import eventually, fresh, poll_records, send_ok
+from conftest import PATIENCE, eventually, fresh, poll_records, send_ok
 
 
 def result(futures):
     """The one result of an admin call."""
     (future,) = futures.values()
-    return future.result(timeout=30)
+    return future.result(timeout=PATIENCE)
 
 
 def refusal(futures):
@@ -29,17 +29,17 @@ def refusal(futures):
 def test_topics_are_created_listed_and_deleted(admin):
     topic = fresh()
     result(admin.create_topics([NewTopic(topic, 3, 1)]))
-    eventually(lambda: topic in admin.list_topics(timeout=10).topics, "the topic to be listed")
-    assert len(admin.list_topics(topic, timeout=10).topics[topic].partitions) == 3
+    eventually(lambda: topic in admin.list_topics(timeout=PATIENCE).topics, "the topic to be listed")
+    assert len(admin.list_topics(topic, timeout=PATIENCE).topics[topic].partitions) == 3
     result(admin.delete_topics([topic], operation_timeout=30))
-    eventually(lambda: topic not in admin.list_topics(timeout=10).topics, "the topic to be gone")
+    eventually(lambda: topic not in admin.list_topics(timeout=PATIENCE).topics, "the topic to be gone")
 
 
 def test_the_cluster_decides_where_nothing_is_said(admin):
     topic = fresh()
     result(admin.create_topics([NewTopic(topic)]))
-    eventually(lambda: topic in admin.list_topics(timeout=10).topics, "the topic")
-    partitions = admin.list_topics(topic, timeout=10).topics[topic].partitions
+    eventually(lambda: topic in admin.list_topics(timeout=PATIENCE).topics, "the topic")
+    partitions = admin.list_topics(topic, timeout=PATIENCE).topics[topic].partitions
     assert len(partitions) >= 1
     assert all(len(partition.replicas) >= 1 for partition in partitions.values())
 
@@ -47,7 +47,7 @@ def test_the_cluster_decides_where_nothing_is_said(admin):
 def test_validation_creates_nothing(admin):
     topic = fresh()
     result(admin.create_topics([NewTopic(topic, 1, 1)], validate_only=True))
-    assert topic not in admin.list_topics(timeout=10).topics
+    assert topic not in admin.list_topics(timeout=PATIENCE).topics
     result(admin.create_topics([NewTopic(topic, 1, 1)]))
 
 
@@ -89,7 +89,7 @@ def test_a_deleted_topic_may_come_back_empty(admin, make_consumer):
     result(admin.create_topics([NewTopic(topic, 1, 1)]))
     send_ok(topic, [{"value": b"old"}])
     result(admin.delete_topics([topic], operation_timeout=30))
-    eventually(lambda: topic not in admin.list_topics(timeout=10).topics, "the topic to be gone")
+    eventually(lambda: topic not in admin.list_topics(timeout=PATIENCE).topics, "the topic to be gone")
 
     def created():
         try:
@@ -109,7 +109,7 @@ def test_a_deleted_topic_may_come_back_empty(admin, make_consumer):
 def test_partitions_are_added(admin, make_topic):
     topic = make_topic()
     result(admin.create_partitions([NewPartitions(topic, 4)]))
-    eventually(lambda: len(admin.list_topics(topic, timeout=10).topics[topic].partitions) == 4, "4 partitions")
+    eventually(lambda: len(admin.list_topics(topic, timeout=PATIENCE).topics[topic].partitions) == 4, "4 partitions")
     (message,) = send_ok(topic, [{"value": b"x", "partition": 3}])
     assert message.partition() == 3
 
@@ -131,7 +131,7 @@ def test_settings_of_a_topic(admin, make_topic):
 
 
 def test_settings_of_a_broker(admin):
-    broker = next(iter(admin.list_topics(timeout=10).brokers))
+    broker = next(iter(admin.list_topics(timeout=PATIENCE).brokers))
     entries = result(admin.describe_configs([ConfigResource(ResourceType.BROKER, str(broker))]))
     assert int(entries["default.replication.factor"].value) >= 1
     assert int(entries["num.partitions"].value) >= 1
@@ -143,10 +143,10 @@ def test_settings_of_an_unknown_topic(admin):
 
 
 def test_the_cluster_describes_itself(admin):
-    cluster = admin.describe_cluster().result(timeout=30)
+    cluster = admin.describe_cluster().result(timeout=PATIENCE)
     assert cluster.cluster_id
     assert cluster.controller.id in [node.id for node in cluster.nodes]
-    assert cluster.cluster_id == admin.list_topics(timeout=10).cluster_id
+    assert cluster.cluster_id == admin.list_topics(timeout=PATIENCE).cluster_id
 
 
 def test_topics_are_described_with_their_ids(admin, make_topic):
@@ -185,7 +185,7 @@ def active_group(make_topic, make_consumer):
 
 def test_groups_are_listed_and_described(admin, active_group):
     topic, group, consumer = active_group
-    listed = {found.group_id: found for found in admin.list_consumer_groups().result(timeout=30).valid}
+    listed = {found.group_id: found for found in admin.list_consumer_groups().result(timeout=PATIENCE).valid}
     assert listed[group].state == ConsumerGroupState.STABLE
     described = result(admin.describe_consumer_groups([group]))
     assert described.state == ConsumerGroupState.STABLE
@@ -204,7 +204,7 @@ def test_groups_are_listed_by_state(admin, active_group):
     _, group, _ = active_group
 
     def listed(state):
-        found = admin.list_consumer_groups(states={state}).result(timeout=30)
+        found = admin.list_consumer_groups(states={state}).result(timeout=PATIENCE)
         return [listing.group_id for listing in found.valid]
 
     assert group in listed(ConsumerGroupState.STABLE)

@@ -5,7 +5,7 @@ import time
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, KafkaError, KafkaException, TopicPartition
 
-from conftest import eventually, fresh, poll_records, poll_values, producer, send_ok
+from conftest import PATIENCE, eventually, fresh, poll_records, poll_values, producer, send_ok
 
 
 @pytest.fixture
@@ -36,13 +36,13 @@ def test_from_the_beginning_and_the_end(make_consumer, topic_of_100, place, firs
     [(0, 0), (1_000_000, 0), (1_000_001, 1), (1_041_500, 42), (1_099_000, 99), (1_099_001, OFFSET_END)],
 )
 def test_offsets_for_times(make_consumer, topic_of_100, timestamp, offset):
-    (found,) = make_consumer().offsets_for_times([TopicPartition(topic_of_100, 0, timestamp)], timeout=10)
+    (found,) = make_consumer().offsets_for_times([TopicPartition(topic_of_100, 0, timestamp)], timeout=PATIENCE)
     assert found.error is None
     assert found.offset == offset
 
 
 def test_watermarks(make_consumer, topic_of_100):
-    assert make_consumer().get_watermark_offsets(TopicPartition(topic_of_100, 0), timeout=10) == (0, 100)
+    assert make_consumer().get_watermark_offsets(TopicPartition(topic_of_100, 0), timeout=PATIENCE) == (0, 100)
 
 
 def test_seek(make_consumer, topic_of_100):
@@ -96,6 +96,7 @@ def test_a_new_record_wakes_a_waiting_consumer(make_consumer, topic_of_100):
     started = time.monotonic()
     send_ok(topic_of_100, [{"value": b"new"}])
     assert poll_values(consumer, 1) == [b"new"]
+    # This deadline is the assertion.
     assert time.monotonic() - started < 10, "the fetch waited its time out"
 
 
@@ -121,7 +122,7 @@ def test_many_partitions_of_many_topics(make_consumer, make_topic):
     for topic in topics:
         for partition in range(20):
             client.produce(topic, f"{topic} {partition}", partition=partition)
-    assert client.flush(30) == 0
+    assert client.flush(PATIENCE) == 0
     consumer = make_consumer()
     consumer.subscribe(topics)
     expected = {f"{topic} {partition}".encode() for topic in topics for partition in range(20)}

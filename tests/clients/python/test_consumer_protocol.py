@@ -6,6 +6,9 @@ from test_groups import assigned, settle, split_evenly
 
 from conftest import eventually, fresh, poll_values, send_ok
 
+# This deadline is an assertion: a member that leaves is gone before its session of 45 s would end.
+LEAVE_SECONDS = 30
+
 
 @pytest.mark.parametrize("assignor", ["uniform", "range"])
 def test_members_share_the_partitions_and_their_records(admin, make_topic, make_consumer, assignor):
@@ -29,7 +32,7 @@ def test_members_share_the_partitions_and_their_records(admin, make_topic, make_
         assert sorted(map(int, poll_values(member, 20))) == [i for i in range(40) if i % 4 in assigned(member)]
     two.commit(asynchronous=False)
     two.close()
-    settle(split_evenly(4, 1), one)
+    settle(split_evenly(4, 1), one, within=LEAVE_SECONDS)
     send_ok(topic, [{"value": b"%d" % i, "partition": i % 4} for i in range(40, 48)])
     assert sorted(map(int, poll_values(one, 8))) == list(range(40, 48))
 
@@ -58,6 +61,8 @@ def test_a_group_is_listed_by_its_type_and_deleted_when_it_is_empty(admin, make_
     with pytest.raises(KafkaException, match="NON_EMPTY_GROUP"):
         admin.delete_consumer_groups([group])[group].result()
     consumer.close()
-    eventually(lambda: states(ConsumerGroupType.CONSUMER) == [ConsumerGroupState.EMPTY], "an empty group")
+    eventually(
+        lambda: states(ConsumerGroupType.CONSUMER) == [ConsumerGroupState.EMPTY], "an empty group", LEAVE_SECONDS
+    )
     admin.delete_consumer_groups([group])[group].result()
     assert states(ConsumerGroupType.CONSUMER) == []

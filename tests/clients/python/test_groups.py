@@ -3,14 +3,14 @@
 import pytest
 from confluent_kafka import OFFSET_INVALID, KafkaError, KafkaException, TopicPartition
 
-from conftest import eventually, fresh, poll_records, poll_values, send_ok
+from conftest import PATIENCE, eventually, fresh, poll_records, poll_values, send_ok
 
 
 def assigned(consumer):
     return sorted(partition.partition for partition in consumer.assignment())
 
 
-def settle(expected, *consumers):
+def settle(expected, *consumers, within=PATIENCE):
     """Polls the consumers until `expected` says that their assignments are right."""
 
     def settled():
@@ -19,7 +19,7 @@ def settle(expected, *consumers):
             assert message is None or not message.error(), message.error()
         return expected([assigned(consumer) for consumer in consumers])
 
-    eventually(settled, "a settled group")
+    eventually(settled, "a settled group", within)
 
 
 def split_evenly(partitions, members):
@@ -101,7 +101,7 @@ def test_auto_commit_on_close(make_topic, make_consumer):
     one.subscribe([topic])
     assert len(poll_records(one, 10)) == 10
     one.close()
-    committed = make_consumer(group).committed([TopicPartition(topic, 0)], timeout=10)
+    committed = make_consumer(group).committed([TopicPartition(topic, 0)], timeout=PATIENCE)
     assert [partition.offset for partition in committed] == [10]
 
 
@@ -116,7 +116,7 @@ def test_commits_of_a_member(make_topic, make_consumer, asynchronous):
 
     def committed():
         consumer.poll(0.05)
-        found = consumer.committed([TopicPartition(topic, 0), TopicPartition(topic, 1)], timeout=10)
+        found = consumer.committed([TopicPartition(topic, 0), TopicPartition(topic, 1)], timeout=PATIENCE)
         return [partition.offset for partition in found] == [17, 4]
 
     eventually(committed, "the committed offsets")
@@ -126,7 +126,7 @@ def test_committed_metadata_comes_back(make_topic, make_consumer):
     topic, group = make_topic(), fresh("group")
     consumer = make_consumer(group)
     consumer.commit(offsets=[TopicPartition(topic, 0, 3, "where I was: ä")], asynchronous=False)
-    (found,) = make_consumer(group).committed([TopicPartition(topic, 0)], timeout=10)
+    (found,) = make_consumer(group).committed([TopicPartition(topic, 0)], timeout=PATIENCE)
     assert (found.offset, found.metadata) == (3, "where I was: ä")
 
 
@@ -139,7 +139,7 @@ def test_too_much_metadata_is_refused(make_topic, make_consumer):
 
 def test_nothing_is_committed_at_first(make_topic, make_consumer):
     topic = make_topic()
-    (found,) = make_consumer().committed([TopicPartition(topic, 0)], timeout=10)
+    (found,) = make_consumer().committed([TopicPartition(topic, 0)], timeout=PATIENCE)
     assert found.offset == OFFSET_INVALID
 
 

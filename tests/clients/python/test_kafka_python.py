@@ -7,7 +7,7 @@ from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.errors import ProducerFencedError
 from kafka.structs import OffsetAndMetadata
 
-from conftest import PATIENCE_SECONDS, connection, eventually, fresh
+from conftest import PATIENCE, connection, eventually, fresh
 
 TIMEOUT_SECONDS = 3
 # Its names for the settings of librdkafka.
@@ -83,7 +83,7 @@ def test_only_committed_records_are_read_committed(make_topic, transactional, co
         client.begin_transaction()
         for partition in range(3):
             client.send(topic, values[partition : partition + 1], partition=partition)
-        client.flush(PATIENCE_SECONDS)
+        client.flush(PATIENCE)
         end()
     assert take(consume(topic, "read_committed"), 3) == [b"d", b"e", b"f"]
     assert take(consume(topic, "read_uncommitted"), 6) == [b"a", b"b", b"c", b"d", b"e", b"f"]
@@ -117,7 +117,7 @@ def test_a_second_producer_fences_the_first(make_topic, transactional, consume):
     topic, name = make_topic(), fresh("txn")
     first = transactional(name)
     first.begin_transaction()
-    first.send(topic, b"first").get(PATIENCE_SECONDS)
+    first.send(topic, b"first").get(PATIENCE)
     second = transactional(name)
     with pytest.raises(ProducerFencedError):
         first.commit_transaction()
@@ -132,7 +132,7 @@ def test_an_open_transaction_holds_readers_up_until_its_timeout(make_topic, tran
     began = time.monotonic()
     client = transactional(transaction_timeout_ms=TIMEOUT_SECONDS * 1000)
     client.begin_transaction()
-    client.send(topic, b"open").get(PATIENCE_SECONDS)
+    client.send(topic, b"open").get(PATIENCE)
     other = transactional()
     other.begin_transaction()
     other.send(topic, b"later")

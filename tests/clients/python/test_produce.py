@@ -5,7 +5,7 @@ import os
 import pytest
 from confluent_kafka import TIMESTAMP_CREATE_TIME, KafkaError, KafkaException, Producer
 
-from conftest import BOOTSTRAP, eventually, fresh, poll_values, producer, send, send_ok
+from conftest import BOOTSTRAP, PATIENCE, eventually, fresh, poll_values, producer, send, send_ok
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 
@@ -35,8 +35,8 @@ def test_two_idempotent_producers_do_not_disturb_each_other(make_topic, read_all
     for i in range(500):
         one.produce(topic, b"one %d" % i)
         two.produce(topic, b"two %d" % i)
-    assert one.flush(30) == 0
-    assert two.flush(30) == 0
+    assert one.flush(PATIENCE) == 0
+    assert two.flush(PATIENCE) == 0
     values = [message.value() for message in read_all(topic)]
     assert [value for value in values if value.startswith(b"one")] == [b"one %d" % i for i in range(500)]
     assert [value for value in values if value.startswith(b"two")] == [b"two %d" % i for i in range(500)]
@@ -48,7 +48,7 @@ def test_one_at_a_time(make_topic, read_all):
     offsets = []
     for i in range(50):
         client.produce(topic, b"%d" % i, on_delivery=lambda error, message: offsets.append(message.offset()))
-        assert client.flush(30) == 0
+        assert client.flush(PATIENCE) == 0
     assert offsets == list(range(50))
     assert len(read_all(topic)) == 50
 
@@ -134,7 +134,7 @@ def test_an_unknown_topic_is_said_to_be_one():
         }
     )
     client.produce(fresh(), b"x", on_delivery=lambda error, _: reports.append(error.code()))
-    client.flush(30)
+    client.flush(PATIENCE)
     assert len(reports) == 1
     assert reports[0] in (KafkaError._UNKNOWN_TOPIC, KafkaError.UNKNOWN_TOPIC_OR_PART)
 

@@ -9,7 +9,7 @@ import time
 import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
 
-from conftest import PATIENCE_SECONDS, connection, fresh, poll_records, send
+from conftest import PATIENCE, connection, fresh, poll_records, send
 
 pytestmark = pytest.mark.skipif("PRIVATE" not in os.environ, reason="needs a secured cluster")
 
@@ -46,5 +46,5 @@ def test_a_token_logs_in():
     client = Producer(connection() | {"sasl.mechanisms": "OAUTHBEARER", "oauth_cb": lambda _: (token, expires)})
     reports = []
     client.produce(fresh(), b"x", on_delivery=lambda error, _: reports.append(error))
-    client.flush(PATIENCE_SECONDS)
+    client.flush(PATIENCE)
     assert reports == [None]

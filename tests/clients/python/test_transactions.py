@@ -5,14 +5,14 @@ import time
 import pytest
 from confluent_kafka import OFFSET_INVALID, KafkaError, KafkaException, TopicPartition
 
-from conftest import PATIENCE_SECONDS, eventually, fresh, poll_records, poll_values, producer, send_ok
+from conftest import PATIENCE, eventually, fresh, poll_records, poll_values, producer, send_ok
 
 TIMEOUT_SECONDS = 3
 
 
 def transactional(transactional_id=None, **config):
     client = producer(transactional_id=transactional_id or fresh("txn"), **config)
-    client.init_transactions(PATIENCE_SECONDS)
+    client.init_transactions(PATIENCE)
     return client
 
 
@@ -36,8 +36,8 @@ def test_only_committed_records_are_read_committed(make_topic, read):
         for partition in range(3):
             client.produce(topic, values[partition : partition + 1], partition=partition)
         # An abort drops what was not sent yet.
-        assert client.flush(PATIENCE_SECONDS) == 0
-        end(PATIENCE_SECONDS)
+        assert client.flush(PATIENCE) == 0
+        end(PATIENCE)
     assert read(topic, 3, "read_committed") == [b"d", b"e", b"f"]
     assert read(topic, 6, "read_uncommitted") == [b"a", b"b", b"c", b"d", b"e", b"f"]
 
@@ -53,7 +53,7 @@ def test_offsets_are_committed_with_the_records(make_topic, make_consumer, read)
         """The offset, once no transaction is pending: the end of one is acknowledged before it reaches the group."""
 
         def settled():
-            (found,) = consumer.committed([TopicPartition(source, 0)], PATIENCE_SECONDS)
+            (found,) = consumer.committed([TopicPartition(source, 0)], PATIENCE)
             return found.error is None and [found.offset]
 
         return eventually(settled, "a settled offset")[0]
@@ -63,8 +63,8 @@ def test_offsets_are_committed_with_the_records(make_topic, make_consumer, read)
         for message in poll_records(consumer, count):
             client.produce(target, message.value() * 2)
         positions = consumer.position(consumer.assignment())
-        client.send_offsets_to_transaction(positions, consumer.consumer_group_metadata(), PATIENCE_SECONDS)
-        end(PATIENCE_SECONDS)
+        client.send_offsets_to_transaction(positions, consumer.consumer_group_metadata(), PATIENCE)
+        end(PATIENCE)
 
     transform(7, client.abort_transaction)
     assert committed() == OFFSET_INVALID
@@ -81,14 +81,14 @@ def test_a_second_producer_fences_the_first(make_topic, read):
     first = transactional(name)
     first.begin_transaction()
     first.produce(topic, b"first")
-    assert first.flush(PATIENCE_SECONDS) == 0
+    assert first.flush(PATIENCE) == 0
     second = transactional(name)
     with pytest.raises(KafkaException) as fenced:
-        first.commit_transaction(PATIENCE_SECONDS)
+        first.commit_transaction(PATIENCE)
     assert fenced.value.args[0].code() == KafkaError._FENCED
     second.begin_transaction()
     second.produce(topic, b"second")
-    second.commit_transaction(PATIENCE_SECONDS)
+    second.commit_transaction(PATIENCE)
     assert read(topic, 1, "read_committed") == [b"second"]
 
 
@@ -98,7 +98,7 @@ def test_an_open_transaction_holds_readers_up_until_its_timeout(make_topic, read
     client = transactional(transaction_timeout_ms=TIMEOUT_SECONDS * 1000)
     client.begin_transaction()
     client.produce(topic, b"open")
-    assert client.flush(PATIENCE_SECONDS) == 0
+    assert client.flush(PATIENCE) == 0
     send_ok(topic, [{"value": b"later"}])
     assert read(topic, 2, "read_uncommitted") == [b"later", b"open"]
     assert read(topic, 1, "read_committed") == [b"later"]

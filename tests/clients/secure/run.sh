@@ -45,7 +45,7 @@ settings_of() {
 # as USER COMMAND...: runs a client with that user's settings.
 as() { SECURITY_PROPERTIES=$work/$1.properties KCAT_CONFIG=$work/$1.conf MILLSTREAM_CLIENT_CONFIG=$work/$1.properties "${@:2}"; }
 # m ARGUMENTS...: runs `millstream`, which stores its logins in the directory of this run.
-m() { XDG_CONFIG_HOME=$work timeout 60 "$millstream" "$@"; }
+m() { XDG_CONFIG_HOME=$work timeout "$patience" "$millstream" "$@"; }
 acls() { tool org.apache.kafka.tools.AclCommand --bootstrap-server "$BOOTSTRAP" "$@"; }
 configs() { tool kafka.admin.ConfigCommand --bootstrap-server "$BOOTSTRAP" "$@"; }
 topics() { tool org.apache.kafka.tools.TopicCommand --bootstrap-server "$BOOTSTRAP" "$@"; }
@@ -144,7 +144,7 @@ test_tools_for_operators_log_in() {
 test_millstream_lists_and_aborts_transactions() {
   local topic id mechanism; topic=$(fresh) id=$(fresh id)
   as admin m topic create "$topic" -p 1
-  as admin timeout 90 java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$kafka_tools/*" \
+  as admin timeout "$patience" java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx256m -cp "$kafka_tools/*" \
     "$here/../java/Transactions.java" "$BOOTSTRAP" open "$topic" "$id" 600000
   for mechanism in SCRAM-SHA-512 PLAIN; do
     matches "$id +Ongoing" "$(as admin m txn list -X "sasl.mechanism=$mechanism")"
@@ -186,19 +186,21 @@ test_a_pipeline_gets_no_more_than_its_owner_has() {
     "$BOOTSTRAP" "compat-$run_id-checked" "compat-$run_id-masked"
 }
 
-passed=0 failed=0
+passed=0 failed=0 skipped=0
 # part SUITE [ARGUMENT ...]: runs a part of another suite, or the tests above, and counts.
 part() {
-  local ok='' bad=''
+  local ok='' bad='' left_out=''
   rm -f "$work/counts"
   if [ "$1" = secure ]; then
     COUNTS=$work/counts run_tests "${@:2}"
   else
     COUNTS=$work/counts as compat "$here/../$1/run.sh" "${@:2}"
   fi
-  if [ -s "$work/counts" ]; then read -r ok bad < "$work/counts"; fi
+  if [ -s "$work/counts" ]; then read -r ok bad left_out < "$work/counts"; fi
   # A part that ended without writing its counts has failed.
   passed=$((passed + ${ok:-0})) failed=$((failed + ${bad:-1}))
+  # The other suites run whole by themselves.
+  [ "$1" != secure ] || skipped=${left_out:-0}
 }
 
 if [ $# -gt 0 ] && [ "$1" != --gate ]; then
@@ -210,6 +212,7 @@ part cli test_topics_are_created_described_and_deleted test_what_is_produced_is_
 part python -k 'test_security or test_a_group_goes_on_where_it_committed or test_idempotently_with_each_codec or test_topics_are_created_listed'
 part kafkajs --test-name-pattern='permission|goes on where it committed|idempotent producer|topics are created'
 if [ "${1:-}" = --gate ]; then
+  skip "java and franz-go with a secured node" "--gate leaves them out"
   part secure test_a_pipeline_gets_no_more_than_its_owner_has test_kcat_is_refused \
     test_millstream_lists_and_aborts_transactions test_plain_and_a_client_certificate
 else
@@ -220,5 +223,5 @@ else
   BOOTSTRAP=$with_certificates KGO_TEST_TLS=ca:$security/authorities.pem,cert:$work/alice.crt,key:$work/alice.key \
     part franz-go -run 'TestPing|TestGroupSimple|TestClient_Produce$'
 fi
-echo "$passed $failed" > "$counts_file"
+echo "$passed $failed $skipped" > "$counts_file"
 [ "$failed" -eq 0 ]

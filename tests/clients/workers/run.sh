@@ -35,7 +35,7 @@ start_worker() { start_run "$here/pipeline.yaml" --set "NAME=$name" --bootstrap 
 admin_of() { sed -n 's|.*admin on http://||p' "$work/$name.$1.log"; }
 
 # refusal ADDRESS [OPTION ...]: prints why a worker does not start.
-refusal() { fails timeout 90 "$millstream" run "$here/pipeline.yaml" --set NAME=refused --bootstrap "$@"; }
+refusal() { fails timeout "$patience" "$millstream" run "$here/pipeline.yaml" --set NAME=refused --bootstrap "$@"; }
 
 # Writes the next copy of the access log.
 feed() {
@@ -121,14 +121,14 @@ test_example_jobs_are_exact_if_one_of_two_workers_is_killed() {
   feed
   for at in "${!names[@]}"; do
     job=${names[at]}
-    timeout 120 "$millstream" pipeline flush "$job" --admin "$(admin_of $((${#names[@]} + at)))"
+    timeout "$patience" "$millstream" pipeline flush "$job" --admin "$(admin_of $((${#names[@]} + at)))"
     read_topic "$job" | python3 "$here/requests_log.py" "$job" "$copies"
   done
 }
 
 test_an_example_job_reads_stdin_and_writes_stdout() {
   local catalogue=$examples/earthquakes/earthquakes.csv
-  timeout 120 "$millstream" run "$examples/jobs/quakes-by-month.yaml" --bootstrap "$plain" --until-end \
+  timeout "$patience" "$millstream" run "$examples/jobs/quakes-by-month.yaml" --bootstrap "$plain" --until-end \
     < "$catalogue" > "$work/months"
   python3 "$here/quakes.py" "$catalogue" < "$work/months"
 }
@@ -155,7 +155,7 @@ stages:
   count: {from: $1.in, to: $1.out, plugin: builtin:aggregate, config: {by: [shop], window: 100d, values: {n: count}}}
 sinks: {out: {plugin: builtin:stdout, from: $1.out}}
 PIPELINE
-  printf '{"shop": "%s"}\n' a a a | timeout 120 "$millstream" run "$work/$1.yaml" --bootstrap "$plain" --until-end
+  printf '{"shop": "%s"}\n' a a a | timeout "$patience" "$millstream" run "$work/$1.yaml" --bootstrap "$plain" --until-end
 }
 
 test_a_policy_may_forbid_all_settings_but_compaction() {
@@ -271,7 +271,7 @@ PROPERTIES
   finish
 }
 
-has_count() { [ "$(read_topic "$1" | wc -l)" -eq "$2" ]; }
+has_count() { observed=$(read_topic "$1" | wc -l); [ "$observed" -eq "$2" ]; }
 
 has_tasks() { [ "$("$millstream" group describe -b "$plain" --json "$2" 2> /dev/null | python3 -c '
 import json, sys

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after } from 'node:test';
 
 import { launchChromium, require } from './chromium.js';
-import { TIMEOUT_MS } from './node.js';
+import { PATIENCE_MS } from './node.js';
 import { startProxy } from './proxy.js';
 
 const axe = require('axe-core');
@@ -34,7 +34,7 @@ export async function openConsole(t, node, hash = '#/', { user, password, allowE
   const proxy = process.env.CONSOLE_FROM_DISK && node.dir ? await startProxy(node) : null;
   const options = { viewport: SIZES.wide, ignoreHTTPSErrors: true, reducedMotion: 'reduce', timezoneId: 'UTC' };
   const context = await (await browser).newContext(options);
-  context.setDefaultTimeout(TIMEOUT_MS);
+  context.setDefaultTimeout(PATIENCE_MS);
   const page = await context.newPage();
   const errors = [];
   const allowed = allowErrors ? [allowErrors] : [];

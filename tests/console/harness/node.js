@@ -9,13 +9,15 @@ import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 
-export const TIMEOUT_MS = Number(process.env.CONSOLE_TIMEOUT_MS ?? 60_000);
+/** How long a test waits. A long step that shows no progress, such as compiling a plugin, may take `WAIT_MAX_MS`. */
+export const PATIENCE_MS = 120_000 * Number(process.env.MILLSTREAM_TEST_PATIENCE || 1);
+export const WAIT_MAX_MS = 5 * PATIENCE_MS;
 export const BINARY = resolve(process.env.MILLSTREAM ?? join(import.meta.dirname, '../../../target/debug/millstream'));
 const FREE = '127.0.0.1:0';
 
 /** Calls `check` until it does not throw, and returns its result. */
 export async function eventually(check) {
-  const deadline = Date.now() + TIMEOUT_MS;
+  const deadline = Date.now() + PATIENCE_MS;
   for (;;) {
     try {
       return await check();
@@ -162,7 +164,7 @@ class Node {
 }
 
 function run(program, args, input, env) {
-  const options = { env: { ...process.env, ...env }, maxBuffer: 1 << 28, timeout: 2 * TIMEOUT_MS };
+  const options = { env: { ...process.env, ...env }, maxBuffer: 1 << 28, timeout: PATIENCE_MS };
   return new Promise((resolve, reject) => {
     const child = execFile(program, args, options, (error, output) => (error ? reject(error) : resolve(output)));
     // A command that fails early does not read its input.
