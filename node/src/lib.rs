@@ -69,7 +69,7 @@ use millstream_runtime::loader::PluginEngine;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{PortFactory, RuntimeMetrics};
 use millstream_runtime::state::StateBackend;
-use millstream_stores::{StateStores, memory};
+use millstream_stores::{StateStores, state_bytes_default};
 use prometheus_client::registry::Registry;
 use rustix::process::geteuid;
 use tokio::net::TcpListener;
@@ -351,7 +351,7 @@ fn state_stores(
     clock: &SharedClock,
     registry: &mut Registry,
 ) -> Arc<StateStores> {
-    let bytes_max = config.state_memory_bytes_max.unwrap_or_else(memory::state_bytes_default);
+    let bytes_max = config.state_memory_bytes_max.unwrap_or_else(state_bytes_default);
     let stores = Arc::new(StateStores::new(&config.data_dir, bytes_max, open_max, Arc::clone(clock)));
     stores.register_metrics(registry);
     stores
@@ -374,7 +374,9 @@ fn engine_config(config: &NodeConfig) -> Result<EngineConfig, NodeError> {
         shares_cache: shared_dir.is_some(),
         cores_max: cores_max.max(1),
         has_spare_core: config.plugin_cores_max.is_none() && cores_max > 0,
-        memory_bytes_max: memory_bytes_max.or_else(|| Some(memory::of_process()? / 2)).unwrap_or(u64::MAX),
+        memory_bytes_max: memory_bytes_max
+            .or_else(|| Some(millstream_os::memory::limit()? / 2))
+            .unwrap_or(u64::MAX),
         compiler,
         ..EngineConfig::default()
     })

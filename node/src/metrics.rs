@@ -3,15 +3,15 @@
 mod inputs;
 mod state;
 
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, fs};
 
 use millstream_broker::clock::SystemClock;
 use millstream_broker::ids::BrokerId;
 use millstream_broker::run::RunningBroker;
+use millstream_os::{memory, open_files};
 use millstream_pipelines::{Dependencies, Inputs};
 use millstream_runtime::runtime::Runtime;
-use millstream_stores::memory;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -19,7 +19,6 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
-use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 use self::inputs::InputMetrics;
@@ -122,21 +121,21 @@ impl prometheus_client::collector::Collector for Process {
         show("process_cpu", help, Some(&Unit::Seconds), &ConstCounter::new(cpu_seconds))?;
         let help = "Start time of the process since the Unix epoch.";
         show("process_start_time", help, Some(&Unit::Seconds), &ConstGauge::new(self.start_seconds))?;
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        if let Some(bytes) = memory::entry(&status, "VmRSS:") {
+        if let Some(usage) = memory::usage() {
             let help = "Memory that the process has, without what is swapped out.";
-            show("process_resident_memory", help, Some(&Unit::Bytes), &ConstGauge::new(bytes))?;
-        }
-        if let Some(bytes) = memory::entry(&status, "VmSize:") {
+            show(
+                "process_resident_memory",
+                help,
+                Some(&Unit::Bytes),
+                &ConstGauge::new(usage.resident_bytes),
+            )?;
             let help = "Address space of the process.";
-            show("process_virtual_memory", help, Some(&Unit::Bytes), &ConstGauge::new(bytes))?;
+            show("process_virtual_memory", help, Some(&Unit::Bytes), &ConstGauge::new(usage.virtual_bytes))?;
         }
-        if let Ok(files) = fs::read_dir("/proc/self/fd") {
-            // One of them is the open directory itself.
-            let open = files.count().saturating_sub(1) as u64;
+        if let Some(open) = open_files::count() {
             show("process_open_fds", "Open files of the process.", None, &ConstGauge::new(open))?;
         }
-        if let Some(files) = getrlimit(Resource::Nofile).current {
+        if let Some(files) = open_files::limit() {
             show("process_max_fds", "Files that the process may open.", None, &ConstGauge::new(files))?;
         }
         Ok(())
@@ -151,12 +150,15 @@ mod tests {
     fn process_metrics_have_the_names_that_prometheus_clients_use() {
         let mut text = String::new();
         encode_registry(&mut text, &process_registry()).unwrap();
-        for name in ["process_cpu_seconds_total", "process_start_time_seconds", "process_max_fds"] {
+        for name in [
+            "process_cpu_seconds_total",
+            "process_start_time_seconds",
+            "process_max_fds",
+            "process_resident_memory_bytes",
+            "process_virtual_memory_bytes",
+            "process_open_fds",
+        ] {
             assert!(text.contains(&format!("\n{name} ")), "{name} is missing in {text}");
-        }
-        let on_linux = ["process_resident_memory_bytes", "process_virtual_memory_bytes", "process_open_fds"];
-        for name in on_linux {
-            assert_eq!(text.contains(&format!("\n{name} ")), cfg!(target_os = "linux"), "{name}: {text}");
         }
     }
 

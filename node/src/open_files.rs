@@ -1,7 +1,7 @@
 //! The limit of open files. Each connection is an open file, and so is each local store of state. A node that runs out of open
 //! files can't create a new segment, which takes its log dir offline.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use millstream_os::open_files;
 
 /// Open files that are reserved for segments, plugins and the process that compiles a plugin.
 const RESERVED: u64 = 256;
@@ -20,11 +20,8 @@ pub(super) struct OpenFiles {
 
 /// Raises the limit of this process as far as possible, and divides it. `wanted` is the most connections.
 pub(super) fn divide(wanted: i32) -> OpenFiles {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
-    // If this fails, the limit stays as it is.
-    let _ = setrlimit(Resource::Nofile, raised);
-    let files = getrlimit(Resource::Nofile).current;
+    open_files::raise_limit();
+    let files = open_files::limit();
     let possible = possible(files.unwrap_or(u64::MAX), wanted);
     if possible.connections_max < wanted {
         tracing::warn!(

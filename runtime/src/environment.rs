@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 pub use files::{FileDirs, FileError};
 pub use secrets::{Secret, SecretError, SecretsDir};
 
-pub(crate) use directory::{Directory, DirectoryError, FileStatus};
+pub(crate) use directory::{Directory, DirectoryError};
 pub(crate) use replay::{Recorder, Replay};
 
 use self::directories::Directories;

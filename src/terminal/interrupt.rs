@@ -29,8 +29,7 @@ impl Interrupt {
 
     /// Does the same, and calls `clean_up` before it exits the process. SIGHUP also sets the flag, except under `nohup`.
     pub(crate) fn watch_with(clean_up: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-        Self::watch_signals(hangup_ends(&status), clean_up)
+        Self::watch_signals(millstream_os::process::receives_hangup(), clean_up)
     }
 
     fn watch_signals(with_hangup: bool, clean_up: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
@@ -71,28 +70,9 @@ impl Interrupt {
     }
 }
 
-/// True if SIGHUP would end the process with this `/proc/self/status`. A handler would undo `nohup`, which ignores it.
-fn hangup_ends(status: &str) -> bool {
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // SIGHUP is the lowest bit of the mask.
-    ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 0)
-}
-
 async fn either(int: &mut Signal, term: &mut Signal) {
     tokio::select! {
         _ = int.recv() => {}
         _ = term.recv() => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_hangup_that_is_ignored_stays_ignored() {
-        assert!(hangup_ends("Name:\tx\nSigIgn:\t0000000000001000\n"));
-        assert!(!hangup_ends("Name:\tx\nSigIgn:\t0000000000001001\n"));
-        assert!(!hangup_ends(""));
     }
 }

@@ -16,7 +16,8 @@ const TABLE: &[(&str, &str, &str)] = &[
         ".",
         "node node/ad-hoc-sql node/codecs node/dead-letters node/pipelines node/stores broker broker/client broker/log \
          broker/registry broker/wire runtime foundation/api foundation/auth foundation/base foundation/bucket \
-         foundation/http foundation/oci plugins/builtin sql/planner sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
+         foundation/http foundation/oci foundation/os plugins/builtin sql/planner \
+         sdk/templates sdk/csv sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl rdkafka redb tokio wasmtime",
     ),
     // The only crate that composes broker, runtime and pipelines.
@@ -24,7 +25,7 @@ const TABLE: &[(&str, &str, &str)] = &[
         "node",
         "node/ad-hoc-sql node/codecs node/console node/dead-letters node/pipelines node/records node/stores broker \
          broker/client broker/registry broker/wire runtime foundation/api foundation/base foundation/bucket \
-         foundation/http sql/planner sdk/formats sdk/record sdk/units",
+         foundation/http foundation/os sql/planner sdk/formats sdk/record sdk/units",
         "axum clap openraft openssl redb tokio wasmtime",
     ),
     // Commands run the next four too, so these need no broker.
@@ -55,11 +56,11 @@ const TABLE: &[(&str, &str, &str)] = &[
          sdk/record sdk/units sdk/value",
         "openssl redb tokio wasmtime",
     ),
-    ("node/stores", "runtime foundation/base sdk/record", "openssl redb tokio wasmtime"),
+    ("node/stores", "runtime foundation/base foundation/os sdk/record", "openssl redb tokio wasmtime"),
     // The broker knows no plugins. openraft brings clap along.
     (
         "broker",
-        "foundation/api foundation/auth broker/log foundation/base broker/wire sdk/record sdk/units",
+        "foundation/api foundation/auth broker/log foundation/base foundation/os broker/wire sdk/record sdk/units",
         "clap openraft openssl redb tokio",
     ),
     ("broker/registry", "broker/client broker/wire foundation/port sdk/formats sdk/record", "openssl tokio"),
@@ -71,7 +72,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     // The runtime knows no Kafka protocol and no storage.
     (
         "runtime",
-        "runtime/planner foundation/api foundation/auth foundation/base foundation/port sql/planner \
+        "runtime/planner foundation/api foundation/auth foundation/base foundation/os foundation/port sql/planner \
          sdk/description sdk/record sdk/value",
         "openssl tokio wasmtime",
     ),
@@ -86,9 +87,10 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("foundation/bucket", "foundation/http foundation/auth foundation/base", "openssl tokio"),
     ("foundation/http", "foundation/auth", "openssl tokio"),
     ("foundation/auth", "foundation/api foundation/base", "openssl tokio"),
-    ("broker/log", "foundation/base sdk/record", "redb tokio"),
+    ("broker/log", "foundation/base foundation/os sdk/record", "redb tokio"),
     ("foundation/api", "", ""),
     ("foundation/base", "", "tokio"),
+    ("foundation/os", "", ""),
     ("broker/wire", "", ""),
     ("foundation/port", "sdk/record", ""),
     // Files that the tests and the binary embed.

@@ -44,6 +44,33 @@ fn each_library_is_used_only_by_its_modules() {
     assert_none(&violations.concat());
 }
 
+/// These fail on macOS, most of them only when they run. `foundation/os` has a portable form of each.
+#[test]
+fn only_one_crate_makes_the_calls_that_differ_between_systems() {
+    let calls = "\"/proc \"/sys/ libc:: os::linux target_os fadvise sendfile sendmsg prlimit setrlimit openat2 statx \
+                 renameat_with death_signal";
+    let violations = calls.split_whitespace().map(|call| {
+        files_that(&format!("names {call}: use millstream_os"), |file| {
+            is_of_host(file) && !file.is_in(&["foundation/os"]) && file.code().any(|line| line.contains(call))
+        })
+    });
+    assert_none(&violations.flatten().collect::<Vec<_>>());
+}
+
+/// On macOS, these calls leave the data in the drive's cache. The standard library uses `F_FULLFSYNC` there.
+#[test]
+fn each_sync_reaches_the_disk() {
+    let syncs = |line: &str| line.contains("fsync(") || line.contains("fdatasync(");
+    assert_none(&files_that("calls fsync: use File::sync_all or File::sync_data", |file| {
+        is_of_host(file) && file.code().any(syncs)
+    }));
+}
+
+/// Returns true for the code of the program, without its plugins and tests.
+fn is_of_host(file: &Source) -> bool {
+    file.is_in(&["src", "node", "broker", "runtime", "foundation"]) && !file.is_test()
+}
+
 /// All other commands reach a node through its listeners, so they work with a node on another machine.
 #[test]
 fn only_commands_that_start_a_node_import_it() {

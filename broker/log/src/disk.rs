@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use redb::{BackendError, StorageBackend};
-use rustix::fs::Advice;
-use rustix::io::Errno;
 
 /// Mode in which a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,11 +125,7 @@ impl Disk for FileDisk {
         // Linux removes only synced data from the page cache. The first sync may report an earlier write that failed.
         // The next reads show what reached the disk.
         file.sync_data().or_else(|_| file.sync_data())?;
-        match rustix::fs::fadvise(&file, 0, None, Advice::DontNeed) {
-            // Some file systems have no page cache, or ignore advice.
-            Ok(()) | Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        millstream_os::file::drop_page_cache(&file)
     }
 
     fn file_bytes(&self, path: &Path) -> io::Result<u64> {

@@ -16,7 +16,6 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::io::Errno;
 
 use super::places::Places;
 
@@ -102,16 +101,17 @@ impl FilePart {
     /// Sends some of the bytes, and returns how many. The rest is what remains of this part. Blocks while the disk is
     /// read, and not if the socket doesn't.
     pub fn send_some(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
-        let mut offset = self.offset;
-        match rustix::fs::sendfile(socket, &*self.file, Some(&mut offset), self.length) {
+        match millstream_os::socket::send_file(socket, &self.file, self.offset, self.length) {
             Ok(sent) if sent > 0 => {
                 self.offset += sent as u64;
                 self.length -= sent;
                 Ok(sent)
             }
-            Err(error @ (Errno::AGAIN | Errno::INTR)) => Err(error.into()),
+            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
+                Err(error)
+            }
             Ok(_) => Err(self.failed(io::ErrorKind::UnexpectedEof.into())),
-            Err(error) => Err(self.failed(error.into())),
+            Err(error) => Err(self.failed(error)),
         }
     }
 

@@ -12,7 +12,6 @@ use bytes::Buf;
 use millstream_wire::Chunk;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::io::{AsyncWrite, Interest, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
@@ -109,9 +108,8 @@ fn write_memory(socket: BorrowedFd<'_>, pieces: &mut VecDeque<StoredBytes>) -> i
     });
     let slices: Vec<IoSlice<'_>> = in_memory.take(WRITE_SLICES_MAX).collect();
     // The peer needn't wake up for the few bytes before a part of a file.
-    let more = if slices.len() < pieces.len() { SendFlags::MORE } else { SendFlags::empty() };
-    let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more;
-    let mut written = sendmsg(socket, &slices, &mut SendAncillaryBuffer::default(), flags)?;
+    let has_more = slices.len() < pieces.len();
+    let mut written = millstream_os::socket::send(socket, &slices, has_more)?;
     while let Some(StoredBytes::Memory(first)) = pieces.front_mut() {
         if written < first.len() {
             first.advance(written);

@@ -76,7 +76,7 @@ pub(super) async fn advertised(
 
 /// Returns the name of this machine, or `None` if the machine itself can't resolve it.
 pub(super) async fn host_name() -> Option<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?.trim().to_owned();
+    let name = millstream_os::process::host_name()?;
     let addresses = lookup_host((name.as_str(), 0)).await;
     let is_known = addresses.is_ok_and(|mut addresses| addresses.next().is_some());
     is_known.then_some(name)

@@ -140,10 +140,10 @@ fn signing_request(key: &KeyPair, mut names: Vec<String>) -> Result<CertificateS
 
 /// Returns the names and addresses of this machine. `local` is the one that the cluster sees.
 fn names_of_machine(local: Option<IpAddr>) -> Vec<String> {
-    let host = fs::read_to_string("/proc/sys/kernel/hostname").map(|host| host.trim().to_owned());
+    let host = millstream_os::process::host_name();
     let fixed = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let local = local.map(|local| local.to_canonical().to_string());
-    fixed.into_iter().chain(local).chain(host.ok().filter(|host| is_name(host))).collect()
+    fixed.into_iter().chain(local).chain(host.filter(|host| is_name(host))).collect()
 }
 
 fn is_name(name: &str) -> bool {

@@ -5,8 +5,7 @@
 
 #[cfg(test)]
 mod promlint;
-// The metrics of a process are there on Linux only.
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod reference;
 
 use axum::http::{HeaderMap, StatusCode, header};

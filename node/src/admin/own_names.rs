@@ -14,7 +14,7 @@ impl OwnNames {
         let listeners = config.listeners.iter().chain(config.advertised()).map(|listener| &listener.address);
         let addresses = listeners.chain([&config.admin_listener]).chain(&config.inter_broker_listener);
         let addresses = addresses.chain(&config.registry_listener);
-        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
+        let machine = millstream_os::process::host_name();
         let allowed = config.admin_allowed_hosts.iter().flatten().cloned();
         let hosts =
             addresses.map(|address| address.host.clone()).filter(|host| host.parse::<IpAddr>().is_err());

@@ -43,7 +43,7 @@ async fn answer(node: AdminParts, caller: Caller, method: Method, uri: Uri, body
     let is_large = request.body.len() >= LARGE_BODY_BYTES;
     let answer = node.registry.answer(request, Arc::new(caller)).await;
     if is_large {
-        drop(tokio::task::spawn_blocking(millstream_stores::return_free_memory).await);
+        drop(tokio::task::spawn_blocking(millstream_os::allocator::return_free_memory).await);
     }
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     audited.status = Some(status);

@@ -6,12 +6,10 @@
 //!
 //! All stores share one budget of memory (`runtime/src/state/budget.rs`).
 
-mod allocator;
 mod block;
 mod file;
 mod files;
 mod lease;
-pub mod memory;
 mod merge;
 mod metrics;
 mod store;
@@ -25,12 +23,13 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use millstream_os::file::{CASE_TAG_START, case_tag};
+use millstream_os::{allocator, memory};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::state::{
     CHANGELOG_PREFIX, Changelog, LocalStore, LocalStores, StateBudget, StateError, TABLE_SEPARATOR,
 };
 
-pub use self::allocator::return_free_memory;
 use self::file::CopyOf;
 use self::files::Files;
 use self::store::Store;
@@ -106,7 +105,8 @@ impl StateStores {
 
     fn path(&self, of: &Changelog) -> PathBuf {
         let Changelog { pipeline, stage, partition, .. } = of;
-        self.dir.join(format!("{pipeline}{SEPARATOR}{stage}{SEPARATOR}{partition}{EXTENSION}"))
+        let name = format!("{pipeline}{SEPARATOR}{stage}{SEPARATOR}{partition}");
+        self.dir.join(format!("{name}{}{EXTENSION}", case_tag(&name)))
     }
 }
 
@@ -129,12 +129,19 @@ impl LocalStores for StateStores {
     }
 }
 
+/// Returns the default of `state.memory.bytes.max`.
+pub fn state_bytes_default() -> u64 {
+    const BYTES_MAX: u64 = 1 << 30;
+    memory::limit().map_or(BYTES_MAX, |bytes| (bytes / 4).min(BYTES_MAX))
+}
+
 /// Returns the names of the pipeline and of the stage that a file belongs to.
 fn stage_of(file_name: &str) -> Option<(&str, &str)> {
     let mut parts = file_name.strip_suffix(EXTENSION)?.split(SEPARATOR);
     let (pipeline, stage, partition) = (parts.next()?, parts.next()?, parts.next()?);
     // The copies of its tables have the stage's name, too.
     let stage = stage.split(TABLE_SEPARATOR).next().unwrap_or(stage);
+    let partition = partition.split(CASE_TAG_START).next().unwrap_or(partition);
     let is_ours = partition.parse::<i32>().is_ok() && parts.next().is_none();
     is_ours.then_some((pipeline, stage))
 }

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_base::own_problems::{OwnProblems, Problem};
+use millstream_os::{allocator, memory};
 use tokio_util::sync::CancellationToken;
 
 use super::{FULL_DISK_REMEDY, StateStores};
-use crate::allocator;
-use crate::memory;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A disk with less room counts as full: a write of a store would hardly fit.
@@ -49,7 +48,7 @@ impl StateStores {
         if stores == 0 && last.stores == 0 {
             return last;
         }
-        let resident_bytes = memory::resident().unwrap_or(0);
+        let resident_bytes = resident();
         let calls = self.files.calls();
         let kept_rounds = last.kept_rounds + 1;
         let growth_max = if calls == last.calls || kept_rounds >= KEPT_ROUNDS_MAX {
@@ -67,7 +66,7 @@ impl StateStores {
             };
         }
         allocator::return_free_memory();
-        Round { stores, calls, resident_bytes: memory::resident().unwrap_or(0), kept_rounds: 0 }
+        Round { stores, calls, resident_bytes: resident(), kept_rounds: 0 }
     }
 
     /// Reports a full disk before a write fails: stores are written only every few seconds.
@@ -87,4 +86,8 @@ impl StateStores {
             .set_disk_problem(problem.as_ref().map(|Problem { what, remedy }| format!("{what}: {remedy}")));
         problems.set("disk of state", problem);
     }
+}
+
+fn resident() -> u64 {
+    memory::usage().map_or(0, |usage| usage.resident_bytes)
 }

@@ -12,12 +12,9 @@ use super::{ChildCompiler, compile_in_child};
 /// The subcommand, which `--help` does not show.
 pub const COMMAND: &str = "compile-plugin";
 
-/// The running binary, even after an upgrade has replaced it on disk.
-const THIS_BINARY: &str = "/proc/self/exe";
-
 /// Returns the compiler for an engine. Each plugin may use at most `cpu_time_max` of CPU time.
 pub fn compiler(cpu_time_max: Duration) -> ChildCompiler {
-    ChildCompiler::new(THIS_BINARY, [COMMAND.into()], cpu_time_max)
+    ChildCompiler::new(millstream_os::process::own_executable(), [COMMAND.into()], cpu_time_max)
 }
 
 /// Runs the child: reads a component from standard input and writes its machine code to standard output.

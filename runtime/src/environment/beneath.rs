@@ -1,17 +1,16 @@
-//! Opens only files below a directory. The kernel resolves the path and refuses every path that leaves the directory,
-//! including `..` and links. So nobody who can write to the directory can redirect the path, not even between a check
-//! and its use.
+//! Opens regular files below a directory. A [`Resolver`] refuses every path that leaves the directory.
 
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat, openat2};
+use millstream_os::beneath::{Links, Resolver};
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 /// Opens a regular file for reading. `path` is relative to `dir`.
 pub(super) fn open_beneath(dir: &Path, path: &Path) -> io::Result<File> {
-    open(dir, path, ResolveFlags::NO_MAGICLINKS)
+    open(Resolver::NATIVE, dir, path, Links::Follow)
 }
 
 /// The same, and also returns the file's path below `dir` without links.
@@ -20,15 +19,12 @@ pub(super) fn open_resolved(dir: &Path, path: &Path) -> io::Result<(File, PathBu
     let resolved = dir.join(path).canonicalize()?;
     let resolved = resolved.strip_prefix(dir.canonicalize()?).map_err(|_| io::Error::from(Errno::XDEV))?;
     // A link may have changed since. This opens the file at the returned path, or none.
-    Ok((open(dir, resolved, ResolveFlags::NO_SYMLINKS)?, resolved.to_owned()))
+    Ok((open(Resolver::NATIVE, dir, resolved, Links::Refuse)?, resolved.to_owned()))
 }
 
-fn open(dir: &Path, path: &Path, links: ResolveFlags) -> io::Result<File> {
-    let dir = openat(CWD, dir, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+fn open(resolver: Resolver, dir: &Path, path: &Path, links: Links) -> io::Result<File> {
     // Without `NONBLOCK`, opening a named pipe would wait for a writer.
-    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
-    let resolve = ResolveFlags::BENEATH | links;
-    let file = File::from(openat2(dir, path, flags, Mode::empty(), resolve)?);
+    let file = resolver.open(dir, path, OFlags::RDONLY | OFlags::NONBLOCK, links)?;
     if file.metadata()?.is_file() {
         return Ok(file);
     }
@@ -66,9 +62,14 @@ mod tests {
             ("absent", false),
             ("", false),
         ] {
-            assert_eq!(open_beneath(&dir, Path::new(path)).is_ok(), is_open, "{path:?}");
+            for &resolver in Resolver::ALL {
+                let opened = open(resolver, &dir, Path::new(path), Links::Follow);
+                assert_eq!(opened.is_ok(), is_open, "{resolver:?}: {path:?}");
+            }
         }
         let absolute = home.path().join("outside");
-        assert!(open_beneath(&dir, &absolute).is_err());
+        assert!(
+            Resolver::ALL.iter().all(|&resolver| open(resolver, &dir, &absolute, Links::Follow).is_err())
+        );
     }
 }

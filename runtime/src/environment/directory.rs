@@ -1,15 +1,16 @@
-//! The operations on a granted directory. The kernel resolves each path below the configured directory, and refuses
+//! The operations on a granted directory. A [`Resolver`] keeps each path below the configured directory, and refuses
 //! symbolic links. So nobody who can write to the directory can redirect a path, not even between a check and its use.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{self, AtFlags, FileType, Mode, OFlags, RenameFlags, ResolveFlags, Stat, StatxFlags};
+use millstream_os::beneath::{Links, Resolver};
+use millstream_os::file::{self, FileStatus};
+use rustix::fs::{self, AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 
 const PATH_BYTES_MAX: usize = 1024;
@@ -28,33 +29,7 @@ pub(crate) struct Directory {
     below: PathBuf,
     /// The node's own paths.
     private: Vec<PathBuf>,
-}
-
-/// The properties of a directory's entry.
-#[derive(Debug)]
-pub(crate) struct FileStatus {
-    pub(crate) stat: Stat,
-    /// Stays the same when the file is renamed. File systems reuse an inode at once, so this includes the time of the file's
-    /// creation where they store it.
-    pub(crate) id: u64,
-}
-
-impl FileStatus {
-    /// Examines an entry of the directory `at`, or with an empty name the file `at` itself.
-    pub(crate) fn of(at: impl AsFd, name: &OsStr) -> rustix::io::Result<Self> {
-        let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH;
-        let stat = fs::statat(&at, name, flags)?;
-        let created = match fs::statx(&at, name, flags, StatxFlags::BTIME) {
-            Ok(found) if found.stx_mask & StatxFlags::BTIME.bits() != 0 => {
-                (found.stx_btime.tv_sec.unsigned_abs() << 30) | u64::from(found.stx_btime.tv_nsec)
-            }
-            Ok(_) | Err(Errno::NOSYS) => 0,
-            Err(errno) => return Err(errno),
-        };
-        // The factor spreads the time over all bits, so that it does not cancel the difference between two inodes.
-        let id = stat.st_ino ^ stat.st_dev.rotate_left(40) ^ created.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        Ok(Self { stat, id })
-    }
+    resolver: Resolver,
 }
 
 /// The reason why an operation failed.
@@ -110,7 +85,7 @@ impl From<io::Error> for DirectoryError {
 
 impl Directory {
     pub(super) fn new(configured: PathBuf, below: PathBuf, private: Vec<PathBuf>) -> Self {
-        Self { configured, below, private }
+        Self { configured, below, private, resolver: Resolver::NATIVE }
     }
 
     /// Checks that the directory can be listed.
@@ -173,10 +148,10 @@ impl Directory {
         }
         let paths = paths.iter().map(|path| self.resolve(path)).collect::<Result<Vec<_>>>()?;
         for path in &paths {
-            fs::fsync(self.open_any(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?)?;
+            self.open_any(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?.sync_all()?;
         }
         let parents: BTreeSet<&Path> = paths.iter().map(|path| split(path).0).collect();
-        parents.into_iter().try_for_each(|parent| Ok(fs::fsync(self.open_dir(parent)?)?))
+        parents.into_iter().try_for_each(|parent| Ok(self.open_dir(parent)?.sync_all()?))
     }
 
     pub(crate) fn rename(&self, path: &str, new_path: &str) -> Result {
@@ -185,26 +160,17 @@ impl Directory {
         let parent = self.open_dir(parent)?;
         // No directory is created for a file that does not exist.
         fs::statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        self.resolver.check_spelling(&parent, name)?;
         let new_parent = self.make_dir(new_parent)?;
-        match fs::renameat_with(&parent, name, &new_parent, new_name, RenameFlags::NOREPLACE) {
-            // NFS does not have the flag.
-            Err(Errno::INVAL) => match fs::statat(&new_parent, new_name, AtFlags::SYMLINK_NOFOLLOW) {
-                Ok(_) => Err(DirectoryError::Exists),
-                Err(Errno::NOENT) => Ok(fs::renameat(&parent, name, &new_parent, new_name)?),
-                Err(errno) => Err(errno.into()),
-            },
-            renamed => Ok(renamed?),
-        }
+        Ok(file::rename_new(parent, name, new_parent, new_name)?)
     }
 
     pub(crate) fn remove(&self, path: &str) -> Result {
         let path = self.resolve_to_move(path)?;
         let (parent, name) = split(&path);
         let parent = self.open_dir(parent)?;
-        match fs::unlinkat(&parent, name, AtFlags::empty()) {
-            Err(Errno::ISDIR) => Ok(fs::unlinkat(&parent, name, AtFlags::REMOVEDIR)?),
-            removed => Ok(removed?),
-        }
+        self.resolver.check_spelling(&parent, name)?;
+        Ok(file::remove(parent, name)?)
     }
 
     /// Checks a plugin's path, and returns its path below the configured directory.
@@ -223,7 +189,7 @@ impl Directory {
     fn resolve_to_move(&self, path: &str) -> Result<PathBuf> {
         let path = self.resolve(path)?;
         let real = self.configured.join(&path);
-        match self.private.iter().any(|private| private.starts_with(&real)) {
+        match self.private.iter().any(|private| self.resolver.is_within(private, &real)) {
             true => Err(DirectoryError::Private),
             false => Ok(path),
         }
@@ -231,26 +197,17 @@ impl Directory {
 
     fn allowed(&self, path: PathBuf) -> Result<PathBuf> {
         let real = self.configured.join(&path);
-        match self.private.iter().any(|private| real.starts_with(private)) {
+        match self.private.iter().any(|private| self.resolver.is_within(&real, private)) {
             true => Err(DirectoryError::Private),
             false => Ok(path),
         }
     }
 
-    fn open_any(&self, path: &Path, flags: OFlags) -> Result<OwnedFd> {
-        let of_dir = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let configured = fs::openat(fs::CWD, &self.configured, of_dir, Mode::empty())?;
-        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-        Ok(fs::openat2(
-            configured,
-            Path::new(".").join(path),
-            flags | OFlags::CLOEXEC,
-            Mode::empty(),
-            resolve,
-        )?)
+    fn open_any(&self, path: &Path, flags: OFlags) -> Result<File> {
+        Ok(self.resolver.open(&self.configured, &Path::new(".").join(path), flags, Links::Refuse)?)
     }
 
-    fn open_dir(&self, path: &Path) -> Result<OwnedFd> {
+    fn open_dir(&self, path: &Path) -> Result<File> {
         self.open_any(path, OFlags::RDONLY | OFlags::DIRECTORY)
     }
 
@@ -258,13 +215,13 @@ impl Directory {
         // Without `NONBLOCK`, opening a named pipe would wait for its other end.
         let file = self.open_any(path, flags | OFlags::NONBLOCK | OFlags::NOCTTY)?;
         match FileType::from_raw_mode(fs::fstat(&file)?.st_mode) {
-            FileType::RegularFile => Ok(file.into()),
+            FileType::RegularFile => Ok(file),
             _ => Err(DirectoryError::Kind),
         }
     }
 
     /// Opens a directory. If it is missing, it is created first, with those above it, and is on disk then.
-    fn make_dir(&self, path: &Path) -> Result<OwnedFd> {
+    fn make_dir(&self, path: &Path) -> Result<File> {
         match self.open_dir(path) {
             Err(DirectoryError::NotFound) if path.file_name().is_some() => {}
             opened => return opened,
@@ -272,7 +229,7 @@ impl Directory {
         let (parent, name) = split(path);
         let parent = self.make_dir(parent)?;
         match fs::mkdirat(&parent, name, Mode::from_raw_mode(0o777)) {
-            Ok(()) | Err(Errno::EXIST) => fs::fsync(&parent)?,
+            Ok(()) | Err(Errno::EXIST) => parent.sync_all()?,
             Err(errno) => return Err(errno.into()),
         }
         self.open_dir(path)

@@ -431,7 +431,7 @@ fn names(config: &BrokerConfig) -> Vec<String> {
 
 /// Returns the name of this machine, if certificates can have it.
 fn machine_name() -> Option<String> {
-    let name = fs::read_to_string("/proc/sys/kernel/hostname").ok()?.trim().to_owned();
+    let name = millstream_os::process::host_name()?;
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
     (!name.is_empty() && name.bytes().all(is_valid)).then_some(name)
 }

@@ -1,7 +1,7 @@
 //! The parent's side of a compilation: starts the child, sends it the component, and limits its time and its output.
 //!
-//! The child limits its own memory. The parent kills the child when the compilation is cancelled. The kernel kills
-//! the child when the parent exits.
+//! The child limits its own memory. The parent kills the child when the compilation is cancelled. The child also
+//! ends when the parent exits.
 
 use std::ffi::OsString;
 use std::io::{Read, Write as _};
@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
+use rustix::process::Signal;
 use tokio_util::sync::CancellationToken;
 
 use super::{CODE_BYTES_MAX, CompileError, Compiler, MEMORY_BYTES_MAX, WALL_TIME_PER_CPU_TIME};
@@ -70,22 +70,17 @@ impl ChildCompiler {
     }
 
     fn spawn(&self) -> std::io::Result<Child> {
-        let mut child = Command::new(&self.program)
+        let mut command = Command::new(&self.program);
+        command
             .args(&self.args)
             // The node's environment must not affect the code, and must not leak into a process that handles hostile
             // input.
             .env_clear()
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()?;
+            .stderr(Stdio::piped());
         // The child computes nothing before it has read the component, so the limit is set in time.
-        if let Err(error) = limit_cpu_time(&child, self.cpu_time_max) {
-            let _ = child.kill();
-            let _ = child.wait();
-            return Err(error.into());
-        }
-        Ok(child)
+        millstream_os::child::spawn_with_cpu_limit(&mut command, self.cpu_time_max)
     }
 
     /// Sends the component to `child`, and reads its output and its error message until it ends.
@@ -154,17 +149,6 @@ impl ChildCompiler {
             _ => CompileError::Process { message: format!("it ended with {status}; it said: {message:?}") },
         }
     }
-}
-
-/// Limits the child's CPU time. At the limit the kernel ends the process with SIGXCPU, which identifies the
-/// cause. One second later it sends SIGKILL, which a process cannot ignore.
-fn limit_cpu_time(child: &Child, limit: Duration) -> rustix::io::Result<()> {
-    // The kernel counts whole seconds.
-    let seconds = limit.as_millis().div_ceil(1000).try_into().unwrap_or(u64::MAX - 1);
-    // The node may have a lower limit, which its child can't raise.
-    let lowered = |seconds: u64| getrlimit(Resource::Cpu).maximum.map_or(seconds, |max| max.min(seconds));
-    let limit = Rlimit { current: Some(lowered(seconds)), maximum: Some(lowered(seconds + 1)) };
-    prlimit(Some(Pid::from_child(child)), Resource::Cpu, limit).map(drop)
 }
 
 impl Compiler for ChildCompiler {

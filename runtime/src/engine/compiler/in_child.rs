@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
+use millstream_os::child;
 
 use super::MEMORY_BYTES_MAX;
 use crate::engine::config;
@@ -30,16 +30,10 @@ pub fn compile_in_child(input: impl Read, mut output: impl Write) -> Result<(), 
 /// Limits the process. If an allocation exceeds the memory limit, it fails and the process aborts.
 fn limit_process() -> io::Result<()> {
     // The code is useless after the parent has exited.
-    set_parent_process_death_signal(Some(Signal::KILL))?;
+    child::end_with_parent()?;
     // Clients are more urgent than a deployment.
     rustix::process::nice(NICE)?;
     // An aborted compilation needs no core file.
-    limit(Resource::Core, 0)?;
-    limit(Resource::As, MEMORY_BYTES_MAX)
-}
-
-/// Sets a limit, unless the node was started with a lower one (`ulimit`): a process can't raise that.
-fn limit(resource: Resource, value: u64) -> io::Result<()> {
-    let value = getrlimit(resource).maximum.map_or(value, |maximum| maximum.min(value));
-    Ok(setrlimit(resource, Rlimit { current: Some(value), maximum: Some(value) })?)
+    child::forbid_core_file()?;
+    child::limit_own_memory(MEMORY_BYTES_MAX)
 }

@@ -3,12 +3,13 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use millstream_os::file::FileStatus;
 use rustix::fs::FileType;
 use wasmtime::component::Resource;
 
 use super::RunnerState;
 use super::imports::{FILES_MAX, READ_BYTES_MAX, read_at};
-use crate::environment::{Directory, DirectoryError, FileStatus};
+use crate::environment::{Directory, DirectoryError};
 use crate::grants::{Access, RunnerKind};
 use crate::outputs::cut;
 

@@ -8,7 +8,7 @@
 
 /// Sets the freed memory that the allocator keeps at the end of each thread's heap, which `return_free_memory` can't
 /// reach. By itself it may keep far more, or so little that the buffers of each commit cause page faults again.
-pub(crate) fn limit_kept_memory() {
+pub fn limit_kept_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: the calls take no pointers. They set thresholds that the allocator itself changes while threads run.
     unsafe {

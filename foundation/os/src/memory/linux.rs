@@ -1,11 +1,11 @@
-//! The memory of this process, and its limit.
+//! Reads the memory of this process from `/proc`, and its limits from the control groups.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Returns the memory of the machine in bytes, or a smaller limit of the process' control groups, which are nested.
-/// None if the system does not report any of them.
-pub fn of_process() -> Option<u64> {
+use super::Usage;
+
+pub(super) fn limit() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     // A group without a limit has the text "max".
     let of_group = |path: PathBuf| fs::read_to_string(path).ok()?.trim().parse().ok();
@@ -14,15 +14,9 @@ pub fn of_process() -> Option<u64> {
     limits.chain(entry(&machine, "MemTotal:")).min()
 }
 
-/// Returns the memory that this process has, without what is swapped out.
-pub(crate) fn resident() -> Option<u64> {
-    entry(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
-}
-
-/// Returns the default of `state.memory.bytes.max`.
-pub fn state_bytes_default() -> u64 {
-    const BYTES_MAX: u64 = 1 << 30;
-    of_process().map_or(BYTES_MAX, |bytes| (bytes / 4).min(BYTES_MAX))
+pub(super) fn usage() -> Option<Usage> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    Some(Usage { resident_bytes: entry(&status, "VmRSS:")?, virtual_bytes: entry(&status, "VmSize:")? })
 }
 
 /// Returns the files with the memory limits of a group in `/proc/self/cgroup` and of the groups that contain it.
@@ -40,7 +34,7 @@ fn limit_files(line: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the bytes of an entry in `/proc/meminfo` or `/proc/self/status`, which have KiB.
-pub fn entry(text: &str, name: &str) -> Option<u64> {
+fn entry(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim_end().parse().ok()?;
     kib.checked_mul(1024)
@@ -48,14 +42,14 @@ pub fn entry(text: &str, name: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{entry, limit_files, of_process};
+    use super::{entry, limit, limit_files};
 
     #[test]
     fn the_memory_of_the_machine_is_read() {
         let machine = "MemTotal:       24684132 kB\nMemFree: 1 kB\n";
         assert_eq!(entry(machine, "MemTotal:"), Some(24_684_132 * 1024));
         assert_eq!(entry(machine, "SwapFree:"), None);
-        assert!(of_process().is_none_or(|bytes| bytes > 0));
+        assert!(limit().is_none_or(|bytes| bytes > 0));
     }
 
     #[test]
