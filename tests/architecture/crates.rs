@@ -7,6 +7,9 @@ use crate::workspace::{CRATES, assert_none, cargo_tree, reachable};
 /// Libraries that take long to compile, or that decide where a crate can run.
 const HEAVY: [&str; 8] = ["axum", "clap", "openraft", "openssl", "rdkafka", "redb", "tokio", "wasmtime"];
 
+/// Each crate may depend on this one, which has only a build script.
+const PREREQUISITES: &str = "packaging/prerequisites";
+
 /// All crates of the workspace, from the top. A row has a folder, the crates of ours that it may name as dependencies,
 /// and the heavy libraries that it may depend on, also indirectly. `*` stands for each crate without a row of its
 /// own.
@@ -132,10 +135,11 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("sdk/units", "", ""),
     ("sdk/value", "", ""),
     ("sdk/description", "", ""),
+    (PREREQUISITES, "", ""),
 ];
 
 /// The top-level folders with crates, from the top. The broker and the runtime share a floor.
-const FLOORS: [&[&str]; 8] = [
+const FLOORS: [&[&str]; 9] = [
     &["."],
     &["tests"],
     &["node"],
@@ -144,6 +148,7 @@ const FLOORS: [&[&str]; 8] = [
     &["plugins"],
     &["sql"],
     &["sdk"],
+    &["packaging"],
 ];
 
 fn matches(pattern: &str, folder: &str) -> bool {
@@ -161,7 +166,7 @@ fn crates_depend_only_on_what_the_table_allows() {
         };
         let direct = CRATES.dependencies.get(name).into_iter().flatten();
         for used in direct.filter_map(|dependency| CRATES.folders.get(dependency)) {
-            if !ours.split_whitespace().any(|allowed| matches(allowed, used)) {
+            if !ours.split_whitespace().chain([PREREQUISITES]).any(|allowed| matches(allowed, used)) {
                 violations.push(format!("{folder} must not depend on {used}"));
             }
         }
@@ -193,6 +198,18 @@ fn folders_depend_only_on_folders_below_them() {
         }
     }
     assert_none(&violations);
+}
+
+/// Cargo starts first the jobs for which most others wait. Guests are left out, because they are built without the check.
+#[test]
+fn the_crates_of_the_host_wait_for_the_check_of_prerequisites() {
+    let is_of_host =
+        |folder: &str| ["node", "broker", "runtime", "foundation"].iter().any(|top| folder.starts_with(top));
+    let waits = |name: &str| reachable(&CRATES.dependencies, name).contains("millstream-prerequisites");
+    let early = CRATES.folders.iter().filter(|(name, folder)| is_of_host(folder) && !waits(name));
+    assert_none(
+        &early.map(|(_, folder)| format!("{folder} must depend on {PREREQUISITES}")).collect::<Vec<_>>(),
+    );
 }
 
 /// A name with a typo would forbid nothing. The order of the rows keeps indirect dependencies in bounds.

@@ -3,6 +3,9 @@
 //!
 //! A nested cargo compiles them in `target/guests`. Debug builds, tests and clippy share the result.
 
+#[path = "wasm_target.rs"]
+mod wasm_target;
+
 use std::env;
 use std::ffi::OsString;
 use std::fs;
@@ -74,7 +77,7 @@ pub(crate) fn build(root: &Path, out: &Path, plugins: &Plugins) -> Result<Vec<(S
         let folders = plugins.packages.iter().map(|package| Path::new(kind).join(package));
         rerun_if_changed(root, folders.filter(|folder| root.join(folder).is_dir()));
     }
-    ensure_target(plugins.target)?;
+    wasm_target::ensure_target(plugins.target)?;
     let target_directory = target_directory(root, out).join("guests");
     compile(root, &target_directory, plugins)?;
     let built = target_directory.join(plugins.target).join(profile());
@@ -116,26 +119,6 @@ pub(crate) fn directory(variable: &str) -> Result<PathBuf, String> {
 fn target_directory(root: &Path, out: &Path) -> PathBuf {
     let marked = out.ancestors().find(|directory| directory.join("CACHEDIR.TAG").exists());
     marked.map_or_else(|| root.join("target"), Path::to_path_buf)
-}
-
-/// Installs the target if it is missing. Where rustup reads the toolchain file, the target is installed already.
-fn ensure_target(target: &str) -> Result<(), String> {
-    if has_target(target)? {
-        return Ok(());
-    }
-    let added = Command::new("rustup").args(["target", "add", target]).output();
-    if added.is_ok_and(|output| output.status.success()) && has_target(target)? {
-        return Ok(());
-    }
-    Err(format!("the standard library for WebAssembly is missing: type `rustup target add {target}`"))
-}
-
-fn has_target(target: &str) -> Result<bool, String> {
-    let rustc = env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let output = Command::new(&rustc).args(["--print", "target-libdir", "--target", target]).output();
-    let output = output.map_err(|error| format!("can't run {}: {error}", rustc.display()))?;
-    let libraries = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    Ok(!libraries.is_empty() && Path::new(&libraries).is_dir())
 }
 
 fn compile(root: &Path, target_directory: &Path, plugins: &Plugins) -> Result<(), String> {
