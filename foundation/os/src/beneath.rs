@@ -90,9 +90,11 @@ fn open_in_kernel(dir: &Path, path: &Path, flags: OFlags, links: Links) -> io::R
 }
 
 fn open_with_links(dir: &File, path: &Path, flags: OFlags) -> io::Result<File> {
+    // Without `openat2`, cap-primitives takes a link for a file if it gets this flag.
+    assert!(!flags.contains(OFlags::DIRECTORY), "links to directories would not be followed");
     let file = confined::open(dir, path, &options(flags))?;
     for (parent, name) in path.ancestors().filter_map(|part| part.parent().zip(part.file_name())) {
-        let parent = confined::open(dir, &Path::new(".").join(parent), &options(OFlags::DIRECTORY))?;
+        let parent = confined::open(dir, &Path::new(".").join(parent), &options(OFlags::NONBLOCK))?;
         find_listed(&parent, name)?;
     }
     Ok(file)
