@@ -12,6 +12,7 @@ ROWS = [{"n": 1}, {"n": 2, "m": 0}]
 LARGE = json.dumps([{"n": n} for n in range(60_000)])
 TOTALS = builtin("jq", program="[length, (map(.n) | add)]")
 LENGTH = builtin("jq", program="length")
+EACH = {"file": "builtin:jq", "config": {"program": ".[] | .n"}}
 SOURCES = {
     "stdin": {},
     "file-lines": {"config": {"file": "f"}, "grants": {"files": {"f": "in/all.json"}}},
@@ -24,7 +25,7 @@ def outputs(node: Node, source: str, text: str, *readers: dict[str, Any]) -> lis
     (node.directory / "in/all.json").write_text(text)
     pipeline = {
         "pipeline": "arrays",
-        "plugins": {"read": {"file": f"builtin:{source}", **SOURCES[source]}},
+        "plugins": {"read": {"file": f"builtin:{source}", **SOURCES[source]}, "each": EACH},
         "sources": {"in": {"plugin": "read", "to": "a"}},
         "stages": {f"s{at}": {"from": "a", "to": "b", **reader} for at, reader in enumerate(readers)},
         "sinks": {"out": {"plugin": "builtin:stdout", "from": "b"}},
@@ -46,6 +47,7 @@ def test_other_readers_still_get_elements(node: Node) -> None:
     equal([2, ROWS[0]], outputs(node, "files", json.dumps(ROWS), LENGTH, builtin("filter", field="n", equals=1)))
     equal([2, ROWS[1]], outputs(node, "files", json.dumps(ROWS), LENGTH, builtin("jq", program="select(.n? > 1)")))
     equal([0], outputs(node, "files", "[]", LENGTH, builtin("jq", program=".[] | .n")))
+    equal([0], outputs(node, "files", "[]", LENGTH, {"plugin": "each"}))
 
 
 def test_the_elements_from_produce_are_joined(node: Node) -> None:

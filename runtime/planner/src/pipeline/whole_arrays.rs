@@ -12,11 +12,12 @@ pub fn are_wanted(topic: &str, parts: &[StageDefinition], plugins: &[PluginSpec]
     let mut is_needed = false;
     for reader in parts.iter().filter(|part| part.from.iter().any(|(from, _)| from == topic)) {
         let Some(first) = reader.plugins.first() else { continue };
-        match needs_whole_arrays(builtin_of(first, plugins).0, &first.step.description) {
+        let (name, config) = builtin_of(first, plugins);
+        match needs_whole_arrays(name, &first.step.description) {
             Some(true) => is_needed = true,
             // The others get its outputs, which may be arrays that it has made of elements.
             _ if reader.position == Position::Ingest => return false,
-            Some(false) if !iterates_arrays(first.config.as_ref()) => return false,
+            Some(false) if !iterates_arrays(config) => return false,
             None if first.step.description.reads == Reads::Json => return false,
             _ => {}
         }

@@ -134,9 +134,8 @@ pub(in super::super) fn needs_whole_arrays(name: &str, description: &Description
 }
 
 /// True if the configuration of `jq` has a program that gives the same outputs for an array and for its split elements.
-pub(in super::super) fn iterates_arrays(config: Option<&Value>) -> bool {
-    let program = config.and_then(|config| config["program"].as_str());
-    program.is_some_and(|program| program.trim_start().starts_with(".[]"))
+pub(in super::super) fn iterates_arrays(config: &Value) -> bool {
+    config["program"].as_str().is_some_and(|program| program.trim_start().starts_with(".[]"))
 }
 
 /// Returns the option with which a source sends such an array in that way.
