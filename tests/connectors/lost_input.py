@@ -333,6 +333,27 @@ def test_a_table_that_is_recreated_after_it_was_read_stops_its_readers(node: Nod
     assert not check_fails(node, "anew")
 
 
+def test_a_copy_of_a_recreated_table_stops_unless_its_pipeline_was_deleted(node: Node, _: Postgres) -> None:
+    topics = {f"twin.{name}": {"partitions": 1, "config": {"cleanup.policy": "compact"}} for name in ("rows", "copy")}
+    pipeline = {"pipeline": "twin", "topics": topics, "stages": {"copy": {"from": "twin.rows", "to": "twin.copy"}}}
+    flags = ("-p", "1", "--config", "cleanup.policy=compact")
+    for key in (1, 2):
+        node.apply(pipeline)
+        produce(node, "twin.rows", [(key, {"id": key})])
+        eventually(lambda key=key: values(node, "twin.copy") == [{"id": key}], "the copy has only the new row")
+        node.run("pipeline", "pause", "twin")
+        produce(node, "twin.rows", [(key, {"id": key})])
+        wait_for_workers(node, "twin", "copy", 1)
+        node.run("pipeline", "resume", "twin")
+        eventually(lambda: len(values(node, "twin.copy")) == 2, "all rows are copied")
+        if key == 1:
+            node.run("pipeline", "delete", "twin")
+            recreate(node, "twin.copy", *flags)
+        recreate(node, "twin.rows", *flags)
+    expect_stop(node, "twin", "copy", "topic twin.rows was deleted with")
+    eventually(lambda: stage(node, "twin", "copy")["records_lost"] == 1, "the alert's metric shows it")
+
+
 def test_a_view_has_nothing_to_acknowledge(node: Node, _: Postgres) -> None:
     view = builtin("filter", field="n", gte=1) | {"from": "seen.in"}
     node.apply({"pipeline": "seen", "topics": {"seen.in": {}}, "views": {"some": view}})
@@ -499,6 +520,7 @@ def main() -> None:
         test_a_recreated_input_is_a_loss_only_with_unread_records,
         test_a_table_that_is_recreated_with_an_unread_delete_stops_its_readers,
         test_a_table_that_is_recreated_after_it_was_read_stops_its_readers,
+        test_a_copy_of_a_recreated_table_stops_unless_its_pipeline_was_deleted,
         test_records_behind_the_call_of_a_timer_are_lag,
         test_records_that_expire_get_a_warning_and_their_loss_stays,
         test_a_stage_that_waits_has_the_lag_of_its_group,

@@ -189,10 +189,20 @@ impl Inputs {
             let retention = self.retention_of(&source, stage.needs_deletes(false));
             let needs_deletes = stage.needs_deletes(retention.tombstones_ms.is_some());
             let (key, ignores_deletes) = ((stage.group.clone(), topic.clone()), !stage.needs_deletes(true));
-            let is_table = retention.tombstones_ms.is_some() && stage.needs_deletes(false);
+            let follows_rows =
+                || stage.needs_deletes(false) || (needs_deletes && self.copies_to_table(stage));
+            let is_table = retention.tombstones_ms.is_some() && follows_rows();
             Some(Input { key, source, source_id, retention, needs_deletes, ignores_deletes, is_table })
         };
         stage.from.iter().filter_map(input).collect()
+    }
+
+    /// True if a stage without state writes a compacted topic, which then keeps the rows that the stage passes on.
+    fn copies_to_table(&self, stage: &StageDefinition) -> bool {
+        let is_compacted = |(topic, _): &(String, _)| self.retention_of(topic, false).tombstones_ms.is_some();
+        stage.piece.is_none()
+            && !stage.descriptions().any(|plugin| plugin.has_state)
+            && stage.to.iter().any(is_compacted)
     }
 
     /// A worker may lack the permission to read a topic's settings. It then assumes that a table is compacted.

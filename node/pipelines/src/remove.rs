@@ -101,6 +101,10 @@ impl Pipelines {
             state.node.bindings.release(&name, &applied_specs(&state.node.snapshot()));
             state.runner.update_views().await;
             let removed = state.runner.remove(&name).await;
+            // The watcher does this too, but a script may delete the inputs and apply the file again before that.
+            if let Err(error) = state.node.inputs.release_unused().await {
+                tracing::warn!(pipeline = name, %error, "can't release the inputs of a deleted pipeline");
+            }
             retire::retire_topics_of(&state.node, &state.applying, before);
             Ok(removed)
         })

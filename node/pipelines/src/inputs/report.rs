@@ -41,7 +41,8 @@ impl Inputs {
                 for progress in self.losses_of(stage) {
                     report.warnings.push(loss_warning(pipeline, stage, &progress));
                     if snapshot.owner(&progress.topic, 0).or(stand_in) == Some(own_id) {
-                        report.records_lost += progress.loss.records.unsigned_abs();
+                        // A deleted table may have had no unread record. Alerts and commands must still see its loss.
+                        report.records_lost += progress.loss.records.unsigned_abs().max(1);
                         let what = format!("{pipeline}/{name}: {}", describe_loss(&progress));
                         report.problems.push(Problem { what, remedy: remedy(pipeline, stage, &progress) });
                     }

@@ -296,7 +296,7 @@ impl Inputs {
     }
 
     /// Releases the tombstones that no applied stage needs, and deletes the progress that nobody could need again.
-    async fn release_unused(&self) -> Result<(), DocumentError> {
+    pub(crate) async fn release_unused(&self) -> Result<(), DocumentError> {
         let snapshot = self.documents.snapshot();
         // A restore brings the progress before the pipelines.
         if snapshot.document(PARTIAL_RESTORE.0, PARTIAL_RESTORE.1).is_some() {
