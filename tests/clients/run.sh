@@ -22,7 +22,7 @@ starts_brokers() { [[ $1 == kafka-tools || $1 == access || $1 == workers || $1 =
 is_gate=
 if [ "${1:-}" = --gate ]; then
   is_gate=1
-  for suite in franz-go kafka-tools access; do echo "skipped: $suite: --gate leaves out this suite"; done
+  for suite in franz-go kafka-tools access mirror; do echo "skipped: $suite: --gate leaves out this suite"; done
   set -- kcat cli java groups python kafkajs secure plugins registry workers
 fi
 suites=("$@")
