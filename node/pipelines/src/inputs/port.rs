@@ -58,6 +58,8 @@ struct Guard {
     unsaved: Mutex<Vec<Finding>>,
     must_stop: AtomicBool,
     checked_ms: AtomicI64,
+    /// True from an assignment until a worker has looked whether a topic was replaced.
+    has_rejoined: AtomicBool,
     /// The progress in each topic when this task first got records of it.
     first_fetches: Mutex<BTreeMap<Arc<str>, Option<Progress>>>,
 }
@@ -93,6 +95,7 @@ impl Guard {
             unsaved: Mutex::default(),
             must_stop: AtomicBool::new(false),
             checked_ms: AtomicI64::new(0),
+            has_rejoined: AtomicBool::new(false),
             first_fetches: Mutex::default(),
         })
     }
@@ -109,13 +112,29 @@ impl Guard {
         self.first_fetches.lock().get(input.key.1.as_str())?.clone()
     }
 
-    /// Brings the progress up to date before the first record is read. Fails if the stage must not run.
-    async fn prepare(&self) -> Result<(), PortError> {
+    /// A topic may have been replaced, or its retention lowered, a moment ago.
+    async fn refresh_topics(&self) {
         let can_stop = |progress: Progress| progress.holds_tombstones() || !progress.unread.is_empty();
         if self.stage.from.iter().any(|(topic, _)| self.progress_in(topic).is_some_and(can_stop)) {
-            // The topic may have been replaced, or its retention lowered, a moment ago.
             let _ = tokio::time::timeout(LOOK_TIME_MAX, self.inputs.topics.refresh()).await;
         }
+    }
+
+    /// A client rejoins its group when an input is replaced, often before a worker has seen that. The poll that reports the
+    /// assignment has no records, and must not wait, because it may be dropped. So the next poll waits for this.
+    async fn check_rejoin(&self) -> Result<(), PortError> {
+        if !self.has_rejoined.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.refresh_topics().await;
+        self.reason_to_stop().map_or(Ok(()), Err)?;
+        self.has_rejoined.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Brings the progress up to date before the first record is read. Fails if the stage must not run.
+    async fn prepare(&self) -> Result<(), PortError> {
+        self.refresh_topics().await;
         let snapshot = self.inputs.documents.snapshot();
         // Nobody may have watched the inputs before this process started.
         let is_first = self.inputs.opened.lock().insert(self.stage.group.clone());
@@ -200,6 +219,9 @@ impl Guard {
         for FetchedPartition { topic, .. } in &polled.fetched {
             self.first_fetches.lock().entry(Arc::clone(topic)).or_insert_with(|| self.progress_in(topic));
         }
+        if !polled.assigned.is_empty() && !self.inputs.topics.announces_deletions() {
+            self.has_rejoined.store(true, Ordering::Relaxed);
+        }
         let now_ms = self.inputs.clock.wall_ms();
         let is_due = (now_ms - self.checked_ms.load(Ordering::Relaxed)).abs() >= CHECK_INTERVAL_MS;
         if is_due || !polled.assigned.is_empty() {
@@ -270,6 +292,7 @@ impl StagePort for GuardedPort {
         Box::pin(async move {
             // Without a later record, no commit would store a loss. This comes first, because a poll may be dropped.
             self.guard.save().await?;
+            self.guard.check_rejoin().await?;
             let polled = self.port.poll(max_wait).await?;
             self.guard.check(&polled).await?;
             Ok(polled)
