@@ -82,8 +82,7 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants http inline limits loader outputs own_plugins partitioner passwords plugin \
-         printable runner schemas stage state time",
+        "batch clock engine environment grants inline limits loader outputs partitioner plugin runner stage state time",
     ),
     // Runs a plugin without a cluster, for its developer.
     (
@@ -114,7 +113,7 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     ("http", "clock grants limits outputs"),
     ("outputs", "batch limits printable"),
     ("engine", "clock grants limits"),
-    // Modules that all others may use, and that import none.
+    // Modules that all others may use, and that import none. Some are taken from runtime/planner.
     ("time", ""),
     ("batch", ""),
     ("clock", ""),
