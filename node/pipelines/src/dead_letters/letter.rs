@@ -196,7 +196,7 @@ mod tests {
     fn a_letter_says_if_its_record_is_incomplete() {
         let mut whole = letter("why");
         assert_eq!(whole.incomplete(), None);
-        for (name, expected) in [(names::TRUNCATED, "cut"), (names::BATCH_RECORDS, "batch")] {
+        for (name, expected) in [(names::TRUNCATED, "truncated"), (names::BATCH_RECORDS, "batch")] {
             let mut headers = block("why");
             headers.push((name.to_owned(), Some(b"9".to_vec())));
             whole.error = split(headers).1;
