@@ -189,7 +189,7 @@ pub(crate) fn check_changelog(
     };
     let mut counts = stage.from.iter().filter_map(|topic| Some((topic, count(topic)?)));
     let Some((first, mut partitions)) = counts.next() else { return Ok(None) };
-    if !stage.has_plugin_state() {
+    if stage.has_state() && !stage.has_plugin_state() {
         // The host's own state keeps the topics apart, so it only needs room for the widest.
         let others = counts.map(|(_, count)| count).chain(snapshot.partition_count(&changelog));
         partitions = others.fold(partitions, i32::max);
