@@ -354,6 +354,32 @@ def test_a_copy_of_a_recreated_table_stops_unless_its_pipeline_was_deleted(node:
     eventually(lambda: stage(node, "twin", "copy")["records_lost"] == 1, "the alert's metric shows it")
 
 
+def test_the_state_of_a_deleted_pipeline_does_not_continue_with_another_table(node: Node, _: Postgres) -> None:
+    topics = {"gone.rows": {"partitions": 1, "config": {"cleanup.policy": "compact"}}, "gone.sum": {"partitions": 1}}
+    pipeline = {"pipeline": "gone", "topics": topics, "stages": {"sum": SUM | {"from": "gone.rows", "to": "gone.sum"}}}
+
+    def write(amounts: dict[int, int]) -> None:
+        produce(node, "gone.rows", [(str(key), {"id": key, "amount": amount}) for key, amount in amounts.items()])
+
+    node.apply(pipeline)
+    write({1: 100, 2: 5})
+    until_equal(lambda: total(node, "gone.sum"), 105, "the first table is read")
+    node.run("pipeline", "delete", "gone")
+    node.run("topic", "delete", "gone.rows")
+    node.apply(pipeline)
+    write({2: 5, 3: 1})
+    expect_stop(node, "gone", "sum.by", "topic gone.rows was deleted with")
+    equal(105, total(node, "gone.sum"))
+
+    node.run("pipeline", "delete", "gone")
+    for topic in ("gone.rows", "__state.gone.sum.by", "__state.gone.sum"):
+        node.run("topic", "delete", topic)
+    node.apply(pipeline)
+    write({2: 5, 3: 1})
+    until_equal(lambda: total(node, "gone.sum"), 6, "without its state, the pipeline begins anew")
+    assert not check_fails(node, "gone.rows")
+
+
 def test_a_view_has_nothing_to_acknowledge(node: Node, _: Postgres) -> None:
     view = builtin("filter", field="n", gte=1) | {"from": "seen.in"}
     node.apply({"pipeline": "seen", "topics": {"seen.in": {}}, "views": {"some": view}})
@@ -521,6 +547,7 @@ def main() -> None:
         test_a_table_that_is_recreated_with_an_unread_delete_stops_its_readers,
         test_a_table_that_is_recreated_after_it_was_read_stops_its_readers,
         test_a_copy_of_a_recreated_table_stops_unless_its_pipeline_was_deleted,
+        test_the_state_of_a_deleted_pipeline_does_not_continue_with_another_table,
         test_records_behind_the_call_of_a_timer_are_lag,
         test_records_that_expire_get_a_warning_and_their_loss_stays,
         test_a_stage_that_waits_has_the_lag_of_its_group,

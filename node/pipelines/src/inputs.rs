@@ -3,7 +3,7 @@
 //! ```text
 //! watch      compares each group with the log: the lag, the records that expire soon, the losses of halted stages
 //! port       sees the offsets that a running stage skips, and stops one that may have missed a delete
-//! deletion   notes the unread records of a topic that a client deletes
+//! deletion   notes what was read of a topic, before a client deletes it or its pipeline
 //! progress   the rules, for one group and one topic
 //! stored     keeps that progress in documents, from which the brokers also learn which tombstones to keep
 //! report     the warnings, metrics and problems that follow from it
@@ -26,7 +26,7 @@ use millstream_client::{
 };
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::pipeline::StageDefinition;
-use millstream_runtime::stage::TopicPartition;
+use millstream_runtime::stage::{REPARTITION_PREFIX, TopicPartition};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -72,6 +72,8 @@ struct Input {
     ignores_deletes: bool,
     /// True if the topic is compacted, and the stage's results follow its rows. An uncompacted topic only carries changes.
     is_table: bool,
+    /// The id of the changelog that gets the rows of that table.
+    state_id: Option<Uuid>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -192,9 +194,32 @@ impl Inputs {
             let follows_rows =
                 || stage.needs_deletes(false) || (needs_deletes && self.copies_to_table(stage));
             let is_table = retention.tombstones_ms.is_some() && follows_rows();
-            Some(Input { key, source, source_id, retention, needs_deletes, ignores_deletes, is_table })
+            let state_id = is_table.then(|| self.state_behind(snapshot, stage)).flatten();
+            Some(Input {
+                key,
+                source,
+                source_id,
+                retention,
+                needs_deletes,
+                ignores_deletes,
+                is_table,
+                state_id,
+            })
         };
         stage.from.iter().filter_map(input).collect()
+    }
+
+    /// Returns the id of the stage's changelog, or else that of the stage behind its shuffle.
+    fn state_behind(&self, snapshot: &Snapshot, stage: &StageDefinition) -> Option<Uuid> {
+        let specs = self.flows.pipelines(snapshot);
+        let spec = specs.iter().find(|spec| spec.stages.iter().any(|other| other.group == stage.group))?;
+        let is_shuffle = |topic: &String| {
+            topic.starts_with(REPARTITION_PREFIX) && stage.to.iter().any(|(output, _)| output == topic)
+        };
+        let readers =
+            spec.stages.iter().filter(|other| other.from.iter().any(|(topic, _)| is_shuffle(topic)));
+        let changelog = |of: &StageDefinition| snapshot.topic(&of.stored_name(&spec.name).changelog());
+        std::iter::once(stage).chain(readers).find_map(changelog).map(|topic| topic.id)
     }
 
     /// True if a stage without state writes a compacted topic, which then keeps the rows that the stage passes on.

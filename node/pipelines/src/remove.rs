@@ -88,6 +88,7 @@ impl Pipelines {
             if let Some(before) = &before {
                 remember_parts(&*state.node.documents, before, None, state.node.clock.wall_ms()).await?;
                 state.checker.note_state_kinds(before, None).await?;
+                state.node.inputs.before_removal(before).await;
             }
             remember_builds(&*state.node.documents, &name, None).await?;
             state.node.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use millstream_api::stage::StageState;
 use millstream_client::retry;
+use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::StageStatus;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -39,6 +40,18 @@ impl Inputs {
                 topic,
                 "can't tell whether all pipelines have read the topic that is being deleted"
             );
+        }
+    }
+
+    /// Notes the tables that the state of a pipeline has rows of. The watcher may not have seen its first commits yet.
+    pub(crate) async fn before_removal(&self, spec: &PipelineSpec) {
+        let snapshot = self.documents.snapshot();
+        let inputs = spec.stages.iter().flat_map(|stage| self.inputs_of(&snapshot, stage));
+        let noting = inputs
+            .filter(|input| input.state_id.is_some())
+            .map(|input| timeout(DELAY_MAX, self.note_unread(input, Duration::ZERO)));
+        if !join_all(noting).await.iter().all(|noted| matches!(noted, Ok(Ok(())))) {
+            tracing::warn!(pipeline = spec.name, "can't tell which tables the pipeline has read");
         }
     }
 

@@ -74,6 +74,8 @@ pub(super) struct Progress {
     has_rows: bool,
     /// True if the group has read from a topic that is [its table](Input::is_table).
     has_table: bool,
+    /// The id of the changelog with the rows of that table. It outlives its pipeline, so this entry must, too.
+    pub(super) state_id: Option<Uuid>,
     pub(super) loss: Loss,
 }
 
@@ -146,7 +148,7 @@ impl Progress {
         }
         let mut loss = Loss::default();
         // A pipeline replaces its own topics only when it fills them again.
-        if self.is_applied && !self.topic.starts_with(REPARTITION_PREFIX) {
+        if (self.is_applied || self.state_id.is_some()) && !self.topic.starts_with(REPARTITION_PREFIX) {
             loss = Loss { counted_until: BTreeMap::new(), ..self.loss };
             // The rows of a table end with its topic, and no tombstone says so.
             if self.has_table {
@@ -178,6 +180,7 @@ impl Progress {
         self.is_applied = true;
         // The group's offsets are deleted with the topic, so they may be gone before this node knows why.
         self.has_table = input.is_table && (self.has_table || bounds.iter().any(Bounds::has_read));
+        self.state_id = input.state_id.filter(|_| self.has_table);
         if input.ignores_deletes {
             (self.tombstones_kept_ms, self.loss.may_lack_deletes) = (None, false);
         }

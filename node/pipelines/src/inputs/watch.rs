@@ -313,12 +313,14 @@ impl Inputs {
             if stages().any(is_read) {
                 continue;
             }
-            let is_worth_keeping = progress.tombstones_kept_ms.is_some() || progress.loss.exists();
-            let released = source.filter(|_| is_worth_keeping && !is_replaced).map(|(source, _)| {
-                let mut released = progress.clone();
-                released.release(self.retention_of(&source, true).tombstones_ms);
-                released
-            });
+            let mut released = progress.clone();
+            released.state_id.take_if(|id| snapshot.topics().iter().all(|topic| topic.id != *id));
+            let source = source.filter(|_| !is_replaced);
+            released
+                .release(source.as_ref().and_then(|(name, _)| self.retention_of(name, true).tombstones_ms));
+            let can_continue =
+                source.is_some() && (progress.tombstones_kept_ms.is_some() || progress.loss.exists());
+            let released = (can_continue || released.state_id.is_some()).then_some(released);
             let replace = |stored: Option<Progress>| {
                 if stored.as_ref() == Some(&progress) { released.clone() } else { stored }
             };

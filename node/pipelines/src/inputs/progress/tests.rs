@@ -15,6 +15,7 @@ fn input(retention: Retention) -> Input {
         needs_deletes,
         ignores_deletes: false,
         is_table: needs_deletes,
+        state_id: None,
     }
 }
 
@@ -219,7 +220,13 @@ fn a_deleted_table_stops_a_group_that_has_read_any_of_its_rows() {
     assert!(stops(progress.clone()));
     progress.observe(1, &at(0, None, 2), &input, Halted::Nowhere);
     assert!(stops(progress), "the offsets may go before the topic");
-    assert!(!stops(caught_up(&Input { is_table: false, ..input })));
+    assert!(!stops(caught_up(&Input { is_table: false, ..input.clone() })));
+
+    for state_id in [None, Some(Uuid::max())] {
+        let mut deleted = caught_up(&Input { state_id, ..input.clone() });
+        deleted.release(Some(DAY));
+        assert_eq!(stops(deleted), state_id.is_some(), "a deleted pipeline keeps only the rows in its state");
+    }
 }
 
 #[test]
