@@ -5,7 +5,7 @@ use super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use crate::stage::Position;
 
 /// Returns an error for each table that a plugin looks up and its stage does not have. This is not part of
-/// [`validate`](super::validate), because a pipeline that was applied with such a name must still start.
+/// `validate`, because a pipeline that was applied with such a name must still start.
 pub fn unknown_tables(spec: &PipelineSpec) -> Vec<Problem> {
     let mut problems = Problems::new(&spec.file);
     for stage in spec.stages.iter().filter(|stage| stage.position == Position::Stream) {

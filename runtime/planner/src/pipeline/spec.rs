@@ -85,7 +85,7 @@ pub struct PipelineSpec {
     pub kinds: BTreeMap<String, Kind>,
     /// The columns that the file declares, by topic.
     pub columns: BTreeMap<String, Columns>,
-    /// The answers of sources and schemas, by topic. The caller of [`make_plan`](super::make_plan) adds them.
+    /// The answers of sources and schemas, by topic. The caller of `make_plan` adds them.
     pub found: BTreeMap<String, FoundColumns>,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
