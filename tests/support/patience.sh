@@ -3,6 +3,8 @@
 
 # The seconds for which a test waits without progress.
 patience=$(awk -v factor="${MILLSTREAM_TEST_PATIENCE:-1}" 'BEGIN { print int(120 * factor) }')
+# For the programs in Java and Go that the scripts start.
+export PATIENCE_SECONDS=$patience
 # The limit of a wait whose value keeps changing, and of a long step that shows no progress, such as a boot.
 wait_max=$((5 * patience))
 

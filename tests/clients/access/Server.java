@@ -34,7 +34,7 @@ final class Server {
 
     /** May do everything. As for all users, the password is the name. */
     static final String ADMIN = "admin";
-    private static final int TIMEOUT_MS = 30_000;
+    private static final int PATIENCE_MS = 1000 * Integer.parseInt(System.getenv("PATIENCE_SECONDS"));
     /** Stands for the id of a topic that does not exist. */
     private static final String NO_ID = "AAAAAAAAAAAAAAAAAAAB7Q";
 
@@ -85,10 +85,10 @@ final class Server {
     }
 
     void until(String what, Condition condition) throws IOException, InterruptedException {
-        long deadline = System.currentTimeMillis() + TIMEOUT_MS;
+        long deadline = System.currentTimeMillis() + PATIENCE_MS;
         while (!condition.holds()) {
             if (System.currentTimeMillis() > deadline) {
-                throw new IOException(name + " has no " + what + " after " + TIMEOUT_MS + " ms");
+                throw new IOException(name + " has no " + what + " after " + PATIENCE_MS + " ms");
             }
             Thread.sleep(20);
         }
@@ -105,12 +105,12 @@ final class Server {
         private int correlationId;
 
         Connection(String user) throws IOException {
-            this(user, TIMEOUT_MS);
+            this(user, PATIENCE_MS);
         }
 
         /** Waits no longer than this for an answer. */
         Connection(String user, int timeoutMs) throws IOException {
-            socket.connect(new InetSocketAddress("127.0.0.1", port), TIMEOUT_MS);
+            socket.connect(new InetSocketAddress("127.0.0.1", port), PATIENCE_MS);
             socket.setSoTimeout(timeoutMs);
             socket.setTcpNoDelay(true);
             call(ApiKeys.SASL_HANDSHAKE, (short) 1, "{mechanism: 'PLAIN'}");

@@ -29,7 +29,7 @@ final class Shared {
     private static final String END = "{transactionalId: 'ledger', producerId: '$producerId', producerEpoch: '$producerEpoch', committed: ";
 
     /** A server that has just started may need it. */
-    private static final long PATIENCE_MS = 30_000;
+    private static final long PATIENCE_MS = 1000 * Integer.parseInt(System.getenv("PATIENCE_SECONDS"));
 
     private Shared() {}
 

@@ -21,12 +21,14 @@ import (
 
 const (
 	name               = "a_member_that_never_gives_up_its_partitions_is_removed"
-	patience           = 90 * time.Second
 	pause              = 100 * time.Millisecond
 	rebalanceTimeoutMs = 3000
 	partitions         = 4
 	records            = 40
 )
+
+// The script that starts this program says how long a test waits.
+var patience, _ = time.ParseDuration(os.Getenv("PATIENCE_SECONDS") + "s")
 
 var bootstrap, topic, group = os.Args[1], os.Args[2] + "-stubborn", os.Args[2] + "-stubborn-group"
 

@@ -3,6 +3,8 @@
 # consumer groups with each balancer, and checks that every record passes exactly once, with and without transactions.
 set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck source=../../support/patience.sh
+. "$here/../../support/patience.sh"
 version=v1.22.2
 # Tests of what is not served: share groups and SCRAM.
 skip='^(TestShareGroup.*|TestSCRAM.*)$'

@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const (
-	patience = 30 * time.Second
-	timeout  = 3 * time.Second
-)
+const timeout = 3 * time.Second
+
+// The script that starts this program says how long a test waits.
+var patience, _ = time.ParseDuration(os.Getenv("PATIENCE_SECONDS") + "s")
 
 var bootstrap, prefix = os.Args[1], os.Args[2]
 

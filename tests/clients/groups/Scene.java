@@ -24,7 +24,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * count from 0. The scene fails if a partition gets a second owner, or if a record is processed out of turn.
  */
 final class Scene implements AutoCloseable {
-    private static final long PATIENCE_MS = 120_000, PAUSE_MS = 100;
+    private static final long PATIENCE_MS = 1000 * Integer.parseInt(System.getenv("PATIENCE_SECONDS"));
+    private static final long PAUSE_MS = 100;
 
     final String bootstrap, group;
     final Admin admin;

@@ -30,7 +30,9 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 public class Transactions {
-    static final int PATIENCE_MS = 30_000, TIMEOUT_MS = 3_000;
+    static final int PATIENCE_MS = 1000 * Integer.parseInt(System.getenv("PATIENCE_SECONDS"));
+    static final int TIMEOUT_MS = 3_000;
+    static final int LONG_TIMEOUT_MS = 600_000;
     static String bootstrap, prefix;
     static int names;
 
@@ -53,7 +55,7 @@ public class Transactions {
 
     static void committedAndAborted() throws Exception {
         String topic = topic(3);
-        try (var producer = producer(fresh(), PATIENCE_MS)) {
+        try (var producer = producer(fresh(), LONG_TIMEOUT_MS)) {
             for (String values : List.of("abc", "def")) {
                 producer.beginTransaction();
                 for (int partition = 0; partition < 3; partition++) {
@@ -71,7 +73,7 @@ public class Transactions {
     static void offsets() throws Exception {
         TopicPartition source = new TopicPartition(topic(1), 0);
         String target = topic(1);
-        try (var producer = producer(fresh(), PATIENCE_MS); var consumer = consumer("read_committed", fresh())) {
+        try (var producer = producer(fresh(), LONG_TIMEOUT_MS); var consumer = consumer("read_committed", fresh())) {
             producer.beginTransaction();
             for (int i = 0; i < 5; i++) producer.send(new ProducerRecord<>(source.topic(), "" + i));
             producer.commitTransaction();
@@ -91,10 +93,10 @@ public class Transactions {
 
     static void fenced() throws Exception {
         String topic = topic(1), id = fresh();
-        try (var first = producer(id, PATIENCE_MS)) {
+        try (var first = producer(id, LONG_TIMEOUT_MS)) {
             first.beginTransaction();
             first.send(new ProducerRecord<>(topic, "first")).get();
-            try (var second = producer(id, PATIENCE_MS)) {
+            try (var second = producer(id, LONG_TIMEOUT_MS)) {
                 try {
                     first.commitTransaction();
                     throw new AssertionError("the first producer commits");
@@ -113,7 +115,7 @@ public class Transactions {
         long began = System.nanoTime();
         // It is not closed, because that would abort the transaction.
         open(topic, fresh(), TIMEOUT_MS);
-        try (var producer = producer(fresh(), PATIENCE_MS)) {
+        try (var producer = producer(fresh(), LONG_TIMEOUT_MS)) {
             producer.beginTransaction();
             producer.send(new ProducerRecord<>(topic, "later"));
             producer.commitTransaction();
@@ -189,7 +191,10 @@ public class Transactions {
         long deadline = System.currentTimeMillis() + PATIENCE_MS;
         while (values.size() < count) {
             if (System.currentTimeMillis() > deadline) throw new AssertionError("only " + values);
-            for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) values.add(record.value());
+            for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
+                values.add(record.value());
+                deadline = System.currentTimeMillis() + PATIENCE_MS;
+            }
         }
         return values.stream().sorted().toList();
     }

@@ -196,12 +196,13 @@ public record Move(Cluster kafka, Cluster millstream) {
         if (!expected.equals(actual)) throw new AssertionError(what + ": expected " + expected + ", and got " + actual);
     }
 
-    /** Polls for 300 s at most: MirrorMaker starts slowly on a busy machine. */
+    /** Polls for five times the patience, because MirrorMaker shows no progress while it starts. */
     static void await(String what, Callable<Boolean> condition) {
-        long deadline = System.nanoTime() + 300_000_000_000L;
+        long seconds = 5 * Long.parseLong(System.getenv("PATIENCE_SECONDS"));
+        long deadline = System.nanoTime() + seconds * 1_000_000_000L;
         try {
             while (!condition.call()) {
-                if (System.nanoTime() - deadline > 0) throw new AssertionError("not within 300 s: " + what);
+                if (System.nanoTime() - deadline > 0) throw new AssertionError("not within " + seconds + " s: " + what);
                 Thread.sleep(500);
             }
         } catch (Exception error) {

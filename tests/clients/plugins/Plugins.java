@@ -117,10 +117,14 @@ public class Plugins {
 
     static List<ConsumerRecord<String, String>> until(KafkaConsumer<String, String> consumer, long offset) {
         List<ConsumerRecord<String, String>> records = new ArrayList<>();
-        long deadline = System.currentTimeMillis() + 30_000;
+        long patienceMs = 1000 * Integer.parseInt(System.getenv("PATIENCE_SECONDS"));
+        long deadline = System.currentTimeMillis() + patienceMs;
         while (records.isEmpty() || records.get(records.size() - 1).offset() < offset) {
-            require(System.currentTimeMillis() < deadline, "not within 30 s: " + records);
-            consumer.poll(Duration.ofMillis(200)).forEach(records::add);
+            require(System.currentTimeMillis() < deadline, "no progress after " + records);
+            for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
+                records.add(record);
+                deadline = System.currentTimeMillis() + patienceMs;
+            }
         }
         return records;
     }

@@ -18,13 +18,16 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
+// The script that starts this program says how long a test waits.
+var patience, _ = time.ParseDuration(os.Getenv("PATIENCE_SECONDS") + "s")
+
 func main() {
 	bootstrap, authorities, user, password, topic, private := os.Args[1], os.Args[2], os.Args[3], os.Args[4], os.Args[5], os.Args[6]
 	pem, err := os.ReadFile(authorities)
 	require(err)
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(pem)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	connect := func(options ...kgo.Opt) *kgo.Client {
 		client, err := kgo.NewClient(append(options,

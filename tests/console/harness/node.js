@@ -15,14 +15,17 @@ export const WAIT_MAX_MS = 5 * PATIENCE_MS;
 export const BINARY = resolve(process.env.MILLSTREAM ?? join(import.meta.dirname, '../../../target/debug/millstream'));
 const FREE = '127.0.0.1:0';
 
-/** Calls `check` until it does not throw, and returns its result. */
+/** Calls `check` until it does not throw, and returns its result. A new message of its error is progress. */
 export async function eventually(check) {
-  const deadline = Date.now() + PATIENCE_MS;
+  const began = Date.now();
+  let changedAt = began;
+  let message;
   for (;;) {
     try {
       return await check();
     } catch (error) {
-      if (Date.now() > deadline) throw error;
+      if (error.message !== message) [message, changedAt] = [error.message, Date.now()];
+      if (Date.now() - changedAt > PATIENCE_MS || Date.now() - began > WAIT_MAX_MS) throw error;
       await delay(100);
     }
   }
