@@ -355,29 +355,29 @@ def test_a_copy_of_a_recreated_table_stops_unless_its_pipeline_was_deleted(node:
 
 
 def test_the_state_of_a_deleted_pipeline_does_not_continue_with_another_table(node: Node, _: Postgres) -> None:
-    topics = {"gone.rows": {"partitions": 1, "config": {"cleanup.policy": "compact"}}, "gone.sum": {"partitions": 1}}
-    pipeline = {"pipeline": "gone", "topics": topics, "stages": {"sum": SUM | {"from": "gone.rows", "to": "gone.sum"}}}
+    topics = {"kept.rows": {"partitions": 1, "config": {"cleanup.policy": "compact"}}, "kept.sum": {"partitions": 1}}
+    pipeline = {"pipeline": "kept", "topics": topics, "stages": {"sum": SUM | {"from": "kept.rows", "to": "kept.sum"}}}
 
     def write(amounts: dict[int, int]) -> None:
-        produce(node, "gone.rows", [(str(key), {"id": key, "amount": amount}) for key, amount in amounts.items()])
+        produce(node, "kept.rows", [(str(key), {"id": key, "amount": amount}) for key, amount in amounts.items()])
 
     node.apply(pipeline)
     write({1: 100, 2: 5})
-    until_equal(lambda: total(node, "gone.sum"), 105, "the first table is read")
-    node.run("pipeline", "delete", "gone")
-    node.run("topic", "delete", "gone.rows")
+    until_equal(lambda: total(node, "kept.sum"), 105, "the first table is read")
+    node.run("pipeline", "delete", "kept")
+    node.run("topic", "delete", "kept.rows")
     node.apply(pipeline)
     write({2: 5, 3: 1})
-    expect_stop(node, "gone", "sum.by", "topic gone.rows was deleted with")
-    equal(105, total(node, "gone.sum"))
+    expect_stop(node, "kept", "sum.by", "topic kept.rows was deleted with")
+    equal(105, total(node, "kept.sum"))
 
-    node.run("pipeline", "delete", "gone")
-    for topic in ("gone.rows", "__state.gone.sum.by", "__state.gone.sum"):
+    node.run("pipeline", "delete", "kept")
+    for topic in ("kept.rows", "__state.kept.sum.by", "__state.kept.sum"):
         node.run("topic", "delete", topic)
     node.apply(pipeline)
     write({2: 5, 3: 1})
-    until_equal(lambda: total(node, "gone.sum"), 6, "without its state, the pipeline begins anew")
-    assert not check_fails(node, "gone.rows")
+    until_equal(lambda: total(node, "kept.sum"), 6, "without its state, the pipeline begins anew")
+    assert not check_fails(node, "kept.rows")
 
 
 def test_a_view_has_nothing_to_acknowledge(node: Node, _: Postgres) -> None:
