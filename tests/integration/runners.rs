@@ -331,6 +331,9 @@ async fn uncommitted_records_are_delivered_again_and_foreign_partitions_cannot_b
     fixture.runtime.shutdown().await;
 }
 
+/// This deadline is the assertion: a stop that waits in vain would end after 60 s.
+const PROMPT_STOP_MAX: Duration = Duration::from_secs(50);
+
 /// The plugin polls for an hour, but the poll ends at once when the plugin is told to stop.
 #[tokio::test]
 async fn a_long_poll_ends_when_the_plugin_must_stop() {
@@ -339,14 +342,17 @@ async fn a_long_poll_ends_when_the_plugin_must_stop() {
     fixture.append("in", 0, &["a"]);
     fixture.until_committed(0, 1).await;
     // By now, the plugin polls again, or is about to.
-    let swapped = tokio::time::timeout(patience(), fixture.apply(fixture.sink("copy", OnError::Stop))).await;
+    let swapped =
+        tokio::time::timeout(PROMPT_STOP_MAX, fixture.apply(fixture.sink("copy", OnError::Stop))).await;
     assert_eq!(swapped.expect("nobody waits for the poll").swapped, ["sink"]);
     fixture.append("in", 0, &["b"]);
     fixture.until_committed(0, 2).await;
     fixture.apply(fixture.sink("long-poll", OnError::Stop)).await;
     fixture.append("in", 0, &["c"]);
     fixture.until_committed(0, 3).await;
-    tokio::time::timeout(patience(), fixture.runtime.shutdown()).await.expect("nobody waits for the poll");
+    tokio::time::timeout(PROMPT_STOP_MAX, fixture.runtime.shutdown())
+        .await
+        .expect("nobody waits for the poll");
     assert_eq!(fixture.runtime.run_states()[0], StageState::Stopped);
 }
 
@@ -361,7 +367,9 @@ async fn a_stop_does_not_wait_for_a_commit_that_hangs() {
     fixture.cluster.hold_commits();
     fixture.append("in", 0, &["b"]);
     fixture.until("a commit hangs", |fixture| fixture.cluster.held() > 0).await;
-    tokio::time::timeout(patience(), fixture.runtime.shutdown()).await.expect("nobody waits for the commit");
+    tokio::time::timeout(PROMPT_STOP_MAX, fixture.runtime.shutdown())
+        .await
+        .expect("nobody waits for the commit");
     assert_eq!((fixture.committed(0), fixture.values("out")), (Some(1), vec!["a".to_owned()]));
 }
 

@@ -116,7 +116,8 @@ func vanished(ctx context.Context) error {
 	if err := expect(ctx, kgo.ReadCommitted(), []string{topic}, "later"); err != nil {
 		return err
 	}
-	if took := time.Since(began); took < timeout {
+	// This deadline is the assertion: the client's default timeout is 40 s.
+	if took := time.Since(began); took < timeout || took > 30*time.Second {
 		return fmt.Errorf("read after %v", took)
 	}
 	return nil

@@ -130,7 +130,8 @@ public class Transactions {
         try (var producer = producer(id, TIMEOUT_MS); Admin admin = Admin.create(connection())) {
             producer.beginTransaction();
             producer.send(new ProducerRecord<>(topic, "aborted")).get();
-            long deadline = System.currentTimeMillis() + PATIENCE_MS;
+            // This deadline is the assertion: the default timeout is 60 s.
+            long deadline = System.currentTimeMillis() + 30_000;
             while (admin.describeTransactions(List.of(id)).description(id).get().state() != TransactionState.COMPLETE_ABORT) {
                 if (System.currentTimeMillis() > deadline) throw new AssertionError("the transaction does not time out");
                 Thread.sleep(100);

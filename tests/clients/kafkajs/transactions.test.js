@@ -85,5 +85,7 @@ test('an open transaction holds readers up until its timeout', options, async ()
   )
   await send(topic, [{ value: 'later' }])
   assert.deepStrictEqual(await read(topic, 1), ['later'])
-  assert.ok(Date.now() - began > TIMEOUT_MS)
+  const took = Date.now() - began
+  // This deadline is the assertion: the default timeout is 60 s.
+  assert.ok(took > TIMEOUT_MS && took < 55_000, `${took} ms`)
 })

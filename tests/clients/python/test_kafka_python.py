@@ -138,4 +138,5 @@ def test_an_open_transaction_holds_readers_up_until_its_timeout(make_topic, tran
     other.send(topic, b"later")
     other.commit_transaction()
     assert take(consume(topic, "read_committed"), 1) == [b"later"]
-    assert time.monotonic() - began > TIMEOUT_SECONDS
+    # This deadline is the assertion: the default timeout is 60 s.
+    assert TIMEOUT_SECONDS < time.monotonic() - began < 55

@@ -11,6 +11,8 @@ TIMEOUT_SECONDS = 3
 
 
 def transactional(transactional_id=None, **config):
+    # Longer than the patience, so that no test passes because a transaction has timed out.
+    config.setdefault("transaction_timeout_ms", 600_000)
     client = producer(transactional_id=transactional_id or fresh("txn"), **config)
     client.init_transactions(PATIENCE)
     return client
@@ -102,4 +104,5 @@ def test_an_open_transaction_holds_readers_up_until_its_timeout(make_topic, read
     send_ok(topic, [{"value": b"later"}])
     assert read(topic, 2, "read_uncommitted") == [b"later", b"open"]
     assert read(topic, 1, "read_committed") == [b"later"]
-    assert time.monotonic() - began > TIMEOUT_SECONDS
+    # This deadline is the assertion: the default timeout is 60 s.
+    assert TIMEOUT_SECONDS < time.monotonic() - began < 55
