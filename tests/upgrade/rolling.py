@@ -28,9 +28,9 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 from launcher import Process, configured
+from patience import PATIENCE, eventually
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../.."))
-PATIENCE_SECONDS = 180
 LEVEL = 5
 PARTITIONS = 3
 WINDOW_MS = 10_000
@@ -64,10 +64,7 @@ def free_address():
 
 
 def until(what, condition):
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.5)
+    eventually(condition, what)
     print(what, flush=True)
 
 
@@ -92,7 +89,7 @@ class Broker:
 
     def stop(self):
         if self.process:
-            self.process.stop(PATIENCE_SECONDS)
+            self.process.stop(PATIENCE)
 
     def restart(self, binary, **settings):
         self.stop()
@@ -148,7 +145,7 @@ class Load(threading.Thread):
         # A clock follows a jump only after several records.
         for partition, _ in itertools.product(range(PARTITIONS), range(10)):
             self.send(partition, "clock", 0, int(time.time() * 1000))
-        assert self.producer.flush(PATIENCE_SECONDS) == 0 and not self.errors, f"not acknowledged: {self.errors}"
+        assert self.producer.flush(PATIENCE) == 0 and not self.errors, f"not acknowledged: {self.errors}"
 
 
 def results(bootstrap):
@@ -157,7 +154,7 @@ def results(bootstrap):
     consumer.assign([TopicPartition("counts", partition, 0) for partition in range(PARTITIONS)])
     found, ended = [], set()
     while len(ended) < PARTITIONS:
-        message = consumer.poll(PATIENCE_SECONDS)
+        message = consumer.poll(PATIENCE)
         assert message is not None, "the results can't be read"
         if not message.error():
             value = json.loads(message.value())
@@ -202,7 +199,7 @@ def upgrade(brokers, old, new, rate):
     succeed(three.apply(PIPELINE))
     two.stop()
     two.launch(old)
-    assert two.process.child.wait(PATIENCE_SECONDS) != 0
+    assert two.process.child.wait(PATIENCE) != 0
     assert f"supports only level {level}" in two.log.read_text(), "the old release is not told why it is refused"
     two.restart(new)
 
