@@ -100,7 +100,7 @@ impl Findings {
             None => {}
         }
         if needs.is_empty() {
-            output.line("  imports nothing that needs a grant")?;
+            output.line("  needs no grant to start")?;
         } else {
             let needs = needs.join(", ");
             output.line(format_args!("  imports that the pipeline must allow: {needs}"))?;
