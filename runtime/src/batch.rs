@@ -168,13 +168,13 @@ impl InputBatch {
 
     /// Returns the position of the first record, for messages.
     pub(crate) fn place(&self) -> String {
-        let Self { topic, partition, .. } = self;
         match self.records.first() {
             // A record that is being produced has no offset yet.
             Some(first) if self.position != Position::Ingest => {
-                format!("topic {topic}, partition {partition}, offset {}", self.offset(first))
+                let (partition, offset) = self.source_place(first);
+                format!("topic {}, partition {partition}, offset {offset}", self.source_topic())
             }
-            _ => format!("topic {topic}, partition {partition}"),
+            _ => format!("topic {}, partition {}", self.topic, self.partition),
         }
     }
 

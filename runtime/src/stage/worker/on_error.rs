@@ -21,18 +21,19 @@ impl BatchProcessor {
         match &self.shared.spec.on_error {
             OnError::Skip => Ok(Vec::new()),
             OnError::Stop => {
-                let offset = input.offset(&input.records[first.origin as usize]);
+                let (partition, offset) = input.source_place(&input.records[first.origin as usize]);
+                // The failure's own place is in the shuffle, where the stage continues.
+                let source = input.source.as_ref().map(|source| format!(" of {}-{partition}", source.topic));
+                let record = format!("the record at offset {offset}{}", source.unwrap_or_default());
                 let reason = &first.reason;
                 let (kind, what) = match first.plugin {
                     Some(_) if self.shared.spec.keys.piece.is_some() && timers_of(input).is_some() => (
                         "rejected",
                         "the query fails at a row of its state, which \"on_error\" can leave out".to_owned(),
                     ),
-                    Some(_) => ("rejected", format!("the plugin rejected the record at offset {offset}")),
-                    None if first.lacks_time => {
-                        ("rejected", format!("the record at offset {offset} is rejected"))
-                    }
-                    None => ("refused", format!("can't write the output of the record at offset {offset}")),
+                    Some(_) => ("rejected", format!("the plugin rejected {record}")),
+                    None if first.lacks_time => ("rejected", format!("{record} is rejected")),
+                    None => ("refused", format!("can't write the output of {record}")),
                 };
                 let mut failure = StageFailure::without_batch(kind, &format!("{what}: {reason}"));
                 failure.plugin =
