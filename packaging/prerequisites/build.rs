@@ -2,7 +2,7 @@
 
 #[path = "src/missing.rs"]
 mod missing;
-#[path = "../../plugins/builtin/build/wasm_target.rs"]
+#[path = "src/wasm_target.rs"]
 mod wasm_target;
 
 use std::env;

@@ -3,7 +3,7 @@
 //!
 //! A nested cargo compiles them in `target/guests`. Debug builds, tests and clippy share the result.
 
-#[path = "wasm_target.rs"]
+#[path = "../../../packaging/prerequisites/src/wasm_target.rs"]
 mod wasm_target;
 
 use std::env;
