@@ -70,7 +70,7 @@ export function TimeChart({ label, times, series, format = compact, height = 160
   const end = times.at(-1) ?? Date.now();
   const start = Math.min(times[0] ?? end, end - 60_000);
   const ticks = valueTicks(Math.max(max, ...series.map(({ values }) => highest(values))), binary);
-  const left = 10 + 6.5 * Math.max(...ticks.map((tick) => format(tick).length));
+  const left = 10 + 7.5 * Math.max(...ticks.map((tick) => format(tick).length));
   const bottom = height - MARGIN.bottom;
   const xOf = (/** @type {number} */ ms) => left + ((ms - start) / (end - start)) * (width - left - MARGIN.right);
   const x = (/** @type {number} */ at) => xOf(times[at]);
