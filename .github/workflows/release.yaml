@@ -15,6 +15,8 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
     runs-on: ${{ matrix.runner }}
+    # The other systems are only type-checked, so they must not hold up the release for Linux on x86-64.
+    continue-on-error: ${{ matrix.runner != 'ubuntu-24.04' }}
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
