@@ -44,8 +44,8 @@ usage: $0 [OPTION ...] [JOB ...]
   JOB           run only this job and the jobs that it needs; a pattern such as 'build*' names several
   --list        print the jobs and their commands
   --keep-going  run the other jobs after one has failed
-  --again       also run the jobs that have passed on this commit
 END
+    [ -z "${records:-}" ] || echo "  --again       also run the jobs that have passed on this commit"
 }
 
 read_arguments() {
