@@ -133,11 +133,11 @@ with_node() {
     node=''
 }
 
-# check_sdks [--gate]: those for TypeScript, Python and Go. They take only the CPU time that other jobs leave.
+# check_sdks [--gate]: those for TypeScript, Python and Go.
 check_sdks() {
-    nice -n 19 tests/sdk/js.sh
-    nice -n 19 tests/sdk/python.sh
-    nice -n 19 tests/sdk/go.sh "$@"
+    tests/sdk/js.sh
+    tests/sdk/python.sh
+    tests/sdk/go.sh "$@"
 }
 
 # Builds the example as a newcomer would.
