@@ -35,6 +35,8 @@ start_mirror_maker() {
 
 move() {
   step write-history && start_mirror_maker && step go-on && step await-copy || return
+  # While it stops, MirrorMaker closes clients that its tasks still use, and logs their errors.
+  cp "$work/mirror.log" "$work/copying.log"
   kill "$mirror_maker"
   wait "$mirror_maker" || :
 }
@@ -49,11 +51,8 @@ test_a_group_that_had_caught_up_reads_nothing_again() { step continue-caught-up;
 
 test_a_lagging_group_loses_nothing() { step continue-lagging > "$work/measured"; }
 
-# MirrorMaker only logs a refused change of settings or offsets, and goes on. On a busy machine, it also logs that one of
-# its tasks has needed more than 5 s to stop.
-test_mirror_maker_logs_no_failure() {
-  fails grep -A 5 -E ' ERROR |Could not|Unable to' <(grep -v 'Graceful stop of task' "$work/mirror.log")
-}
+# MirrorMaker only logs a refused change of settings or offsets, and goes on.
+test_mirror_maker_logs_no_failure() { fails grep -A 5 -E ' ERROR |Could not|Unable to' "$work/copying.log"; }
 
 source=127.0.0.1:$base
 start_kafka
