@@ -19,6 +19,8 @@ use millstream_record::{RecordBatch, crc32c};
 use super::history::Place;
 
 const READ_BYTES_MAX: usize = 1024 * 1024;
+/// The position in a batch behind its checksum.
+const CRC_END: usize = 21;
 
 /// The batches of a replica by the position of their first record, each with its end offset and the checksum of all its
 /// bytes, including the leader epoch.
@@ -70,8 +72,14 @@ pub(crate) fn damage(data_dir: &Path, topic: TopicId, partitions: &[i32]) {
         for segment in fs::read_dir(&dir).expect("a log dir").filter_map(Result::ok) {
             let mut bytes = fs::read(segment.path()).expect("a file can be read");
             for first in &firsts {
-                if let Some(at) = bytes.windows(first.len()).position(|window| window == first) {
-                    bytes[at + first.len() - 1] ^= 1;
+                // A commit is stored in pieces, so a batch may be cut. One of these two short parts is whole, and each
+                // is unique: the first ends with the checksum, and the second has a record.
+                let parts = [&first[..CRC_END], &first[CRC_END..first.len().min(200)]];
+                let last_byte = |part: &&[u8]| {
+                    Some(bytes.windows(part.len()).position(|window| window == *part)? + part.len() - 1)
+                };
+                if let Some(at) = parts.iter().find_map(last_byte) {
+                    bytes[at] ^= 1;
                     damaged += 1;
                 }
             }
