@@ -4,6 +4,7 @@ $PLATFORMS chooses among `node`, `cluster` and `workers`. The gate has only the 
 """
 
 import asyncio
+import itertools
 import json
 import threading
 import time
@@ -15,7 +16,17 @@ from service import Request, Service
 
 from captured import Row
 from changing_rows import builtin
-from checks import PATIENCE, WAIT_MAX, chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
+from checks import (
+    PATIENCE,
+    WAIT_MAX,
+    chosen_platforms,
+    equal,
+    eventually,
+    not_in_gate,
+    run_tests,
+    until_at_least,
+    until_equal,
+)
 from joins import produce, values
 from node import Node
 from platforms import Cluster, Workers
@@ -248,6 +259,34 @@ def test_an_unwatched_group_stops_only_at_an_old_gap(node: Node, _: Postgres) ->
     node.apply({"pipeline": "unwatched", "topics": {f"{name}.copy": {} for name in times}, "stages": stages})
     expect_stop(node, "unwatched", "old", "tombstones of topic old")
     eventually(lambda: {"id": 2} in values(node, "young.copy"), "the other stage passes its gap")
+
+
+@not_in_gate
+def test_a_busy_table_does_not_keep_a_new_one_from_compaction(node: Node, _: Postgres) -> None:
+    create(node, "busy", EAGER | {"max.compaction.lag.ms": "1"})
+    is_done = threading.Event()
+
+    def write() -> None:
+        producer = Producer({"bootstrap.servers": node.bootstrap, "linger.ms": 0})
+        for key in itertools.count():
+            producer.produce("busy", key=str(key), value="x" * 100)
+            producer.poll(0)
+            if is_done.wait(0.002):
+                break
+        producer.flush(PATIENCE)
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        # With so many rows, a compaction lasts until the next one is due.
+        until_at_least(lambda: len(node.records("busy")), 2000, "the busy table has grown")
+        create(node, "calm", EAGER)
+        for amount in (1, 2):
+            produce(node, "calm", [(1, {"amount": amount})])
+        until_equal(lambda: values(node, "calm"), [{"amount": 2}], "the new table is compacted")
+    finally:
+        is_done.set()
+        writer.join()
 
 
 def recreate(node: Node, topic: str, *flags: str) -> None:
@@ -534,6 +573,7 @@ def main() -> None:
         test_a_tombstone_waits_for_a_paused_pipeline,
         test_a_view_has_nothing_to_acknowledge,
         test_a_restore_keeps_a_loss_and_adds_none,
+        test_a_busy_table_does_not_keep_a_new_one_from_compaction,
     ]
     away = [
         test_a_delete_that_expires_while_the_pipeline_is_away_can_be_acknowledged,

@@ -247,7 +247,8 @@ pub(super) async fn compact(broker: Arc<Broker>) {
     let interval = Duration::from_millis(broker.config.log_cleaner_backoff_ms.unsigned_abs());
     let keys_bytes_max = usize::try_from(broker.config.log_cleaner_dedupe_buffer_size).unwrap_or(usize::MAX);
     let mut early_seal_at = Instant::now() + EARLY_SEAL_INTERVAL;
-    while broker.sleep(interval).await {
+    let mut has_compacted = false;
+    while broker.sleep(if has_compacted { Duration::ZERO } else { interval }).await {
         broker.stopping.run_until_cancelled(broker.metadata.until(|image| !image.is_backing_up())).await;
         let seals_early = Instant::now() >= early_seal_at
             && broker.topics.log_dirs.iter().all(|dir| dir.segment_count() < EARLY_SEAL_SEGMENTS_MAX);
@@ -256,15 +257,19 @@ pub(super) async fn compact(broker: Arc<Broker>) {
         }
         let compacting = Arc::clone(&broker);
         let compacted =
-            tokio::task::spawn_blocking(move || compact_all(&compacting, keys_bytes_max, seals_early)).await;
+            tokio::task::spawn_blocking(move || compact_once(&compacting, keys_bytes_max, seals_early)).await;
         // Compaction reads bytes that clients chose. If it panics at one log, the other logs must still be compacted.
-        if let Err(error) = compacted {
+        has_compacted = compacted.unwrap_or_else(|error| {
             tracing::error!(%error, "compaction panicked: starting it again");
-        }
+            false
+        });
     }
 }
 
-fn compact_all(broker: &Broker, keys_bytes_max: usize, seals_early: bool) {
+/// Compacts a limited amount in each log dir. Returns true if a log was compacted, so that more may be due.
+///
+/// A busy log can always be due. So each round reads the topics and their settings again, and visits all log dirs.
+fn compact_once(broker: &Broker, keys_bytes_max: usize, seals_early: bool) -> bool {
     let mut partitions = HashMap::new();
     for topic in broker.topics.all() {
         for partition in
@@ -279,7 +284,7 @@ fn compact_all(broker: &Broker, keys_bytes_max: usize, seals_early: bool) {
         }
     }
     if partitions.is_empty() {
-        return;
+        return false;
     }
     // A cut comes after the start of its job, so it is at or behind a bound from before that.
     let jobs_version = || broker.metadata.image().newest_document(BackupDocument::KIND);
@@ -308,26 +313,23 @@ fn compact_all(broker: &Broker, keys_bytes_max: usize, seals_early: bool) {
         .filter(|_| may_compact())
     };
     let stop = || broker.stopping.is_cancelled();
+    let mut has_compacted = false;
     for dir in &broker.topics.log_dirs {
-        // A call does a limited amount of work, so that a stop, or a task that reclaims space, does not wait for long.
-        while !stop() {
-            let unread = broker.hooks.topics.unread_tombstones(&broker.metadata.image());
-            let policy = |log: &Log| policy(log, &unread);
-            match dir.compact(broker.clock.wall_ms(), keys_bytes_max, policy, &stop) {
-                Ok(compacted) if compacted.logs > 0 => {
-                    let Compacted { logs, bytes_before, bytes_after } = compacted;
-                    tracing::debug!(dir = %dir.path().display(), logs, bytes_before, bytes_after, "compacted");
-                }
-                Ok(_) => break,
-                Err(_) if stop() => return,
-                Err(error) => {
-                    let error = &*error as &dyn std::error::Error;
-                    tracing::error!(dir = %dir.path().display(), error, "can't compact the log dir");
-                    break;
-                }
+        let unread = broker.hooks.topics.unread_tombstones(&broker.metadata.image());
+        match dir.compact(broker.clock.wall_ms(), keys_bytes_max, |log| policy(log, &unread), &stop) {
+            Ok(Compacted { logs: 0, .. }) => {}
+            Ok(Compacted { logs, bytes_before, bytes_after }) => {
+                tracing::debug!(dir = %dir.path().display(), logs, bytes_before, bytes_after, "compacted");
+                has_compacted = true;
+            }
+            Err(_) if stop() => return false,
+            Err(error) => {
+                let error = &*error as &dyn std::error::Error;
+                tracing::error!(dir = %dir.path().display(), error, "can't compact the log dir");
             }
         }
     }
+    has_compacted
 }
 
 /// Reads the record batches on disk to check them, slowly, every `log.scrub.interval.ms`.
