@@ -206,7 +206,7 @@ pub fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
             topic: topic.clone(),
             sources: sources.clone(),
             has_rows: stage.reads_rows(),
-            checks_inserts: stage.takes_only_inserts(topic),
+            checks_inserts: spec.stages.iter().any(|reader| reader.takes_only_inserts(topic)),
             writer: Some(Writer::Caller),
             is_own: true,
             trust: Trust::Full,

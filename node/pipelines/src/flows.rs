@@ -1,6 +1,7 @@
 //! Tells stages with timers which stages are upstream of them, how far these have come, and which faults delay
 //! their records.
 
+mod checking;
 mod faults;
 mod loading;
 mod outdated;
@@ -239,6 +240,16 @@ impl Flows for NodeFlows {
         report: &'a (dyn Fn(String) + Sync),
     ) -> BoxFuture<'a, ()> {
         Box::pin(self.wait_for_tables(pipeline, stage, report))
+    }
+
+    fn until_checked<'a>(
+        &'a self,
+        pipeline: &'a str,
+        stage: &'a str,
+        inputs: &'a [Arc<str>],
+        report: &'a (dyn Fn(String) + Sync),
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(self.wait_for_checks(pipeline, stage, inputs, report))
     }
 
     fn next_flush(&self) -> BoxFuture<'_, ()> {

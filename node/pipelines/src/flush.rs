@@ -60,8 +60,15 @@ impl Pipelines {
                     stages.retain(|stage| stage.name == name || stage.name_in_file() == name);
                     stages
                 }
-                None => spec.stages.iter().collect(),
+                None => spec.stages.iter().filter(|stage| !stage.is_check()).collect(),
             };
+            // A stage waits for its checks without failing, and a change that a filter drops must close no window.
+            let checks: Vec<_> = stages.iter().flat_map(|stage| spec.checks_before(stage)).collect();
+            for check in checks {
+                if let Some(flow) = self.node.flows.flow(pipeline, &check.name) {
+                    self.drain(&flow, until).await?;
+                }
+            }
             let mut flows: Vec<Flow> =
                 stages.into_iter().filter_map(|stage| self.node.flows.flow(pipeline, &stage.name)).collect();
             // The flow of a stage contains those of the stages upstream.

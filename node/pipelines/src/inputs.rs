@@ -21,6 +21,7 @@ pub(crate) mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use millstream_api::pipelines::ResetOffset;
 use millstream_client::{
     ClientError, Cluster, Connector, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST, offsets_at, retry,
 };
@@ -38,7 +39,7 @@ pub use self::stored::unread_tombstones;
 use crate::backend::{DocumentError, Documents, Snapshot, TopicError, Topics};
 use crate::client_ids::PRINCIPAL;
 use crate::flows::NodeFlows;
-use crate::offsets::{RETRY_TIME_MAX, group_client, partitions_of};
+use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of};
 
 const CLIENT_ID: &str = "millstream-lag";
 
@@ -68,6 +69,8 @@ struct Input {
     retention: Retention,
     /// True if the stage's results keep a row whose delete it has missed.
     needs_deletes: bool,
+    /// True for a check stage, which must get each version of a row.
+    needs_versions: bool,
     /// True if its file says `read: events`.
     ignores_deletes: bool,
     /// True if the topic is compacted, and the stage's results follow its rows. An uncompacted topic only carries changes.
@@ -144,6 +147,9 @@ impl Inputs {
             let bounds = read_bounds(&cluster, &input.key.0, &input.partitions(&snapshot)).await?;
             let accept = |progress: &mut Progress| progress.acknowledge(now_ms, &bounds, input);
             stored::change(&*self.documents, input, accept).await?;
+            if stage.is_check() {
+                skip_deleted(&cluster, input, &bounds).await?;
+            }
         }
         Ok(())
     }
@@ -201,6 +207,7 @@ impl Inputs {
                 source_id,
                 retention,
                 needs_deletes,
+                needs_versions: stage.is_check(),
                 ignores_deletes,
                 is_table,
                 state_id,
@@ -265,6 +272,24 @@ fn source_of(snapshot: &Snapshot, name: &str) -> Option<(String, Uuid)> {
         snapshot.topics().into_iter().find(|topic| topic.id == id)
     })?;
     Some((source.name.to_owned(), source.id))
+}
+
+/// Moves a stopped group past the records that were deleted. It would commit that only with the next record of each
+/// partition, and other stages wait for the commits of a check stage.
+async fn skip_deleted(cluster: &Arc<Cluster>, input: &Input, bounds: &[Bounds]) -> Result<(), ClientError> {
+    let (group, topic) = &input.key;
+    let mut offsets = Vec::new();
+    for (partition, bounds) in (0..).zip(bounds) {
+        if bounds.committed.is_some_and(|offset| offset < bounds.start) {
+            offsets.push(ResetOffset {
+                topic: topic.clone(),
+                partition,
+                from: bounds.committed,
+                to: bounds.start,
+            });
+        }
+    }
+    commit(&group_client(cluster, group), &offsets).await
 }
 
 /// Returns the bounds of these partitions, in their order.

@@ -33,6 +33,11 @@ pub(super) fn permit_file(node: &AdminParts, caller: &Caller, spec: &PipelineSpe
     let owners = inherited.pipelines.iter().map(|name| (Operation::Alter, Resource::Pipeline(name)));
     caller.require(&owners.collect::<Vec<_>>()).map_err(because_of_inheritance)?;
 
+    // The file may not name these topics, so the refusal names only those that the client sees.
+    let origins = spec.stages.iter().filter(|stage| stage.is_check()).flat_map(|stage| &stage.from);
+    let origins: Vec<_> = origins.map(|(topic, _)| (Operation::Read, Resource::Topic(topic))).collect();
+    caller.require(&origins).map_err(because_of_check)?;
+
     let (snapshot, is_administrator) = (broker.snapshot(), caller.is_administrator());
     // The check of a file tells whether a topic exists, and the values of the keys that the file sets.
     let may_know = |topic: &str| {
@@ -176,6 +181,14 @@ fn inlines_of(spec: &PipelineSpec) -> Vec<(Operation, Resource<'_>)> {
         }
     }
     needed
+}
+
+fn because_of_check(Refused(status, why): Refused) -> Refused {
+    let why = format!(
+        "this file counts rows of a compacted topic, and must check there that none changes, so {why}; if each record is \
+         an event, write \"read: events\" in the stages that count them"
+    );
+    Refused(status, why)
 }
 
 fn because_of_inheritance(Refused(status, why): Refused) -> Refused {

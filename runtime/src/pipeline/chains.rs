@@ -13,9 +13,10 @@ pub(super) fn find_chains(stages: &mut [StageSpec]) {
 fn stage_before<'a>(stage: &StageSpec, stages: &'a [StageSpec]) -> Option<&'a StageSpec> {
     let [input] = stage.from.as_slice() else { return None };
     let mut plugins = stage.plugins.iter().chain(stage.canary.as_ref().map(|canary| &canary.plugin));
-    // A service must not get records that may be aborted. The check of copied rows reads the topic itself.
+    // A service must not get records that may be aborted. The checks of copied and inserted rows read topics.
     let needs_committed_input = stage.has_state()
         || stage.keys.copied_rows.is_some()
+        || stage.keys.checked_upstream != 0
         || plugins.any(|plugin| !plugin.grants.http.is_empty());
     if needs_committed_input || !shares_commits(stage) {
         return None;

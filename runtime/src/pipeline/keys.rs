@@ -22,6 +22,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     let mut keys = KeyUse { is_always_hashed: stage.reading.is_regrouped, is_compacted, ..KeyUse::default() };
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
     keys.only_inserts = stage.reading.only_inserts;
+    keys.checked_upstream = stage.reading.checked_upstream;
     keys.guards_old_totals = stage.checks_inserts() && feeds_old_totals(spec, stage, &mut BTreeSet::new());
     keys.is_planned = spec.plan.is_some();
     keys.fuses = keys.is_planned && spec.optimize.fuse;
@@ -68,10 +69,11 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys
 }
 
-/// A stage that fills a table has none, because lookups would miss the rows that wait for their commit.
+/// A stage that fills a table has none, because lookups would miss the rows that wait for their commit. Nor has a check
+/// stage, for whose commits other stages wait.
 fn commit_interval(spec: &PipelineSpec, stage: &StageDefinition) -> Duration {
     let interval = spec.optimize.commit_interval;
-    if interval.is_zero() || stage.runner.is_some() || fills_table(spec, stage) {
+    if interval.is_zero() || stage.runner.is_some() || stage.is_check() || fills_table(spec, stage) {
         Duration::ZERO
     } else {
         interval

@@ -57,7 +57,9 @@ pub struct Lockstep {
 
 struct Stage {
     shared: Arc<StageShared>,
-    /// None after it has failed.
+    /// The names of the check stages for which it waits.
+    checks: Vec<String>,
+    /// None after it has failed, or one of those.
     running: Option<SteppedStage>,
 }
 
@@ -102,11 +104,14 @@ impl Lockstep {
             let bound = inlines.iter().map(|running| running.inline.clone()).collect();
             let topics = Topics::create(cluster, clock.clone(), &pipeline.topics, &pipeline.stages, bound);
             let mut stages = Vec::new();
-            for spec in in_flow_order(&pipeline.stages, &topics) {
-                let shared = runtime.share(alone(spec));
+            for stage in in_flow_order(&pipeline.stages, &topics) {
+                let defined = spec.stages.iter().filter(|defined| defined.name == stage.name);
+                let checks = defined.flat_map(|defined| spec.checks_before(defined));
+                let checks = checks.map(|check| check.name.clone()).collect();
+                let shared = runtime.share(alone(stage));
                 let started = SteppedStage::start(Arc::clone(&shared), &runtime.factory, is_bulk).await;
                 let running = started.map_err(|failure| shared.set_state(StageState::Failed(*failure))).ok();
-                stages.push(Stage { shared, running });
+                stages.push(Stage { shared, checks, running });
             }
             Ok(Self { runtime, clock, flows, topics, stages, inlines, flushes: 0 })
         })
@@ -157,8 +162,21 @@ impl Lockstep {
 
     /// Returns true if timers may still be due.
     async fn run_stage(&mut self, at: usize) -> bool {
+        for check in 0..self.stages.len() {
+            if self.stages[at].checks.contains(&self.stages[check].shared.spec.name) {
+                self.run_alone(check).await;
+                if self.stages[check].running.is_none() {
+                    self.stages[at].running = None;
+                }
+            }
+        }
+        self.run_alone(at).await
+    }
+
+    /// Does the same without the stage's checks.
+    async fn run_alone(&mut self, at: usize) -> bool {
         let Self { stages, topics, flows, clock, .. } = self;
-        let Stage { shared, running } = &mut stages[at];
+        let Stage { shared, running, .. } = &mut stages[at];
         let Some(stage) = running else { return false };
         topics.update_views().await;
         let write = async |outputs| topics.commit(outputs).await;

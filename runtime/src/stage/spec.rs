@@ -16,7 +16,7 @@ use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
 use crate::partitioner::{Partitioner, fnv1a};
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
-use crate::state::{CopiedRows, InsertCheck, KeyCheck, KeysFrom, StageTable, StateBackend};
+use crate::state::{CopiedRows, InsertCheck, KeyCheck, KeysFrom, Protects, StageTable, StateBackend};
 use crate::time::StageTime;
 
 /// The policy for records that a plugin rejects.
@@ -136,6 +136,8 @@ pub struct KeyUse {
     pub only_inserts: u64,
     /// True if that check protects totals that were begun without it.
     pub guards_old_totals: bool,
+    /// A bit for each input whose rows a check stage must pass first.
+    pub checked_upstream: u64,
     /// Set if it may commit in the transactions of the stage before it: the id of the chain's first stage.
     pub follows: Option<u32>,
     /// False for a stage that release 0.3 has applied.
@@ -304,7 +306,12 @@ impl StageSpec {
     pub(super) fn insert_checks(&self, backend: &StateBackend, clock: &SharedClock) -> Vec<InsertCheck> {
         let inputs = self.from.iter().enumerate().filter(|(at, _)| has_bit(self.keys.only_inserts, *at));
         let inputs = inputs.map(|(_, topic)| Changelog { topic: Arc::clone(topic), ..self.changelog() });
-        inputs.map(|input| InsertCheck::new(backend, clock, input, self.keys.guards_old_totals)).collect()
+        let protects = match self.keys.guards_old_totals {
+            true => Protects::OldTotals,
+            false if self.to.is_empty() => Protects::OtherStages,
+            false => Protects::Outputs,
+        };
+        inputs.map(|input| InsertCheck::new(backend, clock, input, protects)).collect()
     }
 
     fn principal(&self, plugin: Option<&StagePlugin>) -> String {

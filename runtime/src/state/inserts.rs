@@ -31,7 +31,18 @@ pub(crate) struct InsertCheck {
     logs: Arc<dyn Changelogs>,
     /// A key in two partitions would look new in both.
     places: KeyCheck,
-    guards_old_totals: bool,
+    protects: Protects,
+}
+
+/// The results that a change would make wrong.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protects {
+    /// Those that are made of the stage's own outputs.
+    Outputs,
+    /// The same, if they are totals that were begun without the check.
+    OldTotals,
+    /// Those of the stages that wait for this one, which is not in the file.
+    OtherStages,
 }
 
 /// A record with a key.
@@ -59,13 +70,13 @@ impl InsertCheck {
         backend: &StateBackend,
         clock: &SharedClock,
         input: Changelog,
-        guards_old_totals: bool,
+        protects: Protects,
     ) -> Self {
         let topics = vec![Arc::clone(&input.topic)];
         let mut places =
             KeyCheck::new(backend.clone(), Arc::clone(clock), topics, &[], KeysFrom::Producers, true);
         places.is_before_shuffle = true;
-        Self { input, logs: Arc::clone(&backend.changelogs), places, guards_old_totals }
+        Self { input, logs: Arc::clone(&backend.changelogs), places, protects }
     }
 
     pub(crate) fn topic(&self) -> &Arc<str> {
@@ -135,10 +146,9 @@ impl InsertCheck {
         }
         // Compaction removes a record only for a later one with its key. If the stage has passed all records, then it has
         // passed that one, and the search finds the key there. But totals that have counted both stay wrong for ever.
-        if search.has_gap
-            && (self.guards_old_totals || self.logs.bounds(&input).await?.stable_offset > search.end)
-        {
-            let reset = if self.guards_old_totals { String::new() } else { format!("{}; or ", self.reset()) };
+        let has_old_totals = self.protects == Protects::OldTotals;
+        if search.has_gap && (has_old_totals || self.logs.bounds(&input).await?.stable_offset > search.end) {
+            let reset = if has_old_totals { String::new() } else { format!("{}; or ", self.reset()) };
             return Err(StateError::Fatal(format!(
                 "compaction has removed rows of {} that this stage may have counted, so it can't tell their updates from \
                  new rows: {reset}{}",
@@ -206,13 +216,16 @@ impl InsertCheck {
 
     fn remedy(&self) -> String {
         let as_events = "write \"read: events\" in the stage, to count each record";
-        if !self.guards_old_totals {
-            return as_events.to_owned();
+        match self.protects {
+            Protects::Outputs => as_events.to_owned(),
+            Protects::OldTotals => format!(
+                "write \"read: table\" in the stage of the totals, apply the file, {}; or {as_events}",
+                self.reset()
+            ),
+            Protects::OtherStages => {
+                "write \"read: events\" in the stages that count these rows, to count each record".to_owned()
+            }
         }
-        format!(
-            "write \"read: table\" in the stage of the totals, apply the file, {}; or {as_events}",
-            self.reset()
-        )
     }
 
     fn reset(&self) -> String {

@@ -122,6 +122,18 @@ pub trait Flows: Send + Sync + 'static {
         Box::pin(async {})
     }
 
+    /// Ends when the check stages before a stage have passed all records that exist now. If that takes long, `report` gets
+    /// the reason from time to time.
+    fn until_checked<'a>(
+        &'a self,
+        _pipeline: &'a str,
+        _stage: &'a str,
+        _inputs: &'a [Arc<str>],
+        _report: &'a (dyn Fn(String) + Sync),
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+
     /// Ends when a flush is requested after this call.
     fn next_flush(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())

@@ -120,6 +120,9 @@ impl Ending {
         let state = stage.map(|stage| &stage.state);
         let is_done = |other: usize| self.phases[other] == Phase::Done;
         let has_ended = matches!(state, Some(StageState::Failed | StageState::Finished));
+        let mut checks = parts.checks_before(part).filter_map(|check| parts.0[check].status(look.status));
+        let is_held_back = checks.any(|check| check.state == StageState::Failed);
+        let is_checked = |check: usize| matches!(self.phases[check], Phase::Done | Phase::Endless);
         Ok(match (&self.phases[at], part.kind) {
             (Phase::Done | Phase::Endless, _) => None,
             (Phase::Held, _) | (_, Kind::Stdin | Kind::Source) if self.has_failed => Some(Phase::Done),
@@ -142,8 +145,9 @@ impl Ending {
                 Some(Phase::Done)
             }
             (_, Kind::Sink) if has_ended => Some(Phase::Done),
-            _ if has_ended && self.has_failed => Some(Phase::Done),
+            _ if (has_ended || is_held_back) && self.has_failed => Some(Phase::Done),
             (Phase::Open, _) if !parts.writers(&part.from).all(is_done) => None,
+            (Phase::Open, _) if !parts.checks_before(part).all(is_checked) => None,
             (Phase::Open, Kind::Ingest | Kind::View) => Some(Phase::Done),
             (Phase::Open, _) => Some(Phase::Draining(kafka.ends(&part.from)?)),
             (Phase::Draining(ends), _) if kafka.unread(&part.group, ends, stage)? > 0 => None,

@@ -34,6 +34,8 @@ pub(super) struct Part {
     pub(super) group: String,
     pub(super) from: Vec<String>,
     pub(super) tables: Vec<String>,
+    /// The names of the check stages for which it waits.
+    checks: Vec<String>,
     pub(super) to: Vec<String>,
     pub(super) dead_letter: Option<String>,
     /// True for a source that is known to end.
@@ -60,6 +62,7 @@ impl Part {
             group: part.group.clone(),
             from: names(&part.from),
             tables: part.tables.iter().map(|table| table.topic.clone()).collect(),
+            checks: spec.checks_before(part).iter().map(|check| check.name.clone()).collect(),
             to,
             dead_letter: match &part.on_error {
                 OnErrorSpec::DeadLetter { topic, .. } => Some(topic.clone()),
@@ -81,6 +84,7 @@ impl Part {
             group: part.group.clone(),
             from,
             tables: Vec::new(),
+            checks: Vec::new(),
             to,
             dead_letter: None,
             is_finite: false,
@@ -142,6 +146,11 @@ impl Parts {
 
     pub(super) fn writers<'a>(&'a self, topics: &'a [String]) -> impl Iterator<Item = usize> {
         (0..self.0.len()).filter(|at| topics.iter().any(|topic| self.0[*at].writes(topic)))
+    }
+
+    pub(super) fn checks_before<'a>(&'a self, part: &'a Part) -> impl Iterator<Item = usize> {
+        let is_awaited = |check: &Part| check.pipeline == part.pipeline && part.checks.contains(&check.name);
+        (0..self.0.len()).filter(move |at| is_awaited(&self.0[*at]))
     }
 
     pub(super) fn readers<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a Part> {

@@ -107,7 +107,8 @@ impl Checker {
 }
 
 fn check_inserts(spec: &PipelineSpec, level: i32, remedy: &str) -> Result<(), Vec<Problem>> {
-    let stage = spec.stages.iter().find(|stage| stage.checks_inserts());
+    let stage =
+        spec.stages.iter().find(|stage| stage.checks_inserts() || stage.reading.checked_upstream != 0);
     let Some(stage) = stage.filter(|_| level < INSERTS_LEVEL) else { return Ok(()) };
     let message = format!(
         "stage {:?} needs cluster level {INSERTS_LEVEL} to read a compacted topic, and the cluster has level {level}",

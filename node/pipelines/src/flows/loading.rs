@@ -11,8 +11,8 @@ use millstream_runtime::time::{Flow, Flows as _};
 use super::NodeFlows;
 use crate::stored::caught_up::{CAUGHT_UP, OF_TABLES, filled_topics, options_of};
 
-const WAIT_MIN: Duration = Duration::from_millis(20);
-const WAIT_MAX: Duration = Duration::from_secs(1);
+pub(super) const WAIT_MIN: Duration = Duration::from_millis(20);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The thing that a stage in between still has to do.
 enum Goal {
@@ -133,7 +133,7 @@ impl NodeFlows {
     }
 }
 
-fn planned_part<'a>(
+pub(super) fn planned_part<'a>(
     pipelines: &'a [PipelineSpec],
     pipeline: &str,
     name: &str,

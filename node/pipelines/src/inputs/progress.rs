@@ -76,6 +76,9 @@ pub(super) struct Progress {
     has_table: bool,
     /// The id of the changelog with the rows of that table. It outlives its pipeline, so this entry must, too.
     pub(super) state_id: Option<Uuid>,
+    /// The ends of the topic at the last acknowledgement, if the group [needs all versions](Input::needs_versions).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    gaps_accepted_before: Vec<i64>,
     pub(super) loss: Loss,
 }
 
@@ -286,7 +289,11 @@ impl Progress {
                 let has_expired =
                     |offset| self.tombstones_expire_ms(partition, offset).is_some_and(|at| at <= now_ms);
                 // The last gap can expire first, because the time to load covers only older offsets.
-                if is_new && (has_expired(unread.start) || has_expired(unread.end - 1)) {
+                let may_lack_tombstones = has_expired(unread.start) || has_expired(unread.end - 1);
+                // Compaction may remove the old version of a row at once.
+                let may_lack_versions = input.needs_versions
+                    && unread.end > self.gaps_accepted_before.get(partition).copied().unwrap_or(0);
+                if is_new && (may_lack_tombstones || may_lack_versions) {
                     self.loss.add(partition, unread, Cause::Compaction, true);
                 }
             }
@@ -297,6 +304,9 @@ impl Progress {
     pub(super) fn acknowledge(&mut self, now_ms: i64, bounds: &[Bounds], input: &Input) {
         if self.loss.stops_stage() {
             self.begin(now_ms, bounds, input);
+            if input.needs_versions {
+                self.gaps_accepted_before.clone_from(&self.next.offsets);
+            }
         }
         self.loss = Loss { counted_until: std::mem::take(&mut self.loss.counted_until), ..Loss::default() };
     }

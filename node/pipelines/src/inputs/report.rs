@@ -43,7 +43,7 @@ impl Inputs {
                     if snapshot.owner(&progress.topic, 0).or(stand_in) == Some(own_id) {
                         // A deleted table may have had no unread record. Alerts and commands must still see its loss.
                         report.records_lost += progress.loss.records.unsigned_abs().max(1);
-                        let what = format!("{pipeline}/{name}: {}", describe_loss(&progress));
+                        let what = format!("{pipeline}/{name}: {}", describe_loss(stage, &progress));
                         report.problems.push(Problem { what, remedy: remedy(pipeline, stage, &progress) });
                     }
                 }
@@ -82,10 +82,10 @@ fn configured_topic(stage: &StageDefinition) -> &'static str {
 }
 
 pub(super) fn loss_warning(pipeline: &str, stage: &StageDefinition, progress: &Progress) -> String {
-    format!("{}; {}", describe_loss(progress), remedy(pipeline, stage, progress))
+    format!("{}; {}", describe_loss(stage, progress), remedy(pipeline, stage, progress))
 }
 
-fn describe_loss(Progress { topic, loss, .. }: &Progress) -> String {
+fn describe_loss(stage: &StageDefinition, Progress { topic, loss, .. }: &Progress) -> String {
     let (partition, offsets) = loss.last.clone().unwrap_or_default();
     let place = format!("offsets {} to {} of partition {partition}", offsets.start, offsets.end - 1);
     let event = match loss.cause {
@@ -94,6 +94,11 @@ fn describe_loss(Progress { topic, loss, .. }: &Progress) -> String {
             "topic {topic} was deleted with unread records, last at {place}, about {} in all",
             loss.records
         ),
+        Cause::Compaction if stage.is_check() => {
+            format!(
+                "compaction may have removed records of topic {topic} before they were checked, at {place}"
+            )
+        }
         Cause::Compaction => {
             format!("tombstones of topic {topic} may have expired before they were read, at {place}")
         }
@@ -102,12 +107,22 @@ fn describe_loss(Progress { topic, loss, .. }: &Progress) -> String {
             loss.records
         ),
     };
-    let effect = if loss.may_lack_deletes { "would keep deleted rows" } else { "lack them" };
+    let effect = match loss.may_lack_deletes {
+        _ if stage.is_check() => "could count a row that has changed",
+        true => "would keep deleted rows",
+        false => "lack them",
+    };
     format!("{event}, so the results {effect}")
 }
 
 fn remedy(pipeline: &str, stage: &StageDefinition, progress: &Progress) -> String {
     let accept = format!("`millstream pipeline acknowledge {pipeline}/{}`", stage.name_in_file());
+    if stage.is_check() {
+        return format!(
+            "if no row has changed, run {accept}; to count each record, write \"read: events\" in the stages that count \
+             these rows"
+        );
+    }
     if !progress.loss.may_lack_deletes {
         let remedy = format!("produce them again if you can, and run {accept}");
         return match progress.loss.cause {

@@ -72,6 +72,8 @@ impl Comparison<'_> {
         }
         if let Some(piece) = &part.piece {
             notes = vec![format!("it {}", piece.get().does)];
+        } else if part.is_check() {
+            notes.push("it stops at an update or a delete, which other stages could not follow".to_owned());
         } else if part.name != part.name_in_file() {
             notes.push(format!("it shuffles the records of {}", part.name_in_file()));
         }

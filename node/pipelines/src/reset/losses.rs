@@ -25,7 +25,7 @@ pub(super) async fn plan_repair(
         let stage = &reset.stage;
         let unread = inputs.unread_deletes(stage).await;
         let unread = unread.map_err(|error| ResetError::of(stage, error.to_port_error()))?;
-        let deletes_old_results = stage.reading.is_regrouped || stage.piece.is_some();
+        let deletes_old_results = stage.reading.is_regrouped || stage.piece.is_some() || stage.is_check();
         if unread == UnreadDeletes::MayHaveExpired && !deletes_old_results {
             let remedy = match stage.runner {
                 Some(_) => "empty the tables that it writes first",

@@ -62,6 +62,9 @@ pub struct Plan {
 /// Those of each part's plugins.
 type Descriptions = BTreeMap<String, Vec<Description>>;
 
+/// By topic, the last topics upstream in which keys still identify its rows.
+type Origins = BTreeMap<String, BTreeSet<String>>;
+
 /// All that the planner knows beside the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -69,6 +72,9 @@ struct Facts {
     descriptions: Descriptions,
     /// The outputs of other pipelines' parts, by topic.
     foreign: BTreeMap<String, Vec<Edge>>,
+    /// Those of the outputs in `foreign`, unless their rows are known to change.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    origins: Origins,
     /// The kinds that this file or that of a writer declares, by topic.
     kinds: BTreeMap<String, Kind>,
     compacted: BTreeSet<String>,
@@ -97,6 +103,9 @@ struct PartPlan {
     /// The inputs in which it stops at an update or a delete. They need cluster level 5.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     only_inserts: BTreeSet<String>,
+    /// The inputs that it reads only as far as check stages have read their origins. They need cluster level 5.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    origins: Origins,
     writes: Edge,
     /// Only in earlier plans, and without effect.
     #[serde(default, skip_serializing)]
@@ -133,6 +142,8 @@ pub struct Reading {
     pub is_regrouped: bool,
     /// A bit for each input whose rows it takes as events, so that it stops at an update or a delete.
     pub only_inserts: u64,
+    /// A bit for each input whose rows it takes as events, because a check stage stops at their changes.
+    pub checked_upstream: u64,
 }
 
 impl StageDefinition {
@@ -167,7 +178,8 @@ impl StageDefinition {
     pub fn needs_deletes(&self, is_input_compacted: bool) -> bool {
         let copies_rows = self.runner.is_some()
             && self.descriptions().any(|sink| matches!(sink.takes, Takes::Rows | Takes::MarkedRows));
-        self.reading.stated != Some(Kind::Events) && (is_input_compacted || self.reads_rows() || copies_rows)
+        self.reading.stated != Some(Kind::Events)
+            && (is_input_compacted || self.reads_rows() || copies_rows || self.is_check())
     }
 
     /// Names the things with which the state of a planned stage grows.
@@ -256,6 +268,16 @@ impl Plan {
         bits(stage.from.iter().map(|(topic, _)| part.only_inserts.contains(topic)))
     }
 
+    /// Does the same for [`Reading::checked_upstream`].
+    pub(crate) fn checked_upstream(&self, stage: &StageDefinition) -> u64 {
+        bits(stage.from.iter().map(|(topic, _)| self.origins(&stage.name, topic).is_some()))
+    }
+
+    /// Returns the topics that check stages read for an input of a part. `None` if the input needs no such check.
+    pub(crate) fn origins(&self, part: &str, input: &str) -> Option<&BTreeSet<String>> {
+        self.parts.get(part)?.origins.get(input)
+    }
+
     /// True if a stage continues totals in which release 0.3 has counted rows as events.
     pub fn has_old_totals(&self, part: &str) -> bool {
         self.facts.old_totals.contains(part)
@@ -311,6 +333,7 @@ impl Plan {
             let mut steps = part.deletes.iter().zip(plugins);
             part.is_regrouped
                 || !part.only_inserts.is_empty()
+                || !part.origins.is_empty()
                 || steps.any(|(deletes, plugin)| *deletes != Deletes::Ignored && !plugin.keeps_records)
         })
     }

@@ -4,6 +4,7 @@
 mod builtin;
 mod calls;
 mod chain;
+mod check_stages;
 mod inlines;
 mod names;
 mod optimize;
@@ -320,6 +321,9 @@ fn pipeline(
     }
     builtin::declare(&mut plugins, &mut stages, problems);
     runners::commit_dead_letters_once(&mut stages);
+    if let Planning::Planned(plan) = planning {
+        check_stages::add_check_stages(&pipeline, plan, &mut stages);
+    }
     check_unique(&stages, problems);
     let stdio = stdio::take(&mut plugins, &mut stages, problems);
     let optimize = Optimize::read(fields.take("optimize"), problems);

@@ -15,8 +15,8 @@ use crate::state::StageStates;
 /// The interval at which a stage that waits for its tables updates its status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Polls the port. Returns records only if the state has the partitions of the input, and when the tables have everything
-/// that was committed before them.
+/// Polls the port. Returns records only if the state has the partitions of the input, and when the tables and the check
+/// stages have everything that was committed before them.
 pub(super) async fn checked_poll(
     shared: &StageShared,
     port: &AnyPort,
@@ -29,6 +29,9 @@ pub(super) async fn checked_poll(
     {
         return Err(PortError::Fatal(reason));
     }
+    if !polled.fetched.is_empty() && shared.spec.keys.checked_upstream != 0 {
+        until_checked(shared).await;
+    }
     let Some(states) = &shared.states else { return Ok(polled) };
     check_input(&shared.spec, states)?;
     if !polled.fetched.is_empty() && !shared.spec.tables.is_empty() {
@@ -40,6 +43,20 @@ pub(super) async fn checked_poll(
         with_table_waits(shared, states, states.update_tables(&partitions)).await?;
     }
     Ok(polled)
+}
+
+/// Waits until the check stages have passed the rows that the fetched records were made of.
+async fn until_checked(shared: &StageShared) {
+    let Some(time) = &shared.event_time else { return };
+    let is_waiting = AtomicBool::new(false);
+    let report = |reason| {
+        is_waiting.store(true, Ordering::Relaxed);
+        shared.set_state(StageState::Waiting { reason });
+    };
+    time.flows.until_checked(&shared.spec.pipeline, &shared.spec.name, &shared.spec.from, &report).await;
+    if is_waiting.load(Ordering::Relaxed) {
+        shared.set_state(StageState::Running);
+    }
 }
 
 /// Returns an error if an input has more partitions than the state.

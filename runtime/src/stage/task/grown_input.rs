@@ -23,7 +23,7 @@ pub struct GrownInput {
 
 impl GrownInput {
     pub const REMEDY_FOR_INSERTS: &str = "the update of a moved row would look like a new row: if each record is an event, \
-                                          write \"read: events\" in the stage";
+                                          write \"read: events\" in the stage that counts them";
 
     /// True if the stage has `by`. The topic of `by` has all records of a key in one partition.
     pub fn is_repartitioned(&self) -> bool {

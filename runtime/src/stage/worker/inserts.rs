@@ -5,7 +5,9 @@ use std::sync::Arc;
 use millstream_port::StateError;
 
 use super::processor::{BatchProcessor, Halt};
+use super::unit::BatchCounts;
 use crate::batch::InputBatch;
+use crate::stage::has_bit;
 use crate::stage::narrowing::reader::picked;
 use crate::stage::status::StageFailure;
 use crate::state::StateChanges;
@@ -19,7 +21,9 @@ impl BatchProcessor {
     ) -> Result<InputBatch, Halt> {
         let shared = Arc::clone(&self.shared);
         let Some(check) = shared.insert_checks.iter().find(|check| *check.topic() == input.topic) else {
-            return Ok(input);
+            let at = shared.spec.from.iter().position(|topic| *topic == input.topic);
+            let is_checked = at.is_some_and(|at| has_bit(shared.spec.keys.checked_upstream, at));
+            return Ok(if is_checked { without_tombstones(input) } else { input });
         };
         let Some(state) = self.state_of(input.partition) else {
             return Err(Halt::NoRoom(format!("the state of partition {} is not open", input.partition)));
@@ -29,10 +33,12 @@ impl BatchProcessor {
         self.unit.change_state(keys);
         // If a plugin waits, the keys are committed first. An offset lets the group refuse that from a former owner.
         self.move_to(&self.reading.clone(), position);
-        // The remaining tombstones delete rows that the stage has never had, such as those that a filter has dropped.
-        let is_row = |index: &u32| input.fields(&input.records[*index as usize]).fields().1.is_some();
-        let rows: Vec<u32> = (0..input.count()).filter(is_row).collect();
-        Ok(if rows.len() == input.len() { input } else { picked(&input, &rows) })
+        if shared.spec.to.is_empty() {
+            // A check stage passes nothing on.
+            self.unit.end_batch(BatchCounts::of(&input, input.section.len()));
+            return Ok(picked(&input, &[]));
+        }
+        Ok(without_tombstones(input))
     }
 
     /// Returns false if the partition was revoked before its state had all keys. Then none of its records may be mapped.
@@ -62,6 +68,13 @@ impl BatchProcessor {
         self.wait_for_state_room(partition).await?;
         Ok(self.chains.of_mut(partition).changes.take().expect("the wait keeps the changes"))
     }
+}
+
+/// Behind a check, tombstones only delete rows that the stage has never had, such as those that a filter has dropped.
+fn without_tombstones(input: InputBatch) -> InputBatch {
+    let is_row = |index: &u32| input.fields(&input.records[*index as usize]).fields().1.is_some();
+    let rows: Vec<u32> = (0..input.count()).filter(is_row).collect();
+    if rows.len() == input.len() { input } else { picked(&input, &rows) }
 }
 
 fn halt(error: StateError) -> Halt {

@@ -13,6 +13,7 @@ fn input(retention: Retention) -> Input {
         source_id: Uuid::nil(),
         retention,
         needs_deletes,
+        needs_versions: false,
         ignores_deletes: false,
         is_table: needs_deletes,
         state_id: None,

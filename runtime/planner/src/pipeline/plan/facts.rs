@@ -8,14 +8,14 @@ use super::super::order::numbering_of;
 use super::super::problem::{Place, Problem, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::topics::TopicCatalogue;
-use super::edge::{Edge, may_drop};
+use super::edge::Edge;
 use super::lost_order::check_lost_order;
 use super::optional_state::remove_impossible_state;
 use super::outdated::{missing_deletes, outdated_stages};
-use super::planner::{continued_totals, decide, kinds, writes};
+use super::planner::{continued_totals, decide, foreign_origins, kinds, outputs_in, writes};
 use super::queries::{check_compacted_results, plan_queries};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
-use super::{Facts, Plan, VERSION};
+use super::{Facts, PartPlan, Plan, VERSION};
 use crate::stage::Deletes;
 
 pub(super) const POLICY: &str = "cleanup.policy";
@@ -76,6 +76,7 @@ pub fn make_plan(
         problems.warning(part.place, message, Some(remedy));
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
+    forget_unchecked_origins(&mut facts, &parts);
     let plan = Plan {
         version: VERSION,
         kinds: kinds(spec, &facts, &parts),
@@ -89,6 +90,12 @@ pub fn make_plan(
     check_other_readers(spec, &plan, cluster, &mut problems);
     check_lost_order(spec, &plan, cluster, &mut problems);
     (plan, problems.into_sorted())
+}
+
+/// They may be topics that the pipeline's team may not see, and nodes below level 5 can't read a plan that has any.
+fn forget_unchecked_origins(facts: &mut Facts, parts: &BTreeMap<String, PartPlan>) {
+    let checked = || parts.values().flat_map(|part| part.origins.values());
+    facts.origins.retain(|_, origins| checked().any(|checked| origins.is_subset(checked)));
 }
 
 impl PipelineSpec {
@@ -125,6 +132,9 @@ pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &
         };
         let mut declaring = [spec].into_iter().chain(all.iter().filter(is_writer));
         facts.kinds.extend(declaring.find_map(|of| of.kinds.get(topic)).map(|kind| (topic.clone(), *kind)));
+        if edges.iter().any(|edge| edge.has_changes() && !edge.is_marked) {
+            facts.origins.extend(foreign_origins(&spec.name, topic, all).map(|found| (topic.clone(), found)));
+        }
         if !edges.is_empty() {
             facts.foreign.insert(topic.clone(), edges);
         }
@@ -161,32 +171,6 @@ fn adds_events(stage: &StageDefinition) -> bool {
         && stage.sql.is_none()
         && !stage.reading.is_regrouped
         && takes.any(|of| matches!(of, Takes::Events | Takes::Rows))
-}
-
-/// Returns what the parts of an applied pipeline write to a topic.
-pub(super) fn outputs_in(other: &PipelineSpec, topic: &str) -> Vec<Edge> {
-    let unplanned = |edge: Edge, plugin: &Description| match edge.has_changes() && may_drop(plugin) {
-        true => Edge { dropped_by: Some(String::new()), ..edge.broken("") },
-        false => edge.after(plugin, ""),
-    };
-    let output =
-        |part: &StageDefinition| match other.plan.as_ref().and_then(|plan| plan.parts.get(&part.name)) {
-            Some(planned) => planned.writes.clone(),
-            None => lineage(other, part)
-                .into_iter()
-                .rev()
-                .flat_map(StageDefinition::descriptions)
-                .fold(Edge::default(), unplanned),
-        };
-    other.stages.iter().filter(|part| writes(part, topic)).map(|part| output(part).foreign(topic)).collect()
-}
-
-/// Returns a part, a writer of its input, a writer of that one's, and so on.
-pub(super) fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> Vec<&'a StageDefinition> {
-    let writer = |of: &&'a StageDefinition| {
-        spec.stages.iter().find(|before| of.from.iter().any(|(topic, _)| writes(before, topic)))
-    };
-    std::iter::successors(Some(part), writer).take(spec.stages.len()).collect()
 }
 
 /// Refuses another input for a stage that keeps the rows of a table.
@@ -286,6 +270,7 @@ pub fn check_description(
                 new.deletes != old.deletes
                     || new.is_regrouped != old.is_regrouped
                     || new.only_inserts != old.only_inserts
+                    || new.origins != old.origins
             })
         {
             return refusal("treats tables in another way than the one that was applied", APPLY);

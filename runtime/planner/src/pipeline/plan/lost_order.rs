@@ -7,7 +7,8 @@ use millstream_description::{Description, Waits};
 use super::super::order::{is_gathered_later, numbering_of, passes_records, readers, spreads_results};
 use super::super::problem::Problems;
 use super::super::spec::{PipelineSpec, Repartition::Writer, StageDefinition};
-use super::facts::{Cluster, lineage};
+use super::facts::Cluster;
+use super::planner::lineage;
 use super::{Plan, writes};
 use crate::stage::Numbers;
 

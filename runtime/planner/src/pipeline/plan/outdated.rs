@@ -1,7 +1,7 @@
 //! Finds the applied stages whose plans don't fit their inputs: release 0.3 has applied them, or an input has changed its
 //! kind since.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_base::gather::Gather as _;
@@ -44,6 +44,8 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
             };
             // A topic keeps its records, and so its kind, when its writer is deleted.
             let mut plan = Plan::clone(applied);
+            plan.facts.origins.retain(|topic, _| !facts.foreign.contains_key(topic));
+            plan.facts.origins.extend(facts.origins);
             plan.facts.foreign.extend(facts.foreign);
             plan.facts.kinds.extend(facts.kinds);
             plan.facts.compacted.extend(facts.compacted);
@@ -81,8 +83,13 @@ fn compare(
             .from
             .iter()
             .any(|(topic, _)| new.only_inserts.contains(topic) && !part.takes_only_inserts(topic));
+        let lacks_origin = |(input, origins): (&String, &BTreeSet<String>)| {
+            let checked = spec.plan.as_ref().and_then(|plan| plan.origins(part.name_in_file(), input));
+            checked.is_none_or(|checked| !origins.is_subset(checked))
+        };
         let misreads = new.is_regrouped != part.reading.is_regrouped
             || lacks_check
+            || new.origins.iter().any(lacks_origin)
             || part.plugins.iter().any(is_refused);
         let fault = match (misreads, part.reading.is_regrouped) {
             _ if part.piece.is_some() && part.from.iter().any(|(_, place)| has_error(*place)) => {

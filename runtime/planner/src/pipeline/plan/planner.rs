@@ -2,6 +2,7 @@
 //! of the file and the facts.
 
 mod inserts;
+mod origins;
 mod sql;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,12 +12,13 @@ use millstream_description::{Description, Groups, Keys, Kind, Takes};
 
 pub(super) use self::inserts::continued_totals;
 use self::inserts::{Checks, find_checks};
+pub(super) use self::origins::foreign_origins;
 pub(super) use self::sql::query_input;
 use super::super::problem::Problems;
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition, builtin_of};
 use super::edge::{Edge, maps_rows, may_drop};
 use super::optional_state::lacking_field;
-use super::{Facts, PartPlan};
+use super::{Facts, Origins, PartPlan};
 use crate::stage::Deletes;
 use crate::stage::Position;
 
@@ -80,6 +82,32 @@ pub(super) fn reads(part: &StageDefinition, topic: &str) -> bool {
     part.position != Position::Ingest && part.from.iter().any(|(from, _)| from == topic)
 }
 
+/// Returns what the parts of an applied pipeline write to a topic.
+pub(super) fn outputs_in(other: &PipelineSpec, topic: &str) -> Vec<Edge> {
+    let unplanned = |edge: Edge, plugin: &Description| match edge.has_changes() && may_drop(plugin) {
+        true => Edge { dropped_by: Some(String::new()), ..edge.broken("") },
+        false => edge.after(plugin, ""),
+    };
+    let output =
+        |part: &StageDefinition| match other.plan.as_ref().and_then(|plan| plan.parts.get(&part.name)) {
+            Some(planned) => planned.writes.clone(),
+            None => lineage(other, part)
+                .into_iter()
+                .rev()
+                .flat_map(StageDefinition::descriptions)
+                .fold(Edge::default(), unplanned),
+        };
+    other.stages.iter().filter(|part| writes(part, topic)).map(|part| output(part).foreign(topic)).collect()
+}
+
+/// Returns a part, a writer of its input, a writer of that one's, and so on.
+pub(super) fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> Vec<&'a StageDefinition> {
+    let writer = |of: &&'a StageDefinition| {
+        spec.stages.iter().find(|before| of.from.iter().any(|(topic, _)| writes(before, topic)))
+    };
+    std::iter::successors(Some(part), writer).take(spec.stages.len()).collect()
+}
+
 /// True if a plugin takes each change as an event, although its stage does not ask for that.
 fn makes_events_of_changes(part: &StageDefinition, plugin: &Description, edge: &Edge) -> bool {
     plugin.takes == Takes::Any
@@ -98,7 +126,7 @@ impl<'a> Planner<'a> {
             spec,
             facts,
             parts: BTreeMap::new(),
-            checks: Checks::new(),
+            checks: Checks::default(),
             lacks_events: BTreeSet::new(),
             problems,
         }
@@ -230,7 +258,11 @@ impl<'a> Planner<'a> {
             self.problems.error(part.place, message, Some("put them into two stages".to_owned()));
         }
         let mut edge = self.input_of(part);
-        let mut plan = PartPlan { only_inserts: self.report_checks(part), ..PartPlan::default() };
+        let mut plan = PartPlan {
+            only_inserts: self.report_checks(part),
+            origins: self.report_origins(part),
+            ..PartPlan::default()
+        };
         for (at, (used, plugin)) in part.plugins.iter().zip(self.plugins_of(part)).enumerate() {
             let who = format!("plugin {:?} of {}", used.name, self.label(part));
             let mut deletes = Deletes::Ignored;

@@ -12,9 +12,9 @@ use super::super::problem::{Problems, did_you_mean};
 use super::super::spec::{PipelineSpec, SqlStage, StageDefinition};
 use super::Facts;
 use super::edge::Edge;
-use super::facts::{POLICY, TopicConfig, is_compacted, outputs_in};
+use super::facts::{POLICY, TopicConfig, is_compacted};
 use super::lags::lags_of;
-use super::planner::{query_input, writes};
+use super::planner::{outputs_in, query_input, writes};
 
 /// A query, and the facts about its inputs for which it was planned.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -45,6 +45,7 @@ fn check(parts: &str, expected: &str) {
         );
         found.extend(part.is_regrouped.then(|| format!("{name} regroups")));
         found.extend(part.only_inserts.iter().map(|topic| format!("{name} checks {topic}")));
+        found.extend(part.origins.values().flatten().map(|topic| format!("{name} awaits {topic}")));
     }
     found.extend(problems.list.iter().map(|problem| format!("{:?}", problem.severity)));
     assert_eq!(found.join(", "), expected, "{:?}", problems.list);
@@ -125,9 +126,23 @@ fn inserts_are_checked_where_keys_last_identify_their_rows() {
         ),
         ("a: {from: rows, read: table, to: x}", "Error"),
         ("a: {from: in, plugin: sum, to: rows}, b: {from: rows, to: x}", "Error"),
-        ("a: {from: rows, plugin: drop, delivery: at-least-once, to: x}", "Error"),
+        ("a: {from: rows, plugin: drop, delivery: at-least-once, to: x}", "w awaits rows, Warning"),
     ] {
         check(&format!("stages: {{{before}, w: {{from: x, plugin: window, to: out}}}}"), expected);
+    }
+}
+
+#[test]
+fn rows_that_a_view_filters_are_checked_before_it() {
+    for (before, expected) in [
+        ("a: {from: rows, to: y}", "a checks rows, Warning"),
+        ("a: {from: rows, plugin: move, delivery: at-least-once, to: y}", "w awaits rows, Warning"),
+        ("a: {from: rows, delivery: at-least-once, to: y}", "w awaits y, Warning"),
+        ("a: {from: rows, read: table, to: y}", "Error"),
+        ("a: {from: in, plugin: sum, to: y}", "Error"),
+    ] {
+        let stages = format!("stages: {{{before}, w: {{from: x, plugin: window, to: out}}}}");
+        check(&format!("views: {{x: {{from: y, plugin: drop}}}}, {stages}"), expected);
     }
 }
 

@@ -118,6 +118,7 @@ impl Splitter<'_> {
                 Planning::Planned(plan) => {
                     stage.reading.is_regrouped = plan.is_regrouped(&stage.name);
                     stage.reading.only_inserts = plan.only_inserts(&stage);
+                    stage.reading.checked_upstream = plan.checked_upstream(&stage);
                 }
             }
             self.writing(&stage, by, problems)
@@ -263,7 +264,7 @@ impl Splitter<'_> {
             from: vec![topic],
             group,
             time,
-            reading: Reading { only_inserts: 0, ..stage.reading },
+            reading: Reading { only_inserts: 0, checked_upstream: 0, ..stage.reading },
             repartition: Some(Repartition::Reader),
             ..stage
         };
