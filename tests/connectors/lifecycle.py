@@ -2,9 +2,11 @@
 
 import json
 
+from confluent_kafka.admin import AdminClient, ConfigResource
+
 from captured import Row
 from checks import equal, eventually, not_in_gate, run_tests, until_equal
-from joins import builtin, produce, values
+from joins import builtin, kept, produce, values
 from node import Node
 from table_edges import expect
 
@@ -49,6 +51,28 @@ def test_totals_stop_behind_a_topic_that_becomes_a_table(node: Node) -> None:
     node.run("pipeline", "delete", "a")
     produce(node, "a", [(1, None)])
     expect(node, "a.total", {"[]": {"n": 1}})
+
+
+def test_totals_start_with_the_view_that_they_read(node: Node) -> None:
+    readers = {
+        "shuffled": BY_GROUP | {"from": "v.shown"},
+        "keyed": builtin("aggregate", values={"n": "count"}) | {"from": "v.shown"},
+        "query": {"sql": 'SELECT g, count(*) AS n FROM "v.shown" GROUP BY g'},
+    }
+    file = {
+        "pipeline": "v",
+        "topics": {"v.in": kept(3) | {"columns": {"g": "int"}}} | {f"v.{name}": {} for name in readers},
+        "views": {"v.shown": builtin("filter", field="g", gte=1) | {"from": "v.in"}},
+        "stages": {name: stage | {"to": f"v.{name}"} for name, stage in readers.items()},
+    }
+    node.apply(file)
+    produce(node, "v.in", [("k", {"g": g}) for g in (0, 1, 1)])
+    for name in readers:
+        until_equal(lambda name=name: [row["n"] for row in values(node, f"v.{name}")][-1:], [2], name)
+    # With the default retention, the shuffle would lose old records that its input keeps.
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    (described,) = admin.describe_configs([ConfigResource("topic", "__by.v.shuffled")]).values()
+    equal("-1", described.result()["retention.ms"].value)
 
 
 @not_in_gate
@@ -153,6 +177,7 @@ def main() -> None:
     tests = [
         test_totals_stop_behind_a_topic_that_becomes_a_table,
         test_a_view_skips_for_consumers_and_stops_other_pipelines,
+        test_totals_start_with_the_view_that_they_read,
         test_totals_from_before_plans_stop_until_they_are_reset_or_chosen,
         test_readers_follow_the_kind_of_a_deployed_version,
         test_old_totals_of_events_stay_only_by_force,

@@ -39,7 +39,7 @@ pub use self::stored::unread_tombstones;
 use crate::backend::{DocumentError, Documents, Snapshot, TopicError, Topics};
 use crate::client_ids::PRINCIPAL;
 use crate::flows::NodeFlows;
-use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of};
+use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, source_of};
 
 const CLIENT_ID: &str = "millstream-lag";
 
@@ -263,15 +263,6 @@ impl Input {
     fn partitions(&self, snapshot: &Snapshot) -> Vec<TopicPartition> {
         partitions_of(snapshot, [&self.key.1])
     }
-}
-
-/// Returns the name and the id of the topic that stores the records of a topic or a view.
-fn source_of(snapshot: &Snapshot, name: &str) -> Option<(String, Uuid)> {
-    let source = snapshot.topic(name).or_else(|| {
-        let id = snapshot.views().into_iter().find(|view| view.name == name)?.source_id;
-        snapshot.topics().into_iter().find(|topic| topic.id == id)
-    })?;
-    Some((source.name.to_owned(), source.id))
 }
 
 /// Moves a stopped group past the records that were deleted. It would commit that only with the next record of each

@@ -11,6 +11,7 @@ use millstream_client::{
 };
 use millstream_runtime::stage::{CommittedOffset, PortError, TopicPartition};
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::backend::Snapshot;
 
@@ -66,6 +67,15 @@ pub async fn reset_targets(
         Position::Timestamp(_) => found.get(of).copied().filter(|offset| *offset >= 0).unwrap_or(ends[of]),
     };
     Ok(partitions.iter().map(target).collect())
+}
+
+/// Returns the name and the id of the topic that stores the records of a topic or a view.
+pub(crate) fn source_of(snapshot: &Snapshot, name: &str) -> Option<(String, Uuid)> {
+    let source = snapshot.topic(name).or_else(|| {
+        let id = snapshot.views().into_iter().find(|view| view.name == name)?.source_id;
+        snapshot.topics().into_iter().find(|topic| topic.id == id)
+    })?;
+    Some((source.name.to_owned(), source.id))
 }
 
 /// Commits the new offsets. Waits a moment if the group still has members.

@@ -16,6 +16,7 @@ use crate::backend::TopicError;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::problems::{error_of, warning_of};
+use crate::stage_topics::views::stored_in;
 use crate::stored::applied_specs;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -112,8 +113,9 @@ pub(crate) fn check(
     let with_state = pipeline.stages.iter().filter(|stage| stage.has_state());
     let applied = applied_specs(&node.snapshot());
     let problem = |stage: &StageSpec| {
-        let problem =
-            check_changelog(node, stage, &defined, &applied).err().or_else(|| check_standby(node, stage))?;
+        let problem = check_changelog(node, &on_sources(pipeline, stage), &defined, &applied)
+            .err()
+            .or_else(|| check_standby(node, stage))?;
         let place = spec.stages.iter().find(|of| of.name == stage.name).map_or(problem.place, |of| of.place);
         Some(Problem { file: spec.file.clone(), place, ..problem })
     };
@@ -147,9 +149,15 @@ pub(crate) fn check_standby(node: &Dependencies, stage: &StageSpec) -> Option<Pr
 pub(crate) async fn ensure(node: &Dependencies, pipeline: &Pipeline) -> Result<(), PipelineError> {
     let applied = applied_specs(&node.snapshot());
     for stage in pipeline.stages.iter().filter(|stage| stage.has_state()) {
-        ensure_changelog(node, stage, &applied).await?;
+        ensure_changelog(node, &on_sources(pipeline, stage), &applied).await?;
     }
     Ok(())
+}
+
+/// Returns the stage as if it read the sources of its pipeline's views.
+fn on_sources(pipeline: &Pipeline, stage: &StageSpec) -> StageSpec {
+    let from = stage.from.iter().map(|input| stored_in(pipeline, input).into()).collect();
+    StageSpec { from, ..stage.clone() }
 }
 
 pub(crate) async fn ensure_changelog(

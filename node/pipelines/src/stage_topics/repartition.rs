@@ -14,10 +14,11 @@ use millstream_runtime::stage::{REPARTITION_PREFIX, StageSpec, TopicPartition, c
 use crate::backend::{Snapshot, TopicError, Topics};
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of};
+use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, source_of};
 use crate::problems::{error_of, warning_of};
 use crate::stage_topics::key_moves::key_fields;
 use crate::stage_topics::shuffles;
+use crate::stage_topics::views::stored_in;
 use crate::stored::renames::name_before;
 use crate::stored::{find_spec, has_changelog, pauses_of};
 
@@ -49,7 +50,9 @@ pub(crate) fn definition(
         snapshot.partition_count(input).or_else(new)
     };
     let limit = |input: &str, key: &str| {
-        let of_input = |key: &str| topics.config(input, key);
+        // A view has no settings of its own.
+        let source = source_of(snapshot, input).map(|(source, _)| source);
+        let of_input = |key: &str| topics.config(source.as_deref().unwrap_or(input), key);
         // A compacted topic keeps the last value of each key, however old that is.
         let is_compacted = of_input("cleanup.policy").is_some_and(|policy| policy == "compact");
         match is_compacted && key.starts_with("retention.") {
@@ -86,7 +89,7 @@ pub(crate) fn definitions(node: &Dependencies, pipeline: &Pipeline) -> Vec<Topic
     let with_by = pipeline.stages.iter().filter(|stage| stage.keys.piece.is_none());
     let writers = with_by.filter_map(|stage| Some((topic(stage)?, stage)));
     let define = |(topic, writer): (Arc<str>, &StageSpec)| {
-        let inputs: Vec<&str> = writer.from.iter().map(|input| &**input).collect();
+        let inputs: Vec<&str> = writer.from.iter().map(|input| stored_in(pipeline, input)).collect();
         definition(&node.snapshot(), &*node.topics, &topic, &inputs, &pipeline.topics)
     };
     writers.map(define).chain(shuffles::definitions(&node.snapshot(), pipeline)).collect()

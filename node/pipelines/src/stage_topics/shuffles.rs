@@ -5,6 +5,7 @@ use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, StageDefinitio
 use millstream_runtime::stage::{REPARTITION_PREFIX, SHUFFLE_BYTES_MAX, StageSpec, StoredName};
 
 use crate::backend::Snapshot;
+use crate::stage_topics::views::stored_in;
 use crate::stored::read_document;
 
 /// Returns the topics of users that the query of a piece reads.
@@ -34,7 +35,9 @@ pub(super) fn definitions(snapshot: &Snapshot, pipeline: &Pipeline) -> Vec<Topic
         let partitions = match piece.keys.piece?.is_single {
             true => Some(1),
             false => {
-                partitions(snapshot, &piece.stored_name(), &pipeline.query_inputs(piece), &pipeline.topics)
+                let inputs = pipeline.query_inputs(piece);
+                let inputs: Vec<&str> = inputs.iter().map(|input| stored_in(pipeline, input)).collect();
+                partitions(snapshot, &piece.stored_name(), &inputs, &pipeline.topics)
             }
         };
         Some(definition(topic, partitions))

@@ -24,6 +24,13 @@ pub(crate) fn check(node: &Dependencies, pipeline: &Pipeline) -> Result<(), Pipe
     Ok(())
 }
 
+/// Returns the source of one of the pipeline's views, and any other input itself. The topics of stages are created before
+/// the views, so they take their partitions and settings from the source.
+pub(super) fn stored_in<'a>(pipeline: &'a Pipeline, input: &'a str) -> &'a str {
+    let mut views = pipeline.inlines.iter().filter(|inline| inline.stage.position == Position::View);
+    views.find(|view| view.name == input).map_or(input, |view| &view.stage.from[0])
+}
+
 /// Creates and deletes views until they match the documents. Returns false if some don't. Other brokers may do
 /// the same with older or newer documents, so this checks again after each change.
 pub(crate) async fn sync(node: &Dependencies) -> bool {
