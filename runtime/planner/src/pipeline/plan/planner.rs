@@ -488,7 +488,8 @@ impl<'a> Planner<'a> {
     fn check_compacted_outputs(&mut self, part: &StageDefinition, edge: &Edge) {
         let is_copy = part.reading.stated != Some(Kind::Events)
             && self.plugins_of(part).iter().all(|plugin| plugin.writes.is_none() && plugin.groups.is_none());
-        let kept = part.to.iter().find(|(topic, _)| self.facts.compacted.contains(topic));
+        // A view names its source in `to`, but does not write it.
+        let kept = part.to.iter().find(|(to, _)| writes(part, to) && self.facts.compacted.contains(to));
         if let Some((topic, place)) = kept.filter(|_| is_copy && edge.kind == Some(Kind::Updates))
             && part.from.iter().all(|(input, _)| self.topic(input).is_table())
         {

@@ -101,6 +101,7 @@ fn rows_are_deleted_only_for_readers_that_keep_them() {
     );
     check(&format!("{source}, stages: {{f: {{from: in, plugin: drop, to: [rows, x]}}}}"), "Warning");
     check(&format!("{source}, stages: {{f: {{from: in, read: events, plugin: move, to: rows}}}}"), "");
+    check("views: {x: {from: rows, plugin: drop}}", "");
     let upsert = "sinks: {s: {from: x, plugin: upsert}}";
     check(&format!("stages: {{f: {{from: rows, plugin: drop, to: x}}}}, {upsert}"), "Warning");
     check(&format!("stages: {{f: {{from: rows, read: table, plugin: drop, to: x}}}}, {upsert}"), "f Checked");
