@@ -51,6 +51,7 @@ impl NodeFlows {
         for check in spec.checks_before(own) {
             let last =
                 self.flow(pipeline, &check.name).and_then(|mut flow| flow.stages.pop()).ok_or(CHANGED)?;
+            let standing = if last.is_paused { "is paused" } else { "lags or has failed" };
             let readings = self.read(&Flow { stages: vec![last] }).await?.concat().concat();
             if readings.is_empty() {
                 return Err(format!("the input of {pipeline}/{} does not exist", check.name));
@@ -58,7 +59,7 @@ impl NodeFlows {
             let ends = || readings.iter().map(|reading| reading.end).collect();
             let goal = goals.entry(check.group.clone()).or_insert_with(ends);
             if !readings.iter().zip(goal).all(|(reading, end)| has_checked(reading, *end)) {
-                return Err(format!("{pipeline}/{} has not caught up", check.name));
+                return Err(format!("{pipeline}/{} {standing}", check.name));
             }
         }
         Ok(())

@@ -96,7 +96,7 @@ fn describe_loss(stage: &StageDefinition, Progress { topic, loss, .. }: &Progres
         ),
         Cause::Compaction if stage.is_check() => {
             format!(
-                "compaction may have removed records of topic {topic} before they were checked, at {place}"
+                "compaction may have removed records of topic {topic} before they were checked, such as at {place}"
             )
         }
         Cause::Compaction => {
