@@ -237,7 +237,7 @@ impl Pipelines {
                     || (begins_anew && has_changelog(&self.node.snapshot(), pipeline, &of.name))
             };
             let losing: Vec<_> = with_state.filter(is_lost).collect();
-            let moved = self.move_stage(pipeline, &stage, &group, &partitions, &losing).await;
+            let moved = self.move_stage(pipeline, &stage, &group, &partitions, &losing, begins_anew).await;
             moved.map_err(|error| error.after(&done))?;
             let is_losing = |of: &StageDefinition| losing.iter().any(|losing| losing.name == of.name);
             let state_deleted = is_losing(&stage);
@@ -258,6 +258,7 @@ impl Pipelines {
     }
 
     /// Deletes the state of the stages in `losing`, and then moves the offsets or deletes the position of `stage`.
+    /// `is_rewritten` is true if an earlier stage writes its input again.
     async fn move_stage(
         &self,
         pipeline: &str,
@@ -265,6 +266,7 @@ impl Pipelines {
         group: &GroupClient,
         offsets: &[ResetOffset],
         losing: &[&StageDefinition],
+        is_rewritten: bool,
     ) -> Result<(), ResetError> {
         if is_source(stage) {
             return self.delete_position(pipeline, stage).await.map_err(|error| ResetError::of(stage, error));
@@ -283,7 +285,10 @@ impl Pipelines {
                 .await
                 .map_err(|error| failed(error.to_string()))?;
         }
-        self.begin_inserts(pipeline, stage, offsets).await.map_err(|error| failed(error.to_string()))?;
+        // The results that a check stage protects are not its own, and may still have the rows before its new offsets.
+        if !stage.is_check() || is_rewritten {
+            self.begin_inserts(pipeline, stage, offsets).await.map_err(|error| failed(error.to_string()))?;
+        }
         commit(group, offsets).await.map_err(|error| failed(error.to_port_error().to_string()))
     }
 
