@@ -7,7 +7,8 @@ use super::super::spec::{PluginUse, parse};
 use super::planner::decide;
 use super::{Deletes, Facts};
 
-/// Compares the decisions and the problems. The topic `rows` is compacted, and the stage `old` has state of events.
+/// Compares the decisions and the problems. The topics `rows` and `latest` are compacted, and the stage `old` has
+/// state of events.
 #[track_caller]
 fn check(parts: &str, expected: &str) {
     let spec = parse("p.yaml", &format!("{{pipeline: p, {parts}}}")).unwrap().unsplit();
@@ -33,7 +34,7 @@ fn check(parts: &str, expected: &str) {
             .iter()
             .map(|of| (of.name.clone(), of.plugins.iter().map(describe).collect()))
             .collect(),
-        compacted: ["rows".to_owned()].into(),
+        compacted: ["rows".to_owned(), "latest".to_owned()].into(),
         on_events: ["old".to_owned()].into(),
         ..Facts::default()
     };
@@ -128,6 +129,10 @@ fn inserts_are_checked_where_keys_last_identify_their_rows() {
         ("a: {from: rows, read: table, to: x}", "Error"),
         ("a: {from: in, plugin: sum, to: rows}, b: {from: rows, to: x}", "Error"),
         ("a: {from: rows, plugin: drop, delivery: at-least-once, to: x}", "w awaits rows, Warning"),
+        (
+            "a: {from: rows, plugin: move, delivery: at-least-once, to: latest}, b: {from: latest, to: x}",
+            "w awaits latest, w awaits rows, Warning, Warning",
+        ),
     ] {
         check(&format!("stages: {{{before}, w: {{from: x, plugin: window, to: out}}}}"), expected);
     }

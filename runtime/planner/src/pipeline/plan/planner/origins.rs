@@ -86,7 +86,8 @@ impl<'a> Planner<'a> {
                 continue;
             }
             let is_origin = !is_covered && self.topic(topic).is_table();
-            if is_origin {
+            // A compacted topic on the way has rows of its own, whatever its keys meant before it.
+            if is_origin || (!is_covered && self.facts.compacted.contains(topic)) {
                 trace.origins.insert(topic.to_owned());
             }
             let is_covered = is_covered || is_origin;
