@@ -50,6 +50,11 @@ def writer(name: str, source: str, stage: Row) -> Row:
     return pipeline(name, source, stage) | {"topics": {source: compacted(3), name: kept(2)}}
 
 
+def check_of(node: Node, name: str) -> str:
+    (check,) = [f"{name}/{of['stage']}" for of in stages(node, name) if of["stage"].startswith("check-")]
+    return check
+
+
 def expect_wait(node: Node, name: str) -> None:
     eventually(lambda: "not checked for changes yet" in str(stages(node, name)), "the stage waits for its check")
 
@@ -82,7 +87,7 @@ def test_no_total_counts_a_change_before_the_check_stops(node: Node) -> None:
     # The check keeps its keys when the stage is renamed.
     file["stages"] = {"t": file["stages"]["s"] | {"was": "s"}}
     node.apply(file)
-    (check,) = [f"held/{of['stage']}" for of in stages(node, "held") if of["stage"].startswith("check-")]
+    check = check_of(node, "held")
     node.run("pipeline", "pause", check)
     produce(node, "held.in", ROWS[1:2])
     expect_wait(node, "held")
@@ -114,6 +119,49 @@ def test_windows_count_rows_behind_other_pipelines(node: Node) -> None:
     produce(node, "far.new", [DROPPED_UPDATE])
     expect_failure(node, "far", CHANGED)
     equal(["running"], [of["state"] for of in stages(node, "far.keyed")])
+
+
+def test_a_check_that_goes_back_keeps_the_earlier_keys(node: Node) -> None:
+    file = behind_view("back", COUNT)
+    file["topics"]["back.in"] = compacted(1)
+    node.apply(file)
+    produce(node, "back.in", [(key, {"g": 1}) for key in range(3)])
+    expect(node, "back", {"[]": {"n": 3}})
+    check = check_of(node, "back")
+    node.run("pipeline", "pause", check)
+    node.run("pipeline", "reset", check, "--to", "2")
+    node.run("pipeline", "resume", check)
+    produce(node, "back.in", [(0, {"g": 1})])
+    expect_failure(node, "back", CHANGED)
+    equal({"n": 3}, values(node, "back")[-1])
+
+
+def test_an_edit_releases_no_change_that_a_check_holds_back(node: Node) -> None:
+    total = pipeline("edit", "edit.open", COUNT)
+    node.apply(writer("edit.open", "edit.in", ABOVE_0))
+    node.apply(total)
+    produce(node, "edit.in", [(0, {"g": 1})])
+    expect(node, "edit", {"[]": {"n": 1}})
+    produce(node, "edit.in", [(0, {"g": 1})])
+    expect_wait(node, "edit")
+    node.run("pipeline", "delete", "edit.open")
+    assert "could count an update as a new row" in node.attempt("apply", node.write(total)).stderr
+    equal([{"n": 1}], values(node, "edit"))
+    total["stages"]["s"]["read"] = "events"
+    node.apply(total)
+    expect(node, "edit", {"[]": {"n": 2}})
+
+
+def test_a_compacted_topic_on_the_way_is_checked_too(node: Node) -> None:
+    file = writer("way.latest", "way.in", builtin("rekey", by="g"))
+    file["topics"]["way.latest"] = compacted(2)
+    node.apply(file)
+    node.apply(pipeline("way", "way.latest", COUNT))
+    produce(node, "way.in", [(key, {"g": key}) for key in range(3)])
+    expect(node, "way", {"[]": {"n": 3}})
+    produce(node, "way.in", [(3, {"g": 0})])
+    expect_failure(node, "way", CHANGED)
+    equal({"n": 3}, values(node, "way")[-1])
 
 
 def test_commands_without_a_node_end_at_a_change(node: Node) -> None:
@@ -230,6 +278,9 @@ def main() -> None:
         test_windows_count_rows_behind_a_view,
         test_no_total_counts_a_change_before_the_check_stops,
         test_windows_count_rows_behind_other_pipelines,
+        test_a_check_that_goes_back_keeps_the_earlier_keys,
+        test_an_edit_releases_no_change_that_a_check_holds_back,
+        test_a_compacted_topic_on_the_way_is_checked_too,
     ]
     of_node = [
         *of_cluster,

@@ -6,6 +6,7 @@ mod columns;
 mod comparison;
 pub(crate) mod copies;
 pub(crate) mod diagnostics;
+mod dropped_checks;
 pub(crate) mod duplicates;
 mod feeds;
 pub(crate) mod known_topics;
@@ -167,6 +168,10 @@ impl Checker {
                 problems.extend(losses::check(&self.node, &before, Some((&spec, pipeline))).await);
                 if first < problems.len() && self.has_state(&before).await {
                     checked.harms.extend(first..problems.len());
+                }
+                for warning in dropped_checks::check(&self.node, &before, &spec).await {
+                    checked.harms.push(problems.len());
+                    problems.push(warning);
                 }
                 problems.extend(self.diagnostics.removal_warnings(&spec).await);
             }

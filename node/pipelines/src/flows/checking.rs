@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_runtime::pipeline::StageDefinition;
 use millstream_runtime::time::{Flow, Flows as _, Reading};
 
 use super::NodeFlows;
@@ -11,6 +12,10 @@ use super::loading::{WAIT_MAX, WAIT_MIN, planned_part};
 
 /// Each fetch waits a little. The status shows that only when the pauses have grown to this length.
 const REPORTED_WAIT_MIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The waiting task is about to be stopped then. It must not pass on the records that a failed check has held back.
+const CHANGED: &str = "the pipeline was changed";
 
 /// By the group of a check stage, the ends of its topic when the wait began.
 type Goals = BTreeMap<String, Vec<i64>>;
@@ -34,6 +39,14 @@ impl NodeFlows {
         }
     }
 
+    /// Ends when a check stage has passed all records that its topic has now.
+    pub(crate) async fn until_passed(&self, pipeline: &str, check: &StageDefinition) {
+        let mut goals = Goals::new();
+        while self.require_passed(pipeline, check, &mut goals).await.is_err() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     async fn require_checked(
         &self,
         pipeline: &str,
@@ -41,26 +54,33 @@ impl NodeFlows {
         inputs: &[Arc<str>],
         goals: &mut Goals,
     ) -> Result<(), String> {
-        // This task is about to be stopped then. It must not pass on the records that a failed check has held back.
-        const CHANGED: &str = "the pipeline was changed";
         let pipelines = self.pipelines(&self.documents.snapshot());
         let (spec, own) = planned_part(&pipelines, pipeline, stage).ok_or(CHANGED)?;
         if own.from.iter().map(|(topic, _)| topic.as_str()).ne(inputs.iter().map(|topic| &**topic)) {
             return Err(CHANGED.to_owned());
         }
         for check in spec.checks_before(own) {
-            let last =
-                self.flow(pipeline, &check.name).and_then(|mut flow| flow.stages.pop()).ok_or(CHANGED)?;
-            let standing = if last.is_paused { "is paused" } else { "lags or has failed" };
-            let readings = self.read(&Flow { stages: vec![last] }).await?.concat().concat();
-            if readings.is_empty() {
-                return Err(format!("the input of {pipeline}/{} does not exist", check.name));
-            }
-            let ends = || readings.iter().map(|reading| reading.end).collect();
-            let goal = goals.entry(check.group.clone()).or_insert_with(ends);
-            if !readings.iter().zip(goal).all(|(reading, end)| has_checked(reading, *end)) {
-                return Err(format!("{pipeline}/{} {standing}", check.name));
-            }
+            self.require_passed(pipeline, check, goals).await?;
+        }
+        Ok(())
+    }
+
+    async fn require_passed(
+        &self,
+        pipeline: &str,
+        check: &StageDefinition,
+        goals: &mut Goals,
+    ) -> Result<(), String> {
+        let last = self.flow(pipeline, &check.name).and_then(|mut flow| flow.stages.pop()).ok_or(CHANGED)?;
+        let standing = if last.is_paused { "is paused" } else { "lags or has failed" };
+        let readings = self.read(&Flow { stages: vec![last] }).await?.concat().concat();
+        if readings.is_empty() {
+            return Err(format!("the input of {pipeline}/{} does not exist", check.name));
+        }
+        let ends = || readings.iter().map(|reading| reading.end).collect();
+        let goal = goals.entry(check.group.clone()).or_insert_with(ends);
+        if !readings.iter().zip(goal).all(|(reading, end)| has_checked(reading, *end)) {
+            return Err(format!("{pipeline}/{} {standing}", check.name));
         }
         Ok(())
     }
