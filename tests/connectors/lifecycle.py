@@ -6,7 +6,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 
 from captured import Row
 from checks import equal, eventually, not_in_gate, run_tests, until_equal
-from joins import builtin, kept, produce, values
+from joins import PAST, builtin, kept, produce, values
 from node import Node
 from table_edges import expect
 
@@ -73,6 +73,23 @@ def test_totals_start_with_the_view_that_they_read(node: Node) -> None:
     admin = AdminClient({"bootstrap.servers": node.bootstrap})
     (described,) = admin.describe_configs([ConfigResource("topic", "__by.v.shuffled")]).values()
     equal("-1", described.result()["retention.ms"].value)
+
+
+def test_a_reset_to_a_time_skips_the_markers_of_transactions(node: Node) -> None:
+    for name, source in [("t.copy", "t"), ("t.out", "t.copy")]:
+        node.apply(pipeline(name, source, {}) | {"topics": {source: kept(1), name: kept(1)}})
+    # Each flush ends a transaction, whose marker is later than all records.
+    for seconds in [(0, 1), (2, 3), (4, 5, 6)]:
+        produce(node, "t", [("k", {"at": 1000 * second}) for second in seconds])
+        node.run("pipeline", "flush", "t.out")
+    written = list(range(7))
+    for start in (5, 9, 1):
+        node.run("pipeline", "pause", "t.out")
+        node.run("pipeline", "reset", "t.out", "--to", f"@{PAST // 1000 + start}")
+        node.run("pipeline", "resume", "t.out")
+        node.run("pipeline", "flush", "t.out")
+        written += range(start, 7)
+        equal(written, [row["at"] // 1000 for row in values(node, "t.out")])
 
 
 @not_in_gate
@@ -178,6 +195,7 @@ def main() -> None:
         test_totals_stop_behind_a_topic_that_becomes_a_table,
         test_a_view_skips_for_consumers_and_stops_other_pipelines,
         test_totals_start_with_the_view_that_they_read,
+        test_a_reset_to_a_time_skips_the_markers_of_transactions,
         test_totals_from_before_plans_stop_until_they_are_reset_or_chosen,
         test_readers_follow_the_kind_of_a_deployed_version,
         test_old_totals_of_events_stay_only_by_force,

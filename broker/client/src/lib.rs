@@ -94,7 +94,7 @@ pub use self::offsets::{
 };
 pub use self::replica_assignor::NODE_MARK;
 pub use self::rights::{ResourceName, Rights, RightsError, check_rights};
-pub use self::scan::{each_batch, each_keyed_record};
+pub use self::scan::{each_batch, each_batch_in, each_keyed_record};
 pub use self::single_partition::{NewRecord, PartitionReader, ReadRecord, SinglePartition};
 pub use self::socket::{
     DEFAULT_PORT, Login, RefusedConnection, Security, SecurityError, SocketConnector, TokenError,

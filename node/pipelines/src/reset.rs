@@ -11,6 +11,7 @@ mod queries;
 pub(crate) mod replay;
 mod reshuffle;
 pub(crate) mod results;
+mod times;
 
 use std::sync::Arc;
 
@@ -375,7 +376,11 @@ impl Pipelines {
         }
         let failed = |error: ClientError| ResetError::of(stage, error.to_port_error());
         let committed = retry(RETRY_TIME_MAX, || group.committed(&partitions)).await.map_err(failed)?;
-        let targets = reset_targets(&group.cluster, &partitions, request.to).await.map_err(failed)?;
+        let mut targets = reset_targets(&group.cluster, &partitions, request.to).await.map_err(failed)?;
+        if let Position::Timestamp(time_ms) = request.to {
+            let skipped = times::skip_markers(&group.cluster, &partitions, &mut targets, time_ms).await;
+            skipped.map_err(|error| ResetError::of(stage, error))?;
+        }
         let offset = |(of, to): (&TopicPartition, i64)| ResetOffset {
             topic: of.topic.to_string(),
             partition: of.partition,
