@@ -121,7 +121,7 @@ def test_windows_count_rows_behind_other_pipelines(node: Node) -> None:
     equal(["running"], [of["state"] for of in stages(node, "far.keyed")])
 
 
-def test_a_check_that_goes_back_keeps_the_earlier_keys(node: Node) -> None:
+def test_a_reset_lets_no_change_pass_a_check(node: Node) -> None:
     file = behind_view("back", COUNT)
     file["topics"]["back.in"] = compacted(1)
     node.apply(file)
@@ -129,9 +129,14 @@ def test_a_check_that_goes_back_keeps_the_earlier_keys(node: Node) -> None:
     expect(node, "back", {"[]": {"n": 3}})
     check = check_of(node, "back")
     node.run("pipeline", "pause", check)
-    node.run("pipeline", "reset", check, "--to", "2")
+    node.run("pipeline", "reset", check, "--to", "2", "--force")
     node.run("pipeline", "resume", check)
     produce(node, "back.in", [(0, {"g": 1})])
+    expect_failure(node, "back", CHANGED)
+    node.run("pipeline", "pause", "back")
+    assert "count it as a new row" in node.attempt("pipeline", "reset", check, "--to", "end").stderr
+    assert "check-" not in node.run("pipeline", "reset", "back", "--to", "end")
+    node.run("pipeline", "resume", "back")
     expect_failure(node, "back", CHANGED)
     equal({"n": 3}, values(node, "back")[-1])
 
@@ -278,7 +283,7 @@ def main() -> None:
         test_windows_count_rows_behind_a_view,
         test_no_total_counts_a_change_before_the_check_stops,
         test_windows_count_rows_behind_other_pipelines,
-        test_a_check_that_goes_back_keeps_the_earlier_keys,
+        test_a_reset_lets_no_change_pass_a_check,
         test_an_edit_releases_no_change_that_a_check_holds_back,
         test_a_compacted_topic_on_the_way_is_checked_too,
     ]

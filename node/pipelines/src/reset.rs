@@ -129,6 +129,9 @@ impl Pipelines {
         let mut replay =
             plan_replay(&*self.node.documents, &cluster, pipeline, is_replayed, request.force).await?;
         stages.retain(|stage| !replay.keeps(stage));
+        if request.to != Position::Beginning {
+            replay.leave_checks(&mut stages, stage.is_some())?;
+        }
         let mut planned = self.plan_stages(&spec, &stages, request, begins_anew).await?;
         replay.skip_rewritten(&mut planned, request.to).await?;
         let repaired = losses::plan_repair(&self.node.inputs, request, &mut planned, &mut replay).await?;

@@ -119,8 +119,7 @@ fn remedy(pipeline: &str, stage: &StageDefinition, progress: &Progress) -> Strin
     let accept = format!("`millstream pipeline acknowledge {pipeline}/{}`", stage.name_in_file());
     if stage.is_check() {
         return format!(
-            "if no row has changed, run {accept}; to count each record, write \"read: events\" in the stages that count \
-             these rows"
+            "to accept that, run {accept}; to count each record, write \"read: events\" in the stages that count these rows"
         );
     }
     if !progress.loss.may_lack_deletes {

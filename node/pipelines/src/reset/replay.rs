@@ -55,6 +55,25 @@ impl Replay {
         self.kept.contains(stage.name_in_file())
     }
 
+    /// Leaves check stages where they are, unless their input is written again. Other stages take the offsets of a check
+    /// as proof that no row before them has changed. One that the user has named is moved only by force.
+    pub(super) fn leave_checks(
+        &mut self,
+        stages: &mut Vec<&StageDefinition>,
+        is_named: bool,
+    ) -> Result<(), ResetError> {
+        if !is_named {
+            let is_rewritten = |(topic, _): &(String, _)| self.rewritten.contains(topic);
+            stages.retain(|stage| !stage.is_check() || stage.from.iter().any(is_rewritten));
+        } else if let Some(check) = stages.iter().find(|stage| stage.is_check()) {
+            self.refuse(
+                format!("if stage {:?} skips an update, other stages count it as a new row", check.name),
+                "reset it to `beginning`, or write \"read: events\" in those stages".to_owned(),
+            )?;
+        }
+        Ok(())
+    }
+
     fn own(&self) -> impl Iterator<Item = &Part> {
         self.parts.iter().filter(|part| part.pipeline == self.pipeline && part.has_progress())
     }
