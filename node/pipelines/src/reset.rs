@@ -133,6 +133,9 @@ impl Pipelines {
             replay.leave_checks(&mut stages, stage.is_some())?;
         }
         let mut planned = self.plan_stages(&spec, &stages, request, begins_anew).await?;
+        if let Position::Timestamp(time_ms) = request.to {
+            times::skip_markers(&self.node.snapshot(), &cluster, time_ms, &mut planned, &mut replay).await?;
+        }
         replay.skip_rewritten(&mut planned, request.to).await?;
         let repaired = losses::plan_repair(&self.node.inputs, request, &mut planned, &mut replay).await?;
         let skipping = losses::plan_skip(&self.node.inputs, pipeline, request, &planned, &mut replay);
@@ -379,11 +382,7 @@ impl Pipelines {
         }
         let failed = |error: ClientError| ResetError::of(stage, error.to_port_error());
         let committed = retry(RETRY_TIME_MAX, || group.committed(&partitions)).await.map_err(failed)?;
-        let mut targets = reset_targets(&group.cluster, &partitions, request.to).await.map_err(failed)?;
-        if let Position::Timestamp(time_ms) = request.to {
-            let skipped = times::skip_markers(&group.cluster, &partitions, &mut targets, time_ms).await;
-            skipped.map_err(|error| ResetError::of(stage, error))?;
-        }
+        let targets = reset_targets(&group.cluster, &partitions, request.to).await.map_err(failed)?;
         let offset = |(of, to): (&TopicPartition, i64)| ResetOffset {
             topic: of.topic.to_string(),
             partition: of.partition,
