@@ -55,23 +55,23 @@ def test_totals_stop_behind_a_topic_that_becomes_a_table(node: Node) -> None:
 
 def test_totals_start_with_the_view_that_they_read(node: Node) -> None:
     readers = {
-        "shuffled": BY_GROUP | {"from": "v.shown"},
-        "keyed": builtin("aggregate", values={"n": "count"}) | {"from": "v.shown"},
-        "query": {"sql": 'SELECT g, count(*) AS n FROM "v.shown" GROUP BY g'},
+        "shuffled": BY_GROUP | {"from": "u.shown"},
+        "keyed": builtin("aggregate", values={"n": "count"}) | {"from": "u.shown"},
+        "query": {"sql": 'SELECT g, count(*) AS n FROM "u.shown" GROUP BY g'},
     }
     file = {
-        "pipeline": "v",
-        "topics": {"v.in": kept(3) | {"columns": {"g": "int"}}} | {f"v.{name}": {} for name in readers},
-        "views": {"v.shown": builtin("filter", field="g", gte=1) | {"from": "v.in"}},
-        "stages": {name: stage | {"to": f"v.{name}"} for name, stage in readers.items()},
+        "pipeline": "u",
+        "topics": {"u.in": kept(3) | {"columns": {"g": "int"}}} | {f"u.{name}": {} for name in readers},
+        "views": {"u.shown": builtin("filter", field="g", gte=1) | {"from": "u.in"}},
+        "stages": {name: stage | {"to": f"u.{name}"} for name, stage in readers.items()},
     }
     node.apply(file)
-    produce(node, "v.in", [("k", {"g": g}) for g in (0, 1, 1)])
+    produce(node, "u.in", [("k", {"g": g}) for g in (0, 1, 1)])
     for name in readers:
-        until_equal(lambda name=name: [row["n"] for row in values(node, f"v.{name}")][-1:], [2], name)
+        until_equal(lambda name=name: [row["n"] for row in values(node, f"u.{name}")][-1:], [2], name)
     # With the default retention, the shuffle would lose old records that its input keeps.
     admin = AdminClient({"bootstrap.servers": node.bootstrap})
-    (described,) = admin.describe_configs([ConfigResource("topic", "__by.v.shuffled")]).values()
+    (described,) = admin.describe_configs([ConfigResource("topic", "__by.u.shuffled")]).values()
     equal("-1", described.result()["retention.ms"].value)
 
 
