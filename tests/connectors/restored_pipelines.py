@@ -58,7 +58,12 @@ def send(node: Node, numbers: Iterable[int], *flags: str) -> None:
 
 
 def has_committed(node: Node, name: str, count: int) -> None:
-    until_equal(lambda: in_state(node, name, "running")["records_in"], count, f"{name} commits {count} records")
+    def progress() -> tuple[int, int]:
+        found = in_state(node, name, "running")
+        # A sink counts all records that it has polled when it commits the first of their partitions.
+        return found["records_in"], found["lag"]
+
+    until_equal(progress, (count, 0), f"{name} commits {count} records")
 
 
 def sink(plugin: str, config: Row, grants: Row) -> Row:
