@@ -291,21 +291,15 @@ impl InputQueue {
         }
     }
 
-    /// Returns the lag of each partition that was fetched, including the records that are polled but not committed.
-    pub(super) fn uncommitted_lags(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
-        self.partitions.iter().filter_map(|(partition, reader)| {
-            let lag = consumer_lag(reader.committed?, reader.log_start_offset, reader.last_stable_offset);
-            Some((partition.clone(), lag))
-        })
-    }
-
-    /// Returns the lag of each partition that was fetched. The new owners of revoked partitions report theirs.
+    /// Returns the lag of each partition that was fetched, including the records that are polled but not committed. The new
+    /// owners of revoked partitions report theirs.
     pub(super) fn lags(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
         let is_revoking = self.is_revoking;
         let owned = self.partitions.iter().filter(move |_| !is_revoking);
         owned.filter_map(move |(partition, reader)| {
             let queued = || self.inbox.iter().find(|incoming| incoming.partition == *partition);
-            let next = reader.next.or_else(|| queued().map(|incoming| incoming.from))?;
+            let unfinished = reader.committed.filter(|at| *at < reader.records_end);
+            let next = unfinished.or(reader.next).or_else(|| queued().map(|incoming| incoming.from))?;
             let lag = consumer_lag(next, reader.log_start_offset, reader.last_stable_offset);
             Some((partition.clone(), lag))
         })

@@ -102,6 +102,7 @@ fn the_marker_behind_the_last_record_is_committed_with_it() {
     assert!(queue.accept(found).is_ok());
     assert_eq!(taken(&mut queue, 2), [(0, 2)]);
     assert_eq!(queue.uncommitted(), [(partition(0), 3)]);
+    queue.committed(&[(partition(0), 2)]);
     assert!(queue.lags().all(|(_, lag)| lag == 0));
 }
 
@@ -123,7 +124,7 @@ fn a_partition_has_lag_before_it_is_polled() {
     assert!(queue.accept(fetched(0, 0, &[3], b"v")).is_ok());
     assert!(queue.accept(fetched(1, 10, &[4, 1], b"v")).is_ok());
     assert_eq!(taken(&mut queue, 1), [(0, 1)]);
-    assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 2), (partition(1), 5)]);
+    assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 3), (partition(1), 5)]);
 }
 
 /// Symptom: a sink had no lag until its first commit. Cause: only a commit reported the lag. Fix: a poll does too.
@@ -132,10 +133,13 @@ fn polled_records_are_lag_until_they_are_committed() {
     let mut queue = queue(&[0]);
     assert!(queue.accept(fetched(0, 10, &[5], b"v")).is_ok());
     assert_eq!(taken(&mut queue, 2), [(0, 2)]);
-    assert_eq!(queue.uncommitted_lags().collect::<Vec<_>>(), [(partition(0), 5)]);
+    assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 5)]);
+    // A sink may commit its old offset, to prove that it still owns the partition.
+    queue.committed(&[(partition(0), 10)]);
+    assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 5)]);
     let offsets = queue.uncommitted();
     queue.committed(&offsets);
-    assert_eq!(queue.uncommitted_lags().collect::<Vec<_>>(), [(partition(0), 3)]);
+    assert_eq!(queue.lags().collect::<Vec<_>>(), [(partition(0), 3)]);
 }
 
 /// A record of any size is delivered. The limit on bytes applies to the records after the first.

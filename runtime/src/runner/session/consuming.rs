@@ -162,7 +162,7 @@ impl Session {
         self.counts.batches_in += batches.len() as u64;
         self.counts.bytes_in += bytes;
         // A sink that is slow or stuck may not commit for a long time.
-        for (partition, lag) in self.input.uncommitted_lags() {
+        for (partition, lag) in self.input.lags() {
             let end = self.input.end_of(&partition);
             self.shared.metrics.set_lag(partition, lag, end);
         }
