@@ -138,9 +138,10 @@ finish() {
     [ "$code" = 0 ] || [ -n "$keeps_going" ] || exit 1
 }
 
-# Prints the lines of a log that the summary repeats. Many tests with one reason would hide the others, so they are counted.
+# Prints the lines of a log that the summary repeats, and the Rust tests that cargo has ignored. Many tests with one reason
+# would hide the others, so they are counted.
 notes() {
-    grep -aE '^(skipped|measured): ' "$1" | awk -F ': ' '
+    sed -nE 's/^test (.+) \.\.\. ignored, (.+)/skipped: \1: \2/; /^(skipped|measured): /p' "$1" | awk -F ': ' '
         { line[NR] = $0; reason[NR] = $NF; count[$NF]++ }
         END {
             for (at = 1; at <= NR; at++) {
