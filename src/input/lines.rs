@@ -198,7 +198,6 @@ fn read_chunks(
 #[cfg(test)]
 mod tests {
     use std::io::{self, Read};
-    use std::time::Duration;
 
     use super::{Chunk, Format, Line, OneLineArray, read_chunks, read_lines};
 
@@ -316,7 +315,7 @@ mod tests {
         std::fs::write(file.path(), text).unwrap();
         let source = read_lines(Some(file.path()), Some("\\t"), DETECTED).unwrap();
         let mut lines = Vec::new();
-        while let Ok(chunk) = source.recv_timeout(Duration::from_secs(10)) {
+        while let Ok(chunk) = source.recv() {
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
             lines.extend(chunk.unwrap().lines().map(|line| (line.key.map(text), text(line.value))));
         }

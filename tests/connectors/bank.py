@@ -67,7 +67,7 @@ class Teller:
             equal(self.committed, max(position.offset, 0))
         settings = {"transactional.id": f"teller-{number}", "transaction.timeout.ms": 300_000}
         self.producer = Producer(brokers.client() | settings)
-        retry(lambda: self.producer.init_transactions(60))
+        retry(lambda: self.producer.init_transactions(PATIENCE))
 
     def transfer(self, aborts: bool = False) -> None:
         payer, payee = (f"{self.number}-{account}" for account in self.chance.sample(range(ACCOUNTS), 2))
@@ -81,18 +81,18 @@ class Teller:
             for account, change in changes.items():
                 self.producer.produce("balances", str(self.balances[account] + change), account)
                 # Most backups then meet a transaction that is half written.
-                self.producer.flush(60)
+                self.producer.flush(PATIENCE)
                 time.sleep(0.05)
-            retry(lambda: self.producer.send_offsets_to_transaction(position, self.group, 60))
+            retry(lambda: self.producer.send_offsets_to_transaction(position, self.group, PATIENCE))
             if not aborts:
-                retry(lambda: self.producer.commit_transaction(60))
+                retry(lambda: self.producer.commit_transaction(PATIENCE))
                 self.balances.update(changes)
                 self.committed += 1
                 return
         except KafkaException as error:
             if error.args[0].fatal():
                 raise
-        retry(lambda: self.producer.abort_transaction(60))
+        retry(lambda: self.producer.abort_transaction(PATIENCE))
 
 
 @contextlib.contextmanager

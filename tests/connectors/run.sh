@@ -60,6 +60,7 @@ fi
 . "$here/../support/part.sh"
 keep_part "$share" names
 
+suite_seconds_max=${SUITE_SECONDS_MAX:-$((wait_max * 3))}
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
 # lane [NAME]: runs the scripts that no other lane has taken, or only this one.
@@ -72,7 +73,7 @@ lane() {
     IFS=@ read -r suite version <<< "$name"
     IFS=:, read -r -a words <<< "$suite"
     echo "== $name"
-    POSTGRES_VERSION=${version:-${POSTGRES_VERSION:-}} timeout --kill-after=20 "${SUITE_SECONDS_MAX:-1800}" \
+    POSTGRES_VERSION=${version:-${POSTGRES_VERSION:-}} timeout --kill-after=20 "$suite_seconds_max" \
       "$PYTHON" "$here/${words[0]}.py" "${part[@]}" "${words[@]:1}" && touch "$logs/$at/passed"
     echo "-- $name: $((SECONDS - started)) s"
   done

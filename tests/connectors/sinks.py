@@ -98,7 +98,7 @@ class Piped:
         consumer = Consumer(settings | {"enable.auto.commit": False, "fetch.wait.max.ms": 10})
         consumer.assign([partition])
         letters = []
-        while (letter := consumer.poll(60)) is not None:
+        while (letter := consumer.poll(PATIENCE)) is not None:
             error = letter.error()
             if not error:
                 reason = dict(letter.headers())["millstream.error.reason"]

@@ -93,7 +93,8 @@ for name in "${names[@]}"; do
     fi
     prefix=("${alone[@]}")
   fi
-  timeout --kill-after=20 1800 "${prefix[@]}" "$python" "$here/$script.py" "${part[@]}" ${test:+"$test"} || failed+=("$name")
+  timeout --kill-after=20 $((wait_max * 3)) "${prefix[@]}" "$python" "$here/$script.py" "${part[@]}" ${test:+"$test"} ||
+    failed+=("$name")
   echo "-- $name: $((SECONDS - started)) s"
 done
 [ ${#failed[@]} -eq 0 ] || { echo "failed: ${failed[*]}"; exit 1; }

@@ -86,7 +86,8 @@ for part in "${parts[@]}"; do
         skip "$part" "$skipped"
         skips=$((skips + 1))
     elif "${runner[@]}" env -i HOME="$HOME" PATH="$PATH:/usr/sbin:/sbin" LC_ALL=C.UTF-8 RELEASE="$release" WORK="$work" \
-        MILLSTREAM_TEST_PATIENCE="${MILLSTREAM_TEST_PATIENCE:-}" timeout --kill-after=20 900 bash "$here/$part.sh"; then
+        MILLSTREAM_TEST_PATIENCE="${MILLSTREAM_TEST_PATIENCE:-}" \
+        timeout --kill-after=20 $((wait_max * 3 / 2)) bash "$here/$part.sh"; then
         passed=$((passed + 1))
     else
         failed+=("$part")

@@ -81,7 +81,7 @@ test_each_codec_and_acks() {
   for acks in 0 1 all; do
     seq 100 | m produce -t "$topic" --acks $acks > /dev/null
   done
-  equal 800 "$(m consume -t "$topic" --from beginning --max 800 --timeout 10 | wc -l)"
+  equal 800 "$(m consume -t "$topic" --from beginning --max 800 --timeout "$patience" | wc -l)"
 }
 
 test_positions() {

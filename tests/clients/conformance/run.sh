@@ -16,7 +16,9 @@ set -uo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 export BOOTSTRAP=${BOOTSTRAP:-127.0.0.1:9092}
 export CLIENTS_CACHE=${CLIENTS_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/millstream-clients}
-suite_seconds_max=${SUITE_SECONDS_MAX:-3600}
+# shellcheck source=../../support/patience.sh
+. "$here/../../support/patience.sh"
+suite_seconds_max=${SUITE_SECONDS_MAX:-$((wait_max * 6))}
 page=(--page "$here/../../../CONFORMANCE.md")
 if [ "${1:-}" = --gate ]; then
   export GATE=1

@@ -54,7 +54,7 @@ test_acks_0_1_and_all() {
   for acks in 0 1 all; do
     seq -f "acks $acks, %g" 10 | produce --topic "$topic" --request-required-acks $acks
   done
-  equal 30 "$(consume --topic "$topic" --from-beginning --max-messages 30 --timeout-ms 20000 | grep -c '^acks')"
+  equal 30 "$(consume --topic "$topic" --from-beginning --max-messages 30 | grep -c '^acks')"
 }
 
 test_each_codec() {
@@ -64,7 +64,7 @@ test_each_codec() {
     seq -f "$codec repeats and so compresses, %g" 500 | produce --topic "$topic" --compression-codec $codec
   done
   local lines
-  lines=$(consume --topic "$topic" --from-beginning --max-messages 2500 --timeout-ms 20000)
+  lines=$(consume --topic "$topic" --from-beginning --max-messages 2500)
   for codec in none gzip snappy lz4 zstd; do
     equal "$(seq -f "$codec repeats and so compresses, %g" 500 | md5sum)" "$(grep "^$codec " <<< "$lines" | md5sum)" $codec
   done
@@ -77,7 +77,7 @@ test_sync_and_async_sends_keep_the_order() {
   seq 1 100 | produce --topic "$topic" --sync --timeout 0
   seq 101 2000 | produce --topic "$topic"
   equal "$(seq 1 2000 | md5sum)" \
-    "$(consume --topic "$topic" --from-beginning --max-messages 2000 --timeout-ms 20000 | md5sum)"
+    "$(consume --topic "$topic" --from-beginning --max-messages 2000 | md5sum)"
 }
 
 test_keys_headers_and_timestamps() {
@@ -86,7 +86,7 @@ test_keys_headers_and_timestamps() {
   printf 'h1:a,h2:b\tkey\tvalue\n' | produce --topic "$topic" \
     --reader-property parse.key=true --reader-property parse.headers=true
   matches '^CreateTime:[0-9]{13} Partition:0 Offset:0 h1:a,h2:b key value$' "$(consume --topic "$topic" \
-    --from-beginning --max-messages 1 --timeout-ms 20000 --formatter-property print.timestamp=true \
+    --from-beginning --max-messages 1 --formatter-property print.timestamp=true \
     --formatter-property print.partition=true --formatter-property print.offset=true \
     --formatter-property print.headers=true --formatter-property print.key=true \
     --formatter-property key.separator=' ' --formatter-property headers.separator=, | tr '\t' ' ')"
@@ -95,14 +95,14 @@ test_keys_headers_and_timestamps() {
 test_a_topic_is_created_on_first_use() {
   local topic; topic=$(fresh)
   seq 5 | produce --topic "$topic" 2> /dev/null
-  equal 5 "$(consume --topic "$topic" --from-beginning --max-messages 5 --timeout-ms 20000 | wc -l)"
+  equal 5 "$(consume --topic "$topic" --from-beginning --max-messages 5 | wc -l)"
 }
 
 test_from_any_offset() {
   local topic; topic=$(fresh)
   create "$topic" --partitions 1
   seq 0 99 | produce --topic "$topic"
-  equal "$(seq 42 99)" "$(consume --topic "$topic" --partition 0 --offset 42 --max-messages 58 --timeout-ms 20000)"
+  equal "$(seq 42 99)" "$(consume --topic "$topic" --partition 0 --offset 42 --max-messages 58)"
   equal "$topic:0:100" "$(offsets --topic "$topic" --time latest)"
   equal "$topic:0:0" "$(offsets --topic "$topic" --time earliest)"
   matches "$topic:0:[0-9]+" "$(offsets --topic "$topic" --time max-timestamp)"
@@ -113,13 +113,13 @@ test_groups() {
   local topic group described; topic=$(fresh) group=$(fresh group)
   create "$topic" --partitions 1
   seq 10 | produce --topic "$topic"
-  equal "$(seq 4)" "$(consume --topic "$topic" --group "$group" --from-beginning --max-messages 4 --timeout-ms 20000)"
+  equal "$(seq 4)" "$(consume --topic "$topic" --group "$group" --from-beginning --max-messages 4)"
   matches "$group" "$(groups --list)"
   described=$(groups --describe --group "$group" 2> /dev/null | awk -v topic="$topic" '$2 == topic { print $4, $5, $6 }')
   equal '4 10 6' "$described" 'committed, end and lag'
-  equal "$(seq 5 10)" "$(consume --topic "$topic" --group "$group" --max-messages 6 --timeout-ms 20000)"
+  equal "$(seq 5 10)" "$(consume --topic "$topic" --group "$group" --max-messages 6)"
   groups --reset-offsets --group "$group" --topic "$topic" --to-offset 8 --execute > /dev/null
-  equal "$(seq 9 10)" "$(consume --topic "$topic" --group "$group" --max-messages 2 --timeout-ms 20000)"
+  equal "$(seq 9 10)" "$(consume --topic "$topic" --group "$group" --max-messages 2)"
   matches 'Empty' "$(groups --describe --group "$group" --state 2> /dev/null)"
   matches 'successful' "$(groups --delete --group "$group")"
 }
@@ -166,7 +166,7 @@ test_what_is_copied_in_transactions_arrives_once() {
     --input-partition 0 --output-topic "$to" --consumer-group "$to" --transactional-id "$to" --transaction-size 100 \
     --enable-random-aborts
   equal "$(seq 2000 | md5sum)" "$(consume --topic "$to" --isolation-level read_committed --from-beginning \
-    --max-messages 2000 --timeout-ms 20000 | md5sum)"
+    --max-messages 2000 | md5sum)"
 }
 
 test_the_performance_tools_run() {
@@ -175,7 +175,7 @@ test_the_performance_tools_run() {
   matches '20000 records sent' "$(tool org.apache.kafka.tools.ProducerPerformance --bootstrap-server "$BOOTSTRAP" \
     --topic "$topic" --num-records 20000 --record-size 1000 --throughput -1 --command-property acks=all)"
   matches ', 20[0-9]{3}, ' "$(tool org.apache.kafka.tools.ConsumerPerformance --bootstrap-server "$BOOTSTRAP" \
-    --topic "$topic" --num-records 20000 --hide-header --timeout 30000)"
+    --topic "$topic" --num-records 20000 --hide-header --timeout $((patience * 1000)))"
 }
 
 test_what_kafkas_compatibility_test_asks_of_a_broker() {

@@ -58,7 +58,7 @@ def test_a_view_is_read_to_its_end(make_consumer):
     first = send_ok(CHECKED, [GOOD, DROPPED], linger_ms=500)[0].offset()
     consumer = make_consumer(enable_partition_eof=True)
     consumer.assign([TopicPartition(MASKED, 0, first + 1)])
-    message = consumer.poll(10)
+    message = consumer.poll(PATIENCE)
     assert message.error().code() == KafkaError._PARTITION_EOF
     assert message.offset() == first + 2
 

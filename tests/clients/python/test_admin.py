@@ -31,7 +31,7 @@ def test_topics_are_created_listed_and_deleted(admin):
     result(admin.create_topics([NewTopic(topic, 3, 1)]))
     eventually(lambda: topic in admin.list_topics(timeout=PATIENCE).topics, "the topic to be listed")
     assert len(admin.list_topics(topic, timeout=PATIENCE).topics[topic].partitions) == 3
-    result(admin.delete_topics([topic], operation_timeout=30))
+    result(admin.delete_topics([topic], operation_timeout=PATIENCE))
     eventually(lambda: topic not in admin.list_topics(timeout=PATIENCE).topics, "the topic to be gone")
 
 
@@ -88,7 +88,7 @@ def test_a_deleted_topic_may_come_back_empty(admin, make_consumer):
     topic = fresh()
     result(admin.create_topics([NewTopic(topic, 1, 1)]))
     send_ok(topic, [{"value": b"old"}])
-    result(admin.delete_topics([topic], operation_timeout=30))
+    result(admin.delete_topics([topic], operation_timeout=PATIENCE))
     eventually(lambda: topic not in admin.list_topics(timeout=PATIENCE).topics, "the topic to be gone")
 
     def created():

@@ -51,7 +51,7 @@ configs() { tool kafka.admin.ConfigCommand --bootstrap-server "$BOOTSTRAP" "$@";
 topics() { tool org.apache.kafka.tools.TopicCommand --bootstrap-server "$BOOTSTRAP" "$@"; }
 groups() { tool org.apache.kafka.tools.consumer.group.ConsumerGroupCommand --bootstrap-server "$BOOTSTRAP" "$@"; }
 produce() { tool org.apache.kafka.tools.ConsoleProducer --bootstrap-server "$BOOTSTRAP" "$@"; }
-consume() { tool org.apache.kafka.tools.consumer.ConsoleConsumer --bootstrap-server "$BOOTSTRAP" --timeout-ms 20000 "$@"; }
+consume() { tool org.apache.kafka.tools.consumer.ConsoleConsumer --bootstrap-server "$BOOTSTRAP" "$@"; }
 
 # Only the administrator may use this topic.
 export PRIVATE=private-$run_id
@@ -81,7 +81,7 @@ user() {
 
 test_kcat_is_refused() {
   matches 'Topic authorization failed' "$(echo x | fails as compat kcat -P -t "$PRIVATE")"
-  matches 'Group authorization failed|may not describe the group' "$(fails as compat timeout 30 kcat -G private "compat-$run_id")"
+  matches 'Group authorization failed|may not describe the group' "$(fails as compat timeout "$patience" kcat -G private "compat-$run_id")"
   settings_of stranger wrong
   matches 'uthentication failed' "$(fails as stranger kcat -L -m 5)"
 }
