@@ -77,7 +77,7 @@ pub(super) enum Problem {
 
     #[error(
         "it closed the connection, as brokers do that ask for a login: set security.protocol={login}, sasl.mechanism, \
-         sasl.username and sasl.password",
+         sasl.username and sasl.password; or else it is stopping or can't reach its controller, and its log says so",
         login = with_login(*.0)
     )]
     AsksForLogin(SecurityProtocol),

@@ -70,7 +70,7 @@ function Losses({ stages, kind }) {
     ${outputs.length > 0 && html`<p>They are written a second time to <b>${outputs.join(', ')}</b>.</p>`}
     ${sinks.length > 0 && html`<p>They are delivered a second time by <b>${sinks.join(', ')}</b>.</p>`}
     ${withState.length > 0 && html`<p>Going back deletes the state of <b>${withState.join(', ')}</b>.</p>`}
-    ${mayHaveState && html`<p>A stage with state loses it when it goes back.</p>`}
+    ${mayHaveState && html`<p>A stage with state loses it when it is rewound.</p>`}
     ${kind !== 'beginning' && html`<p>Going forward skips the records in between.</p>`}
   <//>`;
 }

@@ -62,7 +62,7 @@ function StageTrial({ place, checked, isCurrent, isRefused, typed, setTyped }) {
   function results() {
     if (error) return html`<div class="trial-notes"><${ErrorNotice} error=${error} /></div>`;
     if (!file && isRefused)
-      return html`<${Empty} icon="lock" title="The node has not checked the text">A stage is tried after that.<//>`;
+      return html`<${Empty} icon="lock" title="The node has not checked the text">The node must check it before you can try a stage.<//>`;
     if (!file && isStale)
       return html`<${Empty} icon="warning" title="The text has errors">Correct them to see the results of this stage.<//>`;
     if (records.length > 0 && tried.data) return html`<${Results} tried=${tried.data} isTyped=${isTyped} />`;
