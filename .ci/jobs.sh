@@ -90,19 +90,16 @@ clean_target() {
         rm -rf "${CI_CACHE:?}/target"
     fi
     # Cargo tells by their times whether files have changed, and those of another clone may be older than what was built.
-    # It does not notice a change of the wrapper, or that the wrapper checks more in a full run.
+    # It does not notice a change of the wrapper. A full run has files of its own, because its profile differs.
     checkout="$PWD $(stat --format '%i %W' .git) $(cksum <.ci/rustc)"
-    case $(cat "$stamp" 2>/dev/null) in
-        "$checkout full" | "$checkout${MILLSTREAM_FULL:+ full}") ;;
-        *)
-            rm -f "$stamp"
-            cargo clean --workspace --quiet
-            cargo clean --workspace --quiet --target-dir "$CARGO_TARGET_DIR/guests" --profile guest-dev \
-                --target wasm32-wasip2 --target wasm32-wasip1
-            ;;
-    esac
+    if [ "$(cat "$stamp" 2>/dev/null)" != "$checkout" ]; then
+        rm -f "$stamp"
+        cargo clean --workspace --quiet
+        cargo clean --workspace --quiet --target-dir "$CARGO_TARGET_DIR/guests" --profile guest-dev \
+            --target wasm32-wasip2 --target wasm32-wasip1
+    fi
     # Only cargo may make the directory, because it marks it then: the plugins are compiled beside the mark.
-    [ ! -d "$CARGO_TARGET_DIR" ] || echo "$checkout${MILLSTREAM_FULL:+ full}" >"$stamp"
+    [ ! -d "$CARGO_TARGET_DIR" ] || echo "$checkout" >"$stamp"
 }
 
 build_libraries() {
@@ -144,7 +141,7 @@ check_sdks() {
 build_hello_plugin() {
     cd examples/hello-plugin || return
     # In the clone: nothing would clean the SDK of another clone out of the cache.
-    unset CARGO_TARGET_DIR RUSTC_WORKSPACE_WRAPPER
+    unset CARGO_TARGET_DIR RUSTC_WORKSPACE_WRAPPER "${!CARGO_PROFILE_@}"
     cargo test --locked --quiet
     cargo build --locked --quiet --release --target wasm32-wasip2
 }

@@ -18,7 +18,7 @@ root=$(cd "$here/../.." && pwd)
 export MILLSTREAM=${MILLSTREAM:?is the binary to test}
 export MILLSTREAM_BOOTSTRAP=${BOOTSTRAP:-127.0.0.1:9092} MILLSTREAM_ADMIN=${MILLSTREAM_ADMIN:-127.0.0.1:9644}
 # A project's build is its own: nothing of the build around this one shapes it.
-unset CARGO_TARGET_DIR RUSTC_WORKSPACE_WRAPPER RUSTFLAGS
+unset CARGO_TARGET_DIR RUSTC_WORKSPACE_WRAPPER RUSTFLAGS "${!CARGO_PROFILE_@}"
 
 roles=(transform count source sink)
 all=({rust,js}-{transform,count,source,sink} js-{webhook,schemas,faults,libraries,values}
