@@ -21,7 +21,7 @@ def parse(text: str) -> Any:
 
 
 def replay(records: list[tuple[str, str]]) -> dict[str, Row]:
-    """Returns the rows by key. Fails at a record that is doubled, missing or out of order: each UPDATE of a column
+    """Returns the rows by key. Fails at a record that is duplicated, missing or out of order: each UPDATE of a column
     `version` must add 1 to it."""
     rows: dict[str, Row] = {}
     places: dict[str, tuple[int, int]] = {}
@@ -37,7 +37,7 @@ def replay(records: list[tuple[str, str]]) -> dict[str, Row]:
             continue
         assert place > places.get(key, (0, 0)), f"out of order: {text:.500}"
         places[key] = place
-        assert (key in rows) == (op in "ud"), f"doubled or missing: {text:.500}"
+        assert (key in rows) == (op in "ud"), f"duplicated or missing: {text:.500}"
         if op == "u" and "version" in after:
             equal(rows[key]["version"] + 1, after["version"])
         if op == "d":

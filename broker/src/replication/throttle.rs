@@ -65,11 +65,13 @@ impl Throttle {
         let rates =
             |id| DynamicBrokerConfig::effective(image.broker_configs(Some(id)), image.broker_configs(None));
         let rate = |rate: i64| u64::try_from(rate).ok().filter(|_| rate != i64::MAX);
-        let is_led_slowly = lists(by_leader, index, me);
-        let leader_rate = is_led_slowly.then(|| rate(rates(me).leader_replication_throttled_rate)).flatten();
-        let is_followed_slowly = lists(by_follower, index, follower);
-        let follower_rate =
-            is_followed_slowly.then(|| rate(rates(follower).follower_replication_throttled_rate)).flatten();
+        let is_leader_throttled = lists(by_leader, index, me);
+        let leader_rate =
+            is_leader_throttled.then(|| rate(rates(me).leader_replication_throttled_rate)).flatten();
+        let is_follower_throttled = lists(by_follower, index, follower);
+        let follower_rate = is_follower_throttled
+            .then(|| rate(rates(follower).follower_replication_throttled_rate))
+            .flatten();
         let follower_rate = follower_rate.map(|rate| rate / self.leader_count(image, follower));
         let is_throttled = leader_rate.is_some() || follower_rate.is_some();
         is_throttled.then_some(Throttled { throttle: self, follower, leader_rate, follower_rate })

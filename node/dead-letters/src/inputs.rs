@@ -36,7 +36,7 @@ struct QueryInput {
     is_shuffle: bool,
     /// True if another piece reads the topic, too. It has counted the record, or has a letter of its own.
     is_shared: bool,
-    /// Partitions of the dead letter topic, with their ends when the query last began anew. None if only a worker
+    /// Partitions of the dead letter topic, with their ends when the query last started over. None if only a worker
     /// knows them.
     old_letters: Option<Vec<(i32, i64)>>,
 }
@@ -89,7 +89,7 @@ impl Input {
         self.stage == error.stage && self.sources.contains(&error.topic)
     }
 
-    /// Looks up when its query last began anew. `spec` is its pipeline.
+    /// Looks up when its query last started over. `spec` is its pipeline.
     pub fn find_old_letters(&mut self, snapshot: &Snapshot, spec: &PipelineSpec, letter_topic: &str) {
         if let Some(query) = &mut self.query
             && let Some(stage) = spec.stages.iter().find(|stage| stage.name == query.name)
@@ -99,7 +99,7 @@ impl Input {
     }
 }
 
-/// True if the letter's query has begun anew since, and so has read the record again.
+/// True if the letter's query has started over since, and so has read the record again.
 pub(super) fn is_outdated(inputs: &[Input], letter: &Letter, error: &Error) -> bool {
     let ends = query_of(inputs, error).and_then(|query| query.old_letters.as_ref());
     ends.into_iter().flatten().any(|(partition, end)| letter.partition == *partition && letter.offset < *end)
@@ -235,7 +235,7 @@ pub(super) fn check_team(inputs: &[Input], error: &Error) -> Result<(), Withheld
 }
 
 /// Returns the place that a letter goes back to. A record that has passed a repartition topic returns there: it has that
-/// topic's key, and the other readers of its source have had it. A corrected one gets its key anew.
+/// topic's key, and the other readers of its source have had it. A corrected one gets a new key.
 pub(super) fn origin_of<'a>(
     inputs: &'a [Input],
     error: &Error,

@@ -98,20 +98,20 @@ pub fn envelope(found: &Found<'_>) -> Letter {
 }
 
 /// The letters that a request is about.
-pub struct Wanted {
+pub struct WantedLetters {
     pub replayed: ReplayedByPartition,
     pub cause: Option<String>,
     pub includes_done: bool,
 }
 
-impl Wanted {
+impl WantedLetters {
     pub fn is_done(&self, letter: &Letter) -> bool {
         self.replayed.get(&letter.partition).is_some_and(|replayed| replayed.has(letter))
     }
 }
 
 /// Selects whole letters.
-impl Selector for Wanted {
+impl Selector for WantedLetters {
     type Item = Letter;
 
     fn judge(&self, records: &[Found<'_>]) -> Result<Vec<Verdict>, Refused> {

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::access::Access;
 use super::delivery::{Delivery, Fate, ONE};
 use super::inputs::Writer;
-use super::letters::{ReplayGroup, ReplayedByPartition, Wanted};
+use super::letters::{ReplayGroup, ReplayedByPartition, WantedLetters};
 use millstream_topic_records::lane::{Lane, cursor_of, lanes, parse_cursor};
 use millstream_topic_records::no_record;
 use millstream_topic_records::refusal::{Refused, refused};
@@ -130,8 +130,8 @@ impl Replay<'_> {
         self.replayed.entry(lane.partition).or_default()
     }
 
-    fn wanted(&mut self, lane: &Lane, cause: Option<String>, includes_done: bool) -> Arc<Wanted> {
-        Arc::new(Wanted {
+    fn wanted(&mut self, lane: &Lane, cause: Option<String>, includes_done: bool) -> Arc<WantedLetters> {
+        Arc::new(WantedLetters {
             replayed: BTreeMap::from([(lane.partition, self.of(lane).clone())]),
             cause,
             includes_done,

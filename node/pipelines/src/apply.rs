@@ -141,7 +141,7 @@ impl Pipelines {
             let created_topics = stage_topics::create(&state.node, &continuing).await?;
             views::check(&state.node, &pipeline)?;
             state.uploads.share(uploaded).await;
-            // A script may have deleted the state of a removed stage a moment ago, to let it begin anew.
+            // A script may have deleted the state of a removed stage a moment ago, to let it start over.
             state.node.inputs.release_unused().await.map_err(PipelineError::Write)?;
             if basis.replaces == 0 {
                 state.pauser.forget(&pipeline.name).await?;

@@ -154,7 +154,7 @@ impl Inputs {
         Ok(())
     }
 
-    /// Forgets the progress and the losses of a stage that begins anew.
+    /// Forgets the progress and the losses of a stage that starts over.
     pub(crate) async fn forget(&self, stage: &StageDefinition) -> Result<(), DocumentError> {
         for (topic, _) in &stage.from {
             stored::restart(&*self.documents, &(stage.group.clone(), topic.clone())).await?;

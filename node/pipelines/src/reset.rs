@@ -392,7 +392,7 @@ impl Pipelines {
         Ok(partitions.iter().zip(targets).map(offset).collect())
     }
 
-    /// Forgets the losses of a stage that begins anew.
+    /// Forgets the losses of a stage that starts over.
     pub(crate) async fn forget_losses(&self, stage: &StageDefinition) -> Result<(), ResetError> {
         let forgotten = self.node.inputs.forget(stage).await;
         forgotten.map_err(|error| ResetError::of(stage, PortError::Unavailable(error.to_string())))

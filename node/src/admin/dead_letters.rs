@@ -18,7 +18,7 @@ use millstream_api::dead_letters::{
 use millstream_api::records::{Direction, ReadParameters};
 use millstream_broker::security::Resource;
 use millstream_broker::security::acl::Operation;
-use millstream_dead_letters::letters::{ReplayGroup, Wanted};
+use millstream_dead_letters::letters::{ReplayGroup, WantedLetters};
 use millstream_runtime::pipeline::OnErrorSpec;
 use millstream_topic_records::lane::lanes;
 
@@ -117,7 +117,7 @@ pub(super) async fn list_letters(
         lane.held.start = lane.unread.start;
     }
     let shown = Shown::cut(&name).decoded_with(RecordSchemas::new(&node, &caller));
-    let listed = Listed { wanted: Wanted { replayed, cause, includes_done: done }, shown };
+    let listed = Listed { wanted: WantedLetters { replayed, cause, includes_done: done }, shown };
     let page = page(&reader, lanes, direction, Arc::new(listed), limit).await?;
     Ok(Json(LetterPage { older: page.older(), letters: page.items }))
 }

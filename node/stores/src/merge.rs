@@ -1,6 +1,6 @@
 //! Merges sorted changes into the blocks of a store.
 //!
-//! Neighbouring blocks that change are joined and cut anew, so that they fill their pages. A write costs one operation of
+//! Neighbouring blocks that change are joined and cut again, so that they fill their pages. A write costs one operation of
 //! redb for each block, however many of its keys change.
 
 use std::iter::Peekable;

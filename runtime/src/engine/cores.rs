@@ -24,7 +24,7 @@ use crate::clock::{SharedClock, nanoseconds};
 /// If both queues have waiting instances, one of this many released cores goes to the long-running ones, so that they
 /// do not starve.
 const LONG_EVERY: u32 = 4;
-/// An instance may take the spare core after this many calls. One that crashes is replaced, and begins anew.
+/// An instance may take the spare core after this many calls. One that crashes is replaced, and starts over.
 const SPARE_AFTER_CALLS: u32 = 8;
 /// A call may take the spare core until it has computed for this time.
 const SPARE_CALL_TIME_MAX: Duration = Duration::from_millis(50);

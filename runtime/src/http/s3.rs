@@ -1,7 +1,7 @@
 //! Requests to S3 that the node signs with its own credentials.
 //!
 //! A plugin sends them to `https://s3.invalid/BUCKET/KEY`, a name that never resolves. The request that the store gets
-//! is built anew from the checked parts, so the store can't read it in another way than the check did.
+//! is rebuilt from the checked parts, so the store can't read it in another way than the check did.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

@@ -32,7 +32,7 @@ impl Spelling {
         let is_list = |cell: &str| {
             cell.contains(',') && !millstream_csv::is_number(cell) && plain_number(cell, ',').is_none()
         };
-        // In a column that has `S,M`, `38,40` is no number.
+        // In a column that has `S,M`, `38,40` is not a number.
         let lists: BTreeSet<usize> =
             cells().filter(|(_, cell)| is_list(cell)).map(|(column, _)| column).collect();
         let sample: Vec<&str> =
@@ -106,7 +106,7 @@ impl Spelling {
     }
 }
 
-/// Turns `1.234,50` into `1234.50`. Returns none if the text is no number with this decimal mark.
+/// Turns `1.234,50` into `1234.50`. Returns none if the text is not a number with this decimal mark.
 fn plain_number(text: &str, mark: char) -> Option<String> {
     let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let (whole, fraction) = text.split_at(text.find(mark).unwrap_or(text.len()));

@@ -264,7 +264,7 @@ impl ConsumerGroup {
         member.snapshot = self.outbox.mark(Key::Current(id.clone()));
     }
 
-    /// Notes a member's list of partitions. A member that joins has to take all of its partitions anew.
+    /// Notes a member's list of partitions. A member that joins has to take all of its partitions again.
     pub(super) fn note_report(&mut self, id: &MemberId, owned: &Assignment, joins: bool) {
         let member = self.members.get_mut(id).expect("only members have partitions");
         if joins {

@@ -10,7 +10,7 @@ use crate::error::ResetError;
 use crate::inputs::{Inputs, UnreadDeletes};
 
 /// Returns the stages whose results are computed again from all that their inputs have. They have no loss afterwards.
-/// A stage that may have missed a delete begins anew, also if retention has left nothing to go back to.
+/// A stage that may have missed a delete starts over, also if retention has left nothing to go back to.
 pub(super) async fn plan_repair(
     inputs: &Inputs,
     request: &ResetRequest,

@@ -19,7 +19,7 @@ use crate::reset::Planned;
 use crate::stage_topics::{changelogs, shuffles};
 use crate::stored::old_letters::note_old_letters;
 
-/// Lets all pieces of a query begin anew if one of them does. Returns the names of these queries.
+/// Lets all pieces of a query start over if one of them does. Returns the names of these queries.
 pub(super) fn begin_together(
     snapshot: &Snapshot,
     spec: &PipelineSpec,

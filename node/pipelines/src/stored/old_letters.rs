@@ -1,4 +1,4 @@
-//! Notes the ends of a query's dead letter topic when the query begins anew. It then reads the records of the letters
+//! Notes the ends of a query's dead letter topic when the query starts over. It then reads the records of the letters
 //! before these ends again, so a replay would count them twice.
 
 use millstream_client::Offsets;

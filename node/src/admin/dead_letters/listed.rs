@@ -1,7 +1,7 @@
 //! Shows dead letters in a list.
 
 use millstream_api::dead_letters::{DeadLetter, LetterError};
-use millstream_dead_letters::letters::{Wanted, envelope};
+use millstream_dead_letters::letters::{WantedLetters, envelope};
 use millstream_pipelines::dead_letters::Error;
 use millstream_runtime::limits::REASON_BYTES_MAX;
 use millstream_topic_records::select::{Found, Selector, Verdict};
@@ -11,7 +11,7 @@ use crate::admin::records::shown::Shown;
 
 /// Selects letters for a list.
 pub(super) struct Listed {
-    pub(super) wanted: Wanted,
+    pub(super) wanted: WantedLetters,
     pub(super) shown: Shown,
 }
 

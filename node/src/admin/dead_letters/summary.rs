@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use millstream_api::dead_letters::{LetterCause, LetterTopic};
 use millstream_api::records::Direction;
-use millstream_dead_letters::letters::{ReplayGroup, ReplayedByPartition, Wanted};
+use millstream_dead_letters::letters::{ReplayGroup, ReplayedByPartition, WantedLetters};
 use millstream_pipelines::dead_letters::Letter;
 use millstream_topic_records::lane::{Lane, whole_lanes};
 use millstream_topic_records::select::Room;
@@ -93,7 +93,7 @@ pub(super) async fn summary(node: &AdminParts, caller: &Caller, name: &str) -> R
     for lane in &mut lanes {
         lane.skip_to(Direction::Newer, replayed.get(&lane.partition).map_or(0, |of| of.offset()));
     }
-    let wanted = Arc::new(Wanted { replayed: replayed.clone(), cause: None, includes_done: false });
+    let wanted = Arc::new(WantedLetters { replayed: replayed.clone(), cause: None, includes_done: false });
     let (mut causes, mut waiting, mut records) = (BTreeMap::new(), 0, 0);
     let until = Instant::now() + COUNT_TIME_MAX;
     // The partitions take turns.

@@ -28,7 +28,7 @@ fn reads_of_state_extend_a_call_up_to_a_bound() {
     assert_eq!(held.state_time(budget), STATE_TIME_FACTOR * budget);
     assert_eq!(held.state_time(Duration::from_secs(5)), STATE_TIME_MAX);
     drop(place.computing());
-    assert_eq!(held.state_time(budget), Duration::ZERO, "the next call begins anew");
+    assert_eq!(held.state_time(budget), Duration::ZERO, "the next call starts over");
 }
 
 #[derive(Default)]
@@ -115,7 +115,7 @@ fn only_short_calls_of_an_instance_that_ends_its_calls_take_the_spare_core() {
     let mut call = Looping::new(&mut proven, &clock, SPARE_CALL_TIME_MAX / 2);
     assert_eq!([call.poll(), call.poll(), call.poll()], [true, true, false]);
     drop(call);
-    assert!(Looping::new(&mut proven, &clock, SLICE).poll(), "the next call begins anew");
+    assert!(Looping::new(&mut proven, &clock, SLICE).poll(), "the next call starts over");
     give_back(holder);
     assert_eq!(cores.state.lock().free, 1);
 }

@@ -117,7 +117,7 @@ pub(super) fn keep(numbering: Numbering, plugin: usize, input: &InputBatch, out:
     }
 }
 
-/// True if a plugin has written all its outputs anew, and none can have a number.
+/// True if a plugin has written only new records, and none can have a number.
 fn is_new_without_numbers(out: &Transformed) -> bool {
     out.outputs.iter().all(|output| output.body.is_some())
         && memchr::memmem::find(&out.payload, NAME).is_none()

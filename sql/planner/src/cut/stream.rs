@@ -60,7 +60,7 @@ pub(super) struct Open {
 pub(super) enum Flow {
     /// Rows are only added.
     Events,
-    /// Rows are added and taken back.
+    /// Rows are added and retracted.
     Weights,
     /// Rows replace those with their records' keys. Only a state can take them back.
     Upserts { has_versions: bool },
