@@ -51,8 +51,20 @@ test_a_group_that_had_caught_up_reads_nothing_again() { step continue-caught-up;
 
 test_a_lagging_group_loses_nothing() { step continue-lagging > "$work/measured"; }
 
+# MirrorMaker 4.1.0 also logs this warning after a change that has succeeded. Only a refusal has an exception on the next line.
+without_false_warnings() {
+  awk '
+    warning && !/^\[/ { print warning }
+    { warning = "" }
+    /Could not alter configuration of topic/ { warning = $0; next }
+    { print }' "$1"
+}
+
 # MirrorMaker only logs a refused change of settings or offsets, and goes on.
-test_mirror_maker_logs_no_failure() { fails grep -A 5 -E ' ERROR |Could not|Unable to' "$work/copying.log"; }
+test_mirror_maker_logs_no_failure() {
+  without_false_warnings "$work/copying.log" > "$work/checked.log" || return
+  fails grep -A 5 -E ' ERROR |Could not|Unable to' "$work/checked.log"
+}
 
 source=127.0.0.1:$base
 start_kafka
