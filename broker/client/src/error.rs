@@ -88,6 +88,11 @@ impl ClientError {
         }
     }
 
+    /// True if a group refuses a change by somebody else, because it has members.
+    pub fn is_about_members(&self) -> bool {
+        self.is_fenced() || self.code() == Some(ErrorCode::NON_EMPTY_GROUP)
+    }
+
     /// True if the brokers don't know the partition, because it is very new or was deleted.
     pub(crate) fn is_unknown_partition(&self) -> bool {
         self.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_base::gather::Gather as _;
 use millstream_port::TopicPartition;
+use millstream_wire::delete_groups_request::DeleteGroupsRequest;
 use millstream_wire::heartbeat_request::HeartbeatRequest;
 use millstream_wire::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use millstream_wire::leave_group_request::{LeaveGroupRequest, MemberIdentity};
@@ -88,6 +89,21 @@ impl GroupClient {
     /// True if a consumer with this client id is a member of the group.
     pub fn has_member<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, Result<bool, ClientError>> {
         Box::pin(async move { Ok(self.members().await?.iter().any(|member| member.client_id == client_id)) })
+    }
+
+    /// Deletes the group with its offsets. Succeeds if it does not exist, and fails if it has members.
+    pub fn delete(&self) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(async move {
+            let key = ApiKey::DeleteGroups;
+            let request = DeleteGroupsRequest { groups_names: vec![self.config.group_id.as_str().into()] };
+            let answer = self.call(REQUEST_TIMEOUT, &request, |response, _| {
+                let mut codes = response.results.iter().map(|result| result.error_code);
+                codes
+                    .find(|code| *code != ErrorCode::GROUP_ID_NOT_FOUND)
+                    .map_or(Ok(()), |code| check(key, code))
+            });
+            answer.await
+        })
     }
 
     /// True if the coordinator confirms that each of these assignments has a member.

@@ -39,7 +39,7 @@ pub(crate) const fn spoken_versions(key: ApiKey) -> Option<RangeInclusive<i16>> 
         ApiKey::CreatePartitions => 0..=3,
         // Later versions name topics by id.
         ApiKey::DeleteTopics => 1..=5,
-        ApiKey::DeleteRecords => 0..=2,
+        ApiKey::DeleteRecords | ApiKey::DeleteGroups => 0..=2,
         ApiKey::IncrementalAlterConfigs => 0..=1,
         ApiKey::DescribeConfigs => 1..=4,
         // From version 6 on, a group that does not exist is an error.
