@@ -33,6 +33,7 @@ pub fn json_schema() -> Value {
                 "additionalProperties": { "type": ["string", "number", "boolean", "null"] },
             },
             "optimize": optimize(),
+            "checkpoints": checkpoints(),
             "topics": section("#/$defs/topic", "Topics to create, by name"),
             "plugins": section("#/$defs/plugin", "WebAssembly components, by name"),
             "functions": section("#/$defs/function", "Plugins that queries can call, by their names in SQL"),
@@ -90,6 +91,20 @@ fn optimize() -> Value {
             "fuse": switch("A stage without state commits with the stage before it"),
             "commit_interval": { "type": "string", "default": "0ms",
                 "description": "The time between two commits of a stage, up to 1s. A longer one saves disk writes, and adds delay" },
+        },
+    })
+}
+
+fn checkpoints() -> Value {
+    json!({
+        "description": "Copies of the state, from which a rebuild can start; false takes none unless a command asks for one",
+        "type": ["object", "boolean", "null"],
+        "additionalProperties": false,
+        "properties": {
+            "every": { "type": "string", "default": "1h", "description": "The time between two checkpoints" },
+            "keep": { "type": "string", "default": "7d", "description": "The age at which a checkpoint is deleted" },
+            "bytes_max": { "type": "integer", "minimum": 1, "default": 10_u64 << 30,
+                "description": "The most bytes of all checkpoints together" },
         },
     })
 }

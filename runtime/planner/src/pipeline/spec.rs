@@ -5,6 +5,7 @@ mod builtin;
 mod calls;
 mod chain;
 mod check_stages;
+mod checkpoints;
 mod inlines;
 mod names;
 mod optimize;
@@ -33,6 +34,7 @@ use serde_saphyr::Options;
 pub use self::builtin::{BUILTIN, builtin_of, unknown_builtin};
 pub use self::calls::granted_proxy;
 use self::chain::plugin_uses;
+pub use self::checkpoints::Checkpoints;
 pub use self::inlines::InlineOptions;
 pub(super) use self::inlines::{BUDGET_MS_MAX, INGEST_BUDGET_MS, VIEW_BUDGET_MS};
 use self::names::{check_group, check_name, check_topic_name};
@@ -81,6 +83,7 @@ pub struct PipelineSpec {
     /// `None` if its stages are split as release 0.3 does it.
     pub plan: Option<Arc<Plan>>,
     pub optimize: Optimize,
+    pub checkpoints: Checkpoints,
     pub topics: Vec<TopicSpec>,
     /// The kinds that the file declares, by topic.
     pub kinds: BTreeMap<String, Kind>,
@@ -109,6 +112,7 @@ impl PipelineSpec {
             level: 2,
             plan: None,
             optimize,
+            checkpoints: Checkpoints::default(),
             topics: Vec::new(),
             kinds: BTreeMap::new(),
             columns: BTreeMap::new(),
@@ -327,6 +331,7 @@ fn pipeline(
     check_unique(&stages, problems);
     let stdio = stdio::take(&mut plugins, &mut stages, problems);
     let optimize = Optimize::read(fields.take("optimize"), problems);
+    spec.checkpoints = Checkpoints::read(fields.take("checkpoints"), problems);
     fields.finish(problems);
     spec = PipelineSpec { level, optimize, functions, plugins, stages, stdio, ..spec };
     topics::remove_views(&mut spec);
