@@ -14,6 +14,7 @@ mod acls;
 mod audit;
 mod backups;
 mod body;
+mod builds;
 mod caller_schemas;
 mod cluster;
 mod connection_slots;
@@ -292,17 +293,25 @@ fn pipeline_failed(error: PipelineError) -> Response {
         | PipelineError::Trial(_)
         | PipelineError::Diff(_)
         | PipelineError::OwnConfig { .. }
+        | PipelineError::NotBuildable { .. }
+        | PipelineError::NothingToBuild(_)
         | PipelineError::Version(
             VersionError::Limits(_) | VersionError::Grants(_) | VersionError::Password,
         ) => StatusCode::UNPROCESSABLE_ENTITY,
         PipelineError::Forbidden(_) => StatusCode::FORBIDDEN,
-        PipelineError::Unknown(_) | PipelineError::UnknownPlugin { .. } => StatusCode::NOT_FOUND,
+        PipelineError::Unknown(_)
+        | PipelineError::UnknownPlugin { .. }
+        | PipelineError::UnknownCheckpoint { .. }
+        | PipelineError::NoBuild(_) => StatusCode::NOT_FOUND,
         PipelineError::Version(_)
         | PipelineError::Document(_)
         | PipelineError::Flush(_)
         | PipelineError::CleanUp { .. }
         | PipelineError::CleanUpAfterRestore { .. }
         | PipelineError::Overtaken(_)
+        | PipelineError::Transfer(_)
+        | PipelineError::Building(_)
+        | PipelineError::Switching(_)
         | PipelineError::Changed(_)
         | PipelineError::OtherVersion { .. }
         | PipelineError::Crashed { .. } => StatusCode::CONFLICT,

@@ -40,9 +40,9 @@ pub use millstream_planner::pipeline::problem::{Place, Problem, Severity, did_yo
 pub use millstream_planner::pipeline::schema::json_schema;
 pub use millstream_planner::pipeline::schema_files::{SchemaFile, schema_files};
 pub use millstream_planner::pipeline::spec::{
-    BUILTIN, FunctionSpec, InlineOptions, OnErrorSpec, Optimize, PipelineSpec, PluginSpec, PluginUse,
-    QueryPiece, ReferenceSpec, Repartition, SchemaSpec, SqlStage, StageDefinition, StdioConfig, StdioPart,
-    TopicSpec, builtin_of, parse, parse_level_1, parse_planned, parse_yaml_1_1, unknown_builtin,
+    BUILTIN, Checkpoints, FunctionSpec, InlineOptions, OnErrorSpec, Optimize, PipelineSpec, PluginSpec,
+    PluginUse, QueryPiece, ReferenceSpec, Repartition, SchemaSpec, SqlStage, StageDefinition, StdioConfig,
+    StdioPart, TopicSpec, builtin_of, parse, parse_level_1, parse_planned, parse_yaml_1_1, unknown_builtin,
 };
 pub use millstream_planner::pipeline::topics::TopicCatalogue;
 pub use millstream_planner::pipeline::yaml::{yaml_error, yaml_options};

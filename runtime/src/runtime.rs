@@ -64,7 +64,7 @@ pub struct Runtime {
     changes: tokio::sync::Mutex<()>,
     events: mpsc::Sender<StageEvent>,
     logs: Arc<PluginLogs>,
-    prefixes: Prefixes,
+    prefixes: Arc<Prefixes>,
     /// None if plugins can't keep state.
     state: Option<StateBackend>,
     /// None if stages have no event time.
@@ -110,7 +110,7 @@ impl Runtime {
             inlines: Inlines::default(),
             changes: tokio::sync::Mutex::default(),
             events,
-            prefixes: Prefixes::default(),
+            prefixes: Arc::default(),
             state: None,
             flows: None,
             event_receiver: Mutex::new(Some(event_receiver)),
@@ -127,6 +127,20 @@ impl Runtime {
     #[must_use]
     pub fn with_flows(self, flows: Arc<dyn Flows>) -> Self {
         Self { flows: Some(flows), ..self }
+    }
+
+    /// Returns a runtime for stages that have the names of this one's. They share its limits and its memory for state, and
+    /// have metrics that nobody exports. `ports` wraps the factory of this one.
+    pub fn beside<F: PortFactory>(&self, ports: impl FnOnce(AnyFactory) -> F, flows: Arc<dyn Flows>) -> Self {
+        let metrics = RuntimeMetrics::register(&mut Default::default());
+        let (clock, environment) = (Arc::clone(&self.clock), self.environment.clone());
+        Self {
+            stop: self.stop.child_token(),
+            prefixes: Arc::clone(&self.prefixes),
+            state: self.state.clone(),
+            flows: Some(flows),
+            ..Self::new(ports(Arc::clone(&self.factory)), metrics, clock, environment, self.handle.clone())
+        }
     }
 
     /// Replaces the limits of all prefixes of pipeline names. They take effect in running stages, too.

@@ -57,7 +57,10 @@ pub use observe::lags::GroupPosition;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
 pub use shadow::{Shadow, ShadowSample, add_diff};
-pub use spec::{KeyUse, OnError, PieceUse, Previous, RunnerSpec, StagePlugin, StageSpec, plugin_principal};
+pub use spec::{
+    BUILD_STORE_SUFFIX, KeyUse, OnError, PieceUse, Previous, RunnerSpec, StagePlugin, StageSpec,
+    plugin_principal,
+};
 pub use status::{StageEvent, StageFailure, StageState, StageStatus};
 pub use task::grown_input::GrownInput;
 

@@ -47,6 +47,7 @@ pub(crate) use budget::COMMIT_BYTES_MAX;
 pub use budget::StateBudget;
 pub use call::UsedFormats;
 pub use inserts::inserts_begin;
+pub use key::{COMPLETE_FROM, EVENT_TIME};
 pub use local_store::{
     EachEntry, EachValue, LocalStore, LocalStores, Saved, SortedChanges, StateBackend, StoreChange, StoreSize,
 };
@@ -61,7 +62,7 @@ pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
 pub use table::{StageTable, TableCopy};
 pub(crate) use table_rows::{MOVED_HEADER, is_envelope, is_truncate};
-pub use timer::is_event_timer;
+pub use timer::{is_event_timer, wall_timer_at};
 
 pub(crate) use call::{CallError, DeclaredFormats, StateCall, StateChanges, StoreFormats, check_formats};
 pub(crate) use entry::Entry;

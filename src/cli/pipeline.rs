@@ -1,5 +1,7 @@
 //! `millstream apply`, `plan`, `validate`, `status` and `pipeline`: manage pipelines through a node's admin interface.
 
+pub(super) mod builds;
+mod checkpoints;
 mod components;
 mod connect;
 mod delete;
@@ -16,6 +18,7 @@ mod status;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use millstream_api::builds::BuildPhase;
 use millstream_api::route;
 
 use self::pulled::{Pulled, WithPulled};
@@ -65,6 +68,17 @@ pub(crate) enum PipelineCommand {
     Acknowledge(pauses::PipelinePauseArgs),
     /// Move the committed offsets of a paused stage or sink, or delete the stored position of a paused source
     Reset(pauses::PipelineResetArgs),
+    /// Compute the state and the results again beside the running version, and then write only the rows that differ
+    Rebuild(builds::PipelineRebuildArgs),
+    /// Show the present or the last build of a pipeline, and the rows in which it differs
+    Diff(builds::PipelineNameArgs),
+    /// Let a held build replace the running version
+    Promote(builds::PipelineNameArgs),
+    /// End a build, and keep the running version
+    Abort(builds::PipelineNameArgs),
+    /// Take, list and delete the checkpoints from which a rebuild can start
+    #[command(subcommand)]
+    Checkpoint(checkpoints::CheckpointCommand),
     /// Wait until no stage of a pipeline lags, then close its open windows and end the waits of its joins
     Flush(flush::PipelineFlushArgs),
     /// Delete a pipeline and stop its stages. Its topics and its committed offsets stay
@@ -107,21 +121,26 @@ fn apply_file(
     report_warnings(&file.warnings);
     let pulled = Pulled::all(client, file);
     let outcome = client.send(&route::Apply::request().query(&args.parameters()).with_json(), &request);
-    let outcome = outcome.map_err(|failure| file.located(failure))?;
+    let mut outcome = outcome.map_err(|failure| file.located(failure))?;
     let mut warnings = outcome.warnings.clone();
     file.locate(&mut warnings);
     report_warnings(&warnings);
+    outcome.change(|outcome| builds::finish(client, outcome))?;
     if output.json() {
         return output.document(&WithPulled { document: &outcome, pulled });
     }
-    output.line(format_args!("applied {}", outcome.pipeline))?;
+    if outcome.build.as_ref().is_none_or(|build| build.phase == BuildPhase::Done) {
+        output.line(format_args!("applied {}", outcome.pipeline))?;
+    }
+    output.lines(outcome.build.iter().flat_map(builds::lines).map(safe))?;
     pulled.iter().flat_map(Pulled::lines).try_for_each(|line| output.line(safe(line)))?;
     let stages = &outcome.stages;
+    let in_place = if outcome.build.is_none() { outcome.rebuilt.clone() } else { Vec::new() };
     let done = [
         (&outcome.created_topics, "created topics"),
         (&outcome.updated_topics, "updated topics"),
         (&outcome.registered_schemas, "registered schemas"),
-        (&outcome.rebuilt, "rebuilding"),
+        (&in_place, "rebuilding"),
         (&stages.started, "started"),
         (&stages.restarted, "restarted"),
         (&stages.swapped, "swapped"),
@@ -167,6 +186,11 @@ pub(super) fn run(command: PipelineCommand, output: &mut Output) -> Result<(), F
         PipelineCommand::Resume(args) => pauses::resume(&args, output),
         PipelineCommand::Acknowledge(args) => pauses::acknowledge(&args, output),
         PipelineCommand::Reset(args) => pauses::reset(&args, output),
+        PipelineCommand::Rebuild(args) => builds::rebuild(&args, output),
+        PipelineCommand::Diff(args) => builds::diff(&args, output),
+        PipelineCommand::Promote(args) => builds::promote(&args, output),
+        PipelineCommand::Abort(args) => builds::abort(&args, output),
+        PipelineCommand::Checkpoint(command) => checkpoints::run(&command, output),
         PipelineCommand::Flush(args) => flush::run(&args, output),
         PipelineCommand::Schema(args) => schema::run(&args, output),
         PipelineCommand::Delete(args) => delete::run(&args, output),

@@ -1,6 +1,6 @@
 //! The clock of the command line. No other module of it reads the time.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -26,6 +26,10 @@ impl Stopwatch {
     pub(crate) fn seconds(&self) -> f64 {
         self.started.elapsed().as_secs_f64()
     }
+}
+
+pub(crate) fn since_1970() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// Repeats an attempt while `repeats` is true for its outcome, until the time is over. Returns the last outcome.

@@ -10,6 +10,7 @@
 pub mod acls;
 pub mod backups;
 pub mod base64_bytes;
+pub mod builds;
 pub mod cluster;
 pub mod connections;
 pub mod dead_letters;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::builds::Build;
 use crate::error::FileProblem;
 use crate::position::Position;
 
@@ -74,9 +75,12 @@ pub struct ApplyOutcome {
     pub stages: StageChanges,
     /// The sources that another broker runs.
     pub elsewhere: Vec<String>,
-    /// The stages that compute their states and results again, because their queries have changed.
+    /// The stages that compute their states and results again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rebuilt: Vec<String>,
+    /// Their build. Until it is done, the old version runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     pub warnings: Vec<FileProblem>,
 }
 
@@ -169,6 +173,9 @@ pub struct ResetOutcome {
     /// The numbers of the tombstones that were written for old results, by topic.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tombstones: BTreeMap<String, u32>,
+    /// The checkpoint with the state from before the reset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<FileProblem>,
 }

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::builds::Build;
 use crate::error::FileProblem;
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
@@ -17,6 +18,15 @@ pub struct ApplyParameters {
     /// Applies the file even if that duplicates outputs, or leaves state or open windows behind.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Also rebuilds the changed stages that could continue with their state.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rebuild: bool,
+    /// Builds nothing beside the running version. Stages that can continue apply the change to later records.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub swap: bool,
+    /// Lets a build wait before its switch, until it is promoted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hold: bool,
     /// Refuses the file unless the stored pipeline has this `pipeline_version`. 0 means that there is no such pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
@@ -70,6 +80,9 @@ pub struct PipelinePlan {
     pub plugins: Vec<NamedPlan>,
     pub parts: Vec<PartPlan>,
     pub drift: Vec<Drift>,
+    /// The build that runs beside the applied version before it is replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
     /// The errors, and the warnings about records that would be repeated or lost.
     pub problems: Vec<FileProblem>,
     /// True if the file is refused without the parameter `force`. The warnings say why.

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::builds::BuildOptions;
 use crate::pipelines::ApplyOutcome;
 
 /// The header of an upload that has the component's signature file, in base64.
@@ -61,6 +62,9 @@ pub struct DeployRequest {
     /// Waits for this time, and fails if the version crashes in the meantime.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_ms: Option<u32>,
+    /// Computes the results again with this version, beside the running one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<BuildOptions>,
 }
 
 /// A request to roll a plugin back.
@@ -70,6 +74,9 @@ pub struct RollbackRequest {
     /// The version to return to. Absent: the previous version, or the end of the canary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
+    /// Also computes the results again, by default from the last checkpoint that has this version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rebuild: Option<BuildOptions>,
 }
 
 /// A request to approve the version that waits.

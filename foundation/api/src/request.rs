@@ -70,6 +70,18 @@ pub struct WithJson<T> {
     typed: T,
 }
 
+impl<T: Serialize + Clone + PartialEq> WithJson<T> {
+    /// Lets `change` work on the response. If it has changed, only the fields of this release are serialized.
+    pub fn change<R>(&mut self, change: impl FnOnce(&mut T) -> R) -> R {
+        let before = self.typed.clone();
+        let result = change(&mut self.typed);
+        if self.typed != before {
+            self.json = serde_json::to_value(&self.typed).expect("a response is JSON");
+        }
+        result
+    }
+}
+
 impl<T> Deref for WithJson<T> {
     type Target = T;
 

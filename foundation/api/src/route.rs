@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::acls::{AclEntry, AclOutcomes, AclSelection};
 use crate::backups::{Backup, BackupJob, BackupListParameters, BackupRequest, BackupStatus};
+use crate::builds::{Build, Checkpoint, RebuildRequest};
 use crate::cluster::{
     ChooseRequest, ClusterHealth, Controllers, ElectRequest, Goal, Invitation, Outcomes, Plan,
     RemoveBrokerParameters, StartRequest,
@@ -353,6 +354,34 @@ routes! {
     "Resets the offsets of a paused pipeline"
     Reset(pipeline): Post "/v1/pipelines/{pipeline}/reset",
         Empty, ResetRequest => ResetOutcome, [200];
+
+    "Lists the checkpoints of a pipeline"
+    ListCheckpoints(pipeline): Get "/v1/pipelines/{pipeline}/checkpoints",
+        Empty, Empty => Vec<Checkpoint>, [200];
+
+    "Takes a checkpoint"
+    TakeCheckpoint(pipeline): Post "/v1/pipelines/{pipeline}/checkpoints",
+        Empty, Empty => Checkpoint, [200];
+
+    "Deletes a checkpoint"
+    DeleteCheckpoint(pipeline, id): Delete "/v1/pipelines/{pipeline}/checkpoints/{id}",
+        Empty, Empty => Empty, [204];
+
+    "Starts to compute the results of a pipeline again, beside its running version"
+    Rebuild(pipeline): Post "/v1/pipelines/{pipeline}/rebuild",
+        Empty, RebuildRequest => Build, [200];
+
+    "Returns the present or the last build of a pipeline"
+    GetBuild(pipeline): Get "/v1/pipelines/{pipeline}/build",
+        Empty, Empty => Build, [200];
+
+    "Lets a held build replace the running version"
+    PromoteBuild(pipeline): Post "/v1/pipelines/{pipeline}/build/promote",
+        Empty, Empty => Build, [200];
+
+    "Ends a build, and keeps the running version"
+    AbortBuild(pipeline): Post "/v1/pipelines/{pipeline}/build/abort",
+        Empty, Empty => Build, [200];
 
     "Pauses a stage, source or sink"
     PauseStage(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/pause",

@@ -24,7 +24,7 @@ const STORED_PAGE: Room = Room { records: 4096, bytes: 4 << 20 };
 
 const UNVERIFIED: &str = "users who may not write to its topic can write letters, and that topic does not have its \
     record: if you trust the letter, use `millstream dlq replay` with --partition, --offset and --to";
-const OUTDATED: &str = "its query was rebuilt or reset since, and has read its input again";
+const OUTDATED: &str = "its stage was rebuilt or reset since, and has read its input again";
 const SHUFFLE: &str = "that topic is the internal shuffle of a query, and only the query may write to it: \
      name an input of the query";
 const REPEATED: &str = "this replay has sent its record already, for another letter";

@@ -1,6 +1,8 @@
 //! Decides where a letter may go. Everybody who may write to a dead letter topic can choose the headers of a letter, so
 //! they only select among the inputs of the stages that use or have used this topic.
 
+use std::ops::Range;
+
 use millstream_pipelines::backend::Snapshot;
 use millstream_pipelines::dead_letters::{Error, Letter};
 use millstream_pipelines::{FormerInput, old_letters};
@@ -26,19 +28,18 @@ pub struct Input {
     /// The trust in the least trusted user who may write letters.
     pub trust: Trust,
     query: Option<QueryInput>,
+    /// Partitions of the dead letter topic, with offsets of letters whose records its stage has read again.
+    old_letters: Vec<(i32, Range<i64>)>,
 }
 
 /// The input of a query's piece.
 #[derive(Debug, Clone, Hash)]
 struct QueryInput {
-    /// The query's name in its file.
-    name: String,
     is_shuffle: bool,
     /// True if another piece reads the topic, too. It has counted the record, or has a letter of its own.
     is_shared: bool,
-    /// Partitions of the dead letter topic, with their ends when the query last started over. None if only a worker
-    /// knows them.
-    old_letters: Option<Vec<(i32, i64)>>,
+    /// True if the query may have started over, and only a worker knows when.
+    may_have_old_letters: bool,
 }
 
 impl QueryInput {
@@ -46,10 +47,9 @@ impl QueryInput {
         let query = piece.query()?;
         let pieces = specs.iter().flat_map(|spec| &spec.stages).filter(|stage| stage.piece.is_some());
         Some(Self {
-            name: piece.name_in_file().to_owned(),
             is_shuffle: piece.shuffle_input().is_some(),
             is_shared: pieces.flat_map(|other| &other.from).filter(|(input, _)| input == topic).count() > 1,
-            old_letters: (query.state_id == 0).then(Vec::new),
+            may_have_old_letters: query.state_id != 0,
         })
     }
 
@@ -58,7 +58,7 @@ impl QueryInput {
             Err(Withheld::InQuery)
         } else if self.is_shared {
             Err(Withheld::SharedByQueries(error.topic.clone()))
-        } else if self.old_letters.is_none() {
+        } else if self.may_have_old_letters {
             Err(Withheld::MayBeOld)
         } else {
             Ok(())
@@ -79,6 +79,7 @@ impl From<FormerInput> for Input {
             is_own: true,
             trust: Trust::Full,
             query: None,
+            old_letters: Vec::new(),
         }
     }
 }
@@ -89,27 +90,29 @@ impl Input {
         self.stage == error.stage && self.sources.contains(&error.topic)
     }
 
-    /// Looks up when its query last started over. `spec` is its pipeline.
+    /// Looks up the letters whose records its stage has read again. `spec` is its pipeline.
     pub fn find_old_letters(&mut self, snapshot: &Snapshot, spec: &PipelineSpec, letter_topic: &str) {
-        if let Some(query) = &mut self.query
-            && let Some(stage) = spec.stages.iter().find(|stage| stage.name == query.name)
-        {
-            query.old_letters = Some(old_letters(snapshot, &stage.stored_name(&spec.name), letter_topic));
-        }
+        let own = spec.stages.iter().find(|stage| self.stage == format!("{}.{}", spec.name, stage.name));
+        let Some(part) = own.and_then(|own| spec.stages.iter().find(|part| part.name == own.name_in_file()))
+        else {
+            return;
+        };
+        self.old_letters = old_letters(snapshot, &part.stored_name(&spec.name), letter_topic);
+        self.query.iter_mut().for_each(|query| query.may_have_old_letters = false);
     }
 }
 
-/// True if the letter's query has started over since, and so has read the record again.
+/// True if the letter's stage was rebuilt or reset since, and so has read the record again.
 pub(super) fn is_outdated(inputs: &[Input], letter: &Letter, error: &Error) -> bool {
-    let ends = query_of(inputs, error).and_then(|query| query.old_letters.as_ref());
-    ends.into_iter().flatten().any(|(partition, end)| letter.partition == *partition && letter.offset < *end)
+    let mut old = reader_of(inputs, error).into_iter().flat_map(|input| &input.old_letters);
+    old.any(|(partition, offsets)| letter.partition == *partition && offsets.contains(&letter.offset))
 }
 
-/// Returns the piece that has written a letter, or that reads its topic since an edit.
-fn query_of<'a>(inputs: &'a [Input], error: &Error) -> Option<&'a QueryInput> {
+/// Returns the input of the stage that has written a letter, or that reads its topic since an edit.
+fn reader_of<'a>(inputs: &'a [Input], error: &Error) -> Option<&'a Input> {
     let is_own =
         |input: &&Input| input.stage == error.stage && (error.is_in_state || input.topic == error.topic);
-    inputs.iter().find(is_own).or_else(|| named_input(inputs, error))?.query.as_ref()
+    inputs.iter().find(is_own).or_else(|| named_input(inputs, error))
 }
 
 /// How far the letters that a user can write are trusted for an input.
@@ -211,6 +214,7 @@ pub fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
             is_own: true,
             trust: Trust::Full,
             query: QueryInput::of(specs, stage, topic),
+            old_letters: Vec::new(),
         }));
     }
     inputs
@@ -254,7 +258,7 @@ pub(super) fn origin_of<'a>(
     if inputs.iter().any(|of| of.checks_inserts && of.topic == origin.input.topic) {
         return Err(Withheld::RepeatedKey(origin.input.topic.clone()));
     }
-    if let Some(query) = query_of(inputs, error) {
+    if let Some(query) = reader_of(inputs, error).and_then(|input| input.query.as_ref()) {
         query.check(error)?;
     }
     if error.is_in_state {

@@ -9,24 +9,30 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_api::builds::BuildOptions;
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest};
 use millstream_api::plan::ApplyParameters;
-use millstream_runtime::pipeline::{PipelineSpec, Validated};
+use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Validated};
 use millstream_runtime::runtime::Applied;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::attempts::{FilePermit, retry_overtaken, run_to_completion};
 use crate::backend::DocumentError;
+use crate::builds::ANSWER_WAIT;
+use crate::builds::scope::Change;
+use crate::check::building::Building;
 use crate::check::copies::Copies;
 use crate::check::diagnostics::is_checked_by_apply;
 use crate::check::{Checked, FileOptions, add_problems};
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::plugins::store::Unused;
+use crate::problems::warning_of;
 use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views};
 use crate::stored::builds::{query_topics, remember_builds};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
+use crate::stored::rebuilds::{Rebuild, make_way};
 use crate::stored::{applied_specs, caught_up, find_spec};
 
 /// A kind of documents of which none is ever written.
@@ -48,15 +54,20 @@ impl Pipelines {
     pub fn apply_if<'a>(
         self: &'a Arc<Self>,
         request: &'a ApplyRequest,
-        ApplyParameters { update_topics, force, if_version }: ApplyParameters,
+        parameters: ApplyParameters,
         permit: FilePermit<'a>,
     ) -> BoxFuture<'a, Result<ApplyOutcome, PipelineError>> {
         Box::pin(async move {
+            let ApplyParameters { update_topics, force, if_version, .. } = parameters;
             // This comes before the lock: a captured server that hangs must delay no other change.
             let inputs = self.checker.inputs_of(request, None).await?;
             let check = async || {
                 let applying = self.applying.lock().await;
-                let options = FileOptions { update_topics, ..FileOptions::default() };
+                let options = FileOptions {
+                    update_topics,
+                    building: Building::of(parameters),
+                    ..FileOptions::default()
+                };
                 let mut checked = self.checker.checked_with(request.clone(), options, &inputs).await?;
                 if checked.is_stored && self.node.peers.members().len() > 1 {
                     if let Some(pipeline) = &checked.validated.pipeline {
@@ -88,10 +99,7 @@ impl Pipelines {
                 if let Some(pipeline) = checked.validated.pipeline.as_ref().filter(|_| !checked.is_stored) {
                     sinks.extend(pipeline.stages.iter().filter(|stage| is_checked_by_apply(stage)).cloned());
                 }
-                let mut outcome = self.run_checked(applying, checked).await?;
-                if !outcome.rebuilt.is_empty() {
-                    self.rebuild_applied(&mut outcome).await;
-                }
+                let mut outcome = self.apply_checked(applying, checked, parameters).await?;
                 // The lock is released by now, so a server that hangs delays no other change.
                 let warnings = self.checker.diagnostics.sink_warnings(&outcome.pipeline, sinks).await;
                 outcome.warnings.extend(warnings);
@@ -99,6 +107,51 @@ impl Pipelines {
             })
             .await
         })
+    }
+
+    /// Runs a checked file at once, or starts its build.
+    async fn apply_checked(
+        self: &Arc<Self>,
+        applying: OwnedMutexGuard<()>,
+        mut checked: Checked,
+        ApplyParameters { force, hold, swap, .. }: ApplyParameters,
+    ) -> Result<ApplyOutcome, PipelineError> {
+        let (Some(pipeline), Some(document)) = (&checked.validated.pipeline, &checked.document) else {
+            return Err(PipelineError::Problems(checked.validated.problems));
+        };
+        let mut outcome = ApplyOutcome { pipeline: pipeline.name.clone(), ..ApplyOutcome::default() };
+        let is_same =
+            |next: &PipelineDocument| (&next.text, &next.plugins) == (&document.text, &document.plugins);
+        let running = Rebuild::running(&self.node.snapshot(), &pipeline.name);
+        // A node that keeps a directory applied sends the file again after each start.
+        if let Some(build) =
+            running.filter(|of| !swap && of.is_of_file && of.next.as_ref().is_some_and(is_same))
+        {
+            drop(applying);
+            outcome.build = Some(if build.is_held && !hold {
+                self.promote_build(&pipeline.name).await?
+            } else {
+                build.status
+            });
+        } else if let Some(proposal) = checked.build.take() {
+            let spec = document.spec().map_err(PipelineError::Problems)?;
+            let registered = checked.schemas.register(&*self.node.subjects).await;
+            outcome.registered_schemas =
+                registered.map_err(|problem| PipelineError::Problems(vec![problem]))?;
+            let only_topics = Pipeline { stages: Vec::new(), ..document.continuing(&spec, pipeline).1 };
+            outcome.created_topics = stage_topics::create(&self.node, &only_topics).await?;
+            outcome.warnings.clone_from(&checked.validated.problems);
+            let options = BuildOptions { hold, force, ..BuildOptions::default() };
+            outcome.build = Some(self.start_build(applying, checked, proposal, options).await?);
+        } else {
+            let mut outcome = self.run_checked(applying, checked, Some("apply")).await?;
+            if !outcome.rebuilt.is_empty() {
+                self.rebuild_applied(&mut outcome).await;
+            }
+            return Ok(outcome);
+        }
+        self.await_outcome(&mut outcome, ANSWER_WAIT).await?;
+        Ok(outcome)
     }
 
     /// Returns an error if the version `read` of a pipeline is outdated, also if this node lags behind the cluster.
@@ -112,8 +165,36 @@ impl Pipelines {
         if version == Some(read) { Ok(()) } else { Err(PipelineError::Overtaken(name.to_owned())) }
     }
 
-    /// Writes and runs a checked pipeline, unless it has errors. A document that is stored already is not written again.
+    /// Runs a checked pipeline on all nodes, unless it has errors. That ends its build. If it touches a state, a checkpoint
+    /// comes first, for which `reason` names the change.
     pub(crate) async fn run_checked(
+        self: &Arc<Self>,
+        applying: OwnedMutexGuard<()>,
+        checked: Checked,
+        reason: Option<&str>,
+    ) -> Result<ApplyOutcome, PipelineError> {
+        let (Some(Pipeline { name, .. }), Some(document)) = (&checked.validated.pipeline, &checked.document)
+        else {
+            return Err(PipelineError::Problems(checked.validated.problems));
+        };
+        let mut warnings = Vec::new();
+        let brings_version =
+            Rebuild::running(&self.node.snapshot(), name).is_some_and(|build| build.next.is_some());
+        if (brings_version || !checked.is_stored) && make_way(&*self.node.documents, name).await? {
+            warnings.push(warning_of(name, "this change has aborted the pipeline's build".to_owned(), None));
+        }
+        let touches_state = |change: Change| change.touches_state() || document.rebuilding.is_some();
+        if let Some(reason) = reason.filter(|_| Change::new(&self.node, document).is_ok_and(touches_state)) {
+            warnings.extend(self.checkpoints.before_change(name, reason).await.err());
+        }
+        let mut outcome = self.store_checked(applying, checked).await?;
+        outcome.warnings.extend(warnings);
+        outcome.warnings.extend(self.queries.run_everywhere(&outcome.pipeline).await);
+        Ok(outcome)
+    }
+
+    /// Writes a checked pipeline, and runs it on this node. A document that is stored already is not written again.
+    pub(crate) async fn store_checked(
         self: &Arc<Self>,
         applying: OwnedMutexGuard<()>,
         checked: Checked,
@@ -124,7 +205,7 @@ impl Pipelines {
             return Err(PipelineError::Problems(problems));
         };
         let state = Arc::clone(self);
-        let made = run_to_completion(&self.node.tasks, async move {
+        run_to_completion(&self.node.tasks, async move {
             let _applying = applying;
             let after = document.spec().map_err(PipelineError::Problems)?;
             let (spec, continuing) = document.continuing(&after, &pipeline);
@@ -153,7 +234,10 @@ impl Pipelines {
             if let Some(before) = &before {
                 remember_parts(&*state.node.documents, before, Some(&after), state.node.clock.wall_ms())
                     .await?;
-                state.checker.note_state_kinds(before, Some(&after)).await?;
+                state
+                    .checker
+                    .note_state_kinds(&document.without_built(&after, before.clone()), Some(&after))
+                    .await?;
                 state.pauser.carry_to_new_names(before, &after).await?;
             }
             let version = if is_stored {
@@ -178,12 +262,11 @@ impl Pipelines {
                 stages,
                 elsewhere,
                 rebuilt: document.rebuilding.into_iter().flat_map(|of| of.stages.into_keys()).collect(),
+                build: None,
                 warnings,
             })
-        });
-        let mut outcome = made.await?;
-        outcome.warnings.extend(self.queries.run_everywhere(&outcome.pipeline).await);
-        Ok(outcome)
+        })
+        .await
     }
 
     /// Writes the document of `spec` after the builds that it ends. The topics of its file must exist.
@@ -241,6 +324,7 @@ impl Pipelines {
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
         run_to_completion(&self.node.tasks, async move {
             let _applying = applying;
+            make_way(&*state.node.documents, &pipeline).await?;
             state.put_document(&pipeline, &document, basis).await?;
             state.uploads.sweep(Unused::Recent);
             Ok(())

@@ -1,6 +1,7 @@
 //! Checks a pipeline as a whole before it is applied or started: its file, its topics, its plugins, and the effects
 //! that the change would have on state and outputs.
 
+pub(crate) mod building;
 mod canaries;
 mod columns;
 mod comparison;
@@ -33,6 +34,8 @@ use millstream_runtime::pipeline::{
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::Snapshot;
+use crate::builds::proposal::Proposal;
+use crate::check::building::Building;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
@@ -97,7 +100,12 @@ impl Checker {
         let options = FileOptions { found: inputs.found.clone(), ..options };
         let (updated, file) = (self.node.topics.update_for(&request).await, request.file.clone());
         let preview = options.preview.clone();
-        let mut checked = self.checked(Wanted::File(request), options).await?;
+        let mut checked = self.checked(Wanted::File(request.clone()), options.clone()).await?;
+        if let Some(proposal) = self.choose_build(&mut checked, options.building).await {
+            let options = FileOptions { built: proposal.parts.clone(), ..options };
+            checked = self.checked(Wanted::File(request), options).await?;
+            checked.add_build(proposal);
+        }
         add_problems(&mut checked.validated, inputs.problems.clone());
         let problems = match (updated, checked.document.as_ref().map(PipelineDocument::spec)) {
             (Err(error), _) => {
@@ -165,7 +173,8 @@ impl Checker {
             }
             if let Some(before) = find_spec(&self.node.snapshot(), &spec.name) {
                 let first = problems.len();
-                problems.extend(losses::check(&self.node, &before, Some((&spec, pipeline))).await);
+                let continued = document.without_built(&spec, before.clone());
+                problems.extend(losses::check(&self.node, &continued, Some((&spec, pipeline))).await);
                 if first < problems.len() && self.has_state(&before).await {
                     checked.harms.extend(first..problems.len());
                 }
@@ -224,6 +233,7 @@ impl Checker {
                 let mut document =
                     PipelineDocument::applied(request, &spec, before.as_ref(), self.node.clock.wall_ms());
                 kept.extend(end_other_versions(&*self.node.peers, before.as_ref(), &spec, &mut document));
+                document.built.clone_from(&options.built);
                 is_stored = self.note_rebuilds(&snapshot, &spec, &mut document, before.as_ref());
                 (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
             }
@@ -271,7 +281,8 @@ impl Checker {
         if is_same && busy.is_some() {
             return true;
         }
-        document.rebuilding = find_rebuilds(snapshot, spec, busy.unwrap_or(self.node.peers.own_id()));
+        document.rebuilding =
+            find_rebuilds(snapshot, spec, &document.built, busy.unwrap_or(self.node.peers.own_id()));
         is_same && document.rebuilding.is_none()
     }
 
@@ -337,6 +348,9 @@ pub(crate) struct FileOptions {
     pub(crate) preview: Option<Arc<Preview>>,
     /// The columns of the topics that its queries read. The check fills them in.
     pub(crate) found: BTreeMap<String, FoundColumns>,
+    pub(crate) building: Building,
+    /// The stages that are built beside the running version. The check fills them in.
+    pub(crate) built: BTreeSet<String>,
 }
 
 /// The additions to a check that stores nothing, not even plugins.
@@ -420,6 +434,8 @@ pub(crate) struct Checked {
     pub(crate) is_stored: bool,
     /// The indexes of the warnings about outputs that the change duplicates or loses.
     pub(crate) harms: Vec<usize>,
+    /// The build that must be done before the document is stored.
+    pub(crate) build: Option<Proposal>,
 }
 
 impl Checked {

@@ -72,6 +72,36 @@ pub enum PipelineError {
     CleanUpAfterRestore { pipeline: String, part: String },
     #[error(transparent)]
     Check(#[from] CheckError),
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
+    #[error(
+        "pipeline {pipeline:?} has no checkpoint {id}: `millstream pipeline checkpoint list {pipeline}` lists them"
+    )]
+    UnknownCheckpoint { pipeline: String, id: u64 },
+    #[error("pipeline {pipeline:?} can't be built beside its running version, because {reason}")]
+    NotBuildable { pipeline: String, reason: String },
+    #[error(
+        "pipeline {0:?} has nothing to rebuild: none of the stages in question has a state or writes a table"
+    )]
+    NothingToBuild(String),
+    #[error("pipeline {0:?} has no build")]
+    NoBuild(String),
+    #[error("pipeline {0:?} has a build: wait for it, or run `millstream pipeline abort {0}`")]
+    Building(String),
+    #[error(
+        "pipeline {0:?} is switching to a new build: try again when `millstream pipeline diff {0}` shows its end"
+    )]
+    Switching(String),
+}
+
+/// The reason why a step of a checkpoint or a build has failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TransferError {
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    Failed(String),
 }
 
 impl PipelineError {
@@ -82,6 +112,8 @@ impl PipelineError {
             Self::Topic { source: TopicError::Unavailable(_), .. }
             | Self::TopicUpdate { source: TopicError::Unavailable(_), .. }
             | Self::State { .. }
+            | Self::Switching(_)
+            | Self::Transfer(TransferError::Unavailable(_))
             | Self::Check(CheckError::Busy | CheckError::Thread(_))
             | Self::Reset(ResetError::Unavailable { .. } | ResetError::NotPausedEverywhere { .. }) => true,
             _ => false,

@@ -37,6 +37,7 @@ use self::progress::{Bounds, Progress, Retention};
 pub use self::report::InputReport;
 pub use self::stored::unread_tombstones;
 use crate::backend::{DocumentError, Documents, Snapshot, TopicError, Topics};
+use crate::checkpoints::holds::Holds;
 use crate::client_ids::PRINCIPAL;
 use crate::flows::NodeFlows;
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, source_of};
@@ -54,6 +55,8 @@ pub struct Inputs {
     opened: Mutex<BTreeSet<String>>,
     /// The unread records that expire soon, in the inputs that this node watches.
     risks: Mutex<BTreeMap<Key, report::Risk>>,
+    /// Lets a checkpoint hold the commits of this process for a moment.
+    pub(crate) holds: Holds,
 }
 
 /// A group and the name of a topic or a view. Offsets belong to the group, so a renamed stage keeps its progress.
@@ -104,6 +107,7 @@ impl Inputs {
             clock,
             opened: Mutex::default(),
             risks: Mutex::default(),
+            holds: Holds::default(),
         }
     }
 

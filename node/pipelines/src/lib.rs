@@ -13,7 +13,10 @@
 //!   declared_schemas  compares the schemas of a file with the registry, and registers them
 //!   plan            says what applying a checked file would change
 //!   trial           passes given records through a stage of a checked file
-//!   rebuild         computes the states and results of an edited query again
+//!   builds          computes states and results again beside the running version, and switches
+//!   rebuild         does that in place, for the queries that can't be built beside it
+//!   checkpoints     saves the offsets, states and result rows of one moment
+//!   transfer        reads, compares and writes whole topics for these
 //!   stage_topics    changelogs, repartition topics and views
 //!   run             makes this node run what the documents say
 //!   stored          the documents, and the history of their parts
@@ -38,8 +41,10 @@ mod attempts;
 pub mod backend;
 pub mod backups;
 mod bindings;
+mod builds;
 mod check;
 mod check_queue;
+mod checkpoints;
 mod client_ids;
 mod cluster_queries;
 pub mod columns;
@@ -81,6 +86,7 @@ mod stored;
 #[doc(hidden)]
 pub mod testing;
 pub mod to_api;
+mod transfer;
 mod trial;
 mod uploaders;
 mod uploads;
@@ -91,6 +97,7 @@ pub use self::attempts::{FilePermit, Permit};
 pub use self::bindings::{Bindings, IngestState};
 pub use self::check::topic_updates::TopicDifference;
 pub use self::check_queue::CheckError;
+pub use self::checkpoints::Checkpoints;
 pub use self::client_ids::{TRANSACTIONAL_ID_PREFIX, client_id_of};
 pub use self::cluster_queries::diffs::DiffQuery;
 pub use self::cluster_queries::state::{KeyQuery, ScanQuery};
@@ -102,7 +109,7 @@ pub use self::declared_schemas::{DeclaredSchemas, parsed_format};
 pub use self::dependencies::Dependencies;
 pub use self::deployments::Deployments;
 pub use self::deployments::deploy::Deployment;
-pub use self::error::{FlushError, PauseError, PipelineError, ResetError};
+pub use self::error::{FlushError, PauseError, PipelineError, ResetError, TransferError};
 pub use self::flows::NodeFlows;
 pub use self::graph::graph_of;
 pub use self::inputs::{GuardedPorts, InputReport, Inputs, unread_tombstones};

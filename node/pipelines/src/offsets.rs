@@ -9,7 +9,7 @@ use millstream_client::{
     ClientError, Cluster, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
     high_watermarks, offsets_at, retry,
 };
-use millstream_runtime::stage::{CommittedOffset, PortError, TopicPartition};
+use millstream_runtime::stage::{CommittedOffset, TopicPartition};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -80,15 +80,22 @@ pub(crate) fn source_of(snapshot: &Snapshot, name: &str) -> Option<(String, Uuid
 
 /// Commits the new offsets. Waits a moment if the group still has members.
 pub(crate) async fn commit(group: &GroupClient, offsets: &[ResetOffset]) -> Result<(), ClientError> {
+    commit_noted(group, &without_metadata(offsets)).await
+}
+
+/// Does the same for offsets with metadata.
+pub(crate) async fn commit_noted(
+    group: &GroupClient,
+    offsets: &[CommittedOffset],
+) -> Result<(), ClientError> {
     if offsets.is_empty() {
         return Ok(());
     }
     let began = Instant::now();
     loop {
-        let committed = commit_reset(group, offsets).await;
-        let has_members =
-            committed.as_ref().is_err_and(|error| matches!(error.to_port_error(), PortError::Fenced(_)));
-        if !has_members || began.elapsed() >= LEAVE_TIME_MAX {
+        let committed = retry(RETRY_TIME_MAX, || group.commit_to_empty_group(offsets)).await;
+        if !committed.as_ref().is_err_and(ClientError::is_about_members) || began.elapsed() >= LEAVE_TIME_MAX
+        {
             return committed;
         }
         tokio::time::sleep(LEAVE_INTERVAL).await;
@@ -97,12 +104,16 @@ pub(crate) async fn commit(group: &GroupClient, offsets: &[ResetOffset]) -> Resu
 
 /// Commits the new offsets. Fails if the group has members.
 pub async fn commit_reset(group: &GroupClient, offsets: &[ResetOffset]) -> Result<(), ClientError> {
+    let offsets = without_metadata(offsets);
+    retry(RETRY_TIME_MAX, || group.commit_to_empty_group(&offsets)).await
+}
+
+fn without_metadata(offsets: &[ResetOffset]) -> Vec<CommittedOffset> {
     let committed = |offset: &ResetOffset| CommittedOffset {
         topic: offset.topic.as_str().into(),
         partition: offset.partition,
         next_offset: offset.to,
         metadata: "".into(),
     };
-    let offsets: Vec<_> = offsets.iter().map(committed).collect();
-    retry(RETRY_TIME_MAX, || group.commit_to_empty_group(&offsets)).await
+    offsets.iter().map(committed).collect()
 }

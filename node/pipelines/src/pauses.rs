@@ -22,7 +22,7 @@ use crate::attempts::{ChangeLock, retry_overtaken, run_to_completion};
 use crate::backend::DocumentError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
-use crate::error::{PauseError, PipelineError};
+use crate::error::{PauseError, PipelineError, TransferError};
 use crate::problems::error_of;
 use crate::run_state::RunState;
 use crate::stored::document::{PAUSES, PIPELINE};
@@ -129,6 +129,32 @@ impl Pauser {
         })
         .await?;
         Ok(PauseOutcome { pipeline: pipeline.to_owned(), ..PauseOutcome::default() })
+    }
+
+    /// Keeps exactly these stages stopped for the switch of a build. If there are any, returns when they have stopped on
+    /// all live nodes.
+    pub(crate) async fn stop_for_switch(
+        &self,
+        pipeline: &str,
+        stages: BTreeSet<String>,
+    ) -> Result<(), PipelineError> {
+        let version = retry_overtaken(async || {
+            let _pausing = self.pausing.lock().await;
+            let snapshot = self.node.snapshot();
+            let (pauses, replaces) = pauses_of(&snapshot, pipeline);
+            let mut pauses = pauses?;
+            if pauses.switching != stages && snapshot.document(PIPELINE, pipeline).is_some() {
+                pauses.switching.clone_from(&stages);
+                self.put_pauses(pipeline, &pauses, replaces).await?;
+            }
+            Ok(self.apply_locked(pipeline).await.map_err(|_| PauseError::Unreadable(pipeline.to_owned()))?)
+        });
+        let version = version.await?;
+        let running =
+            if stages.is_empty() { None } else { self.queries.not_paused(pipeline, version).await.pop() };
+        let unconfirmed =
+            |node| TransferError::Unavailable(format!("broker {node} has not stopped the old stages"));
+        running.map_or(Ok(()), |node| Err(unconfirmed(node).into()))
     }
 
     async fn put_pauses(&self, pipeline: &str, pauses: &Pauses, replaces: u64) -> Result<(), PipelineError> {

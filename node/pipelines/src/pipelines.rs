@@ -30,6 +30,7 @@ use crate::check::known_topics::{KnownTopics, MissingTopics};
 use crate::check::topic_updates::{TopicDifference, differences};
 use crate::check::{Checker, FileOptions};
 use crate::check_queue::CheckError;
+use crate::checkpoints::Checkpoints;
 use crate::cluster_queries::ClusterQueries;
 use crate::columns::TopicColumns;
 use crate::dependencies::Dependencies;
@@ -56,6 +57,7 @@ pub struct Pipelines {
     pub(crate) checker: Arc<Checker>,
     pub(crate) pauser: Arc<Pauser>,
     pub(crate) runner: Arc<Runner>,
+    pub checkpoints: Arc<Checkpoints>,
     pub(crate) applying: ChangeLock,
 }
 
@@ -68,7 +70,8 @@ impl Pipelines {
         let checker = Arc::new(Checker::new(&node, &uploads));
         let pauser = Arc::new(Pauser::new(&node, &queries, &run_state));
         let runner = Arc::new(Runner::new(&node, &uploads, &run_state, &checker, &pauser, &applying, on_run));
-        Self { node, uploads, queries, checker, pauser, runner, applying }
+        let checkpoints = Arc::new(Checkpoints::new(&node, &queries));
+        Self { node, uploads, queries, checker, pauser, runner, checkpoints, applying }
     }
 
     /// Checks a pipeline without any change to it. Returns its errors and warnings.

@@ -15,12 +15,14 @@ mod values;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_api::builds::Build;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_api::plan::{ApplyParameters, NamedPlan, PartPlan, PipelinePlan, PlanAction, PlanRequest};
 use millstream_runtime::batch::Position;
 use millstream_runtime::pipeline::{Problem, parse};
 
 use self::comparison::Comparison;
+use crate::check::building::Building;
 use crate::check::{Checked, FileOptions, Preview};
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
@@ -33,12 +35,18 @@ impl Pipelines {
     pub fn plan(
         &self,
         PlanRequest { file, text, plugins, components, after }: PlanRequest,
-        ApplyParameters { update_topics, if_version, .. }: ApplyParameters,
+        parameters: ApplyParameters,
     ) -> BoxFuture<'_, Result<PipelinePlan, PipelineError>> {
         Box::pin(async move {
+            let ApplyParameters { update_topics, if_version, .. } = parameters;
             let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
             let preview = Some(Arc::new(Preview { components, earlier }));
-            let options = FileOptions { update_topics, preview, ..FileOptions::default() };
+            let options = FileOptions {
+                update_topics,
+                preview,
+                building: Building::of(parameters),
+                ..FileOptions::default()
+            };
             let mut plan = PipelinePlan { file: file.clone(), ..PipelinePlan::default() };
             let checked = self.checker.checked_file(ApplyRequest { file, text, plugins }, options).await?;
             checked.require_version(if_version)?;
@@ -95,6 +103,8 @@ impl Pipelines {
         let (name, topics) = (&comparison.spec.name, &checked.topics);
         plan.pipeline.clone_from(name);
         plan.needs_force = !checked.harms.is_empty();
+        plan.build =
+            checked.build.as_ref().map(|build| Build { warnings: Vec::new(), ..build.status.clone() });
         plan.stores_file = !checked.is_stored;
         let new = comparison.pipeline.topics.iter().filter(|topic| !topics.existing.contains(&topic.name));
         plan.topics = new.map(values::new_topic).collect();

@@ -1,4 +1,5 @@
-//! Rebuilds the stages whose new queries can't continue their states.
+//! Rebuilds a query in place, if it can't continue its states and can't be built beside its running version: below cluster
+//! level 5, after its stage was removed, or with `--swap`.
 //!
 //! ```text
 //! apply        stores the file with `rebuilding`, so each node keeps these stages paused
@@ -31,7 +32,7 @@ use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PIPELINE, Rebuilding};
 use crate::stored::history::{History, change_history};
 use crate::stored::parts::Part;
-use crate::stored::{applied_specs, effective_pauses, read_document, rebuilding_of};
+use crate::stored::{applied_specs, effective_pauses, pauses_of, read_document, rebuilding_of};
 
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(16);
 /// How long one attempt waits for sinks to read the tombstones.
@@ -39,7 +40,7 @@ const SINKS_TIME_MAX: Duration = Duration::from_secs(5);
 const SINKS_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, thiserror::Error)]
-enum RebuildError {
+pub(crate) enum RebuildError {
     #[error("{0}")]
     NotStopped(String),
     #[error("can't delete topic {0}: {1}")]
@@ -225,14 +226,15 @@ impl Pipelines {
 
     /// Waits for the readers through which a topic updates rows in sinks. A row with a key of another form is in
     /// another partition, so it could overtake its old tombstone.
-    async fn wait_for_sinks(&self, topic: &str) -> Result<(), RebuildError> {
+    pub(crate) async fn wait_for_sinks(&self, topic: &str) -> Result<(), RebuildError> {
         let cluster = self.node.cluster(RESET_CLIENT_ID);
         let snapshot = self.node.snapshot();
         let ordered = growth::ordered_parts(&self.node, topic);
         let deadline = Instant::now() + SINKS_TIME_MAX;
         for spec in applied_specs(&snapshot) {
             let held = rebuilding_of(&snapshot, &spec.name).map(|of| of.stages).unwrap_or_default();
-            for reader in &spec.stages {
+            let switching = pauses_of(&snapshot, &spec.name).0.unwrap_or_default().switching;
+            for reader in spec.stages.iter().filter(|reader| !switching.contains(reader.name_in_file())) {
                 let is_awaited = reader.from.iter().any(|(input, _)| input == topic)
                     && !reader.group.is_empty()
                     && !held.contains_key(reader.name_in_file())

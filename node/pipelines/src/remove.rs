@@ -15,6 +15,7 @@ use crate::stage_topics::retire;
 use crate::stored::builds::remember_builds;
 use crate::stored::document::PIPELINE;
 use crate::stored::history::remember_parts;
+use crate::stored::rebuilds::make_way;
 use crate::stored::{applied_spec, applied_specs, caught_up, find_spec, pauses_of, restored_runners};
 
 impl Pipelines {
@@ -91,6 +92,11 @@ impl Pipelines {
                 state.node.inputs.before_removal(before).await;
             }
             remember_builds(&*state.node.documents, &name, None).await?;
+            match make_way(&*state.node.documents, &name).await {
+                // The stages of an unfinished switch are rebuilt if they are applied again.
+                Ok(_) | Err(PipelineError::Switching(_)) => {}
+                Err(error) => return Err(error),
+            }
             state.node.documents.delete(PIPELINE, &name, None).await.map_err(PipelineError::Write)?;
             if let Err(error) = state.pauser.forget(&name).await {
                 // The next pipeline of that name deletes them before it starts.
@@ -98,6 +104,9 @@ impl Pipelines {
             }
             if let Err(error) = caught_up::forget(&*state.node.documents, &name, None).await {
                 tracing::warn!(pipeline = name, %error, "can't delete the catch-up status");
+            }
+            if let Err(error) = state.checkpoints.remove_all(&name).await {
+                tracing::warn!(pipeline = name, %error, "can't delete the checkpoints of a deleted pipeline yet");
             }
             state.node.bindings.release(&name, &applied_specs(&state.node.snapshot()));
             state.runner.update_views().await;

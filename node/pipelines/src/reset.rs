@@ -12,7 +12,9 @@ pub(crate) mod replay;
 mod reshuffle;
 pub(crate) mod results;
 mod times;
+mod totals;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -33,10 +35,13 @@ use crate::error::{PauseError, PipelineError, ResetError};
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, reset_targets};
 use crate::pauses::stages;
 use crate::pipelines::Pipelines;
-use crate::reset::replay::{note_duplicates, plan_replay};
+use crate::reset::replay::{Replay, note_duplicates, plan_replay};
 use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::stage_topics::{changelogs, growth, repartition};
+use crate::stored::checkpoints::note_replaced;
 use crate::stored::document::PAUSES;
+use crate::stored::parts::Part;
+use crate::stored::rebuilds::Rebuild;
 use crate::stored::{applied_spec, caught_up, effective_pauses, has_changelog, rebuilding_of, unit_of};
 
 /// The batches of tombstones in one commit.
@@ -107,6 +112,9 @@ impl Pipelines {
         if let Some(rebuilt) = stages.iter().find(|of| held.contains_key(of.name_in_file())) {
             return Err(ResetError::Rebuilding(rebuilt.name_in_file().to_owned()).into());
         }
+        if Rebuild::find(&self.node.snapshot(), &spec.name).is_some_and(|(build, _)| !build.is_tidy) {
+            return Err(PipelineError::Building(spec.name.clone()));
+        }
         check_reset(&spec.name, stage, &stages, &pauses?, request)?;
         self.wait_until_paused(&spec.name, version).await?;
         Ok(version)
@@ -147,9 +155,11 @@ impl Pipelines {
         if let Some(writer) = writer.filter(|_| request.to != Position::End) {
             replay.warn_of_reader(stages[0], writer);
         }
+        totals::check_totals(&self.node, &spec, &planned, &mut replay)?;
         let results =
             find_old_results(&*self.node.documents, &spec, request.to, &mut replay, &planned).await?;
         note_duplicates(&*self.node.documents, &mut replay, &planned).await?;
+        let checkpoint = self.prepare_history(&spec, request, &planned, &mut replay).await?;
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
         let made = run_to_completion(&self.node.tasks, async move {
             let _locked = locked;
@@ -178,9 +188,36 @@ impl Pipelines {
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
             let warnings = replay.warnings;
-            Ok::<_, ResetError>(ResetOutcome { pipeline, stages, rewritten, tombstones, warnings })
+            Ok::<_, ResetError>(ResetOutcome {
+                pipeline,
+                stages,
+                rewritten,
+                tombstones,
+                checkpoint,
+                warnings,
+            })
         });
         Ok(made.await?)
+    }
+
+    /// Takes the checkpoint that undoes a reset, and notes the checkpoints and the letters that the reset leaves behind.
+    async fn prepare_history(
+        &self,
+        spec: &PipelineSpec,
+        request: &ResetRequest,
+        planned: &[Planned],
+        replay: &mut Replay,
+    ) -> Result<Option<u64>, PipelineError> {
+        let saved = self.checkpoints.before_change(&spec.name, "reset").await;
+        let checkpoint = saved.map_err(|warning| replay.warnings.push(warning)).ok().flatten();
+        let names: BTreeSet<&str> = planned.iter().map(|reset| reset.stage.name_in_file()).collect();
+        let parts = Part::all_of(spec).into_iter().filter(|part| names.contains(part.name.as_str()));
+        let parts = parts.map(|part| part.stored_as.to_string()).collect();
+        note_replaced(&*self.node.documents, &spec.name, &parts, None).await.map_err(PipelineError::Write)?;
+        if request.is_for_all() {
+            totals::outdate_letters(&self.node, &spec.name, planned, replay).await?;
+        }
+        Ok(checkpoint)
     }
 
     async fn plan_stages(

@@ -43,6 +43,7 @@ use crate::stage_topics::key_moves::with_partitioners;
 use crate::stage_topics::{is_source, views};
 use crate::stored::applied_specs;
 use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument};
+use crate::transfer::TEMPORARY_STORE_MARK;
 use crate::uploads::Uploads;
 
 /// Called with the name of each pipeline that runs something new.
@@ -301,6 +302,8 @@ impl Runner {
             .map(|(name, of)| (name, PipelineDocument::spec_in(of.bytes)))
             .gather();
         self.node.state_stores.retain(|pipeline, stage| match specs.get(pipeline) {
+            // Its checkpoint or its build deletes it.
+            _ if stage.contains(TEMPORARY_STORE_MARK) => true,
             Some(Some(spec)) => spec.stages.iter().any(|of| of.name == stage),
             // Its document can't be read, so it may have any stage.
             Some(None) => true,

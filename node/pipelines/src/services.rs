@@ -15,6 +15,7 @@ use crate::sandbox::Sandbox;
 use crate::stage_topics::processed::Trimmer;
 use crate::stage_topics::{changelogs, growth, input_limits};
 use crate::stored::applied_specs;
+use crate::transfer::TEMPORARY_STORE_MARK;
 use crate::uploads::Uploads;
 
 /// The services that the admin listener calls.
@@ -52,6 +53,7 @@ impl Services {
     pub fn prepare(&self, to_apply: &[String]) {
         self.uploads.sweep(Unused::None);
         self.pipelines.runner.sweep_state();
+        self.pipelines.node.state_stores.retain(|_, store| !store.contains(TEMPORARY_STORE_MARK));
         self.pipelines.runner.hold_until_applied(to_apply);
     }
 
@@ -75,6 +77,9 @@ impl Services {
         let trimmer = Trimmer::new(node, &runner.run_state, &pauser.pausing);
         tasks.spawn(stop.clone().run_until_cancelled_owned(trimmer.run()));
         tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&self.pipelines).follow_rebuilds()));
+        tasks.spawn(Arc::clone(&self.pipelines).follow_builds());
+        let schedule = Arc::clone(&self.pipelines.checkpoints).follow_schedule();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(schedule));
         let events = runtime.events().expect("the events are taken only here");
         tasks.spawn(Arc::clone(&self.deployments).follow_stages(events));
         tasks.spawn(Arc::clone(&self.queries).close_unread_taps());

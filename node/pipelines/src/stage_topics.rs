@@ -22,6 +22,7 @@ use millstream_runtime::state::CHANGELOG_PREFIX;
 use crate::backend::Snapshot;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
+use crate::stored::rebuilds::Rebuild;
 use crate::stored::{applied_specs, unit_of};
 
 /// Returns the problems that the changelogs and repartition topics of a new file would have. Its topics need not
@@ -76,6 +77,14 @@ pub fn is_node_topic(topic: &str) -> bool {
 pub fn use_of_topic(snapshot: &Snapshot, topic: &str) -> Option<String> {
     if !is_node_topic(topic) {
         return None;
+    }
+    let has_topic = |build: &Rebuild| build.layout.hidden_topics().any(|(hidden, _)| hidden == topic);
+    if let Some(build) = Rebuild::all(snapshot).find(has_topic).filter(|build| !build.status.phase.is_over())
+    {
+        return Some(format!(
+            "a build needs it; to end that, run `millstream pipeline abort {}`",
+            build.status.pipeline
+        ));
     }
     applied_specs(snapshot).into_iter().find_map(|PipelineSpec { name, stages, .. }| {
         let needs = |stage: &&StageDefinition| {

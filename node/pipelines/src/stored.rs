@@ -3,13 +3,16 @@
 pub(crate) mod applied_file;
 pub(crate) mod builds;
 pub(crate) mod caught_up;
+pub(crate) mod checkpoints;
 pub(crate) mod document;
 pub(crate) mod history;
 pub(crate) mod lineage;
 pub(crate) mod old_letters;
 mod parsed;
 pub(crate) mod parts;
+pub(crate) mod rebuilds;
 pub(crate) mod renames;
+pub(crate) mod works;
 
 use std::collections::BTreeSet;
 
@@ -19,6 +22,7 @@ use millstream_runtime::runtime::Pauses;
 use crate::backend::Snapshot;
 use crate::error::{PauseError, PipelineError};
 use crate::stored::document::{Basis, PAUSES, PIPELINE, PipelineDocument, Rebuilding, changelog_of};
+use crate::stored::rebuilds::Rebuild;
 
 /// Returns the applied pipelines. If the file of a pipeline can't be read, it is left out: it does not run either.
 pub(crate) fn applied_specs(snapshot: &Snapshot) -> Vec<PipelineSpec> {
@@ -80,7 +84,10 @@ pub(crate) fn effective_pauses(snapshot: &Snapshot, pipeline: &str) -> (Result<P
     let (mut pauses, version) = pauses_of(snapshot, pipeline);
     if let (Ok(pauses), Ok((document, _))) = (&mut pauses, read_document(snapshot, pipeline)) {
         for stage in document.spec().map(|spec| spec.stages).unwrap_or_default() {
-            let is_paused = pauses.is_paused(unit_of(&stage)) || document.rebuilds(stage.name_in_file());
+            let is_paused = pauses.is_paused(unit_of(&stage))
+                || document.rebuilds(stage.name_in_file())
+                || pauses.switching.contains(&stage.name)
+                || pauses.switching.contains(stage.name_in_file());
             pauses.set(Some(&stage.name), is_paused);
         }
     }
@@ -99,5 +106,6 @@ pub(crate) fn rebuilding_of(snapshot: &Snapshot, pipeline: &str) -> Option<Rebui
 /// Returns the hashes of all plugins that pipelines have; `None` if a document can't be read.
 pub(crate) fn used_hashes(snapshot: &Snapshot) -> Option<BTreeSet<String>> {
     let documents: Option<Vec<_>> = PipelineDocument::all(snapshot).map(|(_, of)| of.ok()).collect();
-    Some(documents?.into_iter().flat_map(PipelineDocument::hashes).collect())
+    let built = Rebuild::all(snapshot).filter_map(|build| build.next);
+    Some(documents?.into_iter().chain(built).flat_map(PipelineDocument::hashes).collect())
 }

@@ -115,6 +115,8 @@ pub enum VersionError {
     Replaced { before: u32, active: u32 },
     #[error("the canary has changed or ended meanwhile: `millstream plugin versions` shows what runs")]
     OtherCanary,
+    #[error("a canary can't be rebuilt: deploy the version for all partitions")]
+    CanaryBuild,
     #[error("no canary is running: deploy one with --partitions")]
     NoCanary,
     #[error("version {number} was granted {}, which the plugin is not granted any more: grant it in the pipeline's file", .grants.join(", "))]

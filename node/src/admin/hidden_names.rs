@@ -22,7 +22,8 @@ const HIDDEN: &str = "(hidden)";
 /// Replaces a remedy that names something hidden, because the client could not follow it.
 const ASK: &str = "ask an administrator, who sees all pipelines and topics";
 /// The fields of answers that have messages, or names of topics between stages.
-const TEXT_FIELDS: [&str; 6] = ["error", "message", "remedy", "warnings", "held_back_by", "rewritten"];
+const TEXT_FIELDS: [&str; 7] =
+    ["error", "message", "remark", "remedy", "warnings", "held_back_by", "rewritten"];
 /// The texts after which a word is the name of a pipeline.
 const BEFORE_PIPELINE: [&str; 7] =
     ["pipeline ", "pipeline \"", "flush ", "delete ", "pause ", "resume ", "reset "];

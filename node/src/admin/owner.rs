@@ -70,7 +70,9 @@ impl Owner {
             | ["v1", "group", "reset"]
             | ["registry", ..]
             | ["v1", "dead-letters", _, "replay"] => has_broker,
-            ["v1", "pipelines", _, "pause" | "resume" | "flush" | "reset"]
+            ["v1", "pipelines", _, "pause" | "resume" | "flush" | "reset" | "rebuild" | "checkpoints"]
+            | ["v1", "pipelines", _, "checkpoints", _]
+            | ["v1", "pipelines", _, "build", "promote" | "abort"]
             | ["v1", "pipelines", _, "stages", _, "pause" | "resume" | "flush" | "reset"] => true,
             ["v1", "plugins"]
             | ["v1", "plugins", _]

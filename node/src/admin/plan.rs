@@ -110,6 +110,9 @@ fn restrict(plan: &mut PipelinePlan, may: impl Fn(Operation, Resource<'_>) -> bo
         part.inputs
             .retain(|input| keep_if(sees_group && may(Operation::Describe, Resource::Topic(&input.topic))));
     }
+    if let Some(build) = &mut plan.build {
+        build.inputs.retain(|topic, _| keep_if(may(Operation::Describe, Resource::Topic(topic))));
+    }
     for plugin in &mut plan.plugins {
         plugin.changes.retain(|_| keep_if(reads_pipeline || is_new));
     }

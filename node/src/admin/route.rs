@@ -21,9 +21,9 @@ use super::parts::AdminParts;
 use super::slots::Slots;
 use super::typed::Handles;
 use super::{
-    acls, backups, body, cluster, dead_letters, demo, diff, graph, groups, health, history, limits, login,
-    logs, metrics, pauses, pipeline_file, plan, records, session, sql, state, tap, topics, uploads, users,
-    versions,
+    acls, backups, body, builds, cluster, dead_letters, demo, diff, graph, groups, health, history, limits,
+    login, logs, metrics, pauses, pipeline_file, plan, records, session, sql, state, tap, topics, uploads,
+    users, versions,
 };
 
 pub(super) fn routes() -> Routes {
@@ -100,6 +100,7 @@ pub(super) fn pipeline_routes() -> Routes {
         .serve(api::ResumeStage, CHANGE, pauses::set_paused::<false>)
         .serve(api::AcknowledgeStage, CHANGE, pauses::acknowledge)
         .serve(api::ResetStage, Needs::PipelineAndTopics, pauses::reset)
+        .merge(build_routes())
         .serve(api::ListVersions, WATCH, versions::list)
         .serve(api::Deploy, Needs::PipelineAndTopics, versions::deploy)
         .serve(api::DiffPlugin, Needs::PipelineAndTopics, diff::diff)
@@ -112,6 +113,18 @@ pub(super) fn pipeline_routes() -> Routes {
         .serve(api::SetLimits, ALTER, limits::set)
         .serve(api::DeleteLimits, ALTER, limits::delete)
         .serve(api::GetSession, Needs::OptionalLogin, session::session)
+}
+
+fn build_routes() -> Routes {
+    Routes::default()
+        .serve(api::ListCheckpoints, Needs::Pipeline(Operation::Describe), builds::list_checkpoints)
+        .serve(api::TakeCheckpoint, Needs::PipelineAndTopics, builds::take_checkpoint)
+        .serve(api::DeleteCheckpoint, CHANGE, builds::delete_checkpoint)
+        .serve(api::Rebuild, Needs::PipelineAndTopics, builds::rebuild)
+        // The failure of a stage may quote its input. The handler also requires READ on the topics whose rows it shows.
+        .serve(api::GetBuild, Needs::PipelineAndTopics, builds::describe)
+        .serve(api::PromoteBuild, Needs::PipelineAndTopics, builds::promote)
+        .serve(api::AbortBuild, CHANGE, builds::abort)
 }
 
 /// Returns the routes that a worker refuses.

@@ -1,7 +1,7 @@
 //! Paused stages, sources and sinks. They have left their groups, and continue at the committed offsets when they are
 //! resumed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,9 @@ pub struct Pauses {
     /// A topic of the pipeline that lacks records since a partial restore, until all stages were resumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_topic: Option<String>,
+    /// The stages that a build has stopped for its switch. The node adds them to the paused ones.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub switching: BTreeSet<String>,
 }
 
 impl Pauses {

@@ -19,6 +19,9 @@ use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog
 use crate::state::{CopiedRows, InsertCheck, KeyCheck, KeysFrom, Protects, StageTable, StateBackend};
 use crate::time::StageTime;
 
+/// Ends the names of the local stores of a build. No stage has a `~` in its name.
+pub const BUILD_STORE_SUFFIX: &str = "~build";
+
 /// The policy for records that a plugin rejects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OnError {
@@ -158,6 +161,8 @@ pub struct KeyUse {
     /// True if the plugin with state gets [`START_TIMER`](millstream_description::START_TIMER).
     pub starts: bool,
     pub piece: Option<PieceUse>,
+    /// True if it runs beside the stage with the same name, so that its local stores need other names.
+    pub is_in_build: bool,
 }
 
 /// The facts about a stage that is a piece of a query.
@@ -263,7 +268,7 @@ impl StageSpec {
     pub(super) fn changelog(&self) -> Changelog {
         Changelog {
             pipeline: self.pipeline.clone(),
-            stage: self.name.clone(),
+            stage: [self.name.as_str(), if self.keys.is_in_build { BUILD_STORE_SUFFIX } else { "" }].concat(),
             topic: self.stored_name().changelog().into(),
             partition: 0,
             reads_as: self.reads_as(),

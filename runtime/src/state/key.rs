@@ -7,9 +7,9 @@ const SEPARATOR: u8 = b'/';
 const AFTER_SEPARATOR: u8 = SEPARATOR + 1;
 
 /// The event time that the partition has reached, as decimal text.
-pub(super) const EVENT_TIME: &[u8] = b"@meta/event-time";
+pub const EVENT_TIME: &[u8] = b"@meta/event-time";
 /// The offset from which the changelog has all keys, as decimal text. Without this key, it is 0.
-pub(super) const COMPLETE_FROM: &[u8] = b"@meta/complete-from";
+pub const COMPLETE_FROM: &[u8] = b"@meta/complete-from";
 /// The offset of each row in the inputs of a stage that takes only inserts, as decimal text. Keys are `TOPIC/KEY`.
 pub(super) const INSERTED: &str = "@inserted";
 /// For each input of a stage that takes only inserts, the offset before which the state has all keys, as decimal text.

@@ -89,6 +89,11 @@ pub fn is_event_timer(key: &[u8]) -> bool {
     key.strip_prefix(TimerClock::Event.store().as_bytes()).is_some_and(|rest| rest.starts_with(b"/"))
 }
 
+/// Returns the time of the timer with this key of a changelog, if it waits for the node's clock.
+pub fn wall_timer_at(key: &[u8]) -> Option<i64> {
+    Timer::of_key(TimerClock::Wall, key).map(|timer| timer.at)
+}
+
 /// Returns due timers as a batch for the plugin; none without timers.
 pub(crate) fn timer_batch(clock: TimerClock, partition: i32, timers: &[Timer]) -> Option<InputBatch> {
     let mut batch = BatchBuilder::new(usize::MAX);

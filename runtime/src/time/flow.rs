@@ -87,6 +87,11 @@ pub trait Flows: Send + Sync + 'static {
         None
     }
 
+    /// Returns an event time that a stage has whatever its flow shows. A build gets that of the running version so.
+    fn given_time(&self, _stage: &str) -> Option<i64> {
+        None
+    }
+
     /// Returns why the plan of a stage does not fit its input or its state.
     fn reason_to_stop(&self, _pipeline: &str, _stage: &str) -> Option<String> {
         None

@@ -174,6 +174,12 @@ pub(super) fn reset(args: &PipelineResetArgs, output: &mut Output) -> Result<(),
     if !rewritten.is_empty() {
         output::remark(format_args!("skipped the records of {rewritten}: the pipeline writes them again"));
     }
+    if let Some(id) = outcome.checkpoint {
+        let name = &args.name.pipeline;
+        output::remark(format_args!(
+            "to undo the reset: `millstream pipeline rebuild {name} --checkpoint {id}`"
+        ));
+    }
     output::remark(format_args!("still paused: `millstream pipeline resume {}`", args.name));
     Ok(())
 }

@@ -39,6 +39,18 @@ pub(crate) struct ApplyArgs {
     #[arg(long)]
     pub(crate) force: bool,
 
+    /// Also compute the results of the changed stages again that could continue with their state
+    #[arg(long)]
+    pub(crate) rebuild: bool,
+
+    /// Build nothing beside the running version: stages that can continue apply the change only to later records
+    #[arg(long, conflicts_with_all = ["rebuild", "hold"])]
+    pub(crate) swap: bool,
+
+    /// Let a build wait before its switch, until `millstream pipeline promote`
+    #[arg(long)]
+    pub(crate) hold: bool,
+
     /// Pipeline files, or directories of them
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
@@ -46,7 +58,8 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn parameters(&self) -> ApplyParameters {
-        ApplyParameters { update_topics: self.update_topics, force: self.force, if_version: None }
+        let Self { update_topics, force, rebuild, swap, hold, .. } = *self;
+        ApplyParameters { update_topics, force, rebuild, swap, hold, if_version: None }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use millstream_api::builds::{BuildOptions, BuildPhase};
 use millstream_api::plugins::{
     CanaryVersion, DeployOutcome, DeployRequest, Grants, ListedPlugin, RollbackRequest, Version, Waiting,
 };
@@ -15,12 +16,13 @@ use super::project::Project;
 use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
 use crate::cli::pipeline;
 use crate::cli::pipeline::ApplyArgs;
+use crate::cli::pipeline::builds::{self, BuildArgs};
 use crate::input::text::read_text;
 use crate::input::units;
 use crate::input::units::two_parts;
 use crate::input::variables::VariableArgs;
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, Table, joined, or_dash, remark};
+use crate::terminal::output::{Output, Table, joined, or_dash, remark, safe};
 use millstream_api::timestamp;
 
 /// Number of characters of a hash in the text output.
@@ -86,6 +88,27 @@ pub(crate) struct PluginDeployArgs {
     /// Wait this long, like 30s, and fail if the version crashes in this time; 5m at most
     #[arg(long, value_name = "TIME", value_parser = units::seconds_as_ms::<u32>, requires = "name")]
     pub(crate) wait: Option<u32>,
+
+    #[command(flatten)]
+    rebuild: RebuildArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(mut_group("build", |group| group.requires("rebuild")))]
+struct RebuildArgs {
+    /// Also compute the results again with this version, beside the running one. A rollback starts from the last
+    /// checkpoint that has its version
+    #[arg(long)]
+    rebuild: bool,
+
+    #[command(flatten)]
+    build: BuildArgs,
+}
+
+impl RebuildArgs {
+    fn options(&self) -> Option<BuildOptions> {
+        self.rebuild.then(|| self.build.options())
+    }
 }
 
 #[derive(Debug, Args)]
@@ -96,6 +119,9 @@ pub(crate) struct PluginRollbackArgs {
     /// The number of the version to roll back to [default: the previous one]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) to: Option<u32>,
+
+    #[command(flatten)]
+    rebuild: RebuildArgs,
 }
 
 /// Parses JSON, or a file of JSON or YAML after `@`. Clap's own parser would accept any text as a JSON string.
@@ -179,10 +205,22 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
     let Some(name) = &args.name else {
         let file = Project::here()?.pipeline()?;
         let (connection, variables) = (args.connection.clone(), VariableArgs::default());
-        return pipeline::apply(
-            &ApplyArgs { connection, variables, update_topics: false, force: false, files: vec![file] },
-            output,
-        );
+        let BuildOptions { hold, force, .. } = args.rebuild.build.options();
+        if args.rebuild.build.options() != (BuildOptions { hold, force, ..BuildOptions::default() }) {
+            return Err(Failure::usage("--since, --checkpoint and --dry-run need PIPELINE/PLUGIN"));
+        }
+        let (rebuild, files) = (args.rebuild.rebuild, vec![file]);
+        let apply = ApplyArgs {
+            connection,
+            variables,
+            update_topics: false,
+            force,
+            rebuild,
+            swap: false,
+            hold,
+            files,
+        };
+        return pipeline::apply(&apply, output);
     };
     let client = AdminClient::new(&args.connection);
     // Outside a project, a new configuration without a file is for the component that runs.
@@ -191,8 +229,11 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
     let partitions = args.partitions.as_ref().map(|partitions| partitions.iter().copied().collect());
     let config = args.config.clone();
     let wait_ms = args.wait;
-    let request = DeployRequest { sha256, config, partitions, wait_ms, limits: None };
-    let outcome = client.send(&route::Deploy::request(&name.pipeline, &name.plugin).with_json(), &request)?;
+    let request =
+        DeployRequest { sha256, config, partitions, wait_ms, limits: None, rebuild: args.rebuild.options() };
+    let mut outcome =
+        client.send(&route::Deploy::request(&name.pipeline, &name.plugin).with_json(), &request)?;
+    outcome.change(|outcome| builds::finish(&client, &mut outcome.applied))?;
     let done = if args.partitions.is_some() { "runs as a canary" } else { "runs" };
     report(name, &outcome, done, output)
 }
@@ -217,7 +258,10 @@ pub(super) fn promote(args: &PluginArgs, output: &mut Output) -> Result<(), Fail
 pub(super) fn roll_back(args: &PluginRollbackArgs, output: &mut Output) -> Result<(), Failure> {
     let PluginArgs { connection, name } = &args.of;
     let route = route::RollBack::request(&name.pipeline, &name.plugin).with_json();
-    let outcome = AdminClient::new(connection).send(&route, &RollbackRequest { to: args.to })?;
+    let client = AdminClient::new(connection);
+    let mut outcome =
+        client.send(&route, &RollbackRequest { to: args.to, rebuild: args.rebuild.options() })?;
+    outcome.change(|outcome| builds::finish(&client, &mut outcome.applied))?;
     report(name, &outcome, "runs", output)
 }
 
@@ -243,7 +287,11 @@ pub(super) fn report(
     if output.json() {
         return Ok(());
     }
-    output.line(format_args!("{pipeline}/{plugin}: version {version} {done}"))?;
+    let build = outcome.applied.build.as_ref();
+    if build.is_none_or(|build| build.phase == BuildPhase::Done) {
+        output.line(format_args!("{pipeline}/{plugin}: version {version} {done}"))?;
+    }
+    output.lines(build.into_iter().flat_map(builds::lines).map(safe))?;
     let stages = &outcome.applied.stages;
     let done = [
         (&stages.swapped, "swapped in"),

@@ -13,7 +13,7 @@ use super::access;
 use super::node::{Settings, Started};
 use super::parts::Part;
 use crate::admin::client::{AdminClient, refuse_errors, report_warnings};
-use crate::cli::pipeline::{offline, pull, upload};
+use crate::cli::pipeline::{builds, offline, pull, upload};
 use crate::input::oci::Puller;
 use crate::input::pipeline_file::{PipelineFile, warn_of_unused};
 use crate::input::pipeline_files::{Stamp, in_order, stamp};
@@ -242,6 +242,7 @@ impl Applier<'_> {
         file.locate(&mut outcome.warnings);
         report_warnings(&file.warnings);
         report_warnings(&outcome.warnings);
+        builds::finish(self.client, &mut outcome)?;
         Ok(outcome)
     }
 }

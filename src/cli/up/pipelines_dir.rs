@@ -212,8 +212,12 @@ impl Follower<'_> {
         if self.applied.get(&file.spec.name) == Some(&of_files) {
             return Ok(());
         }
-        let parameters =
-            ApplyParameters { update_topics: self.args.update_topics, force: self.args.force, if_version };
+        let parameters = ApplyParameters {
+            update_topics: self.args.update_topics,
+            force: self.args.force,
+            if_version,
+            ..ApplyParameters::default()
+        };
         let problems = |found: Vec<FileProblem>| all_problems(file, found, Vec::new());
         match self.node.pipelines.apply_if(&request, parameters, Box::new(|_| Ok(()))).await {
             Ok(ApplyOutcome {
@@ -222,6 +226,7 @@ impl Follower<'_> {
                 created_topics,
                 updated_topics,
                 stages,
+                build,
                 warnings,
                 ..
             }) => {
@@ -232,6 +237,7 @@ impl Follower<'_> {
                     ?created_topics,
                     ?updated_topics,
                     ?stages,
+                    build = build.map(|build| tracing::field::debug(build.phase)),
                     "applied a pipeline file"
                 );
                 problems(warnings).iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -13,7 +13,9 @@ use tokio_util::sync::CancellationToken;
 use super::known_topics::{KnownTopics, MissingTopics};
 use super::{Checker, FileOptions};
 use crate::backend::{ClusterLevel, Snapshot};
+use crate::checkpoints::require_level;
 use crate::dependencies::Dependencies;
+use crate::error::TransferError;
 use crate::problems::{error_at, error_of};
 use crate::stored::applied_specs;
 use crate::stored::document::PipelineDocument;
@@ -34,10 +36,14 @@ impl Checker {
         spec: &mut PipelineSpec,
         mut request: ApplyRequest,
         snapshot: &Snapshot,
-        FileOptions { update_topics, preview, found }: &FileOptions,
+        FileOptions { update_topics, preview, found, .. }: &FileOptions,
         stop: &CancellationToken,
     ) -> Result<Planned, Vec<Problem>> {
         super::level::check_sql(&*self.node.peers, spec)?;
+        if spec.checkpoints.is_stated {
+            let refused = |error: TransferError| vec![error_of(&spec.name, error.to_string(), None)];
+            require_level(&self.node).map_err(refused)?;
+        }
         let mut written = spec.unsplit();
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads

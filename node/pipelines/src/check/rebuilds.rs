@@ -41,7 +41,8 @@ pub(super) async fn check_rebuilds(
         stages: BTreeMap::new(),
         cleared: BTreeSet::new(),
     });
-    let stages = successions(&review.snapshot, spec);
+    let mut stages = successions(&review.snapshot, spec);
+    stages.retain(|stage| !document.built.contains(&stage.new.part.name));
     for stage in &stages {
         review.check(stage, &mut rebuilding).await.map_err(|error| {
             let message = format!(
@@ -80,7 +81,7 @@ impl Review<'_> {
             let message =
                 format!("stage {name:?} has no state, so the rows of its old query stay until they change");
             let remedy = format!(
-                "to compute all rows again, pause it and run `millstream pipeline reset {}/{name} --to beginning`",
+                "to compute all rows again, run `millstream pipeline rebuild {}/{name}`",
                 self.spec.name
             );
             self.warnings.push((warning_at(&self.spec.file, new.part.place, message, Some(remedy)), false));

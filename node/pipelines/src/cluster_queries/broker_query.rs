@@ -40,6 +40,8 @@ pub enum BrokerQuery {
     History(HistoryQuery),
     /// The comparison of two versions of a plugin.
     Diff(DiffQuery),
+    /// Keeps the stages of a pipeline from committing for a moment, or ends that.
+    Hold((String, bool)),
 }
 
 impl BrokerQuery {
@@ -57,6 +59,7 @@ impl BrokerQuery {
             Self::StateKey(argument) => ("state-key", serde_json::to_vec(argument)),
             Self::StateScan(argument) => ("state-scan", serde_json::to_vec(argument)),
             Self::Diff(argument) => ("diff", serde_json::to_vec(argument)),
+            Self::Hold(argument) => ("hold", serde_json::to_vec(argument)),
             Self::History(argument) => ("history", serde_json::to_vec(argument)),
         };
         (name, argument.expect("arguments are texts, numbers and lists"))
@@ -75,6 +78,7 @@ impl BrokerQuery {
             "state-key" => serde_json::from_slice(argument).ok().map(Self::StateKey),
             "state-scan" => serde_json::from_slice(argument).ok().map(Self::StateScan),
             "diff" => serde_json::from_slice(argument).ok().map(Self::Diff),
+            "hold" => serde_json::from_slice(argument).ok().map(Self::Hold),
             "history" => serde_json::from_slice(argument).ok().map(Self::History),
             _ => None,
         }
@@ -100,6 +104,10 @@ impl ClusterQueries {
             BrokerQuery::StateKey(argument) => serde_json::to_vec(&self.own_values(argument)),
             BrokerQuery::StateScan(argument) => serde_json::to_vec(&self.own_entries(argument)),
             BrokerQuery::Diff(argument) => serde_json::to_vec(&self.diffs.poll(argument)),
+            BrokerQuery::Hold((pipeline, is_held)) => {
+                self.node.inputs.holds.set(pipeline, *is_held);
+                serde_json::to_vec(is_held)
+            }
             BrokerQuery::History(argument) => serde_json::to_vec(&self.history.lock().answer(argument)),
         }
     }
@@ -162,6 +170,11 @@ impl ClusterQueries {
         let unheard = self.node.peers.members().into_iter();
         let unheard = unheard.filter(|id| answers.iter().all(|(heard, _)| heard != id)).collect();
         (answers, unheard)
+    }
+
+    /// Keeps the stages of a pipeline from committing on all brokers that answer soon, or ends that.
+    pub(crate) async fn hold_commits(&self, pipeline: &str, is_held: bool) {
+        self.query_all::<IgnoredAny>(&BrokerQuery::Hold((pipeline.to_owned(), is_held))).await;
     }
 
     /// Returns the brokers of the cluster that don't answer soon. All releases know the query.

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use millstream_api::builds::Build;
+use millstream_api::name_of;
 use millstream_api::stage::{Stage, StageState, merge};
 use millstream_base::ids::BrokerId;
 
@@ -11,6 +13,7 @@ use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
 use crate::backups::pause_reason;
 use crate::stored::rebuilding_of;
+use crate::stored::rebuilds::Rebuild;
 
 impl ClusterQueries {
     /// Returns the stages of all brokers that answer soon, as `GET /v1/status` shows them.
@@ -62,6 +65,14 @@ impl ClusterQueries {
             {
                 stage.warnings.push(self.run_state.rebuild_remark(&stage.pipeline));
             }
+        }
+        for build in Rebuild::all(&snapshot).filter(|build| !build.status.phase.is_over()) {
+            let Build { pipeline, phase, stages: built, .. } = &build.status;
+            let remark =
+                format!("a new build is {}: `millstream pipeline diff {pipeline}` shows it", name_of(phase));
+            let own =
+                stages.iter_mut().filter(|stage| stage.pipeline == *pipeline && built.contains(&stage.stage));
+            own.for_each(|stage| stage.warnings.push(remark.clone()));
         }
         stages
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use millstream_api::builds::BuildOptions;
 use millstream_api::pipelines::ApplyOutcome;
 use millstream_api::plugins::{DeployOutcome, DeployRequest, RejectRequest, RollbackRequest, Waiting};
 use millstream_base::ids::BrokerId;
@@ -19,8 +20,11 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::Deployments;
 use crate::attempts::{Permit, retry_overtaken, retry_until_possible};
+use crate::builds::ANSWER_WAIT;
+use crate::builds::scope::Seeds;
 use crate::check::Checked;
 use crate::error::PipelineError;
+use crate::stored::checkpoints::Checkpoint;
 use crate::stored::document::{Basis, PipelineDocument};
 use crate::stored::read_document;
 use crate::versions::{Content, PluginVersions, Version, VersionError, Versions, WaitingVersion};
@@ -104,6 +108,18 @@ impl Deployments {
         permit: Permit<'a>,
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
         Box::pin(async move {
+            if let Some(options) = request.wanted.rebuild {
+                if request.wanted.config.is_some() {
+                    self.check_config_has_effect(pipeline, plugin)?;
+                }
+                let change = |versions: &mut Versions| match request.wanted.partitions {
+                    Some(_) => Err(VersionError::CanaryBuild),
+                    None => {
+                        Ok(versions.deploy(request.content(versions.active())?, self.node.clock.wall_ms()))
+                    }
+                };
+                return self.build_version(pipeline, plugin, permit, change, |_| options).await;
+            }
             let outcome = retry_overtaken(|| self.try_deploy(pipeline, plugin, &request, &permit)).await?;
             if let Some(wait_ms) = request.wanted.wait_ms.filter(|_| outcome.waiting.is_none()) {
                 let time = Duration::from_millis(wait_ms.into()).min(CRASH_WAIT_MAX);
@@ -245,6 +261,15 @@ impl Deployments {
                     _ => versions.roll_back(request.to, now_ms),
                 }
             };
+            if let Some(options) = request.rebuild {
+                let last_with = |version: u32| {
+                    let all = Checkpoint::all_of(&self.node.snapshot(), pipeline);
+                    let last =
+                        all.iter().rfind(|checkpoint| checkpoint.versions.get(plugin) == Some(&version));
+                    BuildOptions { since_ms: options.since_ms.or(last.map(|last| last.time_ms)), ..options }
+                };
+                return self.build_version(pipeline, plugin, permit, change, last_with).await;
+            }
             self.change_versions(pipeline, plugin, permit, change).await
         })
     }
@@ -288,6 +313,34 @@ impl Deployments {
             self.finish_change(applying, plugin, changed).await
         })
         .await
+    }
+
+    /// Changes the versions of a plugin in a build. `options` gets the number of the version that will run.
+    async fn build_version(
+        &self,
+        pipeline: &str,
+        plugin: &str,
+        permit: Permit<'_>,
+        change: impl Fn(&mut Versions) -> Result<u32, VersionError>,
+        options: impl Fn(u32) -> BuildOptions,
+    ) -> Result<DeployOutcome, PipelineError> {
+        let started = retry_overtaken(async || {
+            let applying = self.pipelines.applying.lock().await;
+            let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
+            permit().map_err(PipelineError::Forbidden)?;
+            self.version_all(pipeline, &mut document)?;
+            let version = change(versions_of(&mut document, pipeline, plugin)?)?;
+            let seeds = Seeds::WithPlugin(plugin.to_owned());
+            let build =
+                self.pipelines.build_document(applying, document, basis.replaces, seeds, options(version));
+            Ok((version, build.await?))
+        });
+        let (version, build) = started.await?;
+        let mut outcome = unchanged(pipeline, plugin, version);
+        outcome.applied.warnings.clone_from(&build.warnings);
+        outcome.applied.build = Some(build);
+        self.pipelines.await_outcome(&mut outcome.applied, ANSWER_WAIT).await?;
+        Ok(outcome)
     }
 
     /// Checks the pipeline as a deploy would, and stores nothing.
@@ -347,7 +400,7 @@ impl Deployments {
         changed: Change,
     ) -> Result<DeployOutcome, PipelineError> {
         let Change { version, checked, .. } = changed;
-        let applied = self.pipelines.run_checked(applying, checked).await?;
+        let applied = self.pipelines.run_checked(applying, checked, Some("deploy")).await?;
         Ok(DeployOutcome { plugin: plugin.to_owned(), version, waiting: None, applied })
     }
 
@@ -387,7 +440,8 @@ impl Deployments {
             return Ok(());
         }
         let checked = self.pipelines.checker.checked_document(document, read).await?;
-        self.pipelines.run_checked(applying, checked).await.map(drop)
+        // The stage has rolled back already, so a checkpoint would name the wrong version.
+        self.pipelines.run_checked(applying, checked, None).await.map(drop)
     }
 }
 

@@ -110,6 +110,7 @@ impl Deployments {
             limits: None,
             partitions: None,
             wait_ms: None,
+            rebuild: None,
         };
         let checked = self.checked_deploy(pipeline, plugin, wanted).await?;
         if self.pipelines.version(pipeline) != query.version {

@@ -7,7 +7,7 @@ use millstream_runtime::pipeline::{Outdated, OutdatedStages, outdated_stages};
 use super::NodeFlows;
 use crate::backend::Snapshot;
 use crate::stored::document::PIPELINE;
-use crate::stored::history::{History, state_id};
+use crate::stored::history::{HISTORY, History, state_id};
 
 /// The age at which they are searched again although no pipeline has changed: a topic may be compacted by now.
 const AGE_MAX: Duration = Duration::from_secs(30);
@@ -27,7 +27,7 @@ impl NodeFlows {
         let part = |name: &str| spec.stages.iter().find(|part| part.name == name);
         let stage = part(part(stage)?.name_in_file())?;
         let mut known = self.outdated.lock();
-        let version = snapshot.newest_document(PIPELINE);
+        let version = snapshot.newest_document(PIPELINE).max(snapshot.newest_document(HISTORY));
         let now = self.clock.monotonic();
         if known.version != version || now > known.since + AGE_MAX {
             let stages = outdated_stages(all.to_vec(), &|topic, key| self.topics.config(topic, key));

@@ -88,6 +88,10 @@ impl Guard {
         let specs = inputs.flows.pipelines(&inputs.documents.snapshot());
         let spec = specs.iter().find(|spec| spec.name == request.pipeline)?;
         let stage = spec.stages.iter().find(|stage| stage.name == request.stage && !stage.from.is_empty())?;
+        // The stage of a build has another group, and its losses are not those of the running one.
+        if stage.group != request.group {
+            return None;
+        }
         Some(Self {
             inputs: Arc::clone(inputs),
             pipeline: request.pipeline.clone(),
@@ -306,6 +310,9 @@ impl StagePort for GuardedPort {
     fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
         Box::pin(async move {
             self.guard.save().await?;
+            if self.guard.stage.runner.is_none() {
+                self.guard.inputs.holds.until_released(&self.guard.pipeline).await;
+            }
             if self.guard.inputs.topics.announces_deletions() {
                 return self.port.commit(commit).await;
             }

@@ -12,7 +12,9 @@ use super::document_log::DocumentLog;
 use super::state::{State, States};
 use super::{KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, needs, text_of};
 use crate::backend::{ClusterState as _, DocumentError, Documents, Snapshot, Watch};
+use crate::stored::checkpoints::{CHECKPOINT, Checkpoint};
 use crate::stored::document::{PIPELINE, PipelineDocument};
+use crate::stored::rebuilds::{REBUILD, Rebuild};
 
 impl KafkaBackend {
     /// Reads the documents, as long as the worker runs.
@@ -45,11 +47,25 @@ impl KafkaBackend {
             let specs = log.documents(PIPELINE).filter_map(|(_, of)| PipelineDocument::spec_in(of.bytes));
             let named: Vec<String> = specs.flat_map(|spec| needs::topics_of(&spec)).collect();
             self.followed.lock().extend(named);
+            self.followed.lock().extend(Self::saved_topics(&log));
             while self.describe_followed().await.is_err() {
                 sleep(RETRY_WAIT).await;
             }
             self.state.send_modify(|state| Arc::make_mut(state).log = Arc::new(log.clone()));
         }
+    }
+
+    /// Returns the topics of checkpoints and builds.
+    fn saved_topics(log: &DocumentLog) -> Vec<String> {
+        let checkpoints =
+            log.documents(CHECKPOINT).filter_map(|(_, of)| serde_json::from_slice(of.bytes).ok());
+        let mut topics: Vec<String> = checkpoints.map(|checkpoint: Checkpoint| checkpoint.archive).collect();
+        for (_, document) in log.documents(REBUILD) {
+            let Ok(Rebuild { layout, next, .. }) = serde_json::from_slice(document.bytes) else { continue };
+            topics.extend(layout.hidden_topics().map(|(hidden, _)| hidden.clone()));
+            topics.extend(next.and_then(|next| next.spec().ok()).iter().flat_map(needs::topics_of));
+        }
+        topics
     }
 
     /// Returns a state with all documents that were written before this call.

@@ -27,6 +27,10 @@ impl Comparison<'_> {
                 notes.push(format!("these states {fate}: {}", states.join(", ")));
             }
         }
+        if self.document.built.contains(&stage.name) {
+            notes
+                .push("it is rebuilt from the beginning of its input, beside the running version".to_owned());
+        }
         if let Some(rebuilding) = &self.document.rebuilding
             && let Some(reason) = rebuilding.stages.get(&stage.name)
         {

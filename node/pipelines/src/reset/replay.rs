@@ -82,6 +82,12 @@ impl Replay {
         self.own().find(|part| part.name == stage.name_in_file())
     }
 
+    /// Returns the topics whose records reach a stage.
+    pub(super) fn upstream_of(&self, stage: &StageDefinition) -> BTreeSet<String> {
+        let inputs = self.part_of(stage).into_iter().flat_map(|part| &part.from);
+        Flow::of(&self.parts).upstream(inputs).into_iter().cloned().collect()
+    }
+
     /// Returns the topics that are written again on the way from one part that is reset to another.
     fn topics_between(&self) -> BTreeSet<String> {
         let flow = Flow::of(&self.parts);

@@ -82,11 +82,11 @@ pub(super) async fn find_old_results(
         if !(reset.goes_back() || reset.begins_anew || ends.values().all(|end| *end == 0)) {
             continue;
         }
-        // The totals of events that are not read again are still true, and the same plugins give the same groups.
+        // The same plugins give the same groups.
         let may_be_stale = is_exact
             || state_id(&snapshot, &spec.name, stage)
                 .is_some_and(|id| History::of_all(&snapshot).of_other_groups.contains(&id));
-        for (topic, _) in stage.to.iter().filter(|_| is_exact || is_complete) {
+        for (topic, _) in &stage.to {
             match if is_exact { Kept::ByTables } else { keeping(&snapshot, topic, replay) } {
                 Kept::ByTables => {}
                 Kept::WithOtherReaders if may_be_stale => {

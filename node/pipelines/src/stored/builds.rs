@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_api::builds::BuildPhase;
 use millstream_api::graph::NodeKind;
 use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
@@ -18,6 +19,7 @@ use crate::error::PipelineError;
 use crate::stored::document::{PipelineDocument, Rebuilding};
 use crate::stored::history::History;
 use crate::stored::parts::Part;
+use crate::stored::rebuilds::Rebuild;
 
 const BUILD: &str = "pipeline-build";
 
@@ -126,7 +128,10 @@ fn running(snapshot: &Snapshot, pipeline: &str) -> Vec<Build> {
     let Ok(Some(document)) = PipelineDocument::find(snapshot, pipeline).0 else { return Vec::new() };
     let mut builds = document.spec().map(|spec| Build::all_of(snapshot, &spec)).unwrap_or_default();
     builds.retain(|build| !document.rebuilds(&build.part.name));
-    for Build { part, tables, topic_ids, .. } in &mut builds {
+    let switching =
+        Rebuild::running(snapshot, pipeline).filter(|of| of.status.phase == BuildPhase::Switching);
+    for Build { part, tables, topic_ids, is_void, .. } in &mut builds {
+        *is_void |= switching.as_ref().is_some_and(|of| of.status.stages.contains(&part.name));
         let mut applied = document.query_topics.clone();
         applied.retain(|topic, _| part.from.contains(topic) || tables.contains(topic));
         topic_ids.extend(applied);
@@ -153,10 +158,17 @@ pub(crate) fn successions(snapshot: &Snapshot, spec: &PipelineSpec) -> Vec<Succe
     Build::all_of(snapshot, spec).into_iter().filter_map(succession).collect()
 }
 
-/// Returns the rebuilds that a file needs, as a job for `node`.
-pub(crate) fn find_rebuilds(snapshot: &Snapshot, spec: &PipelineSpec, node: BrokerId) -> Option<Rebuilding> {
+/// Returns the rebuilds in place that a file needs beside the `built` stages, as a job for `node`.
+pub(crate) fn find_rebuilds(
+    snapshot: &Snapshot,
+    spec: &PipelineSpec,
+    built: &BTreeSet<String>,
+    node: BrokerId,
+) -> Option<Rebuilding> {
     let with_reason = |Succession { old, new, .. }: Succession| {
-        old.obstacle(&new, snapshot).map(|reason| (new.part.name, reason))
+        old.obstacle(&new, snapshot)
+            .filter(|_| !built.contains(&new.part.name))
+            .map(|reason| (new.part.name, reason))
     };
     let stages: BTreeMap<_, _> = successions(snapshot, spec).into_iter().filter_map(with_reason).gather();
     (!stages.is_empty()).then(|| Rebuilding { node, stages, cleared: BTreeSet::new() })
@@ -174,7 +186,8 @@ pub(crate) async fn remember_builds(
     for old in running(&snapshot, pipeline) {
         let name = &old.part.stored_as;
         let is_removed = continued.iter().all(|of| of.new.part.stored_as != *name);
-        if is_removed && (old.part.query.is_some() || Build::stored(&snapshot, name).is_some()) {
+        if is_removed && (old.is_void || old.part.query.is_some() || Build::stored(&snapshot, name).is_some())
+        {
             old.store(documents).await?;
         }
     }

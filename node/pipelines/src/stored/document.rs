@@ -53,6 +53,9 @@ pub struct PipelineDocument {
     /// The ids that the inputs and outputs of its queries had when the file was applied.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) query_topics: BTreeMap<String, String>,
+    /// The stages whose states come from a build, by their names in the file. They need not fit the stored states.
+    #[serde(skip)]
+    pub(crate) built: BTreeSet<String>,
 }
 
 /// The stages that must not run until their old states and results are deleted.
@@ -78,9 +81,10 @@ pub struct Basis {
 }
 
 impl PipelineDocument {
-    /// True if the stage with this name in the file waits for its rebuild.
+    /// True if the stage with this name in the file gets a new state, in place or from a build.
     pub(crate) fn rebuilds(&self, stage: &str) -> bool {
-        self.rebuilding.as_ref().is_some_and(|rebuilding| rebuilding.stages.contains_key(stage))
+        self.built.contains(stage)
+            || self.rebuilding.as_ref().is_some_and(|rebuilding| rebuilding.stages.contains_key(stage))
     }
 
     /// Returns the pipeline without the stages that are rebuilt. Only the others must fit their stored states.
@@ -91,6 +95,16 @@ impl PipelineDocument {
             pipeline.stages.retain(|stage| stage.name != rebuilt.name);
         }
         (spec, pipeline)
+    }
+
+    /// Returns the running version of the pipeline without the stages that a build replaces. `spec` is the new one.
+    pub(crate) fn without_built(&self, spec: &PipelineSpec, mut running: PipelineSpec) -> PipelineSpec {
+        let built = spec.stages.iter().filter(|stage| self.built.contains(&stage.name));
+        let stored: Vec<StoredName> = built.map(|stage| stage.stored_name(&spec.name)).collect();
+        let replaced = running.stages.iter().filter(|stage| stored.contains(&stage.stored_name(&spec.name)));
+        let names: Vec<String> = replaced.map(|stage| stage.name.clone()).collect();
+        running.stages.retain(|stage| names.iter().all(|name| name != stage.name_in_file()));
+        running
     }
 
     /// Returns the grants that a plugin has in the file, and those that were approved since.
@@ -195,6 +209,7 @@ impl PipelineDocument {
             plan: spec.plan.as_deref().cloned().map(Box::new),
             rebuilding: before.and_then(|before| before.rebuilding.clone()),
             query_topics: before.map(|before| before.query_topics.clone()).unwrap_or_default(),
+            built: BTreeSet::new(),
         }
     }
 
@@ -289,6 +304,7 @@ mod tests {
             plan: None,
             rebuilding: None,
             query_topics: BTreeMap::new(),
+            built: BTreeSet::new(),
             file,
             text,
             plugins,

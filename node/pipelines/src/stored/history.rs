@@ -13,7 +13,7 @@ use crate::error::PipelineError;
 use crate::stored::parts::{Ending, Part};
 
 /// The kind of the document. It has the name of the pipeline.
-const HISTORY: &str = "pipeline-history";
+pub(crate) const HISTORY: &str = "pipeline-history";
 /// The oldest parts are forgotten when the document would be larger.
 const HISTORY_BYTES_MAX: usize = 256 * 1024;
 
@@ -34,6 +34,9 @@ pub(crate) struct History {
     /// The ids of the changelogs that may have groups which the present plugins would not make.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_other_groups: BTreeSet<String>,
+    /// The ids of the topics whose events a build has dropped, so that they are not those of the present version.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) of_old_builds: BTreeSet<String>,
     /// By the id of a topic whose rows a rebuild has deleted, the offsets at which the new rows of its partitions begin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) cleared: BTreeMap<String, BTreeMap<i32, i64>>,
@@ -44,13 +47,14 @@ impl History {
     pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
         for (_, document) in snapshot.documents(HISTORY) {
-            let Self { parts, rewritten, of_events, of_rows, of_other_groups, cleared } =
+            let Self { parts, rewritten, of_events, of_rows, of_other_groups, of_old_builds, cleared } =
                 serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
             all.of_events.extend(of_events);
             all.of_rows.extend(of_rows);
             all.of_other_groups.extend(of_other_groups);
+            all.of_old_builds.extend(of_old_builds);
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
         }
         all
@@ -113,9 +117,13 @@ pub(crate) async fn change_history(
         return Ok(());
     }
     let exists: BTreeSet<String> = snapshot.topics().iter().map(|topic| topic.id.to_string()).collect();
-    for ids in
-        [&mut history.rewritten, &mut history.of_events, &mut history.of_rows, &mut history.of_other_groups]
-    {
+    for ids in [
+        &mut history.rewritten,
+        &mut history.of_events,
+        &mut history.of_rows,
+        &mut history.of_other_groups,
+        &mut history.of_old_builds,
+    ] {
         ids.retain(|id| exists.contains(id));
     }
     history.cleared.retain(|id, _| exists.contains(id));

@@ -1,5 +1,7 @@
-//! Notes the ends of a query's dead letter topic when the query starts over. It then reads the records of the letters
-//! before these ends again, so a replay would count them twice.
+//! Notes the dead letters whose records a stage has read again, after a reset or in a build. A replay would count them
+//! twice.
+
+use std::ops::Range;
 
 use millstream_client::Offsets;
 use millstream_runtime::stage::StoredName;
@@ -7,8 +9,16 @@ use uuid::Uuid;
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 
-/// The kind of the document. It has the stored name of the query, and holds the topic's id and its ends.
+/// The kind of the document that release 0.4 knows. It has the stored name of a query, and holds the id of its dead letter
+/// topic, and the ends that this had when the query last started over.
 const OLD_LETTERS: &str = "pipeline-old-letters";
+/// The kind of the document for any part. It has the part's stored name, and holds a list of [`Reread`].
+const REREAD_LETTERS: &str = "pipeline-reread-letters";
+/// The oldest entries are forgotten beyond this number.
+const REREAD_MAX: usize = 64;
+
+/// The id of a dead letter topic, and a range of offsets for each of its partitions.
+type Reread = (Uuid, Vec<Range<i64>>);
 
 pub(crate) async fn note_old_letters(
     documents: &dyn Documents,
@@ -21,10 +31,39 @@ pub(crate) async fn note_old_letters(
     documents.put(OLD_LETTERS, &query.to_string(), bytes, None).await.map(drop)
 }
 
-/// Returns partitions of a dead letter topic, each with the offset before which the letters of a query are outdated.
-pub fn old_letters(snapshot: &Snapshot, query: &StoredName, topic: &str) -> Vec<(i32, i64)> {
-    let document = snapshot.document(OLD_LETTERS, &query.to_string());
-    let noted: Option<(Uuid, Vec<_>)> = document.and_then(|of| serde_json::from_slice(of.bytes).ok());
-    let noted = noted.filter(|(id, _)| snapshot.topic(topic).is_some_and(|topic| topic.id == *id));
-    noted.map(|(_, ends)| ends).unwrap_or_default()
+pub(crate) async fn note_reread_letters(
+    documents: &dyn Documents,
+    part: &str,
+    topic: Uuid,
+    offsets: Vec<Range<i64>>,
+) -> Result<(), DocumentError> {
+    if offsets.iter().all(Range::is_empty) {
+        return Ok(());
+    }
+    let mut noted = reread(&documents.snapshot(), part);
+    let is_covered =
+        |earlier: &[Range<i64>]| earlier.iter().zip(&offsets).all(|(old, new)| new.start <= old.start);
+    noted.retain(|(id, earlier)| *id != topic || !is_covered(earlier));
+    noted.push((topic, offsets));
+    noted.drain(..noted.len().saturating_sub(REREAD_MAX));
+    let bytes = serde_json::to_vec(&noted).expect("numbers are JSON");
+    documents.put(REREAD_LETTERS, part, bytes, None).await.map(drop)
+}
+
+fn reread(snapshot: &Snapshot, part: &str) -> Vec<Reread> {
+    let document = snapshot.document(REREAD_LETTERS, part);
+    document.and_then(|of| serde_json::from_slice(of.bytes).ok()).unwrap_or_default()
+}
+
+/// Returns partitions of a dead letter topic, each with offsets at which the letters of a part are outdated.
+pub fn old_letters(snapshot: &Snapshot, part: &StoredName, topic: &str) -> Vec<(i32, Range<i64>)> {
+    let is_meant = |id: &Uuid| snapshot.topic(topic).is_some_and(|topic| topic.id == *id);
+    let document = snapshot.document(OLD_LETTERS, &part.to_string());
+    let ends: Option<(Uuid, Vec<(i32, i64)>)> = document.and_then(|of| serde_json::from_slice(of.bytes).ok());
+    let of_query = ends.filter(|(id, _)| is_meant(id)).into_iter().flat_map(|(_, ends)| ends);
+    let of_any = reread(snapshot, &part.to_string()).into_iter().filter(|(id, _)| is_meant(id));
+    of_query
+        .map(|(partition, end)| (partition, 0..end))
+        .chain(of_any.flat_map(|(_, ranges)| (0..).zip(ranges)))
+        .collect()
 }

@@ -179,7 +179,8 @@ impl StageShared {
             held_by.send_replace(tracker.held_by.clone());
         }
         let delay_ms = flow.and_then(|flow| Some(flow.stages.last()?.wait_ms)).unwrap_or(0);
-        let next = Moment { time: tracker.time, flush: flush.map(|number| Flush { number, delay_ms }) };
+        let time = tracker.time.max(flows.given_time(stage));
+        let next = Moment { time, flush: flush.map(|number| Flush { number, delay_ms }) };
         moment.send_if_modified(|moment| std::mem::replace(moment, next) != next);
         is_used
     }

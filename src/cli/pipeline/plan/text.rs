@@ -4,6 +4,7 @@ use millstream_api::error::Severity;
 use millstream_api::plan::{InputPlan, NamedPlan, PartPlan, PipelinePlan, PlanAction, ValueChange};
 use serde_json::Value;
 
+use super::super::builds;
 use super::super::pulled::Pulled;
 
 /// Most partitions of a topic whose offsets are listed.
@@ -43,6 +44,7 @@ pub(super) fn lines(plan: &PipelinePlan, pulled: &[Pulled]) -> Vec<String> {
     if plan.action != PlanAction::Unchanged && !unchanged.is_empty() {
         lines.push(format!("  unchanged: {}", unchanged.join(", ")));
     }
+    lines.extend(plan.build.iter().flat_map(builds::lines).map(|line| format!("  {line}")));
     if plan.action == PlanAction::Unchanged && plan.stores_file {
         lines.push("  apply only stores the new text of the file".to_owned());
     }

@@ -1,0 +1,360 @@
+//! Connects the stages of a build to its own topics, and lets them read only as far as its driver allows.
+//!
+//! Plugins see the names of topics, so the stages keep the usual ones, and the port translates them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use millstream_record::{BatchBuilder, RecordBatch, RecordIter};
+use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
+use millstream_runtime::stage::{
+    AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory,
+    PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo, TopicPartition,
+};
+use millstream_runtime::time::{Flow, Flows, Readings, TimeNote};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::flows::NodeFlows;
+use crate::stored::rebuilds::{Layout, Role};
+
+/// How soon a port notices that it may read on.
+const LIMIT_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The state that a driver shares with the stages of its build.
+pub(super) struct Controls {
+    pub(super) layout: Layout,
+    flows: Arc<NodeFlows>,
+    /// By stage, the offsets before which it stops in the inputs that the build does not write.
+    limits: Mutex<HashMap<String, HashMap<TopicPartition, i64>>>,
+    /// The event time of each stage.
+    times: Mutex<HashMap<String, i64>>,
+    time_moved: Notify,
+    /// An input that has deleted records before the build could read them.
+    pub(super) lost_input: OnceLock<Arc<str>>,
+}
+
+impl Controls {
+    pub(super) fn new(layout: &Layout, flows: &Arc<NodeFlows>) -> Arc<Self> {
+        let (limits, times, time_moved, lost_input) = Default::default();
+        Arc::new(Self {
+            layout: layout.clone(),
+            flows: Arc::clone(flows),
+            limits,
+            times,
+            time_moved,
+            lost_input,
+        })
+    }
+
+    pub(super) fn set_limits(&self, stage: &str, limits: HashMap<TopicPartition, i64>) {
+        self.limits.lock().insert(stage.to_owned(), limits);
+    }
+
+    pub(super) fn give_time(&self, stage: &str, time: i64) {
+        if self.times.lock().insert(stage.to_owned(), time) != Some(time) {
+            self.time_moved.notify_waiters();
+        }
+    }
+
+    fn limit(&self, stage: &str, of: &TopicPartition) -> i64 {
+        if self.layout.topics.contains_key(&*of.topic) {
+            return i64::MAX;
+        }
+        self.limits.lock().get(stage).and_then(|limits| limits.get(of).copied()).unwrap_or(0)
+    }
+
+    fn hide(&self, topic: &str) -> Arc<str> {
+        self.layout.hidden(topic).into()
+    }
+
+    fn hide_all(&self, partitions: &[TopicPartition]) -> Vec<TopicPartition> {
+        partitions.iter().map(|of| TopicPartition { topic: self.hide(&of.topic), ..*of }).collect()
+    }
+
+    fn show(&self, topic: &mut Arc<str>) {
+        let mut outputs = self.layout.topics.iter();
+        if let Some((usual, _)) = outputs.find(|(_, output)| output.hidden.as_deref() == Some(topic)) {
+            *topic = usual.as_str().into();
+        }
+    }
+}
+
+/// A build has no flow of its own. Its event time is that of the running version, so both close the same windows.
+impl Flows for Controls {
+    fn flow(&self, _pipeline: &str, _stage: &str) -> Option<Flow> {
+        None
+    }
+
+    fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>> {
+        self.flows.read(flow)
+    }
+
+    fn given_time(&self, stage: &str) -> Option<i64> {
+        self.times.lock().get(stage).copied()
+    }
+
+    fn notes<'a>(
+        &'a self,
+        group: &'a str,
+        partitions: &'a [(Arc<str>, i32)],
+    ) -> BoxFuture<'a, Result<Vec<Option<TimeNote>>, String>> {
+        let hidden: Vec<_> =
+            partitions.iter().map(|(topic, partition)| (self.hide(topic), *partition)).collect();
+        Box::pin(async move { self.flows.notes(group, &hidden).await })
+    }
+
+    fn flush(&self, _pipeline: &str, _stage: &str) -> Option<u64> {
+        None
+    }
+
+    fn until_checked<'a>(
+        &'a self,
+        pipeline: &'a str,
+        stage: &'a str,
+        inputs: &'a [Arc<str>],
+        report: &'a (dyn Fn(String) + Sync),
+    ) -> BoxFuture<'a, ()> {
+        self.flows.until_checked(pipeline, stage, inputs, report)
+    }
+
+    fn next_flush(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.time_moved.notified())
+    }
+}
+
+pub(super) struct BuildPorts {
+    pub(super) ports: AnyFactory,
+    pub(super) controls: Arc<Controls>,
+}
+
+impl PortFactory for BuildPorts {
+    fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
+        Box::pin(async move {
+            let (controls, stage) = (Arc::clone(&self.controls), request.stage.clone());
+            let reported = Arc::clone(&controls);
+            let note_loss = move |of: &TopicPartition, skipped| {
+                if matches!(skipped, Skipped::Deleted(_)) {
+                    reported.lost_input.get_or_init(|| Arc::clone(&of.topic));
+                }
+            };
+            let request = PortRequest {
+                from: request.from.iter().map(|topic| controls.hide(topic)).collect(),
+                // This names the transactions. All builds of a stage share them, so that none are left over.
+                stored_as: Some(StoredName::new(&request.pipeline, &format!("{stage}/build"))),
+                skips: SkipReporter::new(note_loss),
+                chain: None,
+                ..request
+            };
+            let port = self.ports.open(request).await?;
+            Ok(Box::new(BuildPort { port, controls, stage, stopped: Mutex::default() }) as AnyPort)
+        })
+    }
+}
+
+struct BuildPort {
+    port: AnyPort,
+    controls: Arc<Controls>,
+    stage: String,
+    /// The partitions that have reached their limit, each with the offset at which it continues.
+    stopped: Mutex<BTreeMap<TopicPartition, i64>>,
+}
+
+impl BuildPort {
+    /// Cuts the records off at the limit. Returns false if none are left.
+    fn limit(&self, fetched: &mut FetchedPartition) -> Result<bool, PortError> {
+        let of = TopicPartition { topic: Arc::clone(&fetched.topic), partition: fetched.partition };
+        let mut stopped = self.stopped.lock();
+        if stopped.contains_key(&of) {
+            return Ok(false);
+        }
+        let limit = self.controls.limit(&self.stage, &of);
+        if let Some(batches) =
+            batches_before(&fetched.batches, fetched.position, limit).map_err(PortError::Fatal)?
+        {
+            fetched.batches = batches;
+            self.port.seek(&of, SeekTo::Paused);
+            stopped.insert(of, limit.max(fetched.position));
+        }
+        Ok(!fetched.batches.is_empty())
+    }
+
+    fn forget(&self, partitions: &mut [TopicPartition]) {
+        for of in partitions {
+            self.controls.show(&mut of.topic);
+            self.stopped.lock().remove(of);
+        }
+    }
+}
+
+/// Returns batches that end exactly at `limit`, or nothing if `position` has reached it. None if no batch goes beyond it.
+fn batches_before(batches: &Bytes, position: i64, limit: i64) -> Result<Option<Bytes>, String> {
+    let mut kept = Vec::new();
+    let mut next = position;
+    for batch in RecordBatch::batches(batches) {
+        let batch = batch.map_err(|error| error.to_string())?;
+        if batch.next_offset() <= limit {
+            next = batch.next_offset();
+            kept.push(batch.bytes());
+            continue;
+        }
+        let mut kept = kept.concat();
+        if next < limit {
+            // Compaction may have left a gap before the limit. Then a batch without records leads over it.
+            let base = batch.base_offset().min(limit - 1);
+            let delta = |offset: i64| i32::try_from(offset - base).expect("it is within one batch");
+            let mut part = BatchBuilder::new(usize::MAX)
+                .base_offset(base)
+                .last_offset_delta(delta(limit - 1))
+                .producer(batch.producer_id(), batch.producer_epoch(), batch.base_sequence())
+                .transactional(batch.is_transactional());
+            let section =
+                batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
+            for record in RecordIter::new(&section) {
+                let record = record.map_err(|error| error.to_string())?;
+                let (offset, timestamp) = (batch.offset_of(&record), batch.timestamp_of(&record));
+                if offset < limit {
+                    part.append_body_at(delta(offset), timestamp, record.body)
+                        .map_err(|error| error.to_string())?;
+                }
+            }
+            kept.extend(part.finish().map_err(|error| error.to_string())?);
+        }
+        return Ok(Some(kept.into()));
+    }
+    Ok(None)
+}
+
+impl StagePort for BuildPort {
+    fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>> {
+        Box::pin(async move {
+            self.stopped.lock().retain(|of, next| {
+                let may_continue = self.controls.limit(&self.stage, of) > *next;
+                if may_continue {
+                    self.port.seek(of, SeekTo::Offset(*next));
+                }
+                !may_continue
+            });
+            let wait = if self.stopped.lock().is_empty() { max_wait } else { LIMIT_INTERVAL };
+            let mut polled = self.port.poll(wait).await?;
+            self.forget(&mut polled.revoked);
+            self.forget(&mut polled.assigned);
+            for mut fetched in std::mem::take(&mut polled.fetched) {
+                self.controls.show(&mut fetched.topic);
+                if self.limit(&mut fetched)? {
+                    polled.fetched.push(fetched);
+                }
+            }
+            Ok(polled)
+        })
+    }
+
+    fn poll_revoked(&self) -> BoxFuture<'_, Vec<TopicPartition>> {
+        Box::pin(async move {
+            let mut revoked = self.port.poll_revoked().await;
+            self.forget(&mut revoked);
+            revoked
+        })
+    }
+
+    fn commit(&self, mut commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
+        let topics = &self.controls.layout.topics;
+        commit.outputs.retain(|batch| topics.get(&*batch.topic).is_none_or(|output| output.hidden.is_some()));
+        for batch in &mut commit.outputs {
+            let is_state = |(hidden, output): (&String, &crate::stored::rebuilds::Output)| {
+                output.role == Role::State && **hidden == *batch.topic
+            };
+            assert!(
+                topics.contains_key(&*batch.topic) || self.controls.layout.hidden_topics().any(is_state),
+                "a build writes only its own topics"
+            );
+            batch.topic = self.controls.hide(&batch.topic);
+        }
+        commit.offsets.iter_mut().for_each(|offset| offset.topic = self.controls.hide(&offset.topic));
+        self.port.commit(commit)
+    }
+
+    /// The usual topics decide which records are rejected. A shuffle may have other partitions in the build.
+    fn describe_topics<'a>(
+        &'a self,
+        topics: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Vec<Option<TopicInfo>>, PortError>> {
+        let name = |topic: &Arc<str>| match self.controls.layout.topics.get(&**topic) {
+            Some(output) if output.role == Role::Shuffle => self.controls.hide(topic),
+            _ => Arc::clone(topic),
+        };
+        let names: Vec<_> = topics.iter().map(name).collect();
+        Box::pin(async move { self.port.describe_topics(&names).await })
+    }
+
+    fn seek(&self, partition: &TopicPartition, to: SeekTo) {
+        self.stopped.lock().remove(partition);
+        self.port.seek(&TopicPartition { topic: self.controls.hide(&partition.topic), ..*partition }, to);
+    }
+
+    fn committed<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<i64>>, PortError>> {
+        Box::pin(async move { self.port.committed(&self.controls.hide_all(partitions)).await })
+    }
+
+    fn last_commits<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<Vec<Option<CommittedOffset>>, PortError>> {
+        Box::pin(async move {
+            let mut commits = self.port.last_commits(&self.controls.hide_all(partitions)).await?;
+            commits.iter_mut().flatten().for_each(|commit| self.controls.show(&mut commit.topic));
+            Ok(commits)
+        })
+    }
+
+    fn last_value<'a>(
+        &'a self,
+        partition: &'a TopicPartition,
+        key: &'a [u8],
+    ) -> BoxFuture<'a, Result<Option<Bytes>, PortError>> {
+        self.port.last_value(partition, key)
+    }
+
+    fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
+        self.port.close()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_end_exactly_at_the_limit() {
+        let batch = |base: i64| {
+            let mut batch = BatchBuilder::new(usize::MAX).base_offset(base);
+            (0..3).for_each(|_| batch.append(7, None, Some(b"v"), []).unwrap());
+            batch.finish().unwrap()
+        };
+        let batches: Bytes = [batch(0), batch(10)].concat().into();
+        // The offsets of the records, and the offset behind the last batch.
+        let cut = |position, limit| {
+            let kept = batches_before(&batches, position, limit).unwrap()?;
+            let (mut offsets, mut next) = (Vec::new(), position);
+            for batch in RecordBatch::batches(&kept).map(Result::unwrap) {
+                let section = batch.uncompressed_records(1000).unwrap();
+                offsets.extend(RecordIter::new(&section).map(|record| batch.offset_of(&record.unwrap())));
+                next = batch.next_offset();
+            }
+            Some((offsets, next))
+        };
+        assert_eq!(cut(0, 13), None);
+        assert_eq!(cut(0, 12), Some((vec![0, 1, 2, 10, 11], 12)));
+        assert_eq!(cut(0, 7), Some((vec![0, 1, 2], 7)));
+        assert_eq!(cut(0, 3), Some((vec![0, 1, 2], 3)));
+        assert_eq!(cut(1, 2), Some((vec![0, 1], 2)));
+        assert_eq!(cut(1, 1), Some((vec![], 1)));
+        assert_eq!(cut(2, 0), Some((vec![], 2)));
+    }
+}

@@ -1,0 +1,301 @@
+//! Chooses the checkpoint from which a build starts, and finds the losses that need the user's consent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millstream_api::builds::{Build, BuildOptions};
+use millstream_api::stage::StageState;
+use millstream_runtime::pipeline::{Problem, Severity};
+use tokio::time::timeout;
+
+use super::scope::{Change, Seeds, is_read_by};
+use crate::check::Checker;
+use crate::checkpoints::cut::replay_progress;
+use crate::checkpoints::{problem_of, require_level};
+use crate::dependencies::Dependencies;
+use crate::error::{PipelineError, TransferError};
+use crate::offsets::{group_client, partitions_of};
+use crate::problems::warning_at;
+use crate::stage_topics::repartition::unprocessed;
+use crate::stored::builds::successions;
+use crate::stored::checkpoints::Checkpoint;
+use crate::stored::parts::Part;
+use crate::stored::works::{has_state, stages_of};
+use crate::transfer::new_token;
+use crate::transfer::read::Reader;
+use crate::writers::{SEARCH_TIME_MAX, Writers, find_writers};
+
+/// A build that is possible.
+pub(crate) struct Proposal {
+    /// Its warnings are the losses.
+    pub(crate) status: Build,
+    /// By their names in the file.
+    pub(crate) parts: BTreeSet<String>,
+    pub(super) start: Option<Checkpoint>,
+    pub(super) replays: BTreeMap<String, String>,
+}
+
+impl Proposal {
+    pub(super) fn require_consent(&self, is_forced: bool) -> Result<(), PipelineError> {
+        if is_forced || self.status.warnings.is_empty() {
+            return Ok(());
+        }
+        let refusal = |loss: &Problem| {
+            let remedy = loss.remedy.as_ref().map(|remedy| format!("{remedy}; or accept this with --force"));
+            Problem { severity: Severity::Error, remedy, ..loss.clone() }
+        };
+        Err(PipelineError::Problems(self.status.warnings.iter().map(refusal).collect()))
+    }
+}
+
+struct Review<'a> {
+    node: &'a Dependencies,
+    reader: Reader,
+    change: &'a Change,
+    parts: Vec<&'a Part>,
+    proposal: Proposal,
+}
+
+impl Checker {
+    /// Fails with [`PipelineError::NotBuildable`] if there can be no such build.
+    pub(crate) async fn propose(
+        &self,
+        change: &Change,
+        seeds: &Seeds,
+        options: BuildOptions,
+    ) -> Result<Proposal, PipelineError> {
+        let pipeline = &change.new.spec.name;
+        let refused = |reason: String| PipelineError::NotBuildable { pipeline: pipeline.clone(), reason };
+        require_level(&self.node).map_err(|error| refused(error.to_string()))?;
+        let parts = change.scope(seeds).map_err(refused)?;
+        if parts.is_empty() {
+            return Err(PipelineError::NothingToBuild(pipeline.clone()));
+        }
+        let names: BTreeSet<String> = parts.iter().map(|part| part.name.clone()).collect();
+        let status = Build {
+            pipeline: pipeline.clone(),
+            id: new_token(),
+            stages: names.iter().cloned().collect(),
+            kept_events: change.event_topics(&parts).into_iter().cloned().collect(),
+            ..Build::default()
+        };
+        let proposal = Proposal { status, parts: names, start: None, replays: BTreeMap::new() };
+        let mut review =
+            Review { node: &self.node, reader: Reader::new(&self.node), change, parts, proposal };
+        match review.check(options).await {
+            Ok(()) => Ok(review.proposal),
+            Err(TransferError::Failed(reason)) => Err(refused(reason)),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl Review<'_> {
+    async fn check(&mut self, options: BuildOptions) -> Result<(), TransferError> {
+        self.proposal.start = self.choose_start(options).await?;
+        self.proposal.status.checkpoint = self.proposal.start.as_ref().map(|start| start.id);
+        self.check_writers().await?;
+        self.check_backlog().await?;
+        for part in self.parts.clone() {
+            for topic in &part.from {
+                if self.parts.iter().all(|writer| !writer.to.contains(topic)) {
+                    self.check_input(part, topic).await?;
+                }
+            }
+            self.check_effects(part).await?;
+        }
+        self.proposal.status.offsets_left = self.proposal.status.inputs.values().sum();
+        Ok(())
+    }
+
+    async fn choose_start(&self, options: BuildOptions) -> Result<Option<Checkpoint>, TransferError> {
+        let mut all = Checkpoint::all_of(&self.change.snapshot, &self.change.new.spec.name);
+        if let Some(id) = options.checkpoint {
+            let found = all.into_iter().find(|checkpoint| checkpoint.id == id);
+            let unusable =
+                |problem: &str| TransferError::Failed(format!("checkpoint {id} can't be used: {problem}"));
+            let checkpoint = found.ok_or_else(|| unusable("it does not exist"))?;
+            return self
+                .problem_with(&checkpoint)
+                .await?
+                .map_or(Ok(Some(checkpoint)), |of| Err(unusable(&of)));
+        }
+        all.retain(|checkpoint| {
+            options.since_ms.is_some_and(|since| checkpoint.time_ms <= since)
+                && self.parts.iter().all(|part| !checkpoint.replaced.contains(&part.stored_as.to_string()))
+        });
+        while let Some(checkpoint) = all.pop() {
+            if self.problem_with(&checkpoint).await?.is_none() {
+                return Ok(Some(checkpoint));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn problem_with(&self, checkpoint: &Checkpoint) -> Result<Option<String>, TransferError> {
+        let mut saved = Vec::new();
+        for part in &self.parts {
+            let found = checkpoint.parts.iter().find(|saved| self.continues(part, saved, checkpoint));
+            let Some(found) = found else {
+                return Ok(Some(format!(
+                    "stage {:?} had other topics or another kind of state then",
+                    part.name
+                )));
+            };
+            saved.push(found.clone());
+        }
+        problem_of(self.node, &self.reader, checkpoint, &saved).await
+    }
+
+    fn continues(&self, part: &Part, saved: &Part, checkpoint: &Checkpoint) -> bool {
+        let shape = |of: &Part| {
+            let query = of.query.as_ref().map(|query| (query.state_id, query.pieces.clone()));
+            (of.stored_as.clone(), of.from.clone(), of.is_repartitioned, of.reads_events, query)
+        };
+        let has_same_partitions = |topic: &String| {
+            let then = checkpoint.topics.get(topic).map(|saved| saved.ends.len());
+            then == self.change.snapshot.partition_count(topic).map(|count| count as usize)
+        };
+        let has_rows = |topic: &String| checkpoint.topics.get(topic).is_some_and(|saved| saved.has_rows);
+        shape(part) == shape(saved)
+            && (part.is_repartitioned
+                || !has_state(&self.change.new.spec, part)
+                || part.from.iter().all(has_same_partitions))
+            && part.to.iter().all(|topic| {
+                !self.change.writes_rows(part, topic) || (has_rows(topic) && has_same_partitions(topic))
+            })
+    }
+
+    /// The switch would delete the rows of others, and the build's stages would miss their records.
+    async fn check_writers(&mut self) -> Result<(), TransferError> {
+        let applied = Part::applied(&self.change.snapshot);
+        for topic in self.change.own_topics(&self.parts) {
+            let search = find_writers(&*self.node.documents, &self.reader.0, &applied, topic);
+            match timeout(SEARCH_TIME_MAX, search).await.unwrap_or(Ok(Writers::Unknown))? {
+                Writers::OnlyParts => {}
+                Writers::AlsoProducers => {
+                    return Err(TransferError::Failed(format!("topic {topic} has records of producers")));
+                }
+                Writers::Unknown => {
+                    let writer =
+                        self.parts.iter().find(|part| part.to.contains(topic)).expect("it is an output");
+                    let flaw = format!(
+                        "topic {topic} is written at least once, was restored or is too large, so it may have records of \
+                         others, which would be lost"
+                    );
+                    self.name_loss(writer, &flaw, "make sure that no producer writes it");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Nobody knows which events the records between two stopped stages would have made.
+    async fn check_backlog(&self) -> Result<(), TransferError> {
+        if self.proposal.status.kept_events.is_empty() {
+            return Ok(());
+        }
+        let (spec, statuses) = (&self.change.old.spec, self.node.runtime.status());
+        let old = self.parts.iter().filter_map(|part| self.change.old_part(part));
+        let stages: Vec<_> = old.flat_map(|part| stages_of(spec, &part.name)).collect();
+        for stage in &stages {
+            let status = statuses.iter().find(|of| of.pipeline == spec.name && of.stage == stage.name);
+            if status.is_some_and(|of| !matches!(of.state, StageState::Paused | StageState::Failed)) {
+                continue;
+            }
+            let group = group_client(&self.reader.0, &stage.group);
+            let is_written =
+                |topic: &&String| stages.iter().flat_map(|of| &of.to).any(|(to, _)| to == *topic);
+            for topic in stage.from.iter().map(|(topic, _)| topic).filter(is_written) {
+                if unprocessed(&self.change.snapshot, &group, topic).await? > 0 {
+                    return Err(TransferError::Failed(format!(
+                        "stage {:?} does not run, and has not written the events of some records that it has taken: let \
+                         it process them first",
+                        stage.name_in_file()
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_input(&mut self, part: &Part, topic: &String) -> Result<(), TransferError> {
+        let Change { snapshot, history, new, .. } = self.change;
+        let partitions = partitions_of(snapshot, [topic]);
+        let (starts, ends) =
+            (self.reader.starts(&partitions).await?, self.reader.stable_ends(&partitions).await?);
+        let saved = self.proposal.start.iter().flat_map(|start| {
+            part.stored_names().into_iter().filter_map(|name| start.offsets.get(&name.to_string())).flatten()
+        });
+        let saved: Vec<_> = saved.filter(|saved| saved.topic == *topic).collect();
+        let first = |at: usize| {
+            saved.iter().find(|of| of.partition as usize == at).map_or(starts[at], |of| of.offset)
+        };
+        let unread = (0..ends.len()).map(|at| (ends[at] - first(at)).max(0)).sum();
+        self.proposal.status.inputs.insert(topic.clone(), unread);
+        let policy = self.node.topics.config(topic, "cleanup.policy").unwrap_or_default();
+        let counts_events = has_state(&new.spec, part)
+            && stages_of(&new.spec, &part.name).any(|stage| {
+                stage.from.iter().any(|of| of.0 == *topic)
+                    && !stage.reads_rows()
+                    && !stage.takes_only_inserts(topic)
+            });
+        let is_first = self.proposal.start.is_none();
+        let is_lost =
+            |of: &crate::stored::builds::Succession| of.new.part == *part && of.old.has_lost(topic, snapshot);
+        let flaw = if is_first && policy != "compact" && starts.iter().any(|start| *start > 0) {
+            "has lost its beginning, so the results will lack those records"
+        } else if is_first && successions(snapshot, &new.spec).iter().any(is_lost) {
+            "was deleted, so the results will lack its old records"
+        } else if counts_events && policy.contains("compact") {
+            "is compacted, so the results may lack earlier events"
+        } else if counts_events
+            && snapshot.topic(topic).is_some_and(|of| history.rewritten.contains(&of.id.to_string()))
+        {
+            "has records that were written twice, and both will count"
+        } else {
+            return Ok(());
+        };
+        let remedy = match Checkpoint::all_of(snapshot, &new.spec.name).is_empty() || !is_first {
+            true => {
+                "keep the running stage, and add the new one with another name and another output".to_owned()
+            }
+            false => format!("start from one of `millstream pipeline checkpoint list {}`", new.spec.name),
+        };
+        self.name_loss(part, &format!("topic {topic} {flaw}"), &remedy);
+        Ok(())
+    }
+
+    async fn check_effects(&mut self, part: &Part) -> Result<(), TransferError> {
+        let new = &self.change.new;
+        let mut grants = stages_of(&new.spec, &part.name)
+            .flat_map(|of| &of.plugins)
+            .map(|of| new.document.grants(&of.name));
+        if grants.any(|grants| !grants.http.is_empty()) {
+            let remedy = match is_read_by(&self.parts, &part.to[0]) {
+                true => "rebuild only the stages behind it",
+                false => "make sure that the service does no harm then",
+            };
+            self.name_loss(part, "that repeats its HTTP calls", remedy);
+        }
+        // The rows of a table are never replayed.
+        let Some(topic) = part.dead_letter.as_ref().filter(|_| !self.change.reads_rows(part)) else {
+            return Ok(());
+        };
+        let now = replay_progress(self.node, &self.reader, topic).await?;
+        let then = self.proposal.start.as_ref().and_then(|start| start.replays.get(topic));
+        if now != then.map_or("", String::as_str) {
+            let flaw = format!(
+                "letters of topic {topic} were replayed or dismissed since, so their records may count twice or not at all"
+            );
+            self.name_loss(part, &flaw, "start from a later checkpoint");
+        }
+        self.proposal.replays.insert(topic.clone(), now);
+        Ok(())
+    }
+
+    fn name_loss(&mut self, part: &Part, flaw: &str, remedy: &str) {
+        let message = format!("stage {:?} must read its input again, but {flaw}", part.name);
+        let warning = warning_at(&self.change.new.spec.file, part.place, message, Some(remedy.to_owned()));
+        self.proposal.status.warnings.push(warning);
+    }
+}

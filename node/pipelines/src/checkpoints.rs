@@ -1,0 +1,243 @@
+//! Takes, lists and deletes checkpoints: the offsets of a pipeline's stages at one moment, with the state and the result
+//! rows that follow from exactly the records before them.
+//!
+//! ```text
+//! cut        finds such a moment, and reads state and rows up to it
+//! holds      keeps stages from committing for that moment
+//! archive    the topic with the records of a checkpoint
+//! schedule   takes checkpoints from time to time, and deletes old ones
+//! ```
+//!
+//! All of it is the work of a Kafka client, so no stage has to run for it.
+
+pub(crate) mod archive;
+pub(crate) mod cut;
+pub(crate) mod holds;
+mod schedule;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use millstream_api::builds as api;
+use millstream_api::graph::NodeKind;
+use millstream_base::gather::Gather as _;
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
+use millstream_runtime::stage::REPARTITION_PREFIX;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+use crate::backend::{ClusterLevel, DocumentError};
+use crate::cluster_queries::ClusterQueries;
+use crate::dependencies::Dependencies;
+use crate::error::{PipelineError, TransferError};
+use crate::offsets::{has_records, partitions_of, source_of};
+use crate::problems::warning_of;
+use crate::stored::checkpoints::{CHECKPOINT, Checkpoint};
+use crate::stored::parts::Part;
+use crate::stored::rebuilds::Rebuild;
+use crate::stored::works::work_of_all;
+use crate::stored::{applied_spec, read_document};
+use crate::transfer::read::{Reader, numbered};
+
+/// Nodes of lower levels don't hold their stages for a checkpoint, or stop them for a build.
+pub(crate) const LEVEL: i32 = 5;
+/// How long a change waits for its checkpoint if an earlier one leads to the same state, and how long otherwise.
+const SHORT_WAIT: Duration = Duration::from_secs(1);
+const LONG_WAIT: Duration = Duration::from_secs(120);
+
+pub struct Checkpoints {
+    node: Arc<Dependencies>,
+    queries: Arc<ClusterQueries>,
+    /// The pipelines of which this node takes one now.
+    taking: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// Returns an error unless all nodes know checkpoints and builds.
+pub(crate) fn require_level(node: &Dependencies) -> Result<(), TransferError> {
+    let ClusterLevel { current, remedy } = node.peers.cluster_level();
+    if current >= LEVEL {
+        return Ok(());
+    }
+    Err(TransferError::Failed(format!(
+        "checkpoints and builds need cluster level {LEVEL}, and the cluster has level {current}: {remedy}"
+    )))
+}
+
+impl Checkpoints {
+    pub(crate) fn new(node: &Arc<Dependencies>, queries: &Arc<ClusterQueries>) -> Self {
+        Self { node: Arc::clone(node), queries: Arc::clone(queries), taking: Mutex::default() }
+    }
+
+    /// Returns the checkpoints of a pipeline, the oldest first.
+    pub fn list<'a>(
+        &'a self,
+        pipeline: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<api::Checkpoint>, PipelineError>> {
+        Box::pin(async move {
+            applied_spec(&self.node.snapshot(), pipeline)?;
+            let (reader, mut listed) = (Reader::new(&self.node), Vec::new());
+            for checkpoint in Checkpoint::all_of(&self.node.snapshot(), pipeline) {
+                let problem = problem_of(&self.node, &reader, &checkpoint, &checkpoint.parts).await?;
+                listed.push(api::Checkpoint { problem, ..to_api(&checkpoint) });
+            }
+            Ok(listed)
+        })
+    }
+
+    pub fn take_now<'a>(
+        &'a self,
+        pipeline: &'a str,
+    ) -> BoxFuture<'a, Result<api::Checkpoint, PipelineError>> {
+        Box::pin(async move {
+            applied_spec(&self.node.snapshot(), pipeline)?;
+            Ok(to_api(&self.take(pipeline, "command").await?))
+        })
+    }
+
+    pub fn delete<'a>(&'a self, pipeline: &'a str, id: u64) -> BoxFuture<'a, Result<(), PipelineError>> {
+        Box::pin(async move {
+            let snapshot = self.node.snapshot();
+            let unknown = || PipelineError::UnknownCheckpoint { pipeline: pipeline.to_owned(), id };
+            let checkpoint = Checkpoint::find(&snapshot, pipeline, id).ok_or_else(unknown)?;
+            if Rebuild::running(&snapshot, pipeline).is_some_and(|build| build.status.checkpoint == Some(id))
+            {
+                return Err(PipelineError::Building(pipeline.to_owned()));
+            }
+            Ok(self.remove(&checkpoint).await?)
+        })
+    }
+
+    /// The document goes last, so that no topic stays unknown.
+    async fn remove(&self, checkpoint: &Checkpoint) -> Result<(), TransferError> {
+        self.node.topics.delete(&checkpoint.archive).await?;
+        match self.node.documents.delete(CHECKPOINT, &checkpoint.name(), None).await {
+            Ok(()) | Err(DocumentError::Missing(_)) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Deletes those of a pipeline that is gone. A later pipeline of that name may be another team's.
+    pub(crate) async fn remove_all(&self, pipeline: &str) -> Result<(), TransferError> {
+        for checkpoint in Checkpoint::with_unfinished(&self.node.snapshot(), pipeline) {
+            self.remove(&checkpoint).await?;
+        }
+        Ok(())
+    }
+
+    fn lock_of(&self, pipeline: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut taking = self.taking.lock();
+        taking.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(taking.entry(pipeline.to_owned()).or_default())
+    }
+
+    /// If this future is dropped, the schedule deletes what it has written.
+    fn take<'a>(
+        &'a self,
+        pipeline: &'a str,
+        reason: &'a str,
+    ) -> BoxFuture<'a, Result<Checkpoint, TransferError>> {
+        Box::pin(async move {
+            require_level(&self.node)?;
+            let _taking = self.lock_of(pipeline).lock_owned().await;
+            let cut = cut::make(&self.node, &self.queries, pipeline, reason).await?;
+            let checkpoint = archive::write(&self.node, cut).await?;
+            let Checkpoint { id, bytes, .. } = checkpoint;
+            tracing::info!(pipeline, id, reason, bytes, "took a checkpoint");
+            if let Err(error) = self.remove_surplus(pipeline).await {
+                tracing::warn!(pipeline, %error, "can't delete old checkpoints: trying again later");
+            }
+            Ok(checkpoint)
+        })
+    }
+
+    /// Keeps the present state of a pipeline within reach before it is changed. Returns the checkpoint from which a build
+    /// gets it back, or else a warning. A change is never refused for that, because it may be the fix of an outage.
+    pub(crate) async fn before_change(&self, pipeline: &str, reason: &str) -> Result<Option<u64>, Problem> {
+        let Ok((document, _)) = read_document(&self.node.snapshot(), pipeline) else { return Ok(None) };
+        let Ok(spec) = document.spec() else { return Ok(None) };
+        if require_level(&self.node).is_err() || !spec.checkpoints.is_on || !self.has_state(&spec).await {
+            return Ok(None);
+        }
+        let mut earlier = Checkpoint::all_of(&self.node.snapshot(), pipeline).pop();
+        // A reset must save the offsets that it moves.
+        earlier.take_if(|of| {
+            of.work != work_of_all(&document, &spec) || !of.replaced.is_empty() || reason == "reset"
+        });
+        if let Some(checkpoint) = &earlier
+            && problem_of(&self.node, &Reader::new(&self.node), checkpoint, &checkpoint.parts).await
+                != Ok(None)
+        {
+            earlier = None;
+        }
+        let wait = if earlier.is_some() { SHORT_WAIT } else { LONG_WAIT };
+        let failure = match (timeout(wait, self.take(pipeline, reason)).await, earlier) {
+            (Ok(Ok(checkpoint)), _) | (_, Some(checkpoint)) => return Ok(Some(checkpoint.id)),
+            (Ok(Err(error)), None) => error.to_string(),
+            (Err(_), None) => format!("it takes over {wait:?}"),
+        };
+        let message = format!("no checkpoint has the state from before this {reason}: {failure}");
+        Err(warning_of(pipeline, message, Some("to do without, write \"checkpoints: false\"".to_owned())))
+    }
+
+    /// False if no stage of a pipeline has stored anything.
+    async fn has_state(&self, spec: &PipelineSpec) -> bool {
+        let snapshot = self.node.snapshot();
+        let mut changelogs: Vec<_> =
+            spec.stages.iter().map(|of| of.stored_name(&spec.name).changelog()).collect();
+        changelogs.retain(|topic| snapshot.topic(topic).is_some());
+        !changelogs.is_empty() && has_records(&snapshot, &Reader::new(&self.node).0, &changelogs).await
+    }
+}
+
+fn to_api(checkpoint: &Checkpoint) -> api::Checkpoint {
+    let Checkpoint { id, time_ms, reason, bytes, versions, replaced, .. } = checkpoint.clone();
+    api::Checkpoint { id, time_ms, reason, bytes, versions, is_replaced: !replaced.is_empty(), problem: None }
+}
+
+/// Returns the reason why these parts can't continue from a checkpoint.
+pub(crate) async fn problem_of(
+    node: &Dependencies,
+    reader: &Reader,
+    checkpoint: &Checkpoint,
+    parts: &[Part],
+) -> Result<Option<String>, TransferError> {
+    let snapshot = node.snapshot();
+    if snapshot.topic(&checkpoint.archive).is_none()
+        || reader.starts(&numbered(&checkpoint.archive, 1)).await?[0] > 0
+    {
+        return Ok(Some(format!("its records in topic {} were deleted", checkpoint.archive)));
+    }
+    let written: BTreeSet<&String> = parts.iter().flat_map(|part| &part.to).collect();
+    let stages = parts.iter().filter(|part| part.kind == NodeKind::Stage).flat_map(Part::stored_names);
+    let mut needed: BTreeMap<&str, BTreeMap<i32, i64>> = BTreeMap::new();
+    for saved in stages.filter_map(|name| checkpoint.offsets.get(&name.to_string())).flatten() {
+        // What a part writes for another one behind the checkpoint's end is written again.
+        let is_read = written.contains(&saved.topic)
+            && checkpoint.topics[&saved.topic].ends.get(saved.partition as usize) <= Some(&saved.offset);
+        if !is_read && !saved.topic.starts_with(REPARTITION_PREFIX) {
+            let first =
+                needed.entry(&saved.topic).or_default().entry(saved.partition).or_insert(saved.offset);
+            *first = saved.offset.min(*first);
+        }
+    }
+    for (topic, offsets) in needed {
+        if source_of(&snapshot, topic).is_none_or(|(_, id)| id.to_string() != checkpoint.topics[topic].id) {
+            return Ok(Some(format!("topic {topic} was deleted since")));
+        }
+        let setting = |key: &str| node.topics.config(topic, key).unwrap_or_default();
+        let kept_ms = setting("delete.retention.ms").parse().unwrap_or(i64::MAX);
+        if setting("cleanup.policy").contains("compact")
+            && node.clock.wall_ms() - checkpoint.time_ms > kept_ms
+        {
+            return Ok(Some(format!("topic {topic} may have removed the deletes after it")));
+        }
+        let starts: BTreeMap<i32, i64> =
+            (0..).zip(reader.starts(&partitions_of(&snapshot, [topic])).await?).gather();
+        if offsets.iter().any(|(partition, offset)| starts.get(partition) > Some(offset)) {
+            return Ok(Some(format!("the records after it have expired in topic {topic}")));
+        }
+    }
+    Ok(None)
+}

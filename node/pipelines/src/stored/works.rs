@@ -1,0 +1,70 @@
+//! Says what decides the results of a pipeline's parts, and which of their outputs are rows.
+
+use millstream_api::graph::NodeKind;
+use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, StageDefinition};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+
+use crate::stored::document::PipelineDocument;
+use crate::stored::parts::{Flow, Part};
+
+/// Returns the stages that run a part of the file, each before its reader.
+pub(crate) fn stages_of<'a>(
+    spec: &'a PipelineSpec,
+    part: &'a str,
+) -> impl Iterator<Item = &'a StageDefinition> {
+    spec.stages.iter().filter(move |stage| stage.name_in_file() == part)
+}
+
+/// Returns a value that is equal for two versions of a part if they compute the same. An upgrade of a built-in plugin and
+/// other limits change nothing.
+pub(crate) fn work_of(document: &PipelineDocument, spec: &PipelineSpec, part: &Part) -> Value {
+    let mut work = vec![json!([part.from, part.to, part.tables])];
+    for stage in stages_of(spec, &part.name) {
+        work.push(json!(format!("{:?} {:?}", stage.time.field, stage.reading.stated)));
+        for used in &stage.plugins {
+            let file = spec.plugins.iter().find(|plugin| plugin.name == used.name).map(|plugin| &plugin.file);
+            let Some((file, versions)) = file.zip(document.versions.get(&used.name)) else { continue };
+            let canary = versions.canary.as_ref().and_then(|canary| versions.version(canary.version));
+            for version in [versions.active()].into_iter().chain(canary) {
+                let is_built_in = file.starts_with(BUILTIN)
+                    && (versions.shipped.contains(&version.sha256)
+                        || document.plugins.get(file) == Some(&version.sha256));
+                let code = if is_built_in { file } else { &version.sha256 };
+                work.push(json!([code, used.config.as_ref().unwrap_or(&version.config)]));
+            }
+        }
+    }
+    Value::Array(work)
+}
+
+/// Returns a hash of the work of all stages.
+pub(crate) fn work_of_all(document: &PipelineDocument, spec: &PipelineSpec) -> String {
+    let stages = Part::all_of(spec).into_iter().filter(|part| part.kind == NodeKind::Stage);
+    let all = Value::from_iter(stages.map(|part| json!([part.stored_as, work_of(document, spec, &part)])));
+    crate::hex::encode(Sha256::digest(all.to_string()))
+}
+
+/// True if a plugin of a part has a state of its own, or if the host remembers its keys.
+pub(crate) fn has_state(spec: &PipelineSpec, part: &Part) -> bool {
+    stages_of(spec, &part.name).any(|stage| {
+        stage.checks_inserts() || stage.descriptions().any(|of| of.has_state && of.looks_up.is_none())
+    })
+}
+
+/// True if the last record of each key in an output is a row. Captured changes that only pass through are not that simple:
+/// they delete with a value, or without a key.
+pub(crate) fn writes_rows(specs: &[PipelineSpec], spec: &PipelineSpec, part: &Part, topic: &str) -> bool {
+    let Some(plan) = &spec.plan else { return false };
+    let is_table = part.query.as_ref().map_or(plan.kind_of(topic) == Some("table"), |query| query.is_table);
+    if !is_table || plan.computes_table(&part.name) {
+        return is_table;
+    }
+    let all = || specs.iter().filter(|other| other.name != spec.name).chain([spec]);
+    let parts: Vec<Part> = all().flat_map(Part::all_of).collect();
+    let upstream = Flow::of(&parts).upstream(&part.from);
+    !all().flat_map(|spec| &spec.stages).any(|source| {
+        source.descriptions().any(|plugin| plugin.marks_changes)
+            && source.to.iter().any(|(topic, _)| upstream.contains(topic))
+    })
+}
