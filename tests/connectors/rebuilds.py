@@ -1,0 +1,312 @@
+"""Checkpoints, and builds beside the running version. Plain Python computes the right results."""
+
+import json
+from collections import Counter
+from collections.abc import Callable
+
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from captured import Row
+from changing_rows import builtin
+from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
+from joins import kept, produce, values
+from node import Node
+from platforms import Cluster, Workers
+from plugin_files import PluginFiles
+from sql_lifecycle import expect, refused
+
+SUM = builtin("aggregate", by="who", values={"total": {"sum": "amount"}})
+# Turns a pipeline with built-in plugins into the one that is applied.
+Plugins = Callable[[Row], Row]
+
+
+def totals(node: Node, topic: str) -> dict[str, int]:
+    rows = (json.loads(row) for row in dict(node.records(topic)).values() if row)
+    return {row["who"]: row["total"] for row in rows}
+
+
+def expect_totals(node: Node, topic: str, expected: dict[str, int]) -> None:
+    until_equal(lambda: totals(node, topic), expected, f"the totals in {topic}")
+
+
+def expire(node: Node, topic: str) -> None:
+    """Deletes all records of a topic, as its retention would."""
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    partitions = admin.list_topics(topic).topics[topic].partitions
+    for deleted in admin.delete_records([TopicPartition(topic, at, -1) for at in partitions]).values():
+        deleted.result()
+
+
+def leftovers(node: Node, pipeline: str) -> list[str]:
+    """Returns the topics and groups of builds."""
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    names = [*admin.list_topics().topics, *(group.group_id for group in admin.list_consumer_groups().result().valid)]
+    return [name for name in names if f"{pipeline}.build-" in name]
+
+
+def run_json(node: Node, *arguments: str) -> Row:
+    return dict(json.loads(node.run(*arguments, "--json")))
+
+
+class Payments:
+    """A pipeline whose stage `s` adds up events by their field `who`, behind a jq program."""
+
+    def __init__(self, node: Node, plugins: Plugins, name: str, program: str = ".") -> None:
+        self.node = node
+        self.plugins = plugins
+        self.name = name
+        node.apply(self.file(program))
+
+    def file(self, program: str) -> Row:
+        name = self.name
+        stage = {"from": f"{name}.in", "plugins": [{"plugin": "fix"}, SUM], "to": f"{name}.out"}
+        file = {
+            "pipeline": name,
+            "topics": {f"{name}.in": {"partitions": 2}, f"{name}.out": {"kind": "table"}, f"{name}.dead": {}},
+            "plugins": {"fix": {"file": "builtin:jq", "config": {"program": program}}},
+            "stages": {"s": stage | {"on_error": {"dead_letter": f"{name}.dead"}}},
+        }
+        return self.plugins(file)
+
+    def apply(self, program: str, *flags: str) -> Row:
+        return run_json(self.node, "apply", self.node.write(self.file(program)), *flags)
+
+    def pay(self, **amounts: int) -> None:
+        produce(self.node, f"{self.name}.in", ((who, {"who": who, "amount": n}) for who, n in amounts.items()))
+
+    def expect(self, **expected: int) -> None:
+        expect_totals(self.node, f"{self.name}.out", expected)
+
+    def command(self, command: str, *flags: str) -> Row:
+        return run_json(self.node, "pipeline", *command.split(), self.name, *flags)
+
+
+def test_a_new_where_that_changes_one_result_writes_one_record(node: Node, _: Plugins) -> None:
+    def file(condition: str) -> Row:
+        sums = f"SELECT who, sum(amount) AS total FROM one.in WHERE {condition} GROUP BY who"
+        stages = {
+            "sums": {"sql": sums, "to": "one.sums"},
+            "all": {"sql": "SELECT sum(total) AS n FROM one.sums", "to": "one.all"},
+        }
+        topics = {"one.in": kept(3) | {"columns": "who int, amount int"}, "one.sums": kept(3), "one.all": kept(1)}
+        return {"pipeline": "one", "topics": topics, "stages": stages}
+
+    node.apply(file("amount > 0"))
+    produce(node, "one.in", [(n, {"who": n % 200, "amount": 5}) for n in range(400)] + [(0, {"who": 7, "amount": 1})])
+    expect(node, "one.all", [{"n": 2001}])
+    before = {topic: Counter(node.records(topic)) for topic in ("one.sums", "one.all")}
+    plan = node.run("plan", node.write(file("amount > 1")))
+    assert "would rebuild sums of one from the beginning" in plan, plan
+    assert "reads 401 offsets of one.in again" in plan, plan
+    outcome = run_json(node, "apply", node.write(file("amount > 1")))
+    equal("done", outcome["build"]["phase"])
+    expect(node, "one.all", [{"n": 2000}])
+    written = [Counter(node.records(topic)) - old for topic, old in before.items()]
+    equal([[{"who": 7, "total": 10}], [{"n": 2000}]], [[json.loads(row) for _, row in new.elements()] for new in written])
+    produce(node, "one.in", [(0, {"who": 7, "amount": 1}), (0, {"who": 7, "amount": 3})])
+    expect(node, "one.all", [{"n": 2003}])
+    until_equal(lambda: leftovers(node, "one"), [], "nothing of the build remains")
+
+
+def test_an_edit_before_the_totals_of_a_table_gives_the_answer_of_a_fresh_run(node: Node, plugins: Plugins) -> None:
+    def file(least: int, **more: object) -> Row:
+        add = builtin("aggregate", by="who", values={"total": {"sum": "amount"}} | more)
+        stage = {"from": "rows.in", "plugins": [builtin("filter", field="amount", gte=least), add], "to": "rows.out"}
+        topics = {"rows.in": {"partitions": 3, "kind": "table"}, "rows.out": {"partitions": 2, "kind": "table"}}
+        return plugins({"pipeline": "rows", "topics": topics, "stages": {"s": stage}})
+
+    def change(changes: dict[int, Row | None]) -> None:
+        rows.update(changes)
+        produce(node, "rows.in", changes.items())
+
+    def answer(least: int) -> dict[str, int]:
+        sums: Counter[str] = Counter()
+        for row in rows.values():
+            if row and row["amount"] >= least:
+                sums[row["who"]] += row["amount"]
+        return dict(sums)
+
+    rows: dict[int, Row | None] = {}
+    node.apply(file(0))
+    change({n: {"who": f"w{n % 20}" if n > 5 else "small", "amount": n} for n in range(1, 100)})
+    expect_totals(node, "rows.out", answer(0))
+    node.run("apply", node.write(file(30)))
+    equal(answer(30), totals(node, "rows.out"))
+    equal(['["small"]'], [key if key[0] == "[" else f'["{key}"]' for key, row in node.records("rows.out") if not row])
+    change({10: None, 50: None, 11: {"who": "w1", "amount": 500}, 60: {"who": "w0", "amount": 1}})
+    expect_totals(node, "rows.out", answer(30))
+    node.run("apply", node.write(file(30, n="count")))
+    change({70: None})
+    expect_totals(node, "rows.out", answer(30))
+    counts = (json.loads(row)["n"] for row in dict(node.records("rows.out")).values() if row)
+    equal(sum(1 for row in rows.values() if row and row["amount"] >= 30), sum(counts))
+
+
+def test_a_total_that_is_older_than_its_input_is_mended_from_a_checkpoint(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "past")
+    books.pay(a=1000, b=500)
+    books.expect(a=1000, b=500)
+    books.apply(".amount *= 10")
+    [checkpoint] = json.loads(node.run("pipeline", "checkpoint", "list", "past", "--json"))
+    equal("apply", checkpoint["reason"])
+    expire(node, "past.in")
+    books.pay(a=7)
+    books.expect(a=1070, b=500)
+    since = str(checkpoint["time_ms"])
+    books.apply(". + {}")
+    refused(node, "has lost its beginning", "pipeline", "rebuild", "past")
+    equal("planned", books.command("rebuild", "--since", since, "--dry-run")["phase"])
+    books.expect(a=1070, b=500)
+    build = books.command("rebuild", "--since", since)
+    equal((checkpoint["id"], {"a": 1007, "b": 500}), (build["checkpoint"], totals(node, "past.out")))
+    books.pay(a=1, b=1)
+    books.expect(a=1008, b=501)
+    equal([], [key for key, row in node.records("past.out") if not row])
+
+
+def test_a_rollback_mends_what_the_bad_version_has_added(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "back")
+    books.pay(a=1000, b=500)
+    books.expect(a=1000, b=500)
+    node.run("plugin", "deploy", "back/fix", "--config", json.dumps({"program": '.who = "wrong"'}))
+    expire(node, "back.in")
+    books.pay(a=7)
+    books.expect(a=1000, b=500, wrong=7)
+    node.run("plugin", "rollback", "back/fix", "--rebuild")
+    equal({"a": 1007, "b": 500}, totals(node, "back.out"))
+    books.pay(b=1)
+    books.expect(a=1007, b=501)
+
+
+def test_a_reset_names_its_loss_and_can_be_undone(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "undo")
+    books.pay(a=600, b=5)
+    books.expect(a=600, b=5)
+    expire(node, "undo.in")
+    books.pay(a=300)
+    books.expect(a=900, b=5)
+    books.command("pause")
+    refused(node, "--force", "pipeline", "reset", "undo", "--to", "beginning")
+    checkpoint = books.command("reset", "--to", "beginning", "--force")["checkpoint"]
+    books.command("resume")
+    books.expect(a=300)
+    books.pay(a=1)
+    books.command("rebuild", "--checkpoint", str(checkpoint))
+    books.expect(a=901, b=5)
+
+
+def test_a_rejected_record_counts_once_after_a_rebuild_and_a_replay(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "letter", 'if .amount > 999 then error("a bug") else . end')
+    books.pay(a=1000)
+    books.pay(a=7)
+    books.expect(a=7)
+    books.apply(".", "--rebuild")
+    books.expect(a=1007)
+    done = node.attempt("dlq", "replay", "letter.dead")
+    assert "was rebuilt or reset since" in done.stdout + done.stderr, done
+    books.pay(b=1)
+    books.expect(a=1007, b=1)
+
+
+def test_a_rebuild_sends_no_event_again_and_mends_the_open_windows(node: Node, plugins: Plugins) -> None:
+    def file(factor: int) -> Row:
+        window = builtin("aggregate", by="who", window="10s", values={"total": {"sum": "amount"}})
+        stage = {"from": "calls.in", "plugins": [builtin("jq", program=f".amount *= {factor}"), window]}
+        topics = {"calls.in": kept(1), "calls.out": kept(2)}
+        return plugins({"pipeline": "calls", "topics": topics, "stages": {"s": stage | {"to": "calls.out"}}})
+
+    def sent() -> list[tuple[int, int]]:
+        return sorted((row["start"] % 100_000, row["total"]) for row in values(node, "calls.out"))
+
+    node.apply(file(10))
+    produce(node, "calls.in", [(0, {"who": "a", "amount": 1, "at": at}) for at in (1000, 11_000, 21_000, 22_000)])
+    until_equal(sent, [(0, 10), (10_000, 10)], "two windows are closed")
+    build = run_json(node, "apply", node.write(file(1)), "--rebuild")["build"]
+    equal(["calls.out"], build["kept_events"])
+    produce(node, "calls.in", [(0, {"who": "a", "amount": 1, "at": at}) for at in (23_000, 31_000)])
+    until_equal(sent, [(0, 10), (10_000, 10), (20_000, 3)], "only the open window follows")
+
+
+def test_a_held_build_shows_its_rows_and_is_promoted_or_aborted(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "held")
+    books.pay(a=1, b=2, c=3)
+    books.expect(a=1, b=2, c=3)
+    edit = 'select(.who != "c") | if .who == "a" then .amount *= 10 else . end'
+    equal("held", books.apply(edit, "--rebuild", "--hold")["build"]["phase"])
+    [table] = books.command("diff")["tables"]
+    equal((0, 1, 1, 2), (table["added"], table["changed"], table["deleted"], len(table["examples"])))
+    refused(node, "has a build", "pipeline", "rebuild", "held")
+    books.pay(a=1)
+    books.expect(a=2, b=2, c=3)
+    books.command("abort")
+    equal([], leftovers(node, "held"))
+    books.apply(edit, "--rebuild", "--hold")
+    assert "has aborted the pipeline's build" in str(books.apply(". + {}")["warnings"])
+    books.expect(a=2, b=2, c=3)
+    books.apply(edit, "--rebuild", "--hold")
+    books.pay(a=1)
+    equal("done", books.command("promote")["phase"])
+    books.expect(a=30, b=2)
+
+
+def test_a_build_that_fails_leaves_the_running_version_alone(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "fails")
+    books.pay(a=1)
+    books.expect(a=1)
+    file = books.file('error("a bug")')
+    del file["stages"]["s"]["on_error"]
+    refused(node, "a bug", "apply", node.write(file), "--rebuild")
+    books.pay(a=1)
+    books.expect(a=2)
+    until_equal(lambda: leftovers(node, "fails"), [], "nothing of the build remains")
+
+
+@not_in_gate
+def test_a_held_build_outlasts_a_kill(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "kill")
+    books.pay(a=1, b=2)
+    books.expect(a=1, b=2)
+    books.apply(".amount *= 2", "--rebuild", "--hold")
+    node.kill()
+    node.start()
+    books.pay(a=1)
+    node.attempt("pipeline", "promote", "kill")
+    books.expect(a=4, b=4)
+
+
+def test_checkpoints_follow_their_schedule_and_go_with_their_pipeline(node: Node, plugins: Plugins) -> None:
+    def listed() -> list[Row]:
+        return list(json.loads(node.request("GET", "pipelines/plan/checkpoints")))
+
+    def archives() -> list[str]:
+        return [word for word in node.run("topic", "list", "--internal").split() if "plan.checkpoint-" in word]
+
+    books = Payments(node, plugins, "plan")
+    books.pay(a=1)
+    books.expect(a=1)
+    taken = books.command("checkpoint take")
+    expire(node, archives()[0])
+    assert "were deleted" in listed()[0]["problem"]
+    refused(node, "can't be used", "pipeline", "rebuild", "plan", "--checkpoint", str(taken["id"]))
+    books.command("checkpoint delete", str(taken["id"]))
+    equal(([], []), (listed(), archives()))
+    node.run("apply", node.write(books.file(".") | {"checkpoints": {"every": "1s"}}))
+    eventually(lambda: any(of["reason"] == "schedule" for of in listed()), "a checkpoint of the schedule")
+    node.run("pipeline", "delete", "plan")
+    until_equal(archives, [], "the checkpoints are deleted")
+
+
+def main() -> None:
+    tests = [test for name, test in globals().items() if name.startswith("test_")]
+    with Node() as shelf:
+        files = PluginFiles(shelf, "builtin:aggregate", "builtin:filter", "builtin:jq")
+        for platform in chosen_platforms():
+            print(f"on {platform}", flush=True)
+            with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
+                # The host can't tell these files from a user's own plugins.
+                run_tests(tests, node, files.rewrite if platform == "node" else dict)
+
+
+if __name__ == "__main__":
+    main()
