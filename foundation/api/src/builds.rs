@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::error::FileProblem;
-use crate::pipelines::StageChanges;
+use crate::stage::StageChanges;
 
 /// The offsets, the state and the result rows that a pipeline had at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::builds::Build;
 use crate::error::FileProblem;
 use crate::position::Position;
+pub use crate::stage::StageChanges;
 
 /// A pipeline file, with the plugins that it names, which were uploaded before.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,21 +41,6 @@ pub struct AppliedFile {
     pub plan: Option<String>,
     /// The ways in which `text` may not mean what runs.
     pub warnings: Vec<String>,
-}
-
-/// The stages that an `apply` or a `delete` has changed or left alone, by their names.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct StageChanges {
-    pub started: Vec<String>,
-    /// Restarted because they were changed, had failed or were stopped.
-    pub restarted: Vec<String>,
-    /// Still running, with other versions of their plugins.
-    pub swapped: Vec<String>,
-    pub unchanged: Vec<String>,
-    /// Still paused. A resumed stage runs as it was last applied.
-    pub paused: Vec<String>,
-    pub removed: Vec<String>,
 }
 
 /// The result of applying a pipeline, with the warnings about its file.

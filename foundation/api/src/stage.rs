@@ -113,6 +113,21 @@ pub fn is_plugin_warning(warning: &str) -> bool {
     warning.starts_with(OF_PLUGIN)
 }
 
+/// The stages that an `apply` or a `delete` has changed or left alone, by their names.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct StageChanges {
+    pub started: Vec<String>,
+    /// Restarted because they were changed, had failed or were stopped.
+    pub restarted: Vec<String>,
+    /// Still running, with other versions of their plugins.
+    pub swapped: Vec<String>,
+    pub unchanged: Vec<String>,
+    /// Still paused. A resumed stage runs as it was last applied.
+    pub paused: Vec<String>,
+    pub removed: Vec<String>,
+}
+
 // The order is that of urgency: a merged stage has the first state that one of its parts has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

@@ -1,8 +1,6 @@
 //! Computes the state and the results of stages again, beside their running version, and then switches.
 //!
 //! ```text
-//! scope        the stages that a change rebuilds
-//! proposal     the checkpoint to start from, and all that speaks against the build
 //! layout       the build's own topics and groups
 //! driver       runs a build on one node, through these steps:
 //!   restore      fills its topics from the checkpoint
@@ -22,9 +20,7 @@ mod comparison;
 mod driver;
 mod layout;
 mod port;
-pub(crate) mod proposal;
 mod restore;
-pub(crate) mod scope;
 mod switch;
 
 use std::sync::Arc;
@@ -36,13 +32,13 @@ use millstream_api::pipelines::ApplyOutcome;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
-use self::proposal::Proposal;
-use self::scope::{Change, Seeds};
 use crate::attempts::{Permit, retry_overtaken, run_to_completion};
 use crate::check::Checked;
 use crate::error::{PipelineError, TransferError};
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
+use crate::proposal::scope::{Change, Seeds};
+use crate::proposal::{Proposal, propose};
 use crate::stored::document::PipelineDocument;
 use crate::stored::read_document;
 use crate::stored::rebuilds::{Rebuild, make_way};
@@ -85,7 +81,7 @@ impl Pipelines {
         options: BuildOptions,
     ) -> Result<Build, PipelineError> {
         let change = Change::new(&self.node, &document)?;
-        let proposal = self.checker.propose(&change, &seeds, options).await?;
+        let proposal = propose(&self.node, &change, &seeds, options).await?;
         document.built.clone_from(&proposal.parts);
         let mut checked = self.checker.checked_document(document, read).await?;
         if checked.validated.pipeline.is_none() {

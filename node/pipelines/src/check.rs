@@ -34,7 +34,6 @@ use millstream_runtime::pipeline::{
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::Snapshot;
-use crate::builds::proposal::Proposal;
 use crate::check::building::Building;
 use crate::check::diagnostics::Diagnostics;
 use crate::check::duplicates::check_duplicates;
@@ -49,6 +48,7 @@ use crate::declared_schemas::DeclaredSchemas;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::offsets::has_records;
+use crate::proposal::Proposal;
 use crate::stage_topics;
 use crate::stored::builds::find_rebuilds;
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};

@@ -3,7 +3,6 @@
 //!
 //! ```text
 //! cut        finds such a moment, and reads state and rows up to it
-//! holds      keeps stages from committing for that moment
 //! archive    the topic with the records of a checkpoint
 //! schedule   takes checkpoints from time to time, and deletes old ones
 //! ```
@@ -12,7 +11,6 @@
 
 pub(crate) mod archive;
 pub(crate) mod cut;
-pub(crate) mod holds;
 mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet};

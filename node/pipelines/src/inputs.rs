@@ -12,6 +12,7 @@
 //! **Invariant**: no offset behind a loss is committed before the loss is stored. So a restart can't hide one.
 
 mod deletion;
+pub(crate) mod holds;
 mod port;
 mod progress;
 mod report;
@@ -31,13 +32,13 @@ use millstream_runtime::stage::{REPARTITION_PREFIX, TopicPartition};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use self::holds::Holds;
 pub use self::port::GuardedPorts;
 pub(crate) use self::progress::UnreadDeletes;
 use self::progress::{Bounds, Progress, Retention};
 pub use self::report::InputReport;
 pub use self::stored::unread_tombstones;
 use crate::backend::{DocumentError, Documents, Snapshot, TopicError, Topics};
-use crate::checkpoints::holds::Holds;
 use crate::client_ids::PRINCIPAL;
 use crate::flows::NodeFlows;
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, source_of};

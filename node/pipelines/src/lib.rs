@@ -13,6 +13,7 @@
 //!   declared_schemas  compares the schemas of a file with the registry, and registers them
 //!   plan            says what applying a checked file would change
 //!   trial           passes given records through a stage of a checked file
+//!   proposal        chooses the stages and the checkpoint of a build, and names its losses
 //!   builds          computes states and results again beside the running version, and switches
 //!   rebuild         does that in place, for the queries that can't be built beside it
 //!   checkpoints     saves the offsets, states and result rows of one moment
@@ -71,6 +72,7 @@ mod plan;
 mod plugins;
 mod prefix_limits;
 mod problems;
+mod proposal;
 mod rebuild;
 pub mod regular_file;
 mod remove;

@@ -6,10 +6,10 @@ use millstream_runtime::pipeline::{Pipeline, PipelineSpec, StageDefinition};
 use millstream_runtime::stage::StoredName;
 use millstream_runtime::state::changelog_topic;
 
-use super::proposal::Proposal;
-use super::scope::{Change, is_read_by};
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
+use crate::proposal::Proposal;
+use crate::proposal::scope::{Change, is_read_by};
 use crate::stage_topics::shuffles;
 use crate::stored::document::PipelineDocument;
 use crate::stored::parts::Part;

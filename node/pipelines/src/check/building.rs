@@ -7,10 +7,10 @@ use millstream_api::plan::ApplyParameters;
 use millstream_runtime::pipeline::{Problem, Severity};
 
 use super::{Checked, Checker, add_problems};
-use crate::builds::proposal::Proposal;
-use crate::builds::scope::{Change, Seeds};
 use crate::error::PipelineError;
 use crate::problems::{error_of, warning_of};
+use crate::proposal::scope::{Change, Seeds};
+use crate::proposal::{Proposal, propose};
 
 /// The user's wishes about a build.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl Checker {
         };
         let pipeline = change.pipeline();
         let proposed = match checked.topics.updates() {
-            [] => self.propose(&change, &seeds, BuildOptions::default()).await,
+            [] => propose(&self.node, &change, &seeds, BuildOptions::default()).await,
             _ => Err(PipelineError::NotBuildable {
                 pipeline: pipeline.to_owned(),
                 reason: "the file also changes topics: apply that first".to_owned(),

@@ -13,12 +13,12 @@ use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use tokio::time::Instant;
 
 use super::archive::{self, Cut};
-use super::holds::HOLD_TIME_MAX;
 use crate::backend::Snapshot;
 use crate::cluster_queries::ClusterQueries;
 use crate::dead_letters::replay_group;
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, TransferError};
+use crate::inputs::holds::HOLD_TIME_MAX;
 use crate::offsets::{partitions_of, source_of};
 use crate::stored::checkpoints::{Checkpoint, SavedOffset, SavedTopic};
 use crate::stored::document::PIPELINE;

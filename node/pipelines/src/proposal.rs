@@ -1,5 +1,7 @@
 //! Chooses the checkpoint from which a build starts, and finds the losses that need the user's consent.
 
+pub(crate) mod scope;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::builds::{Build, BuildOptions};
@@ -7,8 +9,7 @@ use millstream_api::stage::StageState;
 use millstream_runtime::pipeline::{Problem, Severity};
 use tokio::time::timeout;
 
-use super::scope::{Change, Seeds, is_read_by};
-use crate::check::Checker;
+use self::scope::{Change, Seeds, is_read_by};
 use crate::checkpoints::cut::replay_progress;
 use crate::checkpoints::{problem_of, require_level};
 use crate::dependencies::Dependencies;
@@ -30,12 +31,12 @@ pub(crate) struct Proposal {
     pub(crate) status: Build,
     /// By their names in the file.
     pub(crate) parts: BTreeSet<String>,
-    pub(super) start: Option<Checkpoint>,
-    pub(super) replays: BTreeMap<String, String>,
+    pub(crate) start: Option<Checkpoint>,
+    pub(crate) replays: BTreeMap<String, String>,
 }
 
 impl Proposal {
-    pub(super) fn require_consent(&self, is_forced: bool) -> Result<(), PipelineError> {
+    pub(crate) fn require_consent(&self, is_forced: bool) -> Result<(), PipelineError> {
         if is_forced || self.status.warnings.is_empty() {
             return Ok(());
         }
@@ -55,37 +56,34 @@ struct Review<'a> {
     proposal: Proposal,
 }
 
-impl Checker {
-    /// Fails with [`PipelineError::NotBuildable`] if there can be no such build.
-    pub(crate) async fn propose(
-        &self,
-        change: &Change,
-        seeds: &Seeds,
-        options: BuildOptions,
-    ) -> Result<Proposal, PipelineError> {
-        let pipeline = &change.new.spec.name;
-        let refused = |reason: String| PipelineError::NotBuildable { pipeline: pipeline.clone(), reason };
-        require_level(&self.node).map_err(|error| refused(error.to_string()))?;
-        let parts = change.scope(seeds).map_err(refused)?;
-        if parts.is_empty() {
-            return Err(PipelineError::NothingToBuild(pipeline.clone()));
-        }
-        let names: BTreeSet<String> = parts.iter().map(|part| part.name.clone()).collect();
-        let status = Build {
-            pipeline: pipeline.clone(),
-            id: new_token(),
-            stages: names.iter().cloned().collect(),
-            kept_events: change.event_topics(&parts).into_iter().cloned().collect(),
-            ..Build::default()
-        };
-        let proposal = Proposal { status, parts: names, start: None, replays: BTreeMap::new() };
-        let mut review =
-            Review { node: &self.node, reader: Reader::new(&self.node), change, parts, proposal };
-        match review.check(options).await {
-            Ok(()) => Ok(review.proposal),
-            Err(TransferError::Failed(reason)) => Err(refused(reason)),
-            Err(error) => Err(error.into()),
-        }
+/// Fails with [`PipelineError::NotBuildable`] if there can be no such build.
+pub(crate) async fn propose(
+    node: &Dependencies,
+    change: &Change,
+    seeds: &Seeds,
+    options: BuildOptions,
+) -> Result<Proposal, PipelineError> {
+    let pipeline = &change.new.spec.name;
+    let refused = |reason: String| PipelineError::NotBuildable { pipeline: pipeline.clone(), reason };
+    require_level(node).map_err(|error| refused(error.to_string()))?;
+    let parts = change.scope(seeds).map_err(refused)?;
+    if parts.is_empty() {
+        return Err(PipelineError::NothingToBuild(pipeline.clone()));
+    }
+    let names: BTreeSet<String> = parts.iter().map(|part| part.name.clone()).collect();
+    let status = Build {
+        pipeline: pipeline.clone(),
+        id: new_token(),
+        stages: names.iter().cloned().collect(),
+        kept_events: change.event_topics(&parts).into_iter().cloned().collect(),
+        ..Build::default()
+    };
+    let proposal = Proposal { status, parts: names, start: None, replays: BTreeMap::new() };
+    let mut review = Review { node, reader: Reader::new(node), change, parts, proposal };
+    match review.check(options).await {
+        Ok(()) => Ok(review.proposal),
+        Err(TransferError::Failed(reason)) => Err(refused(reason)),
+        Err(error) => Err(error.into()),
     }
 }
 

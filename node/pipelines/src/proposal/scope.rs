@@ -27,17 +27,17 @@ pub(crate) enum Seeds {
 
 /// The running version of a pipeline, and the one that a build would bring.
 pub(crate) struct Change {
-    pub(super) snapshot: Snapshot,
-    pub(super) all: Arc<[PipelineSpec]>,
-    pub(super) history: History,
-    pub(super) old: Version,
-    pub(super) new: Version,
+    pub(crate) snapshot: Snapshot,
+    pub(crate) all: Arc<[PipelineSpec]>,
+    pub(crate) history: History,
+    pub(crate) old: Version,
+    pub(crate) new: Version,
 }
 
-pub(super) struct Version {
-    pub(super) document: PipelineDocument,
-    pub(super) spec: PipelineSpec,
-    pub(super) parts: Vec<Part>,
+pub(crate) struct Version {
+    pub(crate) document: PipelineDocument,
+    pub(crate) spec: PipelineSpec,
+    pub(crate) parts: Vec<Part>,
 }
 
 impl Version {
@@ -65,11 +65,11 @@ impl Change {
     }
 
     /// True if both versions are the same.
-    pub(super) fn is_none(&self) -> bool {
+    pub(crate) fn is_none(&self) -> bool {
         self.old.document.to_bytes() == self.new.document.to_bytes()
     }
 
-    pub(super) fn old_part(&self, new: &Part) -> Option<&Part> {
+    pub(crate) fn old_part(&self, new: &Part) -> Option<&Part> {
         self.old.parts.iter().find(|old| old.stored_as == new.stored_as && old.kind == new.kind)
     }
 
@@ -91,11 +91,11 @@ impl Change {
         self.new.parts.iter().filter(move |part| part.kind == NodeKind::Stage && !is_check(part))
     }
 
-    pub(super) fn writes_rows(&self, part: &Part, topic: &str) -> bool {
+    pub(crate) fn writes_rows(&self, part: &Part, topic: &str) -> bool {
         writes_rows(&self.all, &self.new.spec, part, topic)
     }
 
-    pub(super) fn reads_rows(&self, part: &Part) -> bool {
+    pub(crate) fn reads_rows(&self, part: &Part) -> bool {
         let mut first = stages_of(&self.new.spec, &part.name).filter(|stage| stage.shuffle_input().is_none());
         first.all(StageDefinition::reads_rows)
     }
@@ -135,7 +135,7 @@ impl Change {
     }
 
     /// Returns the parts of the build. The error says why there can be none.
-    pub(super) fn scope<'a>(&'a self, seeds: &Seeds) -> Result<Vec<&'a Part>, String> {
+    pub(crate) fn scope<'a>(&'a self, seeds: &Seeds) -> Result<Vec<&'a Part>, String> {
         let mut parts: Vec<&Part> = match seeds {
             Seeds::All => self.continued().collect(),
             Seeds::Named(name) => self.continued().filter(|part| part.name == *name).collect(),
@@ -200,7 +200,7 @@ impl Change {
     }
 
     /// Returns the outputs whose records must all come from the build: its tables, and the topics between its stages.
-    pub(super) fn own_topics<'a>(&self, parts: &[&'a Part]) -> BTreeSet<&'a String> {
+    pub(crate) fn own_topics<'a>(&self, parts: &[&'a Part]) -> BTreeSet<&'a String> {
         let of_part = |part: &&'a Part| {
             let part = *part;
             Vec::from_iter(
@@ -210,7 +210,7 @@ impl Change {
         parts.iter().flat_map(of_part).collect()
     }
 
-    pub(super) fn event_topics<'a>(&self, parts: &[&'a Part]) -> BTreeSet<&'a String> {
+    pub(crate) fn event_topics<'a>(&self, parts: &[&'a Part]) -> BTreeSet<&'a String> {
         let outputs = parts.iter().flat_map(|part| part.to.iter().map(move |topic| (*part, topic)));
         outputs.filter(|(part, topic)| !self.writes_rows(part, topic)).map(|(_, topic)| topic).collect()
     }
@@ -290,6 +290,6 @@ impl Change {
     }
 }
 
-pub(super) fn is_read_by(parts: &[&Part], topic: &String) -> bool {
+pub(crate) fn is_read_by(parts: &[&Part], topic: &String) -> bool {
     parts.iter().any(|reader| reader.from.contains(topic))
 }
