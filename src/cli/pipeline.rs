@@ -34,6 +34,8 @@ pub(super) use self::pauses::StageName;
 pub(super) use self::plan::{ApplyArgs, PlanArgs, plan};
 pub(super) use self::status::{event_time, places, silent, status};
 
+pub(super) const CONTINUED: &str = "only later records get the change, until `millstream pipeline rebuild`";
+
 /// `millstream validate`.
 #[derive(Debug, Args)]
 pub(crate) struct ValidateArgs {
@@ -148,6 +150,7 @@ fn apply_file(
         (&stages.paused, "still paused"),
         (&outcome.elsewhere, "on another broker"),
         (&stages.removed, "removed"),
+        (&outcome.continued, CONTINUED),
     ];
     print_changes(&done, output)
 }

@@ -147,7 +147,7 @@ def test_a_total_that_is_older_than_its_input_is_mended_from_a_checkpoint(node: 
     books = Payments(node, plugins, "past")
     books.pay(a=1000, b=500)
     books.expect(a=1000, b=500)
-    books.apply(".amount *= 10")
+    equal(["s"], books.apply(".amount *= 10")["continued"])
     [checkpoint] = json.loads(node.run("pipeline", "checkpoint", "list", "past", "--json"))
     equal("apply", checkpoint["reason"])
     expire(node, "past.in")
@@ -156,13 +156,32 @@ def test_a_total_that_is_older_than_its_input_is_mended_from_a_checkpoint(node: 
     since = str(checkpoint["time_ms"])
     books.apply(". + {}")
     refused(node, "has lost its beginning", "pipeline", "rebuild", "past")
-    equal("planned", books.command("rebuild", "--since", since, "--dry-run")["phase"])
+    planned = books.command("rebuild", "--since", since, "--dry-run")
+    equal(("planned", {"past.in": 1}), (planned["phase"], planned["inputs"]))
     books.expect(a=1070, b=500)
     build = books.command("rebuild", "--since", since)
     equal((checkpoint["id"], {"a": 1007, "b": 500}), (build["checkpoint"], totals(node, "past.out")))
     books.pay(a=1, b=1)
     books.expect(a=1008, b=501)
     equal([], [key for key, row in node.records("past.out") if not row])
+    expire(node, "past.in")
+    refused(node, "have expired", "pipeline", "rebuild", "past", "--checkpoint", str(checkpoint["id"]))
+
+
+def test_other_groups_are_built_and_dont_fit_an_old_checkpoint(node: Node, plugins: Plugins) -> None:
+    def file(field: str, total: str) -> Row:
+        add = builtin("aggregate", by=field, values={"n": {total: "x"}})
+        topics = {"by.in": kept(2), "by.out": {"partitions": 2, "kind": "table"}}
+        return plugins({"pipeline": "by", "topics": topics, "stages": {"s": add | {"from": "by.in", "to": "by.out"}}})
+
+    node.apply(file("a", "sum"))
+    produce(node, "by.in", ((n, {"a": n % 2, "b": n % 3, "x": n}) for n in range(6)))
+    expect(node, "by.out", [{"a": 0, "n": 6}, {"a": 1, "n": 9}])
+    checkpoint = str(run_json(node, "pipeline", "checkpoint", "take", "by")["id"])
+    node.run("apply", node.write(file("b", "sum")))
+    produce(node, "by.in", [(0, {"a": 0, "b": 0, "x": 10})])
+    expect(node, "by.out", [{"b": 0, "n": 13}, {"b": 1, "n": 5}, {"b": 2, "n": 7}])
+    refused(node, "can't continue the state of checkpoint", "pipeline", "rebuild", "by", "--checkpoint", checkpoint)
 
 
 def test_a_rollback_mends_what_the_bad_version_has_added(node: Node, plugins: Plugins) -> None:
@@ -187,6 +206,8 @@ def test_a_reset_names_its_loss_and_can_be_undone(node: Node, plugins: Plugins) 
     books.pay(a=300)
     books.expect(a=900, b=5)
     books.command("pause")
+    books.command("reset", "--to", "end")
+    equal([False], [of["is_replaced"] for of in json.loads(node.request("GET", "pipelines/undo/checkpoints"))])
     refused(node, "--force", "pipeline", "reset", "undo", "--to", "beginning")
     checkpoint = books.command("reset", "--to", "beginning", "--force")["checkpoint"]
     books.command("resume")

@@ -94,7 +94,7 @@ class Shop:
 
     @contextmanager
     def stuck(self) -> Iterator[None]:
-        """Stops a rebuild after its deletions: a consumer in the group of a piece keeps its offsets from moving."""
+        """Stops a rebuild in place after its deletions: a consumer in a piece's group keeps its offsets from moving."""
         topic = f"{self.name}.orders"
         group = next(of["group"] for of in stages(self.node, self.name) if of["from"] == [topic])
         self.node.run("pipeline", "pause", self.name)
@@ -102,7 +102,7 @@ class Shop:
         with closing(Consumer(settings)) as consumer:
             consumer.subscribe([topic])
             eventually(lambda: consumer.poll(0.1) or consumer.assignment(), "the consumer has joined")
-            assert "has active members" in self.node.attempt("apply", self.edit(self.least + 1)).stderr
+            assert "has active members" in self.node.attempt("apply", self.edit(self.least + 1), "--swap").stderr
             self.node.run("pipeline", "resume", self.name)
             assert "a rebuild is not finished" in self.node.run("status")
             expect(self.node, self.stage["to"], [])
@@ -114,11 +114,12 @@ def test_an_edit_rebuilds_the_result_and_the_totals_behind_it(node: Node) -> Non
     shop.file["stages"]["all"] = {"sql": "SELECT sum(revenue) AS n FROM edit.lands", "to": "edit.other"}
     equal([], shop.apply())
     plan = node.run("plan", shop.edit(3))
-    for text in ("a table with the key land", "states are rebuilt", "old rows in edit.lands are deleted", "grows with"):
+    for text in ("a table with the key land", "states are rebuilt", "beside the running version", "grows with"):
         assert text in plan, plan
-    for least in (3, 0):
+    assert "old rows in edit.lands are deleted" in node.run("plan", shop.edit(3), "--swap")
+    for least, flags in ((3, []), (0, ["--swap"])):
         shop.edit(least)
-        equal(["s"], shop.apply())
+        equal(["s"], shop.apply(*flags))
         shop.sell()
         shop.check()
         expect(node, "edit.other", [{"n": sum(row["revenue"] for row in shop.rows())}])
@@ -258,7 +259,11 @@ def test_a_rebuild_that_loses_or_repeats_records_needs_force(node: Node) -> None
     node.run("apply", file("SELECT -n AS n FROM clicks"))
     produce(node, "clicks", [(0, {"n": 2})])
     eventually(lambda: values(node, "seen") == [{"n": 1}, {"n": -2}], "a query without state continues")
-    refused(node, "a second time", "apply", file("SELECT a.n FROM clicks a JOIN clicks b USING (n)"))
+    joined = file("SELECT a.n FROM clicks a JOIN clicks b USING (n)")
+    refused(node, "a second time", "apply", joined, "--swap")
+    node.run("apply", joined)
+    produce(node, "clicks", [(0, {"n": 2})])
+    until_equal(lambda: [row["n"] for row in values(node, "seen")], [1, -2, 2, 2, 2], "a build sends only new pairs")
     shop = Shop(node, "lost")
     admin = AdminClient({"bootstrap.servers": node.bootstrap})
     for deleted in admin.delete_records([TopicPartition("lost.orders", at, -1) for at in range(2)]).values():
@@ -287,8 +292,12 @@ def test_a_rebuild_that_misreads_or_misleads_another_stage_needs_force(node: Nod
     node.run("apply", file("n", "sum"))
     produce(node, "c.a", [(0, {"n": 3})])
     expect(node, "c.c", [{"n": 3}])
-    refused(node, "records with other columns", "apply", file("m", "sum"))
-    refused(node, "as events", "apply", file("n", "max"))
+    refused(node, "records with other columns", "apply", file("m", "sum"), "--swap")
+    refused(node, "as events", "apply", file("n", "max"), "--swap")
+    # A build also runs the stage before it, and writes no row that has stayed the same.
+    node.run("apply", file("m", "max"))
+    produce(node, "c.a", [(0, {"n": 5})])
+    until_equal(lambda: values(node, "c.d"), [{"n": 3}, {"n": 5}], "each version of the total is one event")
 
 
 @not_in_gate

@@ -15,7 +15,7 @@ pub struct Checkpoint {
     pub id: u64,
     /// Milliseconds since 1970.
     pub time_ms: i64,
-    /// `schedule`, `command`, or the change that followed it: `apply`, `deploy`, `reset` or `rebuild`.
+    /// `schedule`, `command`, or the change that followed it: `apply`, `deploy`, `rollback`, `reset` or `rebuild`.
     pub reason: String,
     pub bytes: u64,
     /// The active version of each plugin.

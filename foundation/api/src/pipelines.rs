@@ -64,7 +64,11 @@ pub struct ApplyOutcome {
     /// The stages that compute their states and results again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rebuilt: Vec<String>,
-    /// Their build. Until it is done, the old version runs.
+    /// The stages that continue with their state although they or their inputs have changed. For them, the change applies
+    /// only to later records.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub continued: Vec<String>,
+    /// The build of the rebuilt stages. Until it is done, the old version runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<Build>,
     pub warnings: Vec<FileProblem>,

@@ -32,6 +32,7 @@ use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views
 use crate::stored::builds::{query_topics, remember_builds};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
+use crate::stored::parts::Part;
 use crate::stored::rebuilds::{Rebuild, make_way};
 use crate::stored::{applied_specs, caught_up, find_spec};
 
@@ -178,16 +179,23 @@ impl Pipelines {
             return Err(PipelineError::Problems(checked.validated.problems));
         };
         let mut warnings = Vec::new();
-        let brings_version =
-            Rebuild::running(&self.node.snapshot(), name).is_some_and(|build| build.next.is_some());
-        if (brings_version || !checked.is_stored) && make_way(&*self.node.documents, name).await? {
+        let (snapshot, change) = (self.node.snapshot(), Change::new(&self.node, document).ok());
+        let keeps_build = Rebuild::running(&snapshot, name).is_some_and(|build| {
+            // A switch may wait for a sink that only this change can mend.
+            (build.has_written(&snapshot) && change.as_ref().is_some_and(Change::keeps_stages))
+                || (checked.is_stored && !build.is_of_file)
+        });
+        if !keeps_build && make_way(&*self.node.documents, name).await? {
             warnings.push(warning_of(name, "this change has aborted the pipeline's build".to_owned(), None));
         }
-        let touches_state = |change: Change| change.touches_state() || document.rebuilding.is_some();
-        if let Some(reason) = reason.filter(|_| Change::new(&self.node, document).is_ok_and(touches_state)) {
+        let touched = change.map(|change| change.touched_states()).unwrap_or_default();
+        if let Some(reason) = reason.filter(|_| !touched.is_empty() || document.rebuilding.is_some()) {
             warnings.extend(self.checkpoints.before_change(name, reason).await.err());
         }
+        let is_continued = |part: &Part| part.query.is_none() && !document.rebuilds(&part.name);
+        let continued = touched.into_iter().filter(is_continued).map(|part| part.name).collect();
         let mut outcome = self.store_checked(applying, checked).await?;
+        outcome.continued = continued;
         outcome.warnings.extend(warnings);
         outcome.warnings.extend(self.queries.run_everywhere(&outcome.pipeline).await);
         Ok(outcome)
@@ -263,6 +271,7 @@ impl Pipelines {
                 elsewhere,
                 rebuilt: document.rebuilding.into_iter().flat_map(|of| of.stages.into_keys()).collect(),
                 build: None,
+                continued: Vec::new(),
                 warnings,
             })
         })

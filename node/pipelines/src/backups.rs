@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use millstream_api::backups::{Backup, PARTIAL_RESTORE};
+use millstream_api::builds::BuildPhase;
 use millstream_api::timestamp;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
@@ -16,6 +17,7 @@ use millstream_runtime::stage::StoredName;
 
 use crate::backend::Snapshot;
 use crate::stored::document::{FLUSH, PAUSES, PIPELINE, PipelineDocument};
+use crate::stored::rebuilds::{REBUILD, Rebuild};
 use crate::stored::{pauses_of, unit_of, used_hashes};
 
 /// The kind and the name of the document that marks a restored cluster. It has the id of the first cluster.
@@ -69,6 +71,7 @@ pub fn prepare_restore(
     }
     // No client waits for these flushes any more.
     documents.retain(|document| document.kind != FLUSH);
+    documents.iter_mut().filter(|document| document.kind == REBUILD).for_each(abort_build);
     let pipelines: Vec<_> = documents.extract_if(.., |document| document.kind == PIPELINE).collect();
     let mut notes = Vec::new();
     for pipeline in &pipelines {
@@ -90,6 +93,15 @@ pub fn prepare_restore(
     }
     documents.extend(upstream_first(pipelines));
     notes
+}
+
+/// A build ignores pauses, and could reach other systems. A switch runs no stage, and must be completed.
+fn abort_build(document: &mut RestoredDocument) {
+    let Ok(mut build) = serde_json::from_slice::<Rebuild>(&document.bytes) else { return };
+    if !build.status.phase.is_over() && build.status.phase != BuildPhase::Switching {
+        build.end(BuildPhase::Aborted, Some("the cluster was restored from a backup".to_owned()));
+        document.bytes = serde_json::to_vec(&build).expect("documents are JSON");
+    }
 }
 
 /// Returns `None` if the pipeline can't be read.

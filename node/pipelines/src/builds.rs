@@ -33,7 +33,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
 use crate::attempts::{Permit, retry_overtaken, run_to_completion};
-use crate::check::Checked;
+use crate::check::{Checked, OF_CHECKPOINT};
 use crate::error::{PipelineError, TransferError};
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
@@ -81,12 +81,17 @@ impl Pipelines {
         options: BuildOptions,
     ) -> Result<Build, PipelineError> {
         let change = Change::new(&self.node, &document)?;
-        let proposal = propose(&self.node, &change, &seeds, options).await?;
+        let mut proposal = propose(&self.node, &change, &seeds, options).await?;
         document.built.clone_from(&proposal.parts);
+        document.built_from = proposal.status.checkpoint;
         let mut checked = self.checker.checked_document(document, read).await?;
         if checked.validated.pipeline.is_none() {
             return Err(PipelineError::Problems(checked.validated.problems));
         }
+        proposal
+            .status
+            .warnings
+            .extend(checked.validated.problems.extract_if(.., |of| of.message.contains(OF_CHECKPOINT)));
         if options.dry_run {
             return Ok(proposal.status);
         }

@@ -33,6 +33,7 @@ use millstream_runtime::pipeline::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::comparison::OF_CHECKPOINT;
 use crate::backend::Snapshot;
 use crate::check::building::Building;
 use crate::check::diagnostics::Diagnostics;

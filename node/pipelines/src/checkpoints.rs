@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_api::builds as api;
-use millstream_api::graph::NodeKind;
 use millstream_base::gather::Gather as _;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 use millstream_runtime::stage::REPARTITION_PREFIX;
@@ -61,6 +60,12 @@ pub(crate) fn require_level(node: &Dependencies) -> Result<(), TransferError> {
     Err(TransferError::Failed(format!(
         "checkpoints and builds need cluster level {LEVEL}, and the cluster has level {current}: {remedy}"
     )))
+}
+
+/// Does the same, and also returns an error if this node lacks rights for them.
+pub(crate) async fn require_support(node: &Dependencies, spec: &PipelineSpec) -> Result<(), TransferError> {
+    require_level(node)?;
+    node.topics.check_build_rights(spec).await.map_err(TransferError::Failed)
 }
 
 impl Checkpoints {
@@ -137,7 +142,7 @@ impl Checkpoints {
         reason: &'a str,
     ) -> BoxFuture<'a, Result<Checkpoint, TransferError>> {
         Box::pin(async move {
-            require_level(&self.node)?;
+            require_support(&self.node, &applied_spec(&self.node.snapshot(), pipeline)?).await?;
             let _taking = self.lock_of(pipeline).lock_owned().await;
             let cut = cut::make(&self.node, &self.queries, pipeline, reason).await?;
             let checkpoint = archive::write(&self.node, cut).await?;
@@ -169,9 +174,11 @@ impl Checkpoints {
         {
             earlier = None;
         }
-        let wait = if earlier.is_some() { SHORT_WAIT } else { LONG_WAIT };
+        // A rollback may end an outage, and few want the state of a bad version back.
+        let wait = if earlier.is_some() || reason == "rollback" { SHORT_WAIT } else { LONG_WAIT };
         let failure = match (timeout(wait, self.take(pipeline, reason)).await, earlier) {
             (Ok(Ok(checkpoint)), _) | (_, Some(checkpoint)) => return Ok(Some(checkpoint.id)),
+            _ if reason == "rollback" => return Ok(None),
             (Ok(Err(error)), None) => error.to_string(),
             (Err(_), None) => format!("it takes over {wait:?}"),
         };
@@ -208,9 +215,8 @@ pub(crate) async fn problem_of(
         return Ok(Some(format!("its records in topic {} were deleted", checkpoint.archive)));
     }
     let written: BTreeSet<&String> = parts.iter().flat_map(|part| &part.to).collect();
-    let stages = parts.iter().filter(|part| part.kind == NodeKind::Stage).flat_map(Part::stored_names);
     let mut needed: BTreeMap<&str, BTreeMap<i32, i64>> = BTreeMap::new();
-    for saved in stages.filter_map(|name| checkpoint.offsets.get(&name.to_string())).flatten() {
+    for saved in parts.iter().flat_map(|part| checkpoint.offsets_of(part)) {
         // What a part writes for another one behind the checkpoint's end is written again.
         let is_read = written.contains(&saved.topic)
             && checkpoint.topics[&saved.topic].ends.get(saved.partition as usize) <= Some(&saved.offset);

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use self::scope::{Change, Seeds, is_read_by};
 use crate::checkpoints::cut::replay_progress;
-use crate::checkpoints::{problem_of, require_level};
+use crate::checkpoints::{problem_of, require_support};
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, TransferError};
 use crate::offsets::{group_client, partitions_of};
@@ -65,7 +65,7 @@ pub(crate) async fn propose(
 ) -> Result<Proposal, PipelineError> {
     let pipeline = &change.new.spec.name;
     let refused = |reason: String| PipelineError::NotBuildable { pipeline: pipeline.clone(), reason };
-    require_level(node).map_err(|error| refused(error.to_string()))?;
+    require_support(node, &change.new.spec).await.map_err(|error| refused(error.to_string()))?;
     let parts = change.scope(seeds).map_err(refused)?;
     if parts.is_empty() {
         return Err(PipelineError::NothingToBuild(pipeline.clone()));
@@ -221,9 +221,7 @@ impl Review<'_> {
         let partitions = partitions_of(snapshot, [topic]);
         let (starts, ends) =
             (self.reader.starts(&partitions).await?, self.reader.stable_ends(&partitions).await?);
-        let saved = self.proposal.start.iter().flat_map(|start| {
-            part.stored_names().into_iter().filter_map(|name| start.offsets.get(&name.to_string())).flatten()
-        });
+        let saved = self.proposal.start.iter().flat_map(|start| start.offsets_of(part));
         let saved: Vec<_> = saved.filter(|saved| saved.topic == *topic).collect();
         let first = |at: usize| {
             saved.iter().find(|of| of.partition as usize == at).map_or(starts[at], |of| of.offset)
@@ -274,6 +272,18 @@ impl Review<'_> {
                 false => "make sure that the service does no harm then",
             };
             self.name_loss(part, "that repeats its HTTP calls", remedy);
+        }
+        if let Some(topic) = &part.dead_letter
+            && self
+                .change
+                .all
+                .iter()
+                .flat_map(|spec| &spec.stages)
+                .flat_map(|of| &of.from)
+                .any(|of| of.0 == *topic)
+        {
+            let flaw = format!("the readers of topic {topic} may get the same dead letters again");
+            self.name_loss(part, &flaw, "make sure that they do no harm then");
         }
         // The rows of a table are never replayed.
         let Some(topic) = part.dead_letter.as_ref().filter(|_| !self.change.reads_rows(part)) else {

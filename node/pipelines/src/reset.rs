@@ -14,7 +14,6 @@ pub(crate) mod results;
 mod times;
 mod totals;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -37,10 +36,9 @@ use crate::pauses::stages;
 use crate::pipelines::Pipelines;
 use crate::reset::replay::{Replay, note_duplicates, plan_replay};
 use crate::reset::results::{OldResults, count_tombstones, find_old_results};
+use crate::reset::totals::LeftBehind;
 use crate::stage_topics::{changelogs, growth, repartition};
-use crate::stored::checkpoints::note_replaced;
 use crate::stored::document::PAUSES;
-use crate::stored::parts::Part;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::{applied_spec, caught_up, effective_pauses, has_changelog, rebuilding_of, unit_of};
 
@@ -59,6 +57,25 @@ pub(crate) struct Planned {
     pub(crate) begins_anew: bool,
     /// The stage that reads the repartition topic of this one, if it has to start over.
     reader: Option<StageDefinition>,
+}
+
+/// Checks the reset of a stage that may read the shuffle of another one, which is not reset.
+fn check_reader(
+    spec: &PipelineSpec,
+    stage: &StageDefinition,
+    request: &ResetRequest,
+    replay: &mut Replay,
+) -> Result<(), ResetError> {
+    let Some(writer) = spec.stages.iter().find(|writer| writer.repartitions_for(stage)) else {
+        return Ok(());
+    };
+    if writer.reading.is_regrouped {
+        return Err(ResetError::HalfOfTable(format!("{}/{}", spec.name, writer.name)));
+    }
+    if request.to != Position::End {
+        replay.warn_of_reader(stage, writer);
+    }
+    Ok(())
 }
 
 impl Pipelines {
@@ -148,18 +165,16 @@ impl Pipelines {
         let repaired = losses::plan_repair(&self.node.inputs, request, &mut planned, &mut replay).await?;
         let skipping = losses::plan_skip(&self.node.inputs, pipeline, request, &planned, &mut replay);
         let emptied = queries::begin_together(&self.node.snapshot(), &spec, &mut planned, request)?;
-        let writer = spec.stages.iter().find(|writer| stage.is_some() && writer.repartitions_for(stages[0]));
-        if let Some(writer) = writer.filter(|writer| writer.reading.is_regrouped) {
-            return Err(ResetError::HalfOfTable(format!("{pipeline}/{}", writer.name)).into());
+        if stage.is_some() {
+            check_reader(&spec, stages[0], request, &mut replay)?;
         }
-        if let Some(writer) = writer.filter(|_| request.to != Position::End) {
-            replay.warn_of_reader(stages[0], writer);
-        }
-        totals::check_totals(&self.node, &spec, &planned, &mut replay)?;
         let results =
             find_old_results(&*self.node.documents, &spec, request.to, &mut replay, &planned).await?;
         note_duplicates(&*self.node.documents, &mut replay, &planned).await?;
-        let checkpoint = self.prepare_history(&spec, request, &planned, &mut replay).await?;
+        totals::check_totals(&self.node, &spec, &planned, &mut replay)?;
+        let saved = self.checkpoints.before_change(pipeline, "reset").await;
+        let checkpoint = saved.map_err(|warning| replay.warnings.push(warning)).ok().flatten();
+        let left_behind = LeftBehind::find(&self.node, &spec, request, &planned, &replay).await?;
         let (state, pipeline) = (Arc::clone(self), pipeline.to_owned());
         let made = run_to_completion(&self.node.tasks, async move {
             let _locked = locked;
@@ -171,6 +186,7 @@ impl Pipelines {
                 state.empty_query(&spec, query, &planned).await?;
             }
             let mut stages = state.reset_planned(&pipeline, planned).await?;
+            replay.warnings.extend(left_behind.note(&state.node, &pipeline).await.err());
             let tombstones = count_tombstones(&results);
             for old in results {
                 state.delete_results(old).await?;
@@ -198,26 +214,6 @@ impl Pipelines {
             })
         });
         Ok(made.await?)
-    }
-
-    /// Takes the checkpoint that undoes a reset, and notes the checkpoints and the letters that the reset leaves behind.
-    async fn prepare_history(
-        &self,
-        spec: &PipelineSpec,
-        request: &ResetRequest,
-        planned: &[Planned],
-        replay: &mut Replay,
-    ) -> Result<Option<u64>, PipelineError> {
-        let saved = self.checkpoints.before_change(&spec.name, "reset").await;
-        let checkpoint = saved.map_err(|warning| replay.warnings.push(warning)).ok().flatten();
-        let names: BTreeSet<&str> = planned.iter().map(|reset| reset.stage.name_in_file()).collect();
-        let parts = Part::all_of(spec).into_iter().filter(|part| names.contains(part.name.as_str()));
-        let parts = parts.map(|part| part.stored_as.to_string()).collect();
-        note_replaced(&*self.node.documents, &spec.name, &parts, None).await.map_err(PipelineError::Write)?;
-        if request.is_for_all() {
-            totals::outdate_letters(&self.node, &spec.name, planned, replay).await?;
-        }
-        Ok(checkpoint)
     }
 
     async fn plan_stages(

@@ -16,6 +16,7 @@ pub(crate) mod works;
 
 use std::collections::BTreeSet;
 
+use millstream_api::backups::PARTIAL_RESTORE;
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::runtime::Pauses;
 
@@ -83,6 +84,12 @@ pub(crate) fn unit_of(stage: &StageDefinition) -> &str {
 pub(crate) fn effective_pauses(snapshot: &Snapshot, pipeline: &str) -> (Result<Pauses, PauseError>, u64) {
     let (mut pauses, version) = pauses_of(snapshot, pipeline);
     if let (Ok(pauses), Ok((document, _))) = (&mut pauses, read_document(snapshot, pipeline)) {
+        // A stop may be written after the end of its build.
+        if !pauses.switching.is_empty()
+            && Rebuild::find(snapshot, pipeline).is_none_or(|(build, _)| build.is_tidy)
+        {
+            pauses.switching.clear();
+        }
         for stage in document.spec().map(|spec| spec.stages).unwrap_or_default() {
             let is_paused = pauses.is_paused(unit_of(&stage))
                 || document.rebuilds(stage.name_in_file())
@@ -108,4 +115,9 @@ pub(crate) fn used_hashes(snapshot: &Snapshot) -> Option<BTreeSet<String>> {
     let documents: Option<Vec<_>> = PipelineDocument::all(snapshot).map(|(_, of)| of.ok()).collect();
     let built = Rebuild::all(snapshot).filter_map(|build| build.next);
     Some(documents?.into_iter().chain(built).flat_map(PipelineDocument::hashes).collect())
+}
+
+/// True while a restore has brought only a part of the documents. A pipeline comes after all that belongs to it.
+pub(crate) fn is_restoring(snapshot: &Snapshot) -> bool {
+    snapshot.document(PARTIAL_RESTORE.0, PARTIAL_RESTORE.1).is_some()
 }

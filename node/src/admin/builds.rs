@@ -13,7 +13,7 @@ use super::gate::Caller;
 use super::hidden_names::HiddenNames;
 use super::team_access::permit_topics;
 use super::typed::Encoded;
-use super::{AdminParts, pipeline_failed};
+use super::{AdminParts, Refused, pipeline_failed};
 
 pub(super) async fn list_checkpoints(
     node: AdminParts,
@@ -61,23 +61,37 @@ pub(super) async fn promote(
     node: AdminParts,
     caller: Caller,
     Path(pipeline): Path<String>,
-) -> Encoded<Build> {
-    answer(&node, &caller, &pipeline, node.pipelines.promote_build(&pipeline).await).await
+) -> Result<Encoded<Build>, Refused> {
+    node.pipelines.build(&pipeline).map_or(Ok(()), |build| require_inputs(&caller, &build))?;
+    Ok(answer(&node, &caller, &pipeline, node.pipelines.promote_build(&pipeline).await).await)
+}
+
+/// A build may read other topics than the running version, which are all that the gate has checked.
+fn require_inputs(caller: &Caller, build: &Build) -> Result<(), Refused> {
+    caller
+        .require(&Vec::from_iter(build.inputs.keys().map(|topic| (Operation::Read, Resource::Topic(topic)))))
 }
 
 pub(super) async fn abort(node: AdminParts, caller: Caller, Path(pipeline): Path<String>) -> Encoded<Build> {
     answer(&node, &caller, &pipeline, node.pipelines.abort_build(&pipeline).await).await
 }
 
-/// Leaves out the rows and the names of topics that the client may not see.
+/// Leaves out the rows, the failures and the names of topics that the client may not see.
 async fn answer(
     node: &AdminParts,
     caller: &Caller,
     pipeline: &str,
     mut build: Result<Build, PipelineError>,
 ) -> Encoded<Build> {
-    for table in build.iter_mut().flat_map(|build| &mut build.tables) {
-        table.examples.retain(|_| caller.may(Operation::Read, Resource::Topic(&table.topic)));
+    if let Ok(build) = &mut build {
+        let reads_inputs = require_inputs(caller, build).is_ok();
+        for table in &mut build.tables {
+            table
+                .examples
+                .retain(|_| reads_inputs && caller.may(Operation::Read, Resource::Topic(&table.topic)));
+        }
+        build.remark.take_if(|_| !reads_inputs);
+        build.inputs.retain(|topic, _| caller.sees(Resource::Topic(topic)));
     }
     let hidden = HiddenNames::of(node, caller, pipeline);
     HiddenNames::hide_in_answer(hidden, build.map(Json).map_err(pipeline_failed)).await

@@ -86,7 +86,7 @@ pub(crate) struct PluginDeployArgs {
     pub(crate) partitions: Option<Vec<i32>>,
 
     /// Wait this long, like 30s, and fail if the version crashes in this time; 5m at most
-    #[arg(long, value_name = "TIME", value_parser = units::seconds_as_ms::<u32>, requires = "name")]
+    #[arg(long, value_name = "TIME", value_parser = units::seconds_as_ms::<u32>, requires = "name", conflicts_with = "rebuild")]
     pub(crate) wait: Option<u32>,
 
     #[command(flatten)]
@@ -298,6 +298,7 @@ pub(super) fn report(
         (&stages.restarted, "restarted"),
         (&stages.started, "started"),
         (&stages.paused, "still paused"),
+        (&outcome.applied.continued, pipeline::CONTINUED),
     ];
     pipeline::print_changes(&done, output)
 }

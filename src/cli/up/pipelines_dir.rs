@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use millstream_api::builds::BuildPhase;
 use millstream_api::error::FileProblem;
 use millstream_api::pipelines::{ApplyOutcome, ApplyRequest};
 use millstream_api::plan::ApplyParameters;
@@ -101,6 +102,10 @@ struct Follower<'a> {
     args: &'a PipelinesDirArgs,
     /// The request that was applied last, without its plugins from registries, by pipeline.
     applied: BTreeMap<String, ApplyRequest>,
+    /// The id of the build that the last request has started, by pipeline, until it has ended.
+    builds: BTreeMap<String, String>,
+    /// The reasons why such builds have failed, by pipeline. Only a change of the file starts another.
+    failed_builds: BTreeMap<String, String>,
     /// The errors that were reported, by file.
     refused: BTreeMap<String, String>,
     /// The plugins that the files name, and their signatures.
@@ -110,8 +115,8 @@ struct Follower<'a> {
 /// Keeps the directory applied. Never returns.
 pub(super) async fn follow(node: &Parts, args: &PipelinesDirArgs) -> Infallible {
     let Some(dir) = &args.pipelines else { return std::future::pending().await };
-    let (applied, refused, plugin_files) = Default::default();
-    let mut follower = Follower { node, args, applied, refused, plugin_files };
+    let (applied, builds, failed_builds, refused, plugin_files) = Default::default();
+    let mut follower = Follower { node, args, applied, builds, failed_builds, refused, plugin_files };
     let (mut seen, mut handled, mut wait, mut retry_at) = (None, None, RETRY_WAIT_MIN, Instant::now());
     loop {
         let (of_dir, plugin_files) = (dir.clone(), follower.plugin_files.clone());
@@ -119,7 +124,7 @@ pub(super) async fn follow(node: &Parts, args: &PipelinesDirArgs) -> Infallible 
             Some(blocking(move || stamps(&of_dir, plugin_files).map_err(|error| error.to_string())).await);
         let is_due = !follower.refused.is_empty() && Instant::now() >= retry_at;
         let is_complete = node.broker.metadata().image().brokers().count() >= args.await_brokers;
-        if follower.forget_deleted() {
+        if follower.forget_deleted() | follower.note_failed_builds() {
             handled = None;
         }
         if now == seen && is_complete && (now != handled || is_due) {
@@ -161,6 +166,22 @@ impl Follower<'_> {
         let (before, pipelines) = (self.applied.len(), &self.node.pipelines);
         self.applied.retain(|name, _| pipelines.version(name) > 0);
         self.applied.len() < before
+    }
+
+    /// Returns true if the build of a file has ended without a switch since the last call.
+    fn note_failed_builds(&mut self) -> bool {
+        let before = self.failed_builds.len();
+        self.builds.retain(|pipeline, id| {
+            let build = self.node.pipelines.build(pipeline).ok().filter(|build| build.id == *id);
+            let Some(build) = build.filter(|build| build.phase != BuildPhase::Done) else { return false };
+            if build.phase.is_over() {
+                let reason =
+                    format!("its build has ended without a switch: {}", build.remark.unwrap_or_default());
+                self.failed_builds.insert(pipeline.clone(), reason);
+            }
+            !build.phase.is_over()
+        });
+        self.failed_builds.len() > before
     }
 
     async fn apply_all(&mut self, dir: &Path) {
@@ -210,8 +231,9 @@ impl Follower<'_> {
         let mut of_files = request.clone();
         of_files.plugins.retain(|name, _| !name.starts_with(OCI));
         if self.applied.get(&file.spec.name) == Some(&of_files) {
-            return Ok(());
+            return self.failed_builds.get(&file.spec.name).cloned().map(Failure::Node).map_or(Ok(()), Err);
         }
+        self.failed_builds.remove(&file.spec.name);
         let parameters = ApplyParameters {
             update_topics: self.args.update_topics,
             force: self.args.force,
@@ -237,10 +259,11 @@ impl Follower<'_> {
                     ?created_topics,
                     ?updated_topics,
                     ?stages,
-                    build = build.map(|build| tracing::field::debug(build.phase)),
+                    build = build.as_ref().map(|build| tracing::field::debug(build.phase)),
                     "applied a pipeline file"
                 );
                 problems(warnings).iter().for_each(|warning| tracing::warn!("{warning}"));
+                self.builds.extend(build.map(|build| (pipeline.clone(), build.id)));
                 self.applied.insert(pipeline, of_files);
                 Ok(())
             }

@@ -44,6 +44,11 @@ pub trait Topics: Send + Sync {
         Box::pin(async move { Vec::new() })
     }
 
+    /// Returns an error that names the rights which this node lacks for the checkpoints and builds of a pipeline.
+    fn check_build_rights<'a>(&'a self, _spec: &'a PipelineSpec) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move { Ok(()) })
+    }
+
     /// Returns the pipelines that feed those of this node, and that its documents lack.
     fn upstream(&self) -> Arc<[PipelineSpec]> {
         Arc::default()

@@ -26,7 +26,7 @@ use crate::error::TransferError;
 use crate::offsets::partitions_of;
 use crate::stage_topics::key_moves::with_partitioners;
 use crate::stored::pauses_of;
-use crate::stored::rebuilds::{Layout, NewStage, OldStage, Rebuild};
+use crate::stored::rebuilds::{Layout, NewStage, OldStage, Rebuild, Role};
 
 /// After a round of this length the switch begins, and after a longer one that is hardly shorter than the one before.
 const SHORT_ROUND: Duration = Duration::from_secs(1);
@@ -379,11 +379,15 @@ impl<'a> CatchUp<'a> {
         comparison.follow_settled().await?;
         let report = comparison.report(false).await?;
         let refused = |reason: String| {
-            Err(TransferError::Failed(format!("{reason}; build again, or accept this with --force")))
+            Err(TransferError::Failed(format!("{reason}; to accept this, build again with --force")))
         };
         if !build.is_forced {
-            if let Some(topic) = controls.lost_input.get() {
-                return refused(format!("topic {topic} has deleted records before the build has read them"));
+            controls.require_whole_input().map_err(TransferError::Failed)?;
+            if layout.has_events() && comparison.tables.logs.iter().any(|log| log.follows_clock) {
+                return refused(
+                    "its plugins set timers of the node's clock, whose events could be repeated or lost"
+                        .to_owned(),
+                );
             }
             let start = driver.checkpoint(build)?;
             let lacks_rows = |topic: &&String| {
@@ -399,6 +403,16 @@ impl<'a> CatchUp<'a> {
             if replay_progress(&driver.node, &driver.reader, topic).await? != *then {
                 return Err(TransferError::Failed(format!(
                     "letters of topic {topic} were replayed or dismissed meanwhile"
+                )));
+            }
+        }
+        // The switch waits for these sinks, and then there is no way back.
+        for (topic, output) in &layout.topics {
+            if matches!(output.role, Role::Rows { has_other_keys: true, .. })
+                && driver.pipelines.wait_for_sinks(topic).await.is_err()
+            {
+                return Err(TransferError::Failed(format!(
+                    "the rows of topic {topic} get other keys, but a sink has not read the old ones: let it catch up first"
                 )));
             }
         }

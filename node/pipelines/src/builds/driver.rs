@@ -21,8 +21,8 @@ use crate::error::{PipelineError, TransferError};
 use crate::offsets::group_client;
 use crate::pipelines::Pipelines;
 use crate::stored::document::PIPELINE;
-use crate::stored::read_document;
 use crate::stored::rebuilds::{REBUILD, Rebuild};
+use crate::stored::{is_restoring, read_document};
 use crate::transfer::read::Reader;
 
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(16);
@@ -40,7 +40,7 @@ impl Pipelines {
             let is_gone = |build: &Rebuild| snapshot.document(PIPELINE, &build.status.pipeline).is_none();
             let open: Vec<Rebuild> =
                 Rebuild::all(&snapshot).filter(|of| !of.is_tidy || is_gone(of)).collect();
-            for build in &open {
+            for build in open.iter().filter(|_| !is_restoring(&snapshot)) {
                 let (pipeline, live) = (&build.status.pipeline, self.node.peers.live_members());
                 if build.node == own && !drivers.contains_key(pipeline) {
                     let driver = Driver::new(&self, pipeline, &build.status.id);
@@ -98,6 +98,16 @@ impl Driver {
         Ok(updated.await?)
     }
 
+    /// Fails if the build has ended or belongs to another node, also if this node lags behind the cluster.
+    pub(super) async fn require_ownership(&self) -> Result<(), TransferError> {
+        let confirmed = retry_overtaken(async || {
+            let found = self.document().filter(|(build, _)| !build.status.phase.is_over());
+            let (build, version) = found.ok_or_else(|| PipelineError::NoBuild(self.pipeline.clone()))?;
+            build.store(&*self.node.documents, version).await
+        });
+        Ok(confirmed.await?)
+    }
+
     async fn drive(self) {
         let mut wait = RETRY_WAIT_MIN;
         while let Some((build, version)) = self.document().filter(|_| !self.node.stop.is_cancelled()) {
@@ -122,7 +132,7 @@ impl Driver {
 
     /// Makes one attempt. Returns none if the build was taken away from it.
     async fn run(&self, build: &Rebuild) -> Option<Result<(), TransferError>> {
-        let controls = Controls::new(&build.layout, &self.node.flows);
+        let controls = Controls::new(build, &self.node.flows);
         let ports = |ports| BuildPorts { ports, controls: Arc::clone(&controls) };
         let runtime = self.node.runtime.beside(ports, Arc::clone(&controls) as _);
         let is_withdrawn =
@@ -189,9 +199,7 @@ impl Driver {
     async fn recover(&self, error: &TransferError, wait: Duration) {
         let Some((build, _)) = self.document() else { return };
         let version = self.node.snapshot().version(PIPELINE, &self.pipeline);
-        // The switch stores the new version first.
-        let has_written =
-            build.status.phase == BuildPhase::Switching && (build.next.is_none() || version != build.basis);
+        let has_written = build.has_written(&self.node.snapshot());
         let pipeline = &self.pipeline;
         if version == 0 || (matches!(error, TransferError::Failed(_)) && !has_written) {
             tracing::warn!(pipeline, %error, "a build has failed: the running version stays");

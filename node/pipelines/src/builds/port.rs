@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::flows::NodeFlows;
-use crate::stored::rebuilds::{Layout, Role};
+use crate::stored::rebuilds::{Layout, Rebuild, Role};
 
 /// How soon a port notices that it may read on.
 const LIMIT_INTERVAL: Duration = Duration::from_millis(20);
@@ -34,19 +34,27 @@ pub(super) struct Controls {
     times: Mutex<HashMap<String, i64>>,
     time_moved: Notify,
     /// An input that has deleted records before the build could read them.
-    pub(super) lost_input: OnceLock<Arc<str>>,
+    lost_input: OnceLock<Arc<str>>,
+    is_forced: bool,
 }
 
 impl Controls {
-    pub(super) fn new(layout: &Layout, flows: &Arc<NodeFlows>) -> Arc<Self> {
+    pub(super) fn new(build: &Rebuild, flows: &Arc<NodeFlows>) -> Arc<Self> {
         let (limits, times, time_moved, lost_input) = Default::default();
         Arc::new(Self {
-            layout: layout.clone(),
+            layout: build.layout.clone(),
+            is_forced: build.is_forced,
             flows: Arc::clone(flows),
             limits,
             times,
             time_moved,
             lost_input,
+        })
+    }
+
+    pub(super) fn require_whole_input(&self) -> Result<(), String> {
+        self.lost_input.get().filter(|_| !self.is_forced).map_or(Ok(()), |topic| {
+            Err(format!("topic {topic} has deleted records before the build has read them; to accept this, build again with --force"))
         })
     }
 
@@ -261,6 +269,10 @@ impl StagePort for BuildPort {
     }
 
     fn commit(&self, mut commit: Commit) -> BoxFuture<'_, Result<(), PortError>> {
+        // No offset behind a loss is committed, so the next attempt finds it again.
+        if let Err(loss) = self.controls.require_whole_input() {
+            return Box::pin(async { Err(PortError::Fatal(loss)) });
+        }
         let topics = &self.controls.layout.topics;
         commit.outputs.retain(|batch| topics.get(&*batch.topic).is_none_or(|output| output.hidden.is_some()));
         for batch in &mut commit.outputs {

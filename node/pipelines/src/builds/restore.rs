@@ -31,7 +31,7 @@ impl Driver {
         }
         match self.checkpoint(build)? {
             Some(checkpoint) => self.restore_checkpoint(layout, &checkpoint).await?,
-            None => self.skip_deleted_rows(layout).await?,
+            None => self.commit_beginnings(build).await?,
         }
         self.update(|build| {
             (build.status.phase, build.status.remark) = (BuildPhase::Building, None);
@@ -56,15 +56,18 @@ impl Driver {
         }
     }
 
-    /// The rows that an earlier rebuild of an input has replaced may have had other columns.
-    async fn skip_deleted_rows(&self, layout: &Layout) -> Result<(), TransferError> {
-        let snapshot = self.node.snapshot();
+    /// Skips the rows that an earlier rebuild of an input has replaced, which may have had other columns. A stage with an
+    /// offset also notices if records expire before it reads them.
+    async fn commit_beginnings(&self, build: &Rebuild) -> Result<(), TransferError> {
+        let (snapshot, layout) = (self.node.snapshot(), &build.layout);
         let history = History::of_all(&snapshot);
         for stage in &layout.stages {
             let inputs = stage.from.iter().filter(|topic| !layout.topics.contains_key(*topic));
             let start = |TopicPartition { topic, partition }: TopicPartition| {
                 let next_offset = history.new_rows_start(&snapshot.topic(&topic)?.id.to_string(), partition);
-                (next_offset > 0).then(|| CommittedOffset {
+                let is_compacted =
+                    self.node.topics.config(&topic, "cleanup.policy").is_some_and(|of| of == "compact");
+                (next_offset > 0 || !(is_compacted || build.is_forced)).then(|| CommittedOffset {
                     topic,
                     partition,
                     next_offset,

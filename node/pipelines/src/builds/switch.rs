@@ -72,6 +72,7 @@ impl Driver {
         let pipeline = checked.validated.pipeline.clone().expect("the check has passed");
         // This fences a node that has hung in the same switch.
         let mut writer = Writer::open(&self.node, &self.pipeline, "build").await?;
+        self.require_ownership().await?;
         let changes = self.store_version(build, checked).await?;
         self.create_stores(layout, &pipeline).await?;
         self.write_differences(&mut writer, &mut comparison).await?;

@@ -46,6 +46,7 @@ impl Checker {
             document.rebuilding.iter().flat_map(|of| of.stages.keys().cloned()).collect();
         let is_refused = checked.validated.pipeline.is_none();
         let mut wanted = &in_place | &change.changed_tables();
+        wanted.extend(change.unfit_states());
         if is_refused || building == Building::Always {
             wanted.extend(change.changed_states());
         }

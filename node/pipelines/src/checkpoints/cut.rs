@@ -10,6 +10,7 @@ use std::sync::Arc;
 use millstream_api::graph::NodeKind;
 use millstream_base::gather::Gather as _;
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::archive::{self, Cut};
@@ -20,8 +21,8 @@ use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, TransferError};
 use crate::inputs::holds::HOLD_TIME_MAX;
 use crate::offsets::{partitions_of, source_of};
-use crate::stored::checkpoints::{Checkpoint, SavedOffset, SavedTopic};
-use crate::stored::document::PIPELINE;
+use crate::stored::checkpoints::{Checkpoint, Maker, SavedOffset, SavedTopic};
+use crate::stored::document::{PIPELINE, PipelineDocument};
 use crate::stored::parts::{Part, kind_of};
 use crate::stored::works::{work_of_all, writes_rows};
 use crate::stored::{pauses_of, read_document};
@@ -81,6 +82,7 @@ pub(super) async fn make(
         records: 0,
         work: work_of_all(&document, &cutter.spec),
         versions: without_canary.map(|(plugin, versions)| (plugin.clone(), versions.active)).gather(),
+        makers: stages(&cutter.spec).filter_map(|stage| maker_of(&document, pipeline, stage)).gather(),
         parts,
         offsets,
         topics: cutter.topics,
@@ -104,6 +106,13 @@ pub(crate) async fn replay_progress(
         Some(format!("{} {offset} {metadata};", of.partition))
     });
     Ok(texts.collect())
+}
+
+fn maker_of(document: &PipelineDocument, pipeline: &str, stage: &StageDefinition) -> Option<(String, Maker)> {
+    let used = stage.plugins.iter().find(|used| used.step.description.has_state && stage.piece.is_none())?;
+    let version = document.versions.get(&used.name)?.active();
+    let config = used.config.as_ref().unwrap_or(&version.config).clone();
+    Some((stage.stored_name(pipeline).to_string(), Maker { sha256: version.sha256.clone(), config }))
 }
 
 fn stages(spec: &PipelineSpec) -> impl Iterator<Item = &StageDefinition> {
@@ -213,13 +222,21 @@ impl<'a> Cutter<'a> {
             self.tables.follow_all().await?;
             self.tables.follow_all().await?;
             let end = Instant::now() + HOLD_TIME_MAX;
+            // The hold also ends if this future is dropped.
+            let (release, released) = oneshot::channel::<()>();
+            let (holder, name) = (Arc::clone(queries), pipeline.clone());
+            let ended = self.node.tasks.spawn(async move {
+                let _ = released.await;
+                holder.hold_commits(&name, false).await;
+            });
             queries.hold_commits(&pipeline, true).await;
             let mut found = self.attempt().await;
             while matches!(found, Ok(None)) && Instant::now() < end {
                 found = self.attempt().await;
             }
             let time_ms = self.node.clock.wall_ms();
-            queries.hold_commits(&pipeline, false).await;
+            drop(release);
+            let _ = ended.await;
             if let Some(progress) = found? {
                 return Ok((progress.offsets, time_ms));
             }

@@ -14,7 +14,7 @@ use crate::stored::checkpoints::{CHECKPOINT, Checkpoint, pipeline_of};
 use crate::stored::document::PIPELINE;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::works::work_of_all;
-use crate::stored::{applied_spec, find_spec, read_document};
+use crate::stored::{applied_spec, find_spec, is_restoring, read_document};
 
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for the first checkpoint of a version, and for the next attempt after a failure.
@@ -30,7 +30,7 @@ impl Checkpoints {
         loop {
             let specs = self.node.flows.pipelines(&self.node.snapshot());
             sleep(specs.iter().map(|spec| spec.checkpoints.every).fold(INTERVAL_MAX, Duration::min)).await;
-            if require_level(&self.node).is_err() {
+            if require_level(&self.node).is_err() || is_restoring(&self.node.snapshot()) {
                 continue;
             }
             let is_responsible = self.node.peers.live_members().first() == Some(&self.node.peers.own_id());
@@ -57,7 +57,7 @@ impl Checkpoints {
         }
     }
 
-    /// Returns the time of the next checkpoint if none is due. One is also due after a change, so that the next change
+    /// Returns the time of the next checkpoint if this call takes none. One is also due after a change, so that the next change
     /// need not wait for its own.
     async fn take_if_due(&self, spec: &PipelineSpec) -> Option<i64> {
         let (pipeline, snapshot) = (&spec.name, self.node.snapshot());
@@ -73,6 +73,10 @@ impl Checkpoints {
             && let Err(error) = self.take(pipeline, "schedule").await
         {
             tracing::warn!(pipeline, %error, "can't take a checkpoint: trying again later");
+            // A state that is too large, or a missing right, does not pass soon.
+            let is_final = matches!(error, TransferError::Failed(_));
+            return is_final
+                .then(|| self.node.clock.wall_ms().saturating_add(millis(spec.checkpoints.every)));
         }
         None
     }

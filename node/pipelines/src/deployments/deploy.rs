@@ -399,8 +399,10 @@ impl Deployments {
         plugin: &str,
         changed: Change,
     ) -> Result<DeployOutcome, PipelineError> {
-        let Change { version, checked, .. } = changed;
-        let applied = self.pipelines.run_checked(applying, checked, Some("deploy")).await?;
+        let Change { version, checked, before } = changed;
+        let is_rollback = before.versions.get(plugin).is_some_and(|of| version <= of.active);
+        let reason = if is_rollback { "rollback" } else { "deploy" };
+        let applied = self.pipelines.run_checked(applying, checked, Some(reason)).await?;
         Ok(DeployOutcome { plugin: plugin.to_owned(), version, waiting: None, applied })
     }
 

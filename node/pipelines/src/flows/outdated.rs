@@ -49,7 +49,7 @@ impl NodeFlows {
             && state_id(snapshot, pipeline, stage).is_some_and(|id| unfit.contains(&id))
         {
             let message = format!(
-                "{fault}: pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`; or {other_remedy}"
+                "{fault}: run `millstream pipeline rebuild {pipeline}`; or pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`; or {other_remedy}"
             );
             return Some(Outdated { message, stops: true });
         }

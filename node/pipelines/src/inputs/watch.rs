@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use millstream_api::backups::PARTIAL_RESTORE;
 use millstream_api::stage::StageState;
 use millstream_base::ids::BrokerId;
 use millstream_client::{ClientError, Cluster, TIMESTAMP_LATEST, offsets_at};
@@ -299,7 +298,7 @@ impl Inputs {
     pub(crate) async fn release_unused(&self) -> Result<(), DocumentError> {
         let snapshot = self.documents.snapshot();
         // A restore brings the progress before the pipelines.
-        if snapshot.document(PARTIAL_RESTORE.0, PARTIAL_RESTORE.1).is_some() {
+        if crate::stored::is_restoring(&snapshot) {
             return Ok(());
         }
         let specs = self.flows.pipelines(&snapshot);

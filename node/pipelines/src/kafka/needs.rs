@@ -9,10 +9,12 @@ use millstream_runtime::pipeline::{
     BUILTIN, OnErrorSpec, Pipeline, PipelineSpec, Place, Problem, StageDefinition,
 };
 use millstream_runtime::runner::POSITIONS_TOPIC;
-use millstream_runtime::stage::Delivery;
+use millstream_runtime::stage::{Delivery, StoredName};
+use millstream_runtime::state::changelog_topic;
 
 use super::KafkaBackend;
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
+use crate::dead_letters::replay_group;
 use crate::problems::error_at;
 
 /// The remedy for a cluster in which only administrators create topics.
@@ -91,6 +93,25 @@ pub(super) fn may_have_state(spec: &PipelineSpec, stage: &StageDefinition) -> bo
 fn plugin_files<'a>(spec: &'a PipelineSpec, stage: &'a StageDefinition) -> impl Iterator<Item = &'a String> {
     let used = spec.plugins.iter().filter(|plugin| stage.plugins.iter().any(|used| used.name == plugin.name));
     used.map(|plugin| &plugin.file)
+}
+
+/// Returns the rights that checkpoints and builds need in addition. A pipeline also runs without them.
+pub(super) fn build_rights(spec: &PipelineSpec) -> Rights {
+    use Operation::{Create, Delete, Describe, DescribeConfigs, Read, Write};
+    let (name, mut rights) = (&spec.name, Rights::default());
+    rights.topic(
+        ResourceName::Prefix(changelog_topic(name, "")),
+        &[Create, Read, Write, DescribeConfigs, Delete],
+    );
+    rights.group(ResourceName::Prefix(StoredName::new(name, "build-").default_group()), &[Read, Delete]);
+    rights.transactional_id(ResourceName::Prefix(format!("{TRANSACTIONAL_ID_PREFIX}{name}/")));
+    for stage in spec.stages.iter().filter(|stage| stage.runner.is_none()) {
+        outputs(stage).for_each(|(topic, _)| rights.topic(ResourceName::Exact(topic.clone()), &[Read]));
+        if let OnErrorSpec::DeadLetter { topic, .. } = &stage.on_error {
+            rights.group(ResourceName::Exact(replay_group(topic)), &[Describe]);
+        }
+    }
+    rights
 }
 
 impl KafkaBackend {

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
 use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
+use millstream_client::check_rights;
 use millstream_client::{NewTopic, Target, TopicAdminError, TopicConfig};
 use millstream_runtime::grants::RunnerKind;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Place, Problem, TopicSpec};
@@ -259,6 +260,12 @@ impl Topics for KafkaBackend {
 
     fn announces_deletions(&self) -> bool {
         false
+    }
+
+    fn check_build_rights<'a>(&'a self, spec: &'a PipelineSpec) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            check_rights(&self.connector, &needs::build_rights(spec)).await.map_err(|error| error.to_string())
+        })
     }
 
     fn check_pipeline<'a>(

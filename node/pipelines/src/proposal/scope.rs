@@ -9,6 +9,7 @@ use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use crate::backend::Snapshot;
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, list};
+use crate::stage_topics::key_moves::key_fields;
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part};
@@ -100,17 +101,39 @@ impl Change {
         first.all(StageDefinition::reads_rows)
     }
 
-    /// True if a change alters a state, or a stage in front of one.
-    pub(crate) fn touches_state(&self) -> bool {
+    /// True if all stages compute the same in both versions.
+    pub(crate) fn keeps_stages(&self) -> bool {
+        let count = |of: &Version| of.parts.iter().filter(|part| part.kind == NodeKind::Stage).count();
+        count(&self.old) == count(&self.new)
+            && self.new.parts.iter().all(|part| part.kind != NodeKind::Stage || !self.is_changed(part))
+    }
+
+    /// Returns the parts with a state that are changed, or behind a changed one.
+    pub(crate) fn touched_states(&self) -> Vec<Part> {
         let changed = self.new.parts.iter().filter(|part| self.is_changed(part));
         let behind = Flow::of(&self.new.parts).downstream(changed.flat_map(|part| &part.to));
         let with_state = self.continued().filter(|part| {
             has_state(&self.new.spec, part)
                 || self.old_part(part).is_some_and(|old| has_state(&self.old.spec, old))
         });
-        with_state
-            .into_iter()
-            .any(|part| self.is_changed(part) || part.from.iter().any(|of| behind.contains(of)))
+        let is_touched =
+            |part: &&Part| self.is_changed(part) || part.from.iter().any(|of| behind.contains(of));
+        with_state.filter(is_touched).cloned().collect()
+    }
+
+    /// Returns the parts whose state was made for other groups, or of rows where they now read events, or the reverse.
+    pub(crate) fn unfit_states(&self) -> BTreeSet<String> {
+        let form = |of: &Version, part: &Part| {
+            let stage = of.spec.stages.iter().find(|stage| stage.name == part.name)?;
+            let by =
+                key_fields(&of.spec, stage).filter(|_| part.query.is_none() && has_state(&of.spec, part))?;
+            Some((by.clone(), stage.reading.is_regrouped))
+        };
+        let found = self.continued().filter(|part| {
+            let old = self.old_part(part).and_then(|old| form(&self.old, old));
+            old.zip(form(&self.new, part)).is_some_and(|(old, new)| old != new && self.is_changed(part))
+        });
+        found.map(|part| part.name.clone()).collect()
     }
 
     /// Returns the changed parts that have a state.

@@ -1,15 +1,24 @@
-//! Names the totals that a reset makes smaller, and the dead letters that it makes outdated.
+//! Names the totals that a reset makes smaller, and notes the checkpoints and dead letters that it makes outdated.
 
-use millstream_runtime::pipeline::{Description, Growth, OnErrorSpec, PipelineSpec};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use millstream_api::pipelines::ResetRequest;
+use millstream_runtime::pipeline::{Description, Growth, OnErrorSpec, PipelineSpec, Problem};
+use uuid::Uuid;
 
 use super::Planned;
 use super::replay::Replay;
+use crate::backend::DocumentError;
 use crate::checkpoints::require_level;
 use crate::dependencies::Dependencies;
 use crate::error::{ResetError, TransferError};
 use crate::offsets::partitions_of;
+use crate::problems::warning_of;
+use crate::stored::checkpoints::note_replaced;
 use crate::stored::has_changelog;
 use crate::stored::old_letters::note_reread_letters;
+use crate::stored::parts::Part;
 use crate::transfer::read::Reader;
 
 /// True if a plugin's state sums up all records that it has ever got.
@@ -53,28 +62,55 @@ pub(super) fn check_totals(
     )
 }
 
-/// Notes the letters of the stages that read all of their records again. Queries have a note of their own.
-pub(super) async fn outdate_letters(
-    node: &Dependencies,
-    pipeline: &str,
-    planned: &[Planned],
-    replay: &Replay,
-) -> Result<(), TransferError> {
-    let is_whole =
-        |reset: &Planned| reset.offsets.iter().all(|of| of.to == 0 || replay.rewritten.contains(&of.topic));
-    if require_level(node).is_err() || !planned.iter().all(is_whole) {
-        return Ok(());
+/// The checkpoints and the dead letters of the history that a reset replaces.
+pub(super) struct LeftBehind {
+    /// The stored names of the parts that go back.
+    parts: BTreeSet<String>,
+    /// The stages that read all of their records again, each with its dead letter topic and the offsets of its letters.
+    /// Queries have a note of their own.
+    letters: Vec<(String, Uuid, Vec<Range<i64>>)>,
+}
+
+impl LeftBehind {
+    pub(super) async fn find(
+        node: &Dependencies,
+        spec: &PipelineSpec,
+        request: &ResetRequest,
+        planned: &[Planned],
+        replay: &Replay,
+    ) -> Result<Self, TransferError> {
+        let going_back = || planned.iter().filter(|reset| reset.goes_back() || reset.begins_anew);
+        let mut parts = Part::all_of(spec);
+        parts.retain(|part| going_back().any(|reset| reset.stage.name_in_file() == part.name));
+        let parts = parts.iter().map(|part| part.stored_as.to_string()).collect();
+        let is_whole = |reset: &Planned| {
+            reset.offsets.iter().all(|of| of.to == 0 || replay.rewritten.contains(&of.topic))
+        };
+        let reads_all = request.is_for_all() && require_level(node).is_ok() && planned.iter().all(is_whole);
+        let (snapshot, mut letters) = (node.snapshot(), Vec::new());
+        for reset in Vec::from_iter(going_back().filter(|reset| reads_all && reset.stage.piece.is_none())) {
+            let stage = reset.reader.as_ref().unwrap_or(&reset.stage);
+            let OnErrorSpec::DeadLetter { topic, .. } = &stage.on_error else { continue };
+            let Some(id) = snapshot.topic(topic).map(|topic| topic.id) else { continue };
+            let ends = Reader::new(node).ends(&partitions_of(&snapshot, [topic])).await?;
+            letters.push((
+                stage.stored_name(&spec.name).to_string(),
+                id,
+                ends.into_iter().map(|end| 0..end).collect(),
+            ));
+        }
+        Ok(Self { parts, letters })
     }
-    for reset in
-        planned.iter().filter(|reset| reset.stage.piece.is_none() && (reset.goes_back() || reset.begins_anew))
-    {
-        let stage = reset.reader.as_ref().unwrap_or(&reset.stage);
-        let OnErrorSpec::DeadLetter { topic, .. } = &stage.on_error else { continue };
-        let snapshot = node.snapshot();
-        let Some(id) = snapshot.topic(topic).map(|topic| topic.id) else { continue };
-        let ends = Reader::new(node).ends(&partitions_of(&snapshot, [topic])).await?;
-        let offsets = ends.into_iter().map(|end| 0..end).collect();
-        note_reread_letters(&*node.documents, &stage.stored_name(pipeline).to_string(), id, offsets).await?;
+
+    /// Call this once the offsets have moved: a reset that is refused must not keep letters from their replay.
+    pub(super) async fn note(self, node: &Dependencies, pipeline: &str) -> Result<(), Problem> {
+        let failed = |error: DocumentError| {
+            let message = format!("the old dead letters and checkpoints are not marked as outdated: {error}");
+            warning_of(pipeline, message, Some("don't replay these letters".to_owned()))
+        };
+        for (stage, topic, offsets) in self.letters {
+            note_reread_letters(&*node.documents, &stage, topic, offsets).await.map_err(failed)?;
+        }
+        note_replaced(&*node.documents, pipeline, &self.parts, None).await.map_err(failed)
     }
-    Ok(())
 }

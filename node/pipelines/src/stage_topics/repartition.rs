@@ -223,9 +223,7 @@ pub(crate) fn check_changed_by(node: &Dependencies, spec: &PipelineSpec) -> Vec<
         let message = format!(
             "\"by\" of stage {name:?} has changed, but its state stays in the partitions of the old keys"
         );
-        let remedy = format!(
-            "to compute all results again, pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"
-        );
+        let remedy = format!("to compute all results again, run `millstream pipeline rebuild {pipeline}`");
         Some(warning_of(pipeline, message, Some(remedy)))
     };
     spec.stages.iter().filter_map(warning).collect()

@@ -28,6 +28,8 @@ pub(crate) struct Checkpoint {
     pub(crate) work: String,
     /// The active versions of the plugins that had no canary.
     pub(crate) versions: BTreeMap<String, u32>,
+    /// The plugins that have made the states, by the stored names of their stages.
+    pub(crate) makers: BTreeMap<String, Maker>,
     pub(crate) parts: Vec<Part>,
     /// By the stored names of stages and pieces.
     pub(crate) offsets: BTreeMap<String, Vec<SavedOffset>>,
@@ -37,6 +39,12 @@ pub(crate) struct Checkpoint {
     pub(crate) replays: BTreeMap<String, String>,
     /// The stored names of the parts that have gone back behind it since.
     pub(crate) replaced: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Maker {
+    pub(crate) sha256: String,
+    pub(crate) config: serde_json::Value,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +84,13 @@ impl Checkpoint {
 
     pub(crate) fn find(snapshot: &Snapshot, pipeline: &str, id: u64) -> Option<Self> {
         Self::all_of(snapshot, pipeline).into_iter().find(|checkpoint| checkpoint.id == id)
+    }
+
+    /// Returns the offsets of all stages that run a part.
+    pub(crate) fn offsets_of(&self, part: &Part) -> impl Iterator<Item = &SavedOffset> {
+        let names = part.stored_names().into_iter().map(|name| name.to_string());
+        let names = names.chain(part.is_repartitioned.then(|| format!("{}.by", part.stored_as)));
+        Vec::from_iter(names.filter_map(|name| self.offsets.get(&name))).into_iter().flatten()
     }
 
     pub(crate) fn name(&self) -> String {

@@ -56,6 +56,9 @@ pub struct PipelineDocument {
     /// The stages whose states come from a build, by their names in the file. They need not fit the stored states.
     #[serde(skip)]
     pub(crate) built: BTreeSet<String>,
+    /// The checkpoint whose states they must fit instead.
+    #[serde(skip)]
+    pub(crate) built_from: Option<u64>,
 }
 
 /// The stages that must not run until their old states and results are deleted.
@@ -210,6 +213,7 @@ impl PipelineDocument {
             rebuilding: before.and_then(|before| before.rebuilding.clone()),
             query_topics: before.map(|before| before.query_topics.clone()).unwrap_or_default(),
             built: BTreeSet::new(),
+            built_from: None,
         }
     }
 
@@ -305,6 +309,7 @@ mod tests {
             rebuilding: None,
             query_topics: BTreeMap::new(),
             built: BTreeSet::new(),
+            built_from: None,
             file,
             text,
             plugins,

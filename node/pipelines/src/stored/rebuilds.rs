@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 use crate::error::PipelineError;
-use crate::stored::document::PipelineDocument;
+use crate::stored::document::{PIPELINE, PipelineDocument};
 
 /// The kind of the document. It has the name of the pipeline.
 pub(crate) const REBUILD: &str = "pipeline-rebuild";
@@ -133,6 +133,12 @@ impl Rebuild {
             phase: if is_starting { BuildPhase::Switching } else { self.status.phase },
             ..self.status.clone()
         }
+    }
+
+    /// True if the switch has begun to replace the running version. It stores the new one first.
+    pub(crate) fn has_written(&self, snapshot: &Snapshot) -> bool {
+        self.status.phase == BuildPhase::Switching
+            && (self.next.is_none() || snapshot.version(PIPELINE, &self.status.pipeline) != self.basis)
     }
 
     pub(crate) fn end(&mut self, phase: BuildPhase, remark: Option<String>) {

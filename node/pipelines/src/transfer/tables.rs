@@ -51,12 +51,22 @@ pub(crate) struct Log {
     pub(crate) event_time: Option<i64>,
     /// The timers of the node's clock that were due when they were read, and have not fired.
     due_timers: BTreeSet<(i32, Vec<u8>)>,
+    /// True if a plugin has waited for a time of the node's clock. A timer at 0 only continues long work.
+    pub(crate) follows_clock: bool,
 }
 
 impl Log {
     pub(crate) fn new(topic: &str, partitions: i32, content: Content, place: Option<(u32, Side)>) -> Self {
         let partitions = numbered(topic, partitions);
-        Self { partitions, content, place, next: Vec::new(), event_time: None, due_timers: BTreeSet::new() }
+        Self {
+            partitions,
+            content,
+            place,
+            next: Vec::new(),
+            event_time: None,
+            due_timers: BTreeSet::new(),
+            follows_clock: false,
+        }
     }
 
     pub(crate) fn has_due_timers(&self) -> bool {
@@ -217,6 +227,7 @@ impl Tables {
             )));
         };
         if log.content == Content::State {
+            log.follows_clock |= wall_timer_at(key).is_some_and(|at| at > 0);
             match (key, wall_timer_at(key)) {
                 // It names an offset of this changelog, and means nothing in another.
                 (COMPLETE_FROM, _) => return Ok(()),
