@@ -25,7 +25,7 @@ pub use diagnostics::{
 pub use flow::{flow_to, table_writers};
 pub use load::{DirPlugins, OCI, PluginSource, PluginVersion, Versions};
 pub use millstream_description::{
-    Description, Earlier, Effect, Ends, Groups, Growth, KEY_FIELDS_HEADER, Reads, Takes,
+    Description, Earlier, Effect, Ends, Groups, Growth, KEY_FIELDS_HEADER, Reads, Takes, Waits,
 };
 pub use millstream_planner::pipeline::granted_paths::replace_granted_paths;
 pub use millstream_planner::pipeline::level::needs_of_level_2;

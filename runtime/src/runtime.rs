@@ -42,7 +42,7 @@ use crate::stage::{
     AnyFactory, EventTime, PortFactory, RuntimeMetrics, Shadow, StageEvent, StageShared, StageSpec,
     StageStatus, Tap, TapError, TapFilter, run_stage,
 };
-use crate::state::StateBackend;
+use crate::state::{Placement, StateBackend};
 use crate::time::Flows;
 
 /// Events that may wait for the receiver.
@@ -130,14 +130,22 @@ impl Runtime {
     }
 
     /// Returns a runtime for stages that have the names of this one's. They share its limits and its memory for state, and
-    /// have metrics that nobody exports. `ports` wraps the factory of this one.
-    pub fn beside<F: PortFactory>(&self, ports: impl FnOnce(AnyFactory) -> F, flows: Arc<dyn Flows>) -> Self {
+    /// have metrics that nobody exports. `ports` and `placement` wrap those of this one.
+    pub fn beside<F: PortFactory>(
+        &self,
+        ports: impl FnOnce(AnyFactory) -> F,
+        placement: impl FnOnce(Arc<dyn Placement>) -> Arc<dyn Placement>,
+        flows: Arc<dyn Flows>,
+    ) -> Self {
         let metrics = RuntimeMetrics::register(&mut Default::default());
         let (clock, environment) = (Arc::clone(&self.clock), self.environment.clone());
         Self {
             stop: self.stop.child_token(),
             prefixes: Arc::clone(&self.prefixes),
-            state: self.state.clone(),
+            state: self
+                .state
+                .clone()
+                .map(|state| StateBackend { placement: placement(state.placement), ..state }),
             flows: Some(flows),
             ..Self::new(ports(Arc::clone(&self.factory)), metrics, clock, environment, self.handle.clone())
         }

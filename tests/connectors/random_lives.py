@@ -1,7 +1,8 @@
 """Seeded pipelines get random edits, bad deploys, rollbacks, rebuilds, pauses, expiring input and kills.
 
 After each step their tables must equal DuckDB's answer. $SEEDS is the number of lives, and $FIRST_SEED the first seed.
-$PLATFORM is node, cluster or workers. A failure prints its seed and its steps.
+$PLATFORM is node, cluster or workers. Workers are not killed, because they would apply their first file again.
+A failure prints its seed and its steps.
 """
 
 import json
@@ -21,7 +22,7 @@ from checks import IS_GATE, equal, eventually, run_tests, until_equal
 from joins import produce
 from node import Node, RequestError
 from platforms import Cluster, Workers
-from rebuilds import expire, leftovers
+from rebuilds import edit, expire, leftovers
 
 STEPS = 8
 GROUPS = 6
@@ -124,11 +125,13 @@ class Life:
         answer = self.answer()
         until_equal(lambda: self.table("out"), answer, "the result")
         until_equal(lambda: self.table("all"), [{"n": sum(row["n"] for row in answer)}], "the total behind it")
-        deleted = {record["key"] for topic in ("out", "all") for record in self.records(topic) if not record.get("value")}
+        deleted = {record["key"] for record in self.records("out") + self.records("all") if not record.get("value")}
         equal(set(), deleted - {str(GROUPS - 1), f"[{GROUPS - 1}]"})
         if self.form == "dedupe":
-            sent = lambda: sorted(json.loads(record["value"])["id"] for record in self.records("once"))  # noqa: E731
-            until_equal(sent, sorted(self.rows), "each event has left once")
+            until_equal(self.sent_events, sorted(self.rows), "each event has left once")
+
+    def sent_events(self) -> list[int]:
+        return sorted(json.loads(record["value"])["id"] for record in self.records("once"))
 
     def build(self) -> Row:
         with suppress(RequestError, OSError):
@@ -136,7 +139,7 @@ class Life:
         return {}
 
     def change(self, *command: str) -> bool:
-        """Runs a command while records arrive, and may kill the node in a phase of its build. False if it is refused."""
+        """Runs a command while records arrive, and may kill the node during its build. False if it is refused."""
         phase = self.chance.choice([*PHASES, *[None] * 5])
         self.steps.append(" ".join(command) + (f", killed while {phase}" if phase else ""))
         earlier = self.build().get("id")
@@ -144,7 +147,7 @@ class Life:
             running = thread.submit(self.node.attempt, *command)
             self.write()
             is_killed = False
-            while phase and not running.done() and not is_killed:
+            while phase and not isinstance(self.node, Workers) and not running.done() and not is_killed:
                 build = self.build()
                 is_killed = build.get("id") != earlier and build.get("phase") == phase
                 time.sleep(0.002)
@@ -168,7 +171,7 @@ class Life:
         flags = ["--rebuild"] if self.has_plugins() and not self.is_table else []
         is_held = self.chance.random() < 0.3
         self.steps.append(str(version))
-        is_applied = self.change("apply", self.node.write(self.file(version)), *flags, *["--hold"] * is_held)
+        is_applied = self.change("apply", edit(self.node, self.file(version)), *flags, *["--hold"] * is_held)
         if is_applied and self.build().get("phase") == "held":
             self.write()
             self.check()
@@ -177,8 +180,6 @@ class Life:
             self.node.run("pipeline", self.steps[-1], self.name)
         if is_applied:
             self.version = version
-        # A worker applies its file again after a kill.
-        self.node.write(self.file(self.version))
 
     def deploy_and_roll_back(self) -> None:
         if self.has_plugins():

@@ -3,6 +3,7 @@
 import json
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -10,7 +11,7 @@ from confluent_kafka.admin import AdminClient
 from captured import Row
 from changing_rows import builtin
 from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
-from joins import kept, produce, values
+from joins import PAST, kept, produce, values
 from node import Node
 from platforms import Cluster, Workers
 from plugin_files import PluginFiles
@@ -45,6 +46,13 @@ def leftovers(node: Node, pipeline: str) -> list[str]:
     return [name for name in names if f"{pipeline}.build-" in name]
 
 
+def edit(node: Node, pipeline: Row) -> str:
+    """Writes a file that workers don't watch, and returns its path."""
+    path = node.directory / "edited.yaml"
+    path.write_text(json.dumps(pipeline))
+    return str(path)
+
+
 def run_json(node: Node, *arguments: str) -> Row:
     return dict(json.loads(node.run(*arguments, "--json")))
 
@@ -70,7 +78,7 @@ class Payments:
         return self.plugins(file)
 
     def apply(self, program: str, *flags: str) -> Row:
-        return run_json(self.node, "apply", self.node.write(self.file(program)), *flags)
+        return run_json(self.node, "apply", edit(self.node, self.file(program)), *flags)
 
     def pay(self, **amounts: int) -> None:
         produce(self.node, f"{self.name}.in", ((who, {"who": who, "amount": n}) for who, n in amounts.items()))
@@ -96,14 +104,15 @@ def test_a_new_where_that_changes_one_result_writes_one_record(node: Node, _: Pl
     produce(node, "one.in", [(n, {"who": n % 200, "amount": 5}) for n in range(400)] + [(0, {"who": 7, "amount": 1})])
     expect(node, "one.all", [{"n": 2001}])
     before = {topic: Counter(node.records(topic)) for topic in ("one.sums", "one.all")}
-    plan = node.run("plan", node.write(file("amount > 1")))
+    plan = node.run("plan", edit(node, file("amount > 1")))
     assert "would rebuild sums of one from the beginning" in plan, plan
     assert "reads 401 offsets of one.in again" in plan, plan
-    outcome = run_json(node, "apply", node.write(file("amount > 1")))
+    outcome = run_json(node, "apply", edit(node, file("amount > 1")))
     equal("done", outcome["build"]["phase"])
     expect(node, "one.all", [{"n": 2000}])
     written = [Counter(node.records(topic)) - old for topic, old in before.items()]
-    equal([[{"who": 7, "total": 10}], [{"n": 2000}]], [[json.loads(row) for _, row in new.elements()] for new in written])
+    rows = [[json.loads(row) for _, row in new.elements()] for new in written]
+    equal([[{"who": 7, "total": 10}], [{"n": 2000}]], rows)
     produce(node, "one.in", [(0, {"who": 7, "amount": 1}), (0, {"who": 7, "amount": 3})])
     expect(node, "one.all", [{"n": 2003}])
     until_equal(lambda: leftovers(node, "one"), [], "nothing of the build remains")
@@ -131,12 +140,12 @@ def test_an_edit_before_the_totals_of_a_table_gives_the_answer_of_a_fresh_run(no
     node.apply(file(0))
     change({n: {"who": f"w{n % 20}" if n > 5 else "small", "amount": n} for n in range(1, 100)})
     expect_totals(node, "rows.out", answer(0))
-    node.run("apply", node.write(file(30)))
+    node.run("apply", edit(node, file(30)))
     equal(answer(30), totals(node, "rows.out"))
     equal(['["small"]'], [key if key[0] == "[" else f'["{key}"]' for key, row in node.records("rows.out") if not row])
     change({10: None, 50: None, 11: {"who": "w1", "amount": 500}, 60: {"who": "w0", "amount": 1}})
     expect_totals(node, "rows.out", answer(30))
-    node.run("apply", node.write(file(30, n="count")))
+    node.run("apply", edit(node, file(30, n="count")))
     change({70: None})
     expect_totals(node, "rows.out", answer(30))
     counts = (json.loads(row)["n"] for row in dict(node.records("rows.out")).values() if row)
@@ -178,7 +187,7 @@ def test_other_groups_are_built_and_dont_fit_an_old_checkpoint(node: Node, plugi
     produce(node, "by.in", ((n, {"a": n % 2, "b": n % 3, "x": n}) for n in range(6)))
     expect(node, "by.out", [{"a": 0, "n": 6}, {"a": 1, "n": 9}])
     checkpoint = str(run_json(node, "pipeline", "checkpoint", "take", "by")["id"])
-    node.run("apply", node.write(file("b", "sum")))
+    node.run("apply", edit(node, file("b", "sum")))
     produce(node, "by.in", [(0, {"a": 0, "b": 0, "x": 10})])
     expect(node, "by.out", [{"b": 0, "n": 13}, {"b": 1, "n": 5}, {"b": 2, "n": 7}])
     refused(node, "can't continue the state of checkpoint", "pipeline", "rebuild", "by", "--checkpoint", checkpoint)
@@ -217,6 +226,17 @@ def test_a_reset_names_its_loss_and_can_be_undone(node: Node, plugins: Plugins) 
     books.expect(a=901, b=5)
 
 
+def test_a_reset_to_a_time_leaves_no_row_of_the_old_history(node: Node, plugins: Plugins) -> None:
+    books = Payments(node, plugins, "time")
+    payments = [("a", 1000, 0), ("b", 500, 0), ("a", 7, 5000)]
+    produce(node, "time.in", ((who, {"who": who, "amount": n, "at": at}) for who, n, at in payments))
+    books.expect(a=1007, b=500)
+    books.command("pause")
+    assert "will lack the records" in str(books.command("reset", "--to", f"@{PAST + 4000}")["warnings"])
+    books.command("resume")
+    books.expect(a=7)
+
+
 def test_a_rejected_record_counts_once_after_a_rebuild_and_a_replay(node: Node, plugins: Plugins) -> None:
     books = Payments(node, plugins, "letter", 'if .amount > 999 then error("a bug") else . end')
     books.pay(a=1000)
@@ -243,18 +263,61 @@ def test_a_rebuild_sends_no_event_again_and_mends_the_open_windows(node: Node, p
     node.apply(file(10))
     produce(node, "calls.in", [(0, {"who": "a", "amount": 1, "at": at}) for at in (1000, 11_000, 21_000, 22_000)])
     until_equal(sent, [(0, 10), (10_000, 10)], "two windows are closed")
-    build = run_json(node, "apply", node.write(file(1)), "--rebuild")["build"]
+    build = run_json(node, "apply", edit(node, file(1)), "--rebuild")["build"]
     equal(["calls.out"], build["kept_events"])
     produce(node, "calls.in", [(0, {"who": "a", "amount": 1, "at": at}) for at in (23_000, 31_000)])
     until_equal(sent, [(0, 10), (10_000, 10), (20_000, 3)], "only the open window follows")
+
+
+def test_other_windows_need_force_and_other_conditions_dont(node: Node, plugins: Plugins) -> None:
+    def file(size: str, least: int) -> Row:
+        windows = f"FROM tumble(win.in, to_timestamp(second), '{size}') WHERE a >= {least} GROUP BY window_end"
+        stages = {
+            "s": {"sql": f"SELECT window_end, sum(a) AS n {windows}", "to": "win.out"},
+            "all": {"sql": "SELECT sum(n) AS n FROM win.out", "to": "win.all"},
+        }
+        topics = {"win.in": kept(1) | {"columns": "a int, second int"}, "win.out": kept(1), "win.all": kept(1)}
+        return plugins({"pipeline": "win", "topics": topics, "stages": stages})
+
+    def write(*records: tuple[int, int]) -> None:
+        produce(node, "win.in", ((0, {"a": a, "second": 1_800_000_000 + second}) for a, second in records))
+
+    node.apply(file("60 s", 0))
+    write((1, 1), (10, 2), (1, 61), (100, 75), (100, 95))
+    expect(node, "win.all", [{"n": 11}])
+    refused(node, "--force", "apply", edit(node, file("10 s", 0)))
+    refused(node, "its windows or waits have changed", "apply", edit(node, file("10 s", 0)), "--rebuild")
+    node.run("apply", edit(node, file("60 s", 2)))
+    write((5, 200))
+    expect(node, "win.all", [{"n": 210}])
+    equal([11, 200], [row["n"] for row in values(node, "win.out")])
+    node.run("pipeline", "pause", "win/all")
+    refused(node, "events from before a rebuild", "pipeline", "reset", "win/all", "--to", "beginning")
+
+
+def test_a_shuffle_gets_other_partitions(node: Node, plugins: Plugins) -> None:
+    def file(sql: str) -> Row:
+        topics = {"few.in": kept(3) | {"columns": "who int, a int"}, "few.out": {"kind": "table"}}
+        return plugins({"pipeline": "few", "topics": topics, "stages": {"s": {"sql": sql, "to": "few.out"}}})
+
+    groups = "SELECT who, sum(a) AS n FROM few.in GROUP BY who"
+    node.apply(file(groups))
+    produce(node, "few.in", ((n, {"who": n % 2, "a": n}) for n in range(4)))
+    expect(node, "few.out", [{"who": 0, "n": 2}, {"who": 1, "n": 4}])
+    node.run("apply", edit(node, file("SELECT sum(a) AS n FROM few.in")))
+    produce(node, "few.in", [(0, {"who": 0, "a": 10})])
+    expect(node, "few.out", [{"n": 16}])
+    node.run("apply", edit(node, file(groups)))
+    produce(node, "few.in", [(0, {"who": 1, "a": 10})])
+    expect(node, "few.out", [{"who": 0, "n": 12}, {"who": 1, "n": 14}])
 
 
 def test_a_held_build_shows_its_rows_and_is_promoted_or_aborted(node: Node, plugins: Plugins) -> None:
     books = Payments(node, plugins, "held")
     books.pay(a=1, b=2, c=3)
     books.expect(a=1, b=2, c=3)
-    edit = 'select(.who != "c") | if .who == "a" then .amount *= 10 else . end'
-    equal("held", books.apply(edit, "--rebuild", "--hold")["build"]["phase"])
+    program = 'select(.who != "c") | if .who == "a" then .amount *= 10 else . end'
+    equal("held", books.apply(program, "--rebuild", "--hold")["build"]["phase"])
     [table] = books.command("diff")["tables"]
     equal((0, 1, 1, 2), (table["added"], table["changed"], table["deleted"], len(table["examples"])))
     refused(node, "has a build", "pipeline", "rebuild", "held")
@@ -262,10 +325,10 @@ def test_a_held_build_shows_its_rows_and_is_promoted_or_aborted(node: Node, plug
     books.expect(a=2, b=2, c=3)
     books.command("abort")
     equal([], leftovers(node, "held"))
-    books.apply(edit, "--rebuild", "--hold")
+    books.apply(program, "--rebuild", "--hold")
     assert "has aborted the pipeline's build" in str(books.apply(". + {}")["warnings"])
     books.expect(a=2, b=2, c=3)
-    books.apply(edit, "--rebuild", "--hold")
+    books.apply(program, "--rebuild", "--hold")
     books.pay(a=1)
     equal("done", books.command("promote")["phase"])
     books.expect(a=30, b=2)
@@ -277,7 +340,7 @@ def test_a_build_that_fails_leaves_the_running_version_alone(node: Node, plugins
     books.expect(a=1)
     file = books.file('error("a bug")')
     del file["stages"]["s"]["on_error"]
-    refused(node, "a bug", "apply", node.write(file), "--rebuild")
+    refused(node, "a bug", "apply", edit(node, file), "--rebuild")
     books.pay(a=1)
     books.expect(a=2)
     until_equal(lambda: leftovers(node, "fails"), [], "nothing of the build remains")
@@ -290,10 +353,28 @@ def test_a_held_build_outlasts_a_kill(node: Node, plugins: Plugins) -> None:
     books.expect(a=1, b=2)
     books.apply(".amount *= 2", "--rebuild", "--hold")
     node.kill()
+    # Workers apply their file when they start, and so promote the build.
+    node.write(books.file(".amount *= 2"))
     node.start()
     books.pay(a=1)
     node.attempt("pipeline", "promote", "kill")
     books.expect(a=4, b=4)
+
+
+@not_in_gate
+def test_processes_that_watch_an_edited_file_share_one_build(node: Node, plugins: Plugins) -> None:
+    def file(factor: int) -> Row:
+        stage = {"sql": f"SELECT who, sum(amount * {factor}) AS total FROM twin.in GROUP BY who", "to": "twin.out"}
+        topics = {"twin.in": kept(2) | {"columns": "who text, amount int"}, "twin.out": kept(2)}
+        return plugins({"pipeline": "twin", "topics": topics, "stages": {"s": stage}})
+
+    node.apply(file(1))
+    produce(node, "twin.in", [(0, {"who": "a", "amount": 1})])
+    expect_totals(node, "twin.out", {"a": 1})
+    path = node.write(file(2))
+    with ThreadPoolExecutor(2) as threads:
+        list(threads.map(lambda _: node.run("apply", path), range(2)))
+    equal([1, 2], [row["total"] for row in values(node, "twin.out")])
 
 
 def test_checkpoints_follow_their_schedule_and_go_with_their_pipeline(node: Node, plugins: Plugins) -> None:
@@ -312,7 +393,7 @@ def test_checkpoints_follow_their_schedule_and_go_with_their_pipeline(node: Node
     refused(node, "can't be used", "pipeline", "rebuild", "plan", "--checkpoint", str(taken["id"]))
     books.command("checkpoint delete", str(taken["id"]))
     equal(([], []), (listed(), archives()))
-    node.run("apply", node.write(books.file(".") | {"checkpoints": {"every": "1s"}}))
+    node.run("apply", edit(node, books.file(".") | {"checkpoints": {"every": "1s"}}))
     eventually(lambda: any(of["reason"] == "schedule" for of in listed()), "a checkpoint of the schedule")
     node.run("pipeline", "delete", "plan")
     until_equal(archives, [], "the checkpoints are deleted")

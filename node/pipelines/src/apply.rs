@@ -121,13 +121,9 @@ impl Pipelines {
             return Err(PipelineError::Problems(checked.validated.problems));
         };
         let mut outcome = ApplyOutcome { pipeline: pipeline.name.clone(), ..ApplyOutcome::default() };
-        let is_same =
-            |next: &PipelineDocument| (&next.text, &next.plugins) == (&document.text, &document.plugins);
         let running = Rebuild::running(&self.node.snapshot(), &pipeline.name);
         // A node that keeps a directory applied sends the file again after each start.
-        if let Some(build) =
-            running.filter(|of| !swap && of.is_of_file && of.next.as_ref().is_some_and(is_same))
-        {
+        if let Some(build) = running.filter(|of| !swap && of.brings(document)) {
             drop(applying);
             outcome.build = Some(if build.is_held && !hold {
                 self.promote_build(&pipeline.name).await?

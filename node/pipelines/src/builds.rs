@@ -39,7 +39,7 @@ use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
 use crate::proposal::scope::{Change, Seeds};
 use crate::proposal::{Proposal, propose};
-use crate::stored::document::PipelineDocument;
+use crate::stored::document::{PIPELINE, PipelineDocument};
 use crate::stored::read_document;
 use crate::stored::rebuilds::{Rebuild, make_way};
 
@@ -118,8 +118,19 @@ impl Pipelines {
                 return Err(PipelineError::Problems(validated.problems));
             };
             let name = &pipeline.name;
+            // Workers apply the same file at the same time. The next attempt joins the other's build.
+            let overtaken = || PipelineError::Overtaken(name.clone());
+            let is_of_file = basis.newest.is_some();
+            if is_of_file
+                && Rebuild::running(&state.node.snapshot(), name).is_some_and(|build| build.brings(&document))
+            {
+                return Err(overtaken());
+            }
             make_way(&*state.node.documents, name).await?;
             let replaces = state.until_tidy(name).await?;
+            if state.node.snapshot().version(PIPELINE, name) != basis.replaces {
+                return Err(overtaken());
+            }
             if !is_stored {
                 state.uploads.share(uploaded).await;
             }
@@ -129,7 +140,7 @@ impl Pipelines {
                 node: state.node.peers.own_id(),
                 basis: basis.replaces,
                 next: Some(document).filter(|_| !is_stored),
-                is_of_file: basis.newest.is_some(),
+                is_of_file,
                 is_held: hold,
                 is_forced: force,
                 is_tidy: false,
@@ -146,10 +157,15 @@ impl Pipelines {
 
     /// Returns the version of the last build's document, when nothing else is left of that build.
     async fn until_tidy(&self, pipeline: &str) -> Result<u64, PipelineError> {
-        let tidy = self.until_build(pipeline, |build| build.is_none_or(|build| build.is_tidy));
+        let tidy = self.until_build(pipeline, |build| {
+            build.is_none_or(|build| build.is_tidy || !build.status.phase.is_over())
+        });
         let tidy =
             timeout(TIDY_WAIT, tidy).await.map_err(|_| PipelineError::Building(pipeline.to_owned()))?;
-        Ok(tidy.map_or(0, |(_, version)| version))
+        match tidy {
+            Some((build, _)) if !build.is_tidy => Err(PipelineError::Overtaken(pipeline.to_owned())),
+            _ => Ok(tidy.map_or(0, |(_, version)| version)),
+        }
     }
 
     /// Waits until the document of a pipeline's build fulfils a condition, or until the node stops.

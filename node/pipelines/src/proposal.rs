@@ -1,6 +1,7 @@
 //! Chooses the checkpoint from which a build starts, and finds the losses that need the user's consent.
 
 pub(crate) mod scope;
+mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -272,6 +273,12 @@ impl Review<'_> {
                 false => "make sure that the service does no harm then",
             };
             self.name_loss(part, "that repeats its HTTP calls", remedy);
+        }
+        if let Some(topic) = timing::retimed_topic(self.change, &self.parts, part) {
+            let flaw = format!(
+                "its windows or waits have changed, so the events in {topic} may miss records or count them twice"
+            );
+            self.name_loss(part, &flaw, "write to another topic");
         }
         if let Some(topic) = &part.dead_letter
             && self

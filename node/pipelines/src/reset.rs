@@ -171,7 +171,7 @@ impl Pipelines {
         let results =
             find_old_results(&*self.node.documents, &spec, request.to, &mut replay, &planned).await?;
         note_duplicates(&*self.node.documents, &mut replay, &planned).await?;
-        totals::check_totals(&self.node, &spec, &planned, &mut replay)?;
+        totals::check_totals(&self.node, &spec, &planned, &mut replay).await?;
         let saved = self.checkpoints.before_change(pipeline, "reset").await;
         let checkpoint = saved.map_err(|warning| replay.warnings.push(warning)).ok().flatten();
         let left_behind = LeftBehind::find(&self.node, &spec, request, &planned, &replay).await?;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
+use millstream_api::pipelines::ApplyOutcome;
 use millstream_api::route;
 use millstream_api::stage::Stage;
 use millstream_api::status::Status;
@@ -335,13 +336,16 @@ impl<'a> Session<'a> {
         let parts = Parts::of(files.map(|(index, other)| if index == at { &file.spec } else { &other.spec }));
         let may_hold = |stage| parts.tables_depend_on(stage, &file.spec.name);
         let held = Ending::holding(&parts, self.args.until_end, may_hold).held(&parts);
-        let stages = self.applier.holding(&held, || self.applier.apply(&file))?.stages;
+        let ApplyOutcome { stages, rebuilt, continued, .. } =
+            self.applier.holding(&held, || self.applier.apply(&file))?;
         let changes = [
             (held.iter().map(|part| part.name.clone()).collect::<Vec<String>>(), "waiting for tables"),
             (stages.started, "started"),
             (stages.restarted, "restarted"),
             (stages.swapped, "swapped"),
             (stages.removed, "removed"),
+            (rebuilt, "rebuilt"),
+            (continued, "only for later records"),
         ];
         let changes = changes.iter().filter(|(names, _)| !names.is_empty());
         let changes: String =

@@ -249,6 +249,7 @@ impl Follower<'_> {
                 updated_topics,
                 stages,
                 build,
+                continued,
                 warnings,
                 ..
             }) => {
@@ -259,6 +260,7 @@ impl Follower<'_> {
                     ?created_topics,
                     ?updated_topics,
                     ?stages,
+                    only_for_later_records = ?continued,
                     build = build.as_ref().map(|build| tracing::field::debug(build.phase)),
                     "applied a pipeline file"
                 );

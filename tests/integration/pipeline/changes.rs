@@ -187,8 +187,13 @@ fn each_record_counts_once_after_a_reset_of_the_whole_pipeline() {
     let reset = |name: &str, to: &str| warnings(&pipeline(&node, &["reset", name, "--to", to]));
     for (results, to, total) in [(10, "beginning", 15), (12, "@2020-01-01T00:00", 9), (17, "beginning", 15)] {
         pipeline(&node, &["pause", "p"]);
+        let said = reset("p", to);
+        assert!(
+            if to == "beginning" { said.is_empty() } else { said.contains("will lack the records") },
+            "{said}"
+        );
         // A reset can be repeated.
-        assert_eq!([reset("p", to), reset("p", to)], ["", ""]);
+        assert_eq!(reset("p", to), "");
         pipeline(&node, &["resume", "p"]);
         check_total(&node, results, total);
     }

@@ -29,7 +29,9 @@ fn plan_shows_kinds_and_shuffles_and_the_effects_of_a_change() {
         assert!(planned.contains(note), "{note}: {planned}");
     }
     succeed(&apply(&node, &file(stage).1));
-    let warnings = admin(&node, &["validate", &text(&file(&stage.replace("max", "min")).1)]).stderr;
+    let edited = file(&stage.replace("max", "min"));
+    assert!(admin(&node, &["plan", &text(&edited.1)]).stdout.contains("would rebuild s of p"));
+    let warnings = admin(&node, &["plan", "--swap", &text(&edited.1)]).stdout;
     assert!(warnings.contains(r#"stage "s": "values" has changed: it stops"#), "{warnings}");
     assert!(node.stop().status.success());
 }
@@ -99,12 +101,13 @@ fn a_plugin_can_refuse_a_change_and_a_bad_answer_is_a_warning() {
         ("trap", true, "can't say what the change does"),
         (&" ".repeat(9000), true, "more than 8192"),
     ] {
-        let ended = admin(&node, &["validate", &text(&keeping(effects).1)]);
-        assert!(
-            ended.status.success() == is_accepted && ended.stderr.contains(expected),
-            "{expected}: {}",
-            ended.stderr
-        );
+        let ended = admin(&node, &["plan", "--swap", &text(&keeping(effects).1)]);
+        let said = ended.stdout + &ended.stderr;
+        assert!(ended.status.success() == is_accepted && said.contains(expected), "{expected}: {said}");
+        // Without `--swap`, a build makes a new state.
+        let planned = admin(&node, &["plan", &text(&keeping(effects).1)]);
+        assert!(planned.status.success(), "{}", planned.stderr);
+        assert_eq!(planned.stdout.contains("would rebuild s"), !is_accepted);
     }
     assert!(node.stop().status.success());
 }

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::catch_up::CatchUp;
 use super::comparison::Comparison;
-use super::port::{BuildPorts, Controls};
+use super::port::{BuildPlacement, BuildPorts, Controls};
 use crate::attempts::{RETRY_WAIT_MIN, retry_overtaken};
 use crate::backend::DocumentError;
 use crate::check::Checked;
@@ -134,7 +134,9 @@ impl Driver {
     async fn run(&self, build: &Rebuild) -> Option<Result<(), TransferError>> {
         let controls = Controls::new(build, &self.node.flows);
         let ports = |ports| BuildPorts { ports, controls: Arc::clone(&controls) };
-        let runtime = self.node.runtime.beside(ports, Arc::clone(&controls) as _);
+        let placement =
+            |placement| Arc::new(BuildPlacement { placement, controls: Arc::clone(&controls) }) as _;
+        let runtime = self.node.runtime.beside(ports, placement, Arc::clone(&controls) as _);
         let is_withdrawn =
             |now: Option<&Rebuild>| now.is_none_or(|now| !self.is_own(now) || now.status.phase.is_over());
         let outcome = tokio::select! {

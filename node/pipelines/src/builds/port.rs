@@ -14,6 +14,7 @@ use millstream_runtime::stage::{
     AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory,
     PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo, TopicPartition,
 };
+use millstream_runtime::state::{Changelog, Placement};
 use millstream_runtime::time::{Flow, Flows, Readings, TimeNote};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -131,6 +132,35 @@ impl Flows for Controls {
 
     fn next_flush(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.time_moved.notified())
+    }
+}
+
+/// Tells the stages of a build how many partitions its shuffles have. All other topics have as many as the usual ones.
+pub(super) struct BuildPlacement {
+    pub(super) placement: Arc<dyn Placement>,
+    pub(super) controls: Arc<Controls>,
+}
+
+impl Placement for BuildPlacement {
+    fn partitions(&self, topic: &str) -> Option<i32> {
+        let shuffle = self.controls.layout.topics.get(topic).filter(|output| output.role == Role::Shuffle);
+        shuffle.map(|output| output.partitions).or_else(|| self.placement.partitions(topic))
+    }
+
+    fn rank(&self, of: &Changelog) -> Option<usize> {
+        self.placement.rank(of)
+    }
+
+    fn config(&self, topic: &str, key: &str) -> Option<String> {
+        self.placement.config(topic, key)
+    }
+
+    fn is_alone(&self) -> bool {
+        self.placement.is_alone()
+    }
+
+    fn grows_with_input(&self, of: &Changelog) -> bool {
+        self.placement.grows_with_input(of)
     }
 }
 

@@ -67,6 +67,11 @@ impl Checker {
             building == Building::Always || (building == Building::Forced && !in_place.is_empty());
         let problem = match proposed {
             Ok(proposal) if accepts_losses || proposal.status.warnings.is_empty() => return Some(proposal),
+            Err(error @ PipelineError::NothingToBuild(_)) if building == Building::Always => error_of(
+                pipeline,
+                error.to_string(),
+                Some("apply the file without --rebuild and --hold".to_owned()),
+            ),
             Err(error) if building == Building::Always || error.may_pass() => {
                 error_of(pipeline, error.to_string(), None)
             }

@@ -106,7 +106,7 @@ impl Review<'_> {
 
     async fn check_inputs(&mut self, part: &Part) -> Result<(), ClientError> {
         let remedy = "keep the applied stage, and add the new one with another name and another output";
-        let rewritten = History::of_all(&self.snapshot).rewritten;
+        let History { rewritten, of_old_builds, .. } = History::of_all(&self.snapshot);
         for topic in &part.from {
             let partitions = partitions_of(&self.snapshot, [topic]);
             let starts =
@@ -118,6 +118,8 @@ impl Review<'_> {
                 "has lost its beginning, so the results will lack those records"
             } else if reads_events && policy.contains("compact") {
                 "is compacted, so the results may lack earlier events"
+            } else if id.as_ref().is_some_and(|id| of_old_builds.contains(id)) {
+                "has the events from before a rebuild of its writer"
             } else if reads_events && id.is_some_and(|id| rewritten.contains(&id)) {
                 "has records that were written twice, and both will count"
             } else {

@@ -273,6 +273,18 @@ pub(crate) async fn note_duplicates(
         if is_table_of_query || replay.part_of(&reset.stage).is_some_and(takes_rows) {
             continue;
         }
+        let is_outdated = |of: &&ResetOffset| {
+            of.goes_back() && id_of(&of.topic).is_some_and(|id| history.of_old_builds.contains(&id))
+        };
+        if let Some(ResetOffset { topic, .. }) = reset.offsets.iter().find(is_outdated) {
+            let name = reset.stage.name_in_file();
+            replay.refuse(
+                format!(
+                    "topic {topic} has the events from before a rebuild, and {name:?} would read them again"
+                ),
+                format!("to get those of the present version, run `millstream pipeline rebuild {pipeline}`"),
+            )?;
+        }
         let twice = reset.offsets.iter().filter(|offset| offset.goes_back() && meets_both(offset));
         for topic in twice.map(|offset| &offset.topic).collect::<BTreeSet<_>>() {
             let name = reset.stage.name_in_file();

@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use millstream_api::pipelines::ResetRequest;
-use millstream_runtime::pipeline::{Description, Growth, OnErrorSpec, PipelineSpec, Problem};
+use millstream_api::pipelines::{ResetOffset, ResetRequest};
+use millstream_runtime::pipeline::{
+    Description, Growth, OnErrorSpec, PipelineSpec, Problem, StageDefinition,
+};
+use millstream_runtime::stage::TopicPartition;
 use uuid::Uuid;
 
 use super::Planned;
@@ -12,7 +15,7 @@ use super::replay::Replay;
 use crate::backend::DocumentError;
 use crate::checkpoints::require_level;
 use crate::dependencies::Dependencies;
-use crate::error::{ResetError, TransferError};
+use crate::error::{PipelineError, TransferError};
 use crate::offsets::partitions_of;
 use crate::problems::warning_of;
 use crate::stored::checkpoints::note_replaced;
@@ -26,13 +29,13 @@ fn keeps_totals(plugin: &Description) -> bool {
     plugin.has_state && plugin.grows_with == Some(Growth::Groups)
 }
 
-/// Refuses a reset that deletes totals, and does not read all of their records again.
-pub(super) fn check_totals(
+/// Returns a stage that loses its totals, and an input that is not read again from its first record.
+fn find_lack<'a>(
     node: &Dependencies,
     spec: &PipelineSpec,
-    planned: &[Planned],
-    replay: &mut Replay,
-) -> Result<(), ResetError> {
+    planned: &'a [Planned],
+    replay: &Replay,
+) -> Option<(&'a StageDefinition, &'a ResetOffset)> {
     let pipeline = &spec.name;
     let is_losing = |reset: &&Planned| reset.goes_back() || reset.begins_anew;
     let stages =
@@ -40,7 +43,7 @@ pub(super) fn check_totals(
     let mut totals = stages.filter(|stage| {
         stage.descriptions().any(keeps_totals) && has_changelog(&node.snapshot(), pipeline, &stage.name)
     });
-    let Some(totals) = totals.next() else { return Ok(()) };
+    let totals = totals.next()?;
     let upstream = replay.upstream_of(totals);
     // A loss that has stopped a stage is known, and its remedy is this reset.
     let is_unnamed = |reset: &&Planned| node.inputs.topics_with_losses(&reset.stage).is_empty();
@@ -51,15 +54,33 @@ pub(super) fn check_totals(
             && !replay.rewritten.contains(&offset.topic)
             && node.topics.config(&offset.topic, "cleanup.policy").is_none_or(|policy| policy != "compact")
     });
-    let Some(skipping) = skipping else { return Ok(()) };
+    Some((totals, skipping?))
+}
+
+/// Names the records that totals would lack after a reset. Refuses it if these have expired, so that the user has not
+/// chosen to leave them out.
+pub(super) async fn check_totals(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    planned: &[Planned],
+    replay: &mut Replay,
+) -> Result<(), PipelineError> {
+    let Some((totals, skipping)) = find_lack(node, spec, planned, replay) else { return Ok(()) };
+    let pipeline = &spec.name;
     let (name, topic) = (totals.name_in_file(), &skipping.topic);
-    replay.refuse(
-        format!(
-            "the totals of stage {name:?} are deleted, and will lack the records of {topic}-{} before offset {}",
-            skipping.partition, skipping.to
-        ),
-        format!("to process records again and keep the older ones, run `millstream pipeline rebuild {pipeline} --since TIME`"),
-    )
+    let message = format!(
+        "the totals of stage {name:?} are deleted, and will lack the records of {topic}-{} before offset {}",
+        skipping.partition, skipping.to
+    );
+    let remedy = format!(
+        "to process records again and keep the older ones, run `millstream pipeline rebuild {pipeline} --since TIME`"
+    );
+    let of = TopicPartition { topic: topic.as_str().into(), partition: skipping.partition };
+    match Reader::new(node).starts(&[of]).await?[0] < skipping.to {
+        true => replay.warn(message, remedy),
+        false => replay.refuse(message, remedy)?,
+    }
+    Ok(())
 }
 
 /// The checkpoints and the dead letters of the history that a reset replaces.

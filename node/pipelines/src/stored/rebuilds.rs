@@ -135,6 +135,13 @@ impl Rebuild {
         }
     }
 
+    /// True if it builds the file of this document.
+    pub(crate) fn brings(&self, document: &PipelineDocument) -> bool {
+        let is_same =
+            |next: &PipelineDocument| (&next.text, &next.plugins) == (&document.text, &document.plugins);
+        self.is_of_file && self.next.as_ref().is_some_and(is_same)
+    }
+
     /// True if the switch has begun to replace the running version. It stores the new one first.
     pub(crate) fn has_written(&self, snapshot: &Snapshot) -> bool {
         self.status.phase == BuildPhase::Switching

@@ -227,7 +227,7 @@ impl Tables {
             )));
         };
         if log.content == Content::State {
-            log.follows_clock |= wall_timer_at(key).is_some_and(|at| at > 0);
+            log.follows_clock |= value.is_some() && wall_timer_at(key).is_some_and(|at| at > 0);
             match (key, wall_timer_at(key)) {
                 // It names an offset of this changelog, and means nothing in another.
                 (COMPLETE_FROM, _) => return Ok(()),
