@@ -231,9 +231,8 @@ def test_totals_never_mix_rows_and_events(node: Node) -> None:
     expect_failure(node, "mixed", "its state was made of the rows of a table")
     node.apply(rows)
     add_row("b", 2)
+    # This stage takes only inserts from the compacted topic, so a build can read it again.
     node.apply(events)
-    expect_failure(node, "mixed", "its state was made of the rows of a table")
-    reset(node, "mixed", "--force")
     add_row("c", 3)
     node.run("pipeline", "delete", "mixed")
     node.apply(rows)
@@ -269,9 +268,12 @@ def test_totals_from_before_plans_continue_until_a_row_changes(_: Node) -> None:
 
     def read_as_table(name: str) -> None:
         files[name]["stages"]["s"]["read"] = "table"
-        node.apply(files[name])
-        expect_failure(node, name, "its state was made of events")
-        reset(node, name)
+        # A build mends the totals. With `--swap`, they stop until they are reset.
+        flags = [] if name == "wrong" else ["--swap"]
+        node.run("apply", node.write(files[name]), *flags)
+        if flags:
+            expect_failure(node, name, "its state was made of events")
+            reset(node, name)
 
     files = {name: on_rows(name, BY_GROUP) for name in ("direct", "wrong")}
     files["filtered"] = behind("filtered", ABOVE_0, BY_GROUP)

@@ -177,6 +177,7 @@ def test_a_total_that_is_older_than_its_input_is_mended_from_a_checkpoint(node: 
     refused(node, "have expired", "pipeline", "rebuild", "past", "--checkpoint", str(checkpoint["id"]))
 
 
+@not_in_gate
 def test_other_groups_are_built_and_dont_fit_an_old_checkpoint(node: Node, plugins: Plugins) -> None:
     def file(field: str, total: str) -> Row:
         add = builtin("aggregate", by=field, values={"n": {total: "x"}})
@@ -226,6 +227,7 @@ def test_a_reset_names_its_loss_and_can_be_undone(node: Node, plugins: Plugins) 
     books.expect(a=901, b=5)
 
 
+@not_in_gate
 def test_a_reset_to_a_time_leaves_no_row_of_the_old_history(node: Node, plugins: Plugins) -> None:
     books = Payments(node, plugins, "time")
     payments = [("a", 1000, 0), ("b", 500, 0), ("a", 7, 5000)]
@@ -269,6 +271,7 @@ def test_a_rebuild_sends_no_event_again_and_mends_the_open_windows(node: Node, p
     until_equal(sent, [(0, 10), (10_000, 10), (20_000, 3)], "only the open window follows")
 
 
+@not_in_gate
 def test_other_windows_need_force_and_other_conditions_dont(node: Node, plugins: Plugins) -> None:
     def file(size: str, least: int) -> Row:
         windows = f"FROM tumble(win.in, to_timestamp(second), '{size}') WHERE a >= {least} GROUP BY window_end"
@@ -280,7 +283,7 @@ def test_other_windows_need_force_and_other_conditions_dont(node: Node, plugins:
         return plugins({"pipeline": "win", "topics": topics, "stages": stages})
 
     def write(*records: tuple[int, int]) -> None:
-        produce(node, "win.in", ((0, {"a": a, "second": 1_800_000_000 + second}) for a, second in records))
+        produce(node, "win.in", ((0, {"a": a, "second": 1_700_000_040 + second}) for a, second in records))
 
     node.apply(file("60 s", 0))
     write((1, 1), (10, 2), (1, 61), (100, 75), (100, 95))
@@ -295,6 +298,7 @@ def test_other_windows_need_force_and_other_conditions_dont(node: Node, plugins:
     refused(node, "events from before a rebuild", "pipeline", "reset", "win/all", "--to", "beginning")
 
 
+@not_in_gate
 def test_a_shuffle_gets_other_partitions(node: Node, plugins: Plugins) -> None:
     def file(sql: str) -> Row:
         topics = {"few.in": kept(3) | {"columns": "who int, a int"}, "few.out": {"kind": "table"}}
@@ -334,6 +338,7 @@ def test_a_held_build_shows_its_rows_and_is_promoted_or_aborted(node: Node, plug
     books.expect(a=30, b=2)
 
 
+@not_in_gate
 def test_a_build_that_fails_leaves_the_running_version_alone(node: Node, plugins: Plugins) -> None:
     books = Payments(node, plugins, "fails")
     books.pay(a=1)
@@ -377,6 +382,7 @@ def test_processes_that_watch_an_edited_file_share_one_build(node: Node, plugins
     equal([1, 2], [row["total"] for row in values(node, "twin.out")])
 
 
+@not_in_gate
 def test_checkpoints_follow_their_schedule_and_go_with_their_pipeline(node: Node, plugins: Plugins) -> None:
     def listed() -> list[Row]:
         return list(json.loads(node.request("GET", "pipelines/plan/checkpoints")))

@@ -81,4 +81,9 @@ fn no_version_is_rolled_back_into_one_that_cannot_read_the_state() {
     produce(&producer, "in", "x");
     assert!(until(|| stage_of(&status(&node), "s")["state"] == "failed"), "{:#}", status(&node));
     assert!(!node.stderr().contains("rolling back"), "{}", node.stderr());
+    // A build gives the old version its own state back, and sends no record again.
+    let outcome = succeed(&admin(&node, &["plugin", "rollback", "p/f", "--rebuild", "--json"]));
+    assert_eq!([&outcome["version"], &outcome["build"]["checkpoint"]], [1, 1], "{outcome:#}");
+    assert!(until_equal(|| stored(&node, "out"), 1002), "{:#}", status(&node));
+    pass(&node, 1);
 }

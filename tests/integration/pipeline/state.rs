@@ -158,7 +158,11 @@ fn a_stage_counts_by_a_field_of_the_value() {
     assert!(until(|| has("6\n")), "{:#}\n{}", status(&node), node.stderr());
     assert_eq!(succeed(&apply(&node, &file))["warnings"], json!([]));
     let (_dir, other_by) = pipeline_file(&text.replace("by: customer", "by: shop"));
-    let warnings = succeed(&apply(&node, &other_by))["warnings"].to_string();
-    assert!(warnings.contains("reset p --to beginning"), "{warnings}");
+    // No old record has this field.
+    let failed = apply(&node, &other_by);
+    assert!(!failed.status.success() && failed.stderr.contains("apply with --swap"), "{}", failed.stderr);
+    let swapped = admin(&node, &["apply", "--swap", "--json", &super::text(&other_by)]);
+    let warnings = succeed(&swapped)["warnings"].to_string();
+    assert!(warnings.contains("pipeline rebuild p"), "{warnings}");
     assert!(node.stop().status.success());
 }

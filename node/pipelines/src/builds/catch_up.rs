@@ -245,8 +245,13 @@ impl<'a> CatchUp<'a> {
             let reason = status.reason.unwrap_or_default();
             match status.state {
                 StageState::Failed => {
+                    let remedy = if self.build.is_of_file {
+                        "; to leave the old records alone, apply with --swap"
+                    } else {
+                        ""
+                    };
                     return Err(TransferError::Failed(format!(
-                        "its stage {:?} has failed: {reason}",
+                        "its stage {:?} has failed: {reason}{remedy}",
                         status.stage
                     )));
                 }

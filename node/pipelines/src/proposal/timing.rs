@@ -31,7 +31,7 @@ fn timing(version: &Version, part: &Part) -> BTreeSet<String> {
         let (config, plugin) = (used.config.as_ref().or(of_version), &used.step.description);
         if part.query.is_some() {
             config.into_iter().for_each(|program| add_spans(program, &mut spans));
-        } else if plugin.waits == Waits::ForTime && plugin.grows_with != Some(Growth::Groups) {
+        } else if plugin.waits == Waits::ForTime && plugin.grows_with.is_some_and(|of| of != Growth::Groups) {
             // Without a size of its windows, any setting may be the one.
             let size = plugin.window_ms.map_or(json!(config), Value::from);
             spans.insert(json!([size, plugin.delay_ms, plugin.wait_ms]).to_string());

@@ -75,7 +75,7 @@ pub(super) async fn find_old_results(
         let Some(stage) = table_writer(spec, reset).filter(|_| to != Position::End) else { continue };
         let cluster = &reset.group.cluster;
         let failed = |error: ClientError| ResetError::of(stage, error.to_port_error());
-        let is_exact = stage.reading.is_regrouped || stage.piece.is_some();
+        let is_exact = is_exact(stage);
         // If the state is empty already, this may repeat a reset that was interrupted.
         let states = partitions_of(&snapshot, [stage.stored_name(&spec.name).changelog()]);
         let ends = retry(RETRY_TIME_MAX, || high_watermarks(cluster, &states)).await.map_err(failed)?;
@@ -121,13 +121,20 @@ pub(super) async fn find_old_results(
         }
     }
     found.retain(|old| !old.tombstones.is_empty());
-    if let Some(old) = found.first().filter(|_| !is_complete) {
+    // Totals of events may begin at any record.
+    let is_of_table =
+        |old: &&OldResults| spec.stages.iter().any(|stage| stage.name == old.stage && is_exact(stage));
+    if let Some(old) = found.iter().find(is_of_table).filter(|_| !is_complete) {
         replay.refuse(
             format!("all results of stage {:?} are deleted, also in sinks, but not all of its input is read again", old.stage),
             "reset it to the beginning of an input that has all rows".to_owned(),
         )?;
     }
     Ok(found)
+}
+
+fn is_exact(stage: &StageDefinition) -> bool {
+    stage.reading.is_regrouped || stage.piece.is_some()
 }
 
 /// Returns the stage that computes a table from the records of a reset one. A query counts once, for its first piece.

@@ -86,6 +86,21 @@ fn the_joins_of_this_release_continue_with_the_stored_state() {
 }
 
 #[test]
+fn a_stored_pipeline_gets_a_checkpoint_from_which_a_build_has_the_same_results() {
+    let bucket = bucket();
+    let node = start(&bucket);
+    catch_up(&node, "shop");
+    let id = succeed(&admin(&node, &["pipeline", "checkpoint", "take", "shop", "--json"]))["id"].to_string();
+    joins_continue(&node);
+    let results = ["revenue", "joined"].map(|topic| read_pairs(&node, topic).len());
+    let build = succeed(&admin(&node, &["pipeline", "rebuild", "shop", "--checkpoint", &id, "--json"]));
+    assert_eq!(build["tables"].as_array().map(Vec::len), Some(2), "{build:#}");
+    catch_up(&node, "shop");
+    assert_eq!(["revenue", "joined"].map(|topic| read_pairs(&node, topic).len()), results, "{build:#}");
+    assert!(node.stop().status.success());
+}
+
+#[test]
 fn the_backup_is_restored_and_its_pipelines_continue() {
     let bucket = bucket();
     let node = Node::start_with(settings());
