@@ -49,7 +49,7 @@ def leftovers(node: Node, pipeline: str) -> list[str]:
 def edit(node: Node, pipeline: Row) -> str:
     """Writes a file that workers don't watch, and returns its path."""
     path = node.directory / "edited.yaml"
-    path.write_text(json.dumps(pipeline))
+    path.write_text(json.dumps(pipeline, indent=1))
     return str(path)
 
 

@@ -295,9 +295,9 @@ def test_a_rebuild_that_misreads_or_misleads_another_stage_needs_force(node: Nod
     refused(node, "records with other columns", "apply", file("m", "sum"), "--swap")
     refused(node, "as events", "apply", file("n", "max"), "--swap")
     # A build also runs the stage before it, and writes no row that has stayed the same.
-    node.run("apply", file("m", "max"))
+    node.run("apply", file("m", "sum"))
     produce(node, "c.a", [(0, {"n": 5})])
-    until_equal(lambda: values(node, "c.d"), [{"n": 3}, {"n": 5}], "each version of the total is one event")
+    until_equal(lambda: values(node, "c.d"), [{"n": 3}, {"n": 8}], "each version of the total is one event")
 
 
 @not_in_gate

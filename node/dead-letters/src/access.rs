@@ -67,13 +67,20 @@ impl Access {
 
     pub fn of_workers(connector: Arc<dyn Connector>, topic: &str) -> BoxFuture<'_, Result<Self, Refused>> {
         Box::pin(async move {
-            let specs = pipelines_of_workers(&connector).await;
-            let specs = specs.map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))?;
+            let stored = pipelines_of_workers(&connector).await;
+            let stored = stored.map_err(|error| refused(StatusCode::SERVICE_UNAVAILABLE, error))?;
+            let (specs, snapshots): (Vec<_>, Vec<_>) = stored.into_iter().unzip();
+            let mut inputs = inputs_of(&specs, topic);
+            for (spec, snapshot) in specs.iter().zip(&snapshots) {
+                for input in inputs.iter_mut().filter(|input| input.pipeline == spec.name) {
+                    input.find_old_letters(snapshot, spec, topic);
+                }
+            }
             let cluster = client(connector);
             Ok(Self {
                 as_caller: Arc::clone(&cluster),
                 as_node: cluster,
-                inputs: inputs_of(&specs, topic),
+                inputs,
                 specs,
                 statuses: Vec::new(),
                 can_remember_origins: true,

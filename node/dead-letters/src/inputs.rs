@@ -38,18 +38,15 @@ struct QueryInput {
     is_shuffle: bool,
     /// True if another piece reads the topic, too. It has counted the record, or has a letter of its own.
     is_shared: bool,
-    /// True if the query may have started over, and only a worker knows when.
-    may_have_old_letters: bool,
 }
 
 impl QueryInput {
     fn of(specs: &[PipelineSpec], piece: &StageDefinition, topic: &str) -> Option<Self> {
-        let query = piece.query()?;
+        piece.query()?;
         let pieces = specs.iter().flat_map(|spec| &spec.stages).filter(|stage| stage.piece.is_some());
         Some(Self {
             is_shuffle: piece.shuffle_input().is_some(),
             is_shared: pieces.flat_map(|other| &other.from).filter(|(input, _)| input == topic).count() > 1,
-            may_have_old_letters: query.state_id != 0,
         })
     }
 
@@ -58,8 +55,6 @@ impl QueryInput {
             Err(Withheld::InQuery)
         } else if self.is_shared {
             Err(Withheld::SharedByQueries(error.topic.clone()))
-        } else if self.may_have_old_letters {
-            Err(Withheld::MayBeOld)
         } else {
             Ok(())
         }
@@ -98,7 +93,6 @@ impl Input {
             return;
         };
         self.old_letters = old_letters(snapshot, &part.stored_name(&spec.name), letter_topic);
-        self.query.iter_mut().for_each(|query| query.may_have_old_letters = false);
     }
 }
 
@@ -186,11 +180,6 @@ pub(super) enum Withheld {
          counted it, send one letter with `millstream dlq replay --to`"
     )]
     SharedByQueries(String),
-    #[error(
-        "a query that was rebuilt or reset since has read the record again: if it was not, name the record's topic with \
-         `millstream dlq replay --to`"
-    )]
-    MayBeOld,
 }
 
 /// Returns the inputs of the parts with this dead letter topic, for a caller who may do everything.
