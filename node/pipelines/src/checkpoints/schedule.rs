@@ -34,7 +34,9 @@ impl Checkpoints {
                 continue;
             }
             let is_responsible = self.node.peers.live_members().first() == Some(&self.node.peers.own_id());
+            // A file may have been applied during the wait.
             let snapshot = self.node.snapshot();
+            let specs = self.node.flows.pipelines(&snapshot);
             let names: BTreeSet<&str> = snapshot.documents(CHECKPOINT).map(|of| pipeline_of(of.0)).collect();
             for pipeline in names {
                 if let Err(error) = self.tidy(pipeline, is_responsible).await {
