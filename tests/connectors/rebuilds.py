@@ -164,6 +164,7 @@ def test_a_total_that_is_older_than_its_input_is_mended_from_a_checkpoint(node: 
     books.expect(a=1070, b=500)
     since = str(checkpoint["time_ms"])
     books.apply(". + {}")
+    assert "nothing is rebuilt" in str(books.apply(". + {}", "--rebuild")["warnings"])
     refused(node, "has lost its beginning", "pipeline", "rebuild", "past")
     planned = books.command("rebuild", "--since", since, "--dry-run")
     equal(("planned", {"past.in": 1}), (planned["phase"], planned["inputs"]))

@@ -39,9 +39,20 @@ impl Building {
 impl Checker {
     /// Returns the build for a file that was checked as if there was none. Otherwise adds a problem if one was called for.
     pub(super) async fn choose_build(&self, checked: &mut Checked, building: Building) -> Option<Proposal> {
-        let document =
-            checked.document.as_ref().filter(|_| building != Building::Never && !checked.is_stored)?;
+        let is_wanted = building == Building::Always || (building != Building::Never && !checked.is_stored);
+        let document = checked.document.as_ref().filter(|_| is_wanted)?;
         let change = Change::new(&self.node, document).ok()?;
+        if checked.is_stored {
+            let (pipeline, message) =
+                (change.pipeline(), "nothing is rebuilt, because this file is applied already");
+            let remedy =
+                format!("to compute its results again, run `millstream pipeline rebuild {pipeline}`");
+            add_problems(
+                &mut checked.validated,
+                vec![warning_of(pipeline, message.to_owned(), Some(remedy))],
+            );
+            return None;
+        }
         let in_place: BTreeSet<String> =
             document.rebuilding.iter().flat_map(|of| of.stages.keys().cloned()).collect();
         let is_refused = checked.validated.pipeline.is_none();
