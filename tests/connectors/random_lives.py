@@ -126,7 +126,8 @@ class Life:
         until_equal(lambda: self.table("out"), answer, "the result")
         until_equal(lambda: self.table("all"), [{"n": sum(row["n"] for row in answer)}], "the total behind it")
         deleted = {record["key"] for record in self.records("out") + self.records("all") if not record.get("value")}
-        equal(set(), deleted - {str(GROUPS - 1), f"[{GROUPS - 1}]"})
+        # The last group may vanish. A plugin and a query write its key in their own forms.
+        equal(set(), deleted - {str(GROUPS - 1), f'{{"g":{GROUPS - 1}}}'})
         if self.form == "dedupe":
             until_equal(self.sent_events, sorted(self.rows), "each event has left once")
 
