@@ -217,7 +217,7 @@ pub(crate) async fn problem_of(
     let written: BTreeSet<&String> = parts.iter().flat_map(|part| &part.to).collect();
     let mut needed: BTreeMap<&str, BTreeMap<i32, i64>> = BTreeMap::new();
     for saved in parts.iter().flat_map(|part| checkpoint.offsets_of(part)) {
-        // What a part writes for another one behind the checkpoint's end is written again.
+        // The build writes the later records of a topic between its stages itself, so these may have expired.
         let is_read = written.contains(&saved.topic)
             && checkpoint.topics[&saved.topic].ends.get(saved.partition as usize) <= Some(&saved.offset);
         if !is_read && !saved.topic.starts_with(REPARTITION_PREFIX) {

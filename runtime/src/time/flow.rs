@@ -87,7 +87,7 @@ pub trait Flows: Send + Sync + 'static {
         None
     }
 
-    /// Returns an event time that a stage has whatever its flow shows. A build gets that of the running version so.
+    /// Returns a lower bound for the event time of a stage. A build sets it to the running version's event time.
     fn given_time(&self, _stage: &str) -> Option<i64> {
         None
     }
