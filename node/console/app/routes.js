@@ -20,6 +20,7 @@ export const ROUTES = [
   { path: 'pipelines/+', view: 'editor/edit.js', styles: ['editor', 'records'] },
   { path: 'pipelines/:pipeline/edit', view: 'editor/edit.js', styles: ['editor', 'records'] },
   { path: 'pipelines/:pipeline/versions', view: 'editor/versions.js', styles: ['editor'] },
+  { path: 'pipelines/:pipeline/builds', view: 'editor/builds.js', styles: ['editor'] },
 
   { path: 'topics', view: 'topics/list.js', styles: ['topics'] },
   { path: 'topics/:topic/partitions', view: 'topics/partitions.js', styles: ['topics'] },

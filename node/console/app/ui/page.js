@@ -51,12 +51,13 @@ export function Page({ title, crumbs = [], badges, hint, actions, tabs, tab, fil
   </div>`;
 }
 
-/** @param {Parts & {name: string, tab: 'graph' | 'edit' | 'versions', fill?: boolean}} props */
+/** @param {Parts & {name: string, tab: 'graph' | 'edit' | 'versions' | 'builds', fill?: boolean}} props */
 export function PipelinePage({ name, ...rest }) {
   const tabs = [
     { id: 'graph', label: 'Graph', href: href('pipelines', name) },
     { id: 'edit', label: 'Edit', href: href('pipelines', name, 'edit') },
     { id: 'versions', label: 'Versions', href: href('pipelines', name, 'versions') },
+    { id: 'builds', label: 'Builds', href: href('pipelines', name, 'builds') },
   ];
   return html`<${Page} title=${name} crumbs=${[['Pipelines', href('pipelines')]]} tabs=${tabs} ...${rest} />`;
 }

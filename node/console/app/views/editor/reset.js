@@ -100,6 +100,7 @@ function ResetOutcome({ target, outcome, onClose }) {
     ${deleted.length > 0 && html`<p>The state of <b>${deleted.join(', ')}</b> was deleted.</p>`}
     ${outcome.tombstones && html`<p>Tombstones have deleted the old results in <b>${Object.keys(outcome.tombstones).join(', ')}</b>.</p>`}
     ${outcome.rewritten && html`<p>The records of <b>${outcome.rewritten.join(', ')}</b> are skipped, because the pipeline writes them again.</p>`}
+    ${outcome.checkpoint && html`<p>To undo this, rebuild from checkpoint ${outcome.checkpoint} in the tab <i>Builds</i>.</p>`}
     <div class="card"><${Table} label="Offsets" pageSize=${10} ...${{ columns, rows }} /></div>
   <//>`;
 }
