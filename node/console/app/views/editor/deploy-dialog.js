@@ -4,12 +4,13 @@ import { parseExact } from '../../lib/exact.js';
 import { bytes, sentence } from '../../lib/format.js';
 import { useGet, useLoad } from '../../lib/load.js';
 import { href, navigate } from '../../lib/router.js';
-import { Dialog, Facts, Input, Notice, Prose, Segmented, Select, TextArea, toast } from '../../ui.js';
+import { Button, Dialog, Facts, Input, Notice, Prose, Segmented, Select, TextArea, toast } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
 import { report } from './change.js';
 import { Diff } from './diff.js';
 import { Needs } from './grants.js';
 import { withProblems } from './problems.js';
+import { RebuildDialog } from './rebuild.js';
 import { FileButton, isSignature, upload } from './upload.js';
 
 /** @param {string} text */
@@ -58,6 +59,7 @@ export function DeployDialog({ stage, plugin: given, files: dropped, onClose, on
   const [scope, setScope] = useState('all');
   const [partitions, setPartitions] = useState('0');
   const [config, setConfig] = useState('');
+  const [rebuilds, setRebuilds] = useState(false);
   const { component, error } = useComponent(plugin ? files : []);
   const listed = useGet('/v1/versions').data?.[pipeline]?.[plugin];
   const users = useGet('/v1/status').data?.stages.filter(
@@ -69,10 +71,16 @@ export function DeployDialog({ stage, plugin: given, files: dropped, onClose, on
     <//>`;
   }
   const tried = scope === 'some' ? partitionsOf(partitions) : undefined;
+  /** @param {import('./build.js').Options} [rebuild] */
+  async function send(rebuild) {
+    const body = { sha256: component?.sha256, config: configOf(config), partitions: tried, rebuild };
+    return post('/v1/pipelines/{pipeline}/plugins/{plugin}/deploy', { pipeline, plugin }, body);
+  }
+  if (rebuilds) {
+    return html`<${RebuildDialog} title="Deploy to ${pipeline}/${plugin}, and rebuild" done="Deployed ${plugin}, and rebuilt its results" ...${{ pipeline, send, onChanged, onClose }} />`;
+  }
   async function deploy() {
-    const body = { sha256: component?.sha256, config: configOf(config), partitions: tried };
-    const answer = post('/v1/pipelines/{pipeline}/plugins/{plugin}/deploy', { pipeline, plugin }, body);
-    const { version, waiting, warnings } = await answer.catch((error) => Promise.reject(withProblems(error)));
+    const { version, waiting, warnings } = await send().catch((error) => Promise.reject(withProblems(error)));
     if (waiting) toast(`Version ${version} of ${plugin} waits for approval`, 'warning');
     else report(`Deployed version ${version} of ${plugin}`, warnings);
     onChanged?.();
@@ -81,7 +89,10 @@ export function DeployDialog({ stage, plugin: given, files: dropped, onClose, on
   const fits = (component?.form === 'run') === Boolean(stage.runner);
   const disabled = !component || !users || !fits || (scope === 'some' && !tried);
   const active = listed?.versions.find(({ number }) => number === listed.active);
-  return html`<${Dialog} title="Deploy to ${pipeline}/${given ?? stage.stage}" action="Deploy" onSubmit=${deploy} ...${{ disabled, onClose }}>
+  const footer =
+    !stage.runner &&
+    html`<${Button} kind="ghost" icon="refresh" disabled=${disabled || scope === 'some'} onClick=${() => setRebuilds(true)}>With a rebuild<//>`;
+  return html`<${Dialog} title="Deploy to ${pipeline}/${given ?? stage.stage}" action="Deploy" onSubmit=${deploy} ...${{ disabled, footer, onClose }}>
     ${error && html`<${Refusal} ...${{ error, files, setFiles }} />`}
     ${!error && !component && html`<p class="row muted" role="status"><span class="spinner" />Uploading and compiling the component…</p>`}
     ${

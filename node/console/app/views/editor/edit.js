@@ -105,6 +105,10 @@ function Editor({ pipeline, applied, reload, draft, setDraft }) {
     const next = { ...current, ...changes };
     setDraft(next.text === original && Object.keys(next.uploads).length === 0 ? null : next);
   }
+  // A draft outlives the request that has started its build.
+  const isApplied =
+    text === original && Object.entries(uploads).every(([path, sha256]) => applied?.plugins[path] === sha256);
+  useEffect(() => void (draft && isApplied && setDraft(null)), [applied]);
   const adding = useAction(async (/** @type {File[]} */ files) => {
     const { name, sha256 } = await upload(files);
     const named = entriesOf(text).filter(({ path }) => path[0] === 'plugins');

@@ -2,6 +2,7 @@
 import { count, number, sentence } from '../../lib/format.js';
 import { Badge, Empty } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
+import { BuildFacts } from './build.js';
 import { problemText } from './problems.js';
 
 /** @type {Record<string, [string, Tone]>} */
@@ -70,6 +71,9 @@ function Step({ action, kind, name, notes = [], changes }) {
 export function Plan({ plan }) {
   const isSame = (/** @type {Api<'PartPlan'>} */ { action, changes }) =>
     changes.length === 0 && (action === 'unchanged' || action === 'paused');
+  // A rebuilt stage does not continue where it was. The facts of the build say what it reads.
+  const isBuilt = (/** @type {Api<'PartPlan'>} */ { name }) =>
+    plan.build?.stages.some((stage) => name === stage || name === `${stage}.by`);
   const steps = [
     ...plan.topics.map((topic) => ({ ...topic, kind: 'topic' })),
     ...plan.schemas.map((schema) => ({ ...schema, kind: 'schema' })),
@@ -78,7 +82,9 @@ export function Plan({ plan }) {
       .filter((part) => !isSame(part))
       .map((part) => ({
         ...part,
-        notes: [...part.notes, EFFECTS[part.action] ?? [], ...part.inputs.map(inputText)].flat(),
+        notes: isBuilt(part)
+          ? part.notes
+          : [...part.notes, EFFECTS[part.action] ?? [], ...part.inputs.map(inputText)].flat(),
       })),
     ...plan.drift
       .filter(({ kind }) => kind === 'topic')
@@ -94,5 +100,6 @@ export function Plan({ plan }) {
   const same = plan.parts.filter(isSame).map(({ name }) => name);
   return html`<ul class="plan" aria-label="Changes">${steps.map((step) => html`<${Step} ...${step} />`)}</ul>
     ${same.length > 0 && html`<p class="muted small">Unchanged: ${same.length > 12 ? count(same.length, 'part') : same.join(', ')}</p>`}
+    ${plan.build && html`<div class="stack tight"><h3>It starts a build</h3><${BuildFacts} build=${plan.build} /></div>`}
     ${plan.has_hidden && html`<p class="muted small">Values that you may not see are left out.</p>`}`;
 }

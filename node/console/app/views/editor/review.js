@@ -2,12 +2,13 @@
 import { ApiError, get, post } from '../../lib/api.js';
 import { useLoad } from '../../lib/load.js';
 import { href, navigate } from '../../lib/router.js';
-import { Async, Button, Checkbox, Dialog, Notice, Prose } from '../../ui.js';
+import { Async, Button, Checkbox, Dialog, Notice, Select } from '../../ui.js';
 import { html, useState } from '../../vendor/preact.js';
+import { isRunning, LATE_LOSSES, RESEND } from './build.js';
 import { report } from './change.js';
 import { downloadText, pluginsOf, withNewlines } from './draft.js';
 import { lossesOf, Plan } from './plan.js';
-import { isError, Problems, withProblems } from './problems.js';
+import { Consent, isError, newWarnings, Problems, withProblems } from './problems.js';
 
 /**
  * @typedef {object} Props
@@ -19,11 +20,21 @@ import { isError, Problems, withProblems } from './problems.js';
  * @property {() => void} onClose
  */
 
+/** Each value is a parameter of the request. */
+const MODES = [
+  ['', 'Rebuild them where the change needs it'],
+  ['rebuild', 'Rebuild them'],
+  ['hold', 'Rebuild them, and hold before the switch'],
+  ['swap', 'Swap: apply the change only to later records'],
+];
+const CHOICES = { updateTopics: false, keepDeployed: true, mode: '', resend: false, force: false };
+
 /**
  * The pipeline is read before it is planned. So if its version is still the same later, the plan still holds.
- * @param {Props} props @param {{updateTopics: boolean, keepDeployed: boolean}} choices @param {AbortSignal} signal
+ * @param {Props} props @param {typeof CHOICES} choices @param {AbortSignal} signal
  */
-async function review({ pipeline, file, draft: { text, uploads } }, { updateTopics, keepDeployed }, signal) {
+async function review({ pipeline, file, draft: { text, uploads } }, choices, signal) {
+  const { updateTopics, keepDeployed, mode, resend } = choices;
   const ifMissing = (/** @type {ApiError} */ error) => (error.status === 404 ? undefined : Promise.reject(error));
   const applied =
     pipeline === undefined
@@ -34,7 +45,12 @@ async function review({ pipeline, file, draft: { text, uploads } }, { updateTopi
     text,
     plugins: pluginsOf(text, applied?.plugins, keepDeployed ? applied?.deployed : {}, uploads),
   };
-  const plan = await post('/v1/plans', { update_topics: updateTopics }, body, { signal });
+  const wishes = { update_topics: updateTopics, ...(mode && { [mode]: true }), ...(resend && { resend }) };
+  const planWith = (/** @type {boolean} */ force) => post('/v1/plans', { ...wishes, force }, body, { signal });
+  let plan = await planWith(choices.force);
+  const force = choices.force || plan.needs_force;
+  // With `force`, the node may choose a build that has losses.
+  if (force !== choices.force && !mode && applied) plan = await planWith(force);
   const replaced = plan.pipeline === pipeline ? applied : undefined;
   const losses = lossesOf(plan);
   if (plan.pipeline === pipeline && !applied)
@@ -44,14 +60,14 @@ async function review({ pipeline, file, draft: { text, uploads } }, { updateTopi
     body,
     plan,
     losses,
-    parameters: { update_topics: updateTopics, force: plan.needs_force, if_version: replaced?.pipeline_version ?? 0 },
+    parameters: { ...wishes, force, if_version: replaced?.pipeline_version ?? 0 },
   };
 }
 
 /** @param {Props} props */
 export function ReviewDialog(props) {
   const { pipeline, draft, setDraft, onClose } = props;
-  const [choices, setChoices] = useState({ updateTopics: false, keepDeployed: true });
+  const [choices, setChoices] = useState(CHOICES);
   const loaded = useLoad((signal) => review(props, choices, signal), [choices, draft], { keep: true });
   // A confirmation holds for one plan only.
   const [confirmed, setConfirmed] = useState(/** @type {unknown} */ (null));
@@ -72,14 +88,14 @@ export function ReviewDialog(props) {
       loaded.refresh();
       throw new Error(`nothing was applied, and the plan was made again: ${error.message}`);
     });
+    report(`Applied ${outcome.pipeline}`, newWarnings(outcome.warnings, data.plan.problems), outcome.build);
+    // The draft stays, because the build may still fail or be aborted.
+    if (outcome.build && isRunning(outcome.build)) return true;
     setDraft(null);
-    const isNew = (/** @type {Api<'FileProblem'>} */ warning) =>
-      !data.plan.problems.some(({ message }) => message === warning.message);
-    report(`Applied ${outcome.pipeline}`, outcome.warnings.filter(isNew));
     navigate(href('pipelines', outcome.pipeline));
     return true;
   }
-  /** @param {keyof typeof choices} name @param {string} label */
+  /** @param {'updateTopics' | 'keepDeployed' | 'resend' | 'force'} name @param {string} label */
   const choice = (name, label) =>
     html`<${Checkbox} label=${label} checked=${choices[name]} onChange=${(/** @type {boolean} */ value) => setChoices({ ...choices, [name]: value })} />`;
   /** @param {NonNullable<typeof data>} data */
@@ -99,17 +115,16 @@ export function ReviewDialog(props) {
         (choices.updateTopics || plan.drift.some(({ kind, changes }) => kind === 'topic' && changes.length > 0)) &&
         choice('updateTopics', 'Also give existing topics the partitions and settings of the text')
       }
-      ${
-        hasLosses &&
-        html`<${Notice} tone="warning" title="Check this before you apply">
-        <ul class="plan-losses">${losses.map((loss) => html`<li><${Prose} text=${loss} /></li>`)}</ul>
-        <${Checkbox} label="I have read this, and want to apply" checked=${confirmed === data} disabled=${loaded.loading} onChange=${(/** @type {boolean} */ value) => setConfirmed(value && data)} />
-      <//>`
-      }`;
+      ${(choices.resend || Boolean(plan.build?.kept_events?.length)) && choice('resend', RESEND)}
+      ${(choices.force || (plan.build && !plan.needs_force)) && choice('force', LATE_LOSSES)}
+      ${hasLosses && html`<${Consent} verb="apply" losses=${losses} checked=${confirmed === data} disabled=${loaded.loading} onChange=${(/** @type {boolean} */ value) => setConfirmed(value && data)} />`}`;
   }
+  const setMode = (/** @type {string} */ mode) => setChoices({ ...choices, mode, resend: false, force: false });
   const title = data?.plan.pipeline ? `Plan for ${data.plan.pipeline}` : 'Plan';
   return html`<${Dialog} wide action="Apply" danger=${hasLosses} onSubmit=${apply} ...${{ title, disabled, onClose }}>
+    ${(choices.mode || (data?.applied && !isOther)) && html`<${Select} label="Existing results" options=${MODES} value=${choices.mode} onChange=${setMode} />`}
     <${Async} of=${loaded}>${content}<//>
+    ${choices.resend && (errors.length > 0 || !data) && choice('resend', RESEND)}
     ${errors.length > 0 && choices.updateTopics && choice('updateTopics', 'Also change existing topics')}
     ${errors.length > 0 && data && Object.keys(data.applied?.deployed ?? {}).length > 0 && choice('keepDeployed', 'Keep the deployed components')}
   <//>`;

@@ -9,6 +9,7 @@ import { change } from './change.js';
 import { DeployDialog } from './deploy-dialog.js';
 import { grantTexts } from './grants.js';
 import { Pending } from './pending.js';
+import { RebuildDialog } from './rebuild.js';
 import { FileButton, useWasmDrop } from './upload.js';
 
 /** @typedef {Api<'Version'>} Version */
@@ -119,12 +120,16 @@ function Plugin(props) {
  */
 function VersionDialog({ pipeline, plugin, listed, version, runs, onChanged, onClose }) {
   const { number, sha256, config, limits, grants, deployed_ms, taken_back } = version;
-  const rollBack = () =>
-    change(
-      `Rolled ${plugin} back to version ${number}`,
-      post('/v1/pipelines/{pipeline}/plugins/{plugin}/rollback', { pipeline, plugin }, { to: number }),
-      onChanged,
-    );
+  const [rebuilds, setRebuilds] = useState(false);
+  const done = `Rolled ${plugin} back to version ${number}`;
+  const send = (/** @type {import('./build.js').Options | undefined} */ rebuild) =>
+    post('/v1/pipelines/{pipeline}/plugins/{plugin}/rollback', { pipeline, plugin }, { to: number, rebuild });
+  if (rebuilds) {
+    return html`<${RebuildDialog} title="Roll ${plugin} back to version ${number}, and rebuild" usualStart="The last checkpoint with this version, if any" ...${{ pipeline, done, send, onChanged, onClose }} />`;
+  }
+  const rollBack = () => change(done, send(undefined), onChanged);
+  const footer =
+    runs && html`<${Button} kind="ghost" icon="refresh" onClick=${() => setRebuilds(true)}>With a rebuild<//>`;
   const json = (/** @type {unknown} */ value) => html`<pre class="code-block">${JSON.stringify(value, null, 2)}</pre>`;
   const items = [
     ['SHA-256', html`<span class="mono">${sha256}</span>`],
@@ -137,7 +142,7 @@ function VersionDialog({ pipeline, plugin, listed, version, runs, onChanged, onC
     ['Configuration', config === null ? "None, or the stage's own" : json(config)],
   ];
   const title = runs ? `Roll ${plugin} back to version ${number}?` : `Version ${number} of ${plugin}`;
-  return html`<${Dialog} ...${{ title, onClose }} action="Roll back" onSubmit=${runs ? rollBack : undefined}>
+  return html`<${Dialog} ...${{ title, footer, onClose }} action="Roll back" onSubmit=${runs ? rollBack : undefined}>
     ${runs && html`<p>It replaces version ${listed.active} on all partitions${listed.canary && `, and ends the trial of version ${listed.canary.version}`}. Records that were written stay.</p>`}
     <${Facts} items=${items} />
     <details><summary>Limits</summary>${json(limits)}</details>
