@@ -50,6 +50,7 @@
 //! - Only stages have state: on an ingest or a view, `open` fails.
 
 mod cache;
+mod dropped;
 mod entries;
 mod format;
 mod instance;
@@ -57,6 +58,7 @@ mod key;
 mod store;
 mod timers;
 mod value;
+mod watched;
 
 pub use entries::Entries;
 pub use format::Format;

@@ -77,9 +77,14 @@ impl<T: Value> Format<T> {
         host::open(store, self.number, &older)
     }
 
-    pub(super) fn decode(&self, value: &host::Value) -> Result<T, String> {
+    /// Notes ignored fields only in the present format: a conversion may drop any.
+    pub(super) fn decode<'a>(
+        &self,
+        value: &'a host::Value,
+        ignored: &mut Vec<&'a [u8]>,
+    ) -> Result<T, String> {
         if value.format == self.number {
-            return T::decode(&value.bytes);
+            return T::decode_watched(&value.bytes, ignored);
         }
         match self.older.iter().find(|(number, _)| *number == value.format) {
             Some((_, convert)) => convert(&value.bytes),

@@ -1,6 +1,6 @@
 //! A store of values by key.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::cache::{Cache, Cached, Lifetime};
 use super::instance::{Call, Part, Upcoming};
 use super::key::{required, shown};
-use super::{Entries, Format, Key, Value, host};
-use crate::{Error, Record, Result};
+use super::{Entries, Format, Key, Value, dropped, host};
+use crate::{Error, Record, Result, log};
 
 /// The number of keys that are read together while the size of the values is unknown.
 const KEYS_FIRST: usize = 100;
@@ -36,7 +36,8 @@ const GAIN_MAX: isize = 1 << 20;
 /// batch. All changes are passed on at the end of the batch. So it is fast to use [`Record::key`](crate::Record::key)
 /// as the key. For other keys, see [`prefetch`](Self::prefetch).
 ///
-/// A value that can't be read as a `T` stops the stage. If you change `T`, see [`Format`].
+/// A value that can't be read as a `T` stops the stage. So does one that has a field which `T` lacks, and lacks a field
+/// of `T`, as after a rename. A field that was only removed is dropped with a warning. If you change `T`, see [`Format`].
 pub struct State<T> {
     store: Rc<Store<T>>,
 }
@@ -50,6 +51,9 @@ pub(super) struct Store<T> {
     keys_max: Cell<usize>,
     /// The work that prefetching would have saved lately, in the unit of `CALL_BYTES`.
     gain: Cell<isize>,
+    is_table: OnceCell<bool>,
+    /// The dropped fields that the log has named.
+    reported: RefCell<Vec<String>>,
 }
 
 impl<T: Value> State<T> {
@@ -69,6 +73,8 @@ impl<T: Value> State<T> {
             cache: RefCell::default(),
             keys_max: Cell::new(KEYS_FIRST),
             gain: Cell::new(0),
+            is_table: OnceCell::new(),
+            reported: RefCell::default(),
         })?;
         Ok(Self { store })
     }
@@ -403,11 +409,38 @@ impl<T: Value> Store<T> {
     }
 
     pub(super) fn decode(&self, key: &[u8], value: &host::Value) -> Result<T> {
-        self.format.decode(value).map_err(|error| {
+        let unreadable = |error: String| {
             let (store, key) = (&self.name, shown(key));
-            let advice = "if its type has changed, see `Format` in the SDK";
-            Error::stop(format!("store {store:?}, key {key}: the value can't be read: {error} ({advice})"))
-        })
+            Error::stop(format!("store {store:?}, key {key}: the value can't be read: {error}"))
+        };
+        let mut ignored = Vec::new();
+        let decoded = self.format.decode(value, &mut ignored).map_err(|error| {
+            unreadable(format!("{error} (if its type has changed, see `Format` in the SDK)"))
+        })?;
+        if !ignored.is_empty() {
+            self.check_dropped(&value.bytes, &decoded, &ignored).map_err(unreadable)?;
+        }
+        Ok(decoded)
+    }
+
+    /// Warns of the stored fields that `decoded` lacks, or fails if one of them may have been renamed.
+    #[cold]
+    fn check_dropped(&self, stored: &[u8], decoded: &T, ignored: &[&[u8]]) -> Result<(), String> {
+        // A type may take any part of a table's rows. Only a table refuses a write without changes.
+        if *self.is_table.get_or_init(|| host::write(&self.name, &[]).is_err()) {
+            return Ok(());
+        }
+        let mut reported = self.reported.borrow_mut();
+        for field in dropped::fields(stored, &decoded.encode()?, ignored)? {
+            if !reported.contains(&field) {
+                let store = &self.name;
+                log::warn(format!(
+                    "store {store:?}: the type lacks the stored field {field:?}, so writes drop it"
+                ));
+                reported.push(field);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn scan(&self, start: &[u8], end: Option<&[u8]>, at_most: u32) -> Result<Vec<host::Entry>> {

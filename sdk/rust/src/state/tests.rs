@@ -1,5 +1,7 @@
 //! Tests of stores and timers, in both forms of the contract.
 
+mod fields;
+
 use std::time::Duration;
 
 use crate::prelude::*;

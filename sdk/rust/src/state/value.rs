@@ -16,6 +16,12 @@ pub trait Value: Clone + 'static {
 
     /// Reads the bytes of the store.
     fn decode(bytes: &[u8]) -> Result<Self, String>;
+
+    /// Like `decode`, but adds the names of the JSON fields that the type ignores to `ignored`.
+    #[doc(hidden)]
+    fn decode_watched<'a>(bytes: &'a [u8], _ignored: &mut Vec<&'a [u8]>) -> Result<Self, String> {
+        Self::decode(bytes)
+    }
 }
 
 impl<T: Serialize + DeserializeOwned + Clone + 'static> Value for T {
@@ -25,6 +31,10 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Value for T {
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         serde_json::from_slice(bytes).map_err(|error| error.to_string())
+    }
+
+    fn decode_watched<'a>(bytes: &'a [u8], ignored: &mut Vec<&'a [u8]>) -> Result<Self, String> {
+        super::watched::read(bytes, ignored).map_err(|error| error.to_string())
     }
 }
 

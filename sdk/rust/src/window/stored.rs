@@ -36,9 +36,13 @@ impl<T: Serialize + DeserializeOwned + Clone + 'static> Value for Stored<T> {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
+        Self::decode_watched(bytes, &mut Vec::new())
+    }
+
+    fn decode_watched<'a>(bytes: &'a [u8], ignored: &mut Vec<&'a [u8]>) -> Result<Self, String> {
         match bytes.first() {
-            Some(b'[') => Vec::decode(bytes).map(Self::Fixed),
-            _ => Root::decode(bytes).map(Self::Sessions),
+            Some(b'[') => Vec::decode_watched(bytes, ignored).map(Self::Fixed),
+            _ => Root::decode_watched(bytes, ignored).map(Self::Sessions),
         }
     }
 }
