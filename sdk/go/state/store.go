@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"millstream"
@@ -23,9 +24,14 @@ import (
 type Table[T any] struct {
 	options
 	cache *cache
+	// The dropped fields that the log has named.
+	reported sync.Map
 }
 
 // Store is a [Table] that the plugin writes.
+//
+// A value that has a field which T lacks, and lacks a field of T, stops the stage: that may be a rename. A field that was
+// only removed is dropped with a warning. If you change T, see [Format].
 type Store[T any] struct{ Table[T] }
 
 // Option is an argument of [Open].
@@ -60,7 +66,7 @@ func OwnKeyOnly() Option { return func(o *options) { o.turn = task.AfterSameKey 
 
 // Open opens a store. Call it in main.
 func Open[T any](name string, with ...Option) *Store[T] {
-	s := &Store[T]{Table[T]{options{turn: task.AfterAll, older: map[uint32]any{}}, newCache(name)}}
+	s := &Store[T]{Table[T]{options: options{turn: task.AfterAll, older: map[uint32]any{}}, cache: newCache(name)}}
 	for _, option := range with {
 		option(&s.options)
 	}
@@ -192,7 +198,7 @@ func (t *Table[T]) enter(r *millstream.Record, key []byte) error {
 
 func (t *Table[T]) convert(key []byte, stored stores.Value) (value T, err error) {
 	if stored.Format == t.format {
-		value, err = decode[T](stored.Bytes)
+		value, err = t.decodePresent(stored.Bytes)
 	} else if convert, ok := t.older[stored.Format]; ok {
 		value, err = convert.(func([]byte) (T, error))(stored.Bytes)
 	} else {
@@ -202,6 +208,21 @@ func (t *Table[T]) convert(key []byte, stored stores.Value) (value T, err error)
 		return value, millstream.Stop("the value of %.100q in the store %q can't be read: %v", key, t.cache.name, err)
 	}
 	return value, nil
+}
+
+// decodePresent reads a value of the present format, and warns of the fields that T drops.
+func (t *Table[T]) decodePresent(stored []byte) (T, error) {
+	// A type may take any part of a table's rows.
+	if _, isRaw := any((*T)(nil)).(*[]byte); isRaw || t.turn == task.AnyTime {
+		return decode[T](stored)
+	}
+	value, dropped, err := codec.DecodeStored[T](stored)
+	for _, field := range dropped {
+		if _, isReported := t.reported.LoadOrStore(field, nil); !isReported {
+			millstream.Warnf("store %q: the type lacks the stored field %q, so writes drop it", t.cache.name, field)
+		}
+	}
+	return value, err
 }
 
 func encode[T any](value T) ([]byte, error) {

@@ -68,7 +68,7 @@ func FuzzFastPaths(f *testing.F) {
 	f.Add([]byte(`{"A":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "}"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var got, want kinds
-		isValid := json.Valid(text) && decodeSlowly(text, &want) == nil
+		isValid := json.Valid(text) && decodeSlowly(text, &want, false) == nil
 		if err := Decode(text, &got); isValid != (err == nil) || isValid && !reflect.DeepEqual(got, want) {
 			t.Fatalf("%s: got %+v, %v", text, got, err)
 		}

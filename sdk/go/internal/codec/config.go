@@ -56,7 +56,7 @@ func checkRequired(t reflect.Type, given any) (err error) {
 		for _, field := range reflect.VisibleFields(t) {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			name = cmp.Or(name, field.Name)
-			if value := lookUp(object, name); value != nil {
+			if value, _ := lookUp(object, name); value != nil {
 				err = cmp.Or(err, checkRequired(field.Type, value))
 			} else if field.Tag.Get("millstream") == "required" {
 				return fmt.Errorf("missing field `%s`", name)
@@ -67,11 +67,14 @@ func checkRequired(t reflect.Type, given any) (err error) {
 }
 
 // lookUp ignores case, as encoding/json does.
-func lookUp(object map[string]any, name string) any {
+func lookUp(object map[string]any, name string) (any, bool) {
+	if value, found := object[name]; found {
+		return value, true
+	}
 	for key, value := range object {
 		if strings.EqualFold(key, name) {
-			return value
+			return value, true
 		}
 	}
-	return nil
+	return nil, false
 }

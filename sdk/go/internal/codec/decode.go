@@ -25,43 +25,49 @@ const (
 )
 
 // Decode reads JSON into a pointer. A number in an `any` becomes a [json.Number].
-func Decode(text []byte, target any) error {
+func Decode(text []byte, target any) error { return decodeInto(text, target, false) }
+
+// With isStrict, a field that its struct lacks is an error.
+func decodeInto(text []byte, target any, isStrict bool) error {
 	if pointer := reflect.ValueOf(target); pointer.Kind() == reflect.Pointer && !pointer.IsNil() {
 		p := planOf(pointer.Type().Elem())
 		if p.mistake != nil {
 			return p.mistake
 		}
-		if skipSpace(text, p.decode(text, skipSpace(text, 0), pointer.Elem(), 0)) == len(text) {
+		if skipSpace(text, p.decode(text, skipSpace(text, 0), pointer.Elem(), 0, isStrict)) == len(text) {
 			return nil
 		}
 	}
 	if !json.Valid(text) {
 		return json.Unmarshal(text, target)
 	}
-	return decodeSlowly(text, target)
+	return decodeSlowly(text, target, isStrict)
 }
 
-func decodeSlowly(text []byte, target any) error {
+func decodeSlowly(text []byte, target any, isStrict bool) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
+	if isStrict {
+		decoder.DisallowUnknownFields()
+	}
 	return decoder.Decode(target)
 }
 
 // decode reads the value at an index. It returns the index after it, or -1.
-func (p *plan) decode(text []byte, i int, v reflect.Value, depth int) int {
+func (p *plan) decode(text []byte, i int, v reflect.Value, depth int, isStrict bool) int {
 	switch first := at(text, i); {
 	case depth > fastDepthMax:
 	case first == '{' && p.kind == reflect.Struct:
-		return p.decodeStruct(text, i, v, depth+1)
+		return p.decodeStruct(text, i, v, depth+1, isStrict)
 	case first == '[' && p.kind == reflect.Slice && v.IsNil() && at(text, skipSpace(text, i+1)) != ']':
 		return walk(text, i, func(_ []byte, start int) int {
 			v.Grow(1)
 			v.SetLen(v.Len() + 1)
-			return p.element.decode(text, start, v.Index(v.Len()-1), depth+1)
+			return p.element.decode(text, start, v.Index(v.Len()-1), depth+1, isStrict)
 		})
 	case first != 'n' && p.kind == reflect.Pointer && v.IsNil():
 		v.Set(reflect.New(v.Type().Elem()))
-		return p.element.decode(text, i, v.Elem(), depth+1)
+		return p.element.decode(text, i, v.Elem(), depth+1, isStrict)
 	case (first == '{' && p.kind == reflect.Map || p.kind == reflect.Interface) && v.IsNil():
 		isShared := depth == 0 && len(text) <= sharedBytesMax
 		if isShared {
@@ -74,23 +80,26 @@ func (p *plan) decode(text []byte, i int, v reflect.Value, depth int) int {
 		return end
 	}
 	end := skipValue(text, i, depth)
-	if end < 0 || !p.decodeScalar(text[i:end], v) && decodeSlowly(text[i:end], v.Addr().Interface()) != nil {
+	if end < 0 || !p.decodeScalar(text[i:end], v) && decodeSlowly(text[i:end], v.Addr().Interface(), isStrict) != nil {
 		return -1
 	}
 	return end
 }
 
-func (p *plan) decodeStruct(text []byte, i int, v reflect.Value, depth int) int {
+func (p *plan) decodeStruct(text []byte, i int, v reflect.Value, depth int, isStrict bool) int {
 	index := -1
 	return walk(text, i, func(name []byte, start int) int {
 		// Fields mostly come in the order of the struct.
 		if index++; index == len(p.fields) || p.fields[index].name != string(name[1:len(name)-1]) {
 			index = p.field(Unquote(name))
 		}
+		if index < 0 && isStrict {
+			return -1
+		}
 		if index < 0 {
 			return skipValue(text, start, depth)
 		}
-		return p.fields[index].decode(text, start, v.Field(p.fields[index].index), depth)
+		return p.fields[index].decode(text, start, v.Field(p.fields[index].index), depth, isStrict)
 	})
 }
 
@@ -133,7 +142,7 @@ func decodeAny(text []byte, i, depth int, isShared bool) (any, int) {
 	case depth > fastDepthMax:
 		var value any
 		end := skipValue(text, i, depth)
-		if end < 0 || decodeSlowly(text[i:end], &value) != nil {
+		if end < 0 || decodeSlowly(text[i:end], &value, false) != nil {
 			return nil, -1
 		}
 		return value, end

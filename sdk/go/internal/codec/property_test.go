@@ -111,7 +111,7 @@ func TestTheCodecEqualsTheStandardLibrary(t *testing.T) {
 				if _, err := Split(text); (err == nil) != (json.Valid(text) && bytes.TrimSpace(text)[0] == '{') {
 					t.Fatalf("seed %d: splitting %q: %v", seed, text, err)
 				}
-				isValid := json.Valid(text) && decodeSlowly(text, want.Interface()) == nil
+				isValid := json.Valid(text) && decodeSlowly(text, want.Interface(), false) == nil
 				input := bytes.Clone(text)
 				err := Decode(input, got.Interface())
 				clear(input) // A plugin may overwrite its record.
