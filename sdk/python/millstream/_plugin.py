@@ -9,7 +9,7 @@ from typing import Any, Literal, TypeVar, get_type_hints
 from . import _state
 from ._errors import Stop
 from ._record import Outputs, Record
-from ._types import Mismatch, convert
+from ._types import Mismatch, convert, refuse_unknown
 
 F = TypeVar("F", bound=Callable[..., Any])
 Transform = TypeVar("Transform", bound=Callable[..., Outputs | Awaitable[Outputs] | AsyncIterable[Record]] | type)
@@ -136,7 +136,7 @@ class Marked:
             if settings not in (None, {}) and self.role in ROLES:
                 raise Mismatch("this plugin has no configuration")
             return target() if self._is_class else target
-        config = convert({} if settings is None else settings, self.config_type, "config", strict=True)
+        config = convert({} if settings is None else settings, self.config_type, "config", refuse_unknown)
         if self._has_argument:
             return lambda argument: target(argument, config)
         return target(config) if self._is_class else functools.partial(target, config)

@@ -40,7 +40,7 @@ class Table(Generic[T]):
             raise ValueError(f"{name!r} can't name a store: use 1 to 100 letters, digits, _, - and .")
         self.name = name
         self._kind: Any = kind
-        self._codec = Codec(name, kind)
+        self._codec = Codec(name, kind, is_table=not isinstance(self, State))
         if not isinstance(self, State):
             changes.read_singly.add(name)
 
@@ -89,6 +89,7 @@ class State(Table[T]):
     """A store of the record's partition. Declare it at the top of a module, or in the plugin's `__init__`.
 
     When `kind` changes, raise `format`, and give `older` a function that converts the bytes of each earlier format.
+    Without that, a renamed field stops the stage, and a removed one is dropped with a warning.
     """
 
     def __init__(

@@ -12,6 +12,8 @@ from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is
 from uuid import UUID
 
 Duration = timedelta | str
+# Gets a class, the keys that it does not take, and their path.
+OnUnknown = Callable[[Any, set[str], str], None] | None
 
 _UNITS_MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
@@ -74,16 +76,23 @@ def choices(kind: Any) -> dict[Any, Any]:
     return {choice: choice for choice in get_args(kind)} if get_origin(kind) is Literal else {}
 
 
-def convert(value: Any, kind: Any, path: str, strict: bool = False) -> Any:
-    """Returns a JSON value as `kind`. With `strict`, an unknown key is an error."""
+def refuse_unknown(kind: Any, keys: set[str], path: str) -> None:
+    raise Mismatch(f"`{path}.{min(keys)}` is unknown: the keys are {', '.join(fields(kind) or ())}")
+
+
+def convert(value: Any, kind: Any, path: str, on_unknown: OnUnknown = None) -> Any:
+    """Returns a JSON value as `kind`. A key that its class lacks is left out, after a call of `on_unknown`."""
     if type(value) is kind or kind is Any or kind is object:
         return value
     if (known := fields(kind)) is not None:
-        return kind(**_arguments(convert(value, dict, path), known, path, strict))
+        value = convert(value, dict, path)
+        if on_unknown and not value.keys() <= known.keys():
+            on_unknown(kind, value.keys() - known.keys(), path)
+        return kind(**_arguments(value, known, path, on_unknown))
     origin = get_origin(kind) or kind
     inner = get_args(kind)
     if origin in (Union, UnionType):
-        return _first_fit(value, inner, path, strict)
+        return _first_fit(value, inner, path, on_unknown)
     if allowed := choices(kind):
         if isinstance(value, list | dict) or value not in allowed:
             raise Mismatch(f"`{path}` must be one of {', '.join(map(str, allowed))}")
@@ -92,13 +101,15 @@ def convert(value: Any, kind: Any, path: str, strict: bool = False) -> Any:
         raise TypeError(f"`{path}` can't have the type {kind}: use dataclasses and the types of JSON")
 
     if origin is dict and type(value) is dict:
-        return {key: convert(item, inner[1] if inner else Any, f"{path}.{key}", strict) for key, item in value.items()}
+        return {
+            key: convert(item, inner[1] if inner else Any, f"{path}.{key}", on_unknown) for key, item in value.items()
+        }
     if origin in (list, set, frozenset, tuple) and type(value) is list:
         is_fixed = origin is tuple and inner and ... not in inner
         kinds = inner if is_fixed else (inner or (Any,))[:1] * len(value)
         if len(kinds) != len(value):
             raise Mismatch(f"`{path}` must have {len(kinds)} items")
-        return origin(convert(item, kinds[index], f"{path}.{index}", strict) for index, item in enumerate(value))
+        return origin(convert(item, kinds[index], f"{path}.{index}", on_unknown) for index, item in enumerate(value))
     if kind is float and type(value) is int:
         return float(value) if abs(value) <= 2**53 else value
     if kind in PARSERS and (type(value) is str or kind is Decimal):
@@ -109,27 +120,27 @@ def convert(value: Any, kind: Any, path: str, strict: bool = False) -> Any:
     raise Mismatch(f"`{path}` must be {_NAMES[origin]}")
 
 
-def _arguments(value: dict[str, Any], known: dict[str, tuple[Any, bool]], path: str, strict: bool) -> dict[str, Any]:
-    if strict and (unknown := value.keys() - known.keys()):
-        raise Mismatch(f"`{path}.{min(unknown)}` is unknown: the keys are {', '.join(known)}")
+def _arguments(
+    value: dict[str, Any], known: dict[str, tuple[Any, bool]], path: str, on_unknown: OnUnknown
+) -> dict[str, Any]:
     arguments = {}
     for name, (kind, is_required) in known.items():
         if name in value:
             item = value[name]
-            arguments[name] = item if type(item) is kind else convert(item, kind, f"{path}.{name}", strict)
+            arguments[name] = item if type(item) is kind else convert(item, kind, f"{path}.{name}", on_unknown)
         elif is_required:
             raise Mismatch(f"`{path}.{name}` is missing")
     return arguments
 
 
-def _first_fit(value: Any, kinds: tuple[Any, ...], path: str, strict: bool) -> Any:
+def _first_fit(value: Any, kinds: tuple[Any, ...], path: str, on_unknown: OnUnknown) -> Any:
     if type(value) in kinds:
         return value
     reasons = []
     for kind in kinds:
         if kind is not NoneType:
             try:
-                return convert(value, kind, path, strict)
+                return convert(value, kind, path, on_unknown)
             except Mismatch as error:
                 reasons.append(str(error))
     raise Mismatch(", or ".join(reasons))
