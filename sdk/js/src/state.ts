@@ -29,6 +29,8 @@ export interface State<T> extends Table<T> {
   update(key: Key, change: (value: T | undefined) => T, lifetime?: Duration): T;
 }
 
+type Presence<V> = unknown extends V ? true | "optional" : undefined extends V ? "optional" : true;
+
 export interface StateOptions<T> {
   /** True if the values are `Uint8Array`s. Otherwise they are stored as JSON. */
   bytes?: boolean;
@@ -36,6 +38,11 @@ export interface StateOptions<T> {
   format?: number;
   /** Converts values of older formats, by their numbers. */
   older?: Record<number, (value: never) => T>;
+  /**
+   * The fields of `T`, which is unknown at run time: `{ count: true, note: "optional" }`. With them, a value that has
+   * another field and lacks a required one stops the stage, because that may be a rename.
+   */
+  fields?: { [Name in keyof T]-?: Presence<T[Name]> };
 }
 
 /** Declares a store. Each partition of the input has its own values. */
@@ -128,6 +135,20 @@ class Cache implements Part {
   }
 }
 
+/** A field that was only removed is no loss here: the plugin gets it with the value. */
+function refuseRename(value: unknown, fields: object): void {
+  if (typeof value !== "object" || value === null) return;
+  for (const old in value) {
+    if (Object.hasOwn(fields, old) || Reflect.get(value, old) === null) continue;
+    const added = Object.entries(fields).find(([name, kind]) => kind === true && !Object.hasOwn(value, name));
+    if (!added) return;
+    throw new Error(
+      `it has the field "${old}", which the type lacks, and lacks the type's field "${added[0]}": if that is a ` +
+        "rename, keep the old name; or convert the values in a new format, or deploy or roll back with --rebuild",
+    );
+  }
+}
+
 class Store<T> implements State<T> {
   readonly #cache: Cache;
   readonly #options: StateOptions<T>;
@@ -136,7 +157,7 @@ class Store<T> implements State<T> {
 
   constructor(name: string, options: StateOptions<T>, isTable: boolean) {
     if (typeof name !== "string") throw new TypeError(`the name of a store is ${kindOf(name)}: use a string`);
-    checkFields(`the store "${name}"`, options, ["bytes", "format", "older"]);
+    checkFields(`the store "${name}"`, options, ["bytes", "format", "older", "fields"]);
     this.#cache = caches.get(name) ?? new Cache(name);
     this.#options = options;
     this.#format = natural("the format", options.format ?? 0, 2 ** 31 - 1);
@@ -237,7 +258,10 @@ class Store<T> implements State<T> {
       let value: unknown;
       if (typeof data === "string") value = parseJson(data);
       else value = this.#options.bytes ? data?.slice() : parseJson(decodeText("it", data));
-      if (format === this.#format) return value as T;
+      if (format === this.#format) {
+        if (this.#options.fields) refuseRename(value, this.#options.fields);
+        return value as T;
+      }
       const convert = this.#options.older?.[format];
       if (!convert) throw new Error(`it has format ${format}, which this version does not read`);
       return convert(value as never);

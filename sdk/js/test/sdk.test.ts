@@ -214,6 +214,22 @@ test("tables are read, and older formats are converted", async () => {
   assert.deepEqual((await harness.run([""])).values, ['{"sum":7}']);
 });
 
+test("a renamed field stops the stage, and a removed or an added one does not", async () => {
+  const old = sdk.state("counts");
+  const harness = new Harness(sdk.transform(() => ({ json: old.update("k", () => ({ count: 3, last: 1 })) })));
+  await harness.run([""]);
+  async function read<T>(options: Parameters<typeof sdk.state<T>>[1]) {
+    const counts = sdk.state<T>("counts", options);
+    harness.upgrade(sdk.transform(() => ({ json: counts.get("k") })));
+    assert.deepEqual((await harness.run([""])).values, ['{"count":3,"last":1}']);
+  }
+  const renamed = { fields: { seen: true, last: true } } as const;
+  await assert.rejects(read(renamed), /the field "count", which the type lacks, and lacks the type's field "seen"/);
+  await read<{ count: number; note?: string }>({ fields: { count: true, note: "optional" } });
+  await read({ fields: { count: true, last: true, added: true } });
+  await read<object>({ ...renamed, format: 1, older: { 0: (value) => value } });
+});
+
 function counting(open: () => sdk.Windows<number>) {
   return sdk.transform(
     {
