@@ -80,15 +80,12 @@ impl Change<'_> {
         if names.is_empty() || self.groups().is_some() {
             return None;
         }
-        let lost = if self.after["window"].is_null() {
-            "the groups that exist"
+        let effect = if self.after["window"].is_null() {
+            "will count only later records, while the other values keep their totals"
         } else {
-            "the windows that are open"
+            "will be null for the windows that are open, because their earlier records are lost"
         };
-        let message = format!(
-            "\"values\" has changed: {:.500} will be null for {lost}, because their earlier records are lost",
-            names.join(", ")
-        );
+        let message = format!("\"values\" has changed: {:.500} {effect}", names.join(", "));
         Some(Effect::warning(message))
     }
 
@@ -112,6 +109,9 @@ fn totals(value: &Value) -> Vec<(&str, Option<String>)> {
     let Some(function) = value.as_object() else { return vec![("count", None)] };
     if function.contains_key("top") {
         return vec![("top", Some(format!("{} {} {}", value["top"], value["of"], value["sum"])))];
+    }
+    if let Some(edge) = ["first", "last"].into_iter().find(|edge| function.contains_key(*edge)) {
+        return vec![(edge, Some(format!("{} {}", value[edge], value["nulls"] == "keep")))];
     }
     let kinds = function.iter().flat_map(|(name, field)| {
         let kinds = match name.as_str() {
@@ -143,7 +143,15 @@ mod tests {
         assert!(change(&before, &same).values().is_none());
         let other = json!({"values": {"n": {"count": "x"}, "sum": {"sum": "y"}, "kept": {"sum": "x"}}});
         let message = change(&before, &other).values().unwrap().message;
-        assert!(message.contains(r#": "n", "sum" will be null for the groups that exist"#), "{message}");
+        assert!(message.contains(r#": "n", "sum" will count only later records"#), "{message}");
+    }
+
+    #[test]
+    fn a_last_value_is_new_if_it_treats_nulls_in_another_way() {
+        let last = |nulls| json!({"values": {"l": {"last": "x", "nulls": nulls}}});
+        let plain = json!({"values": {"l": {"last": "x"}}});
+        assert!(change(&plain, &last("skip")).values().is_none());
+        assert!(change(&last("keep"), &plain).values().is_some());
     }
 
     #[test]

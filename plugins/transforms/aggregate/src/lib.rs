@@ -140,6 +140,7 @@ impl Transform for Aggregate {
                 "the totals of a window can be too large for the state: use fewer percentiles, or shorter top lists",
             ));
         }
+        summary.begins_missing_totals = window.is_none();
         let summary = Rc::new(summary);
         let mut expected = BTreeMap::new();
         let mut paths = BTreeMap::new();

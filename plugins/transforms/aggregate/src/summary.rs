@@ -40,6 +40,8 @@ pub(crate) struct Summary {
     numeric: BTreeMap<usize, String>,
     /// Most bytes of a value that results show as it is.
     shown_bytes_max: usize,
+    /// True for running totals. A window is better off without a value than with one for a part of its time.
+    pub(crate) begins_missing_totals: bool,
     /// The sets of the totals that the current record has made useless.
     unused: RefCell<Vec<u64>>,
     spare: RefCell<Vec<Option<Json>>>,
@@ -323,7 +325,7 @@ impl Summary {
     }
 
     /// Returns the totals in the order of the measures, and leaves out the others. The total of a measure that is newer
-    /// than the totals has missed records, and so is unknown.
+    /// than the totals has missed records: it begins now, or else is unknown.
     #[inline(always)]
     fn conform(&self, totals: Totals) -> Totals {
         let is_same =
@@ -336,9 +338,14 @@ impl Summary {
 
     #[cold]
     fn rearrange(&self, totals: &Totals) -> Totals {
-        let total = |Measure { name, old_name, .. }: &Measure| {
+        let total = |measure: &Measure| {
+            let Measure { name, old_name, .. } = measure;
             let present = totals.all.iter().find(|total| total.name == *name || *total.name == **old_name);
-            let amount = present.map_or(Amount::Unknown, |total| total.amount.clone());
+            let amount = match present {
+                Some(total) => total.amount.clone(),
+                None if self.begins_missing_totals => return measure.empty(),
+                None => Amount::Unknown,
+            };
             Total { name: Rc::clone(name), amount }
         };
         let conformed = Totals { all: self.measures.iter().map(total).collect(), ..*totals };

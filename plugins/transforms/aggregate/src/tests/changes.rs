@@ -48,13 +48,45 @@ fn values_can_be_renamed_and_removed() {
     assert_eq!(harness.state("totals")["a"], r#"{"max(y)":100,"count":1,"sum(x)":{"sum":3,"count":1}}"#);
     let mut harness = changed(harness, r#"{"values":{"average":{"average":"x"},"count":"count"}}"#);
     check(&mut harness, [sale(0)], &[r#"a {"average":3,"count":2}"#]);
-    // It has missed a record.
+    // It has missed a record, and begins again.
     let mut harness = changed(harness, r#"{"values":{"max":{"max":"y"}}}"#);
-    check(&mut harness, [sale(0), sale(0).key("b")], &[r#"a {"max":null}"#, r#"b {"max":100}"#]);
+    check(&mut harness, [sale(0), sale(0).key("b")], &[r#"a {"max":100}"#, r#"b {"max":100}"#]);
 }
 
 #[test]
-fn a_value_that_has_missed_records_is_null() {
+fn a_value_that_is_added_to_running_totals_counts_later_records() {
+    let config = |added: &str| format!(r#"{{"values":{{{added}"s":{{"sum":"x"}}}}}}"#);
+    let sales = |xs: std::ops::Range<i64>| xs.map(|x| record(x, "a", &format!(r#"{{"x":{x},"y":{x}}}"#)));
+    for (function, expect) in [
+        (r#""count""#, "3"),
+        (r#"{"count":"x"}"#, "3"),
+        (r#"{"sum":"y"}"#, "153"),
+        (r#"{"average":"y"}"#, "51"),
+        (r#"{"min":"x"}"#, "50"),
+        (r#"{"max":"x"}"#, "52"),
+        (r#"{"distinct":"x"}"#, "3"),
+        // An estimate of 50.
+        (r#"{"percentile":0,"of":"x"}"#, "50.25"),
+        (r#"{"top":1,"of":"x"}"#, r#"[{"value":50,"count":1}]"#),
+        (r#"{"first":"x"}"#, "50"),
+        (r#"{"last":"x"}"#, "52"),
+        // It has the totals of the sum.
+        (r#"{"average":"x"}"#, "26"),
+    ] {
+        // It is added, removed as by a rollback, and added again.
+        let (without, with) = (config(""), config(&format!(r#""v":{function},"#)));
+        let (mut harness, mut last) = (harness(&without), String::new());
+        for (config, xs) in [(&without, 0..10), (&with, 10..40), (&without, 40..50), (&with, 50..53)] {
+            harness = changed(harness, config);
+            last = harness.run(sales(xs)).unwrap().outputs.last().unwrap().text().to_owned();
+        }
+        assert_eq!(last, format!(r#"{{"s":{},"v":{expect}}}"#, (0..53).sum::<i64>()), "{function}");
+        assert_eq!(harness.state("members").len(), 0);
+    }
+}
+
+#[test]
+fn a_value_that_has_missed_records_of_a_window_is_null() {
     for window in [r#""10s""#, r#"{"session":"10s"}"#] {
         let config =
             |field| format!(r#"{{"window":{window},"values":{{"n":"count","sum":{{"sum":"{field}"}}}}}}"#);

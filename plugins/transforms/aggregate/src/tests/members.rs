@@ -94,7 +94,7 @@ fn the_members_of_a_value_that_is_removed_are_deleted() {
     assert_eq!(before.state("members").len(), 5000);
     let mut after =
         before.upgrade::<Aggregate>(r#"{"values":{"v":{"top":1,"of":"x"},"n":"count"}}"#).unwrap();
-    check(&mut after, [record(0, "k", r#"{"x":1}"#)], &[r#"k {"n":5001,"v":null}"#]);
+    check(&mut after, [record(0, "k", r#"{"x":1}"#)], &[r#"k {"n":5001,"v":[{"value":1,"count":1}]}"#]);
     assert_eq!(after.state("members").len(), 0);
 }
 
