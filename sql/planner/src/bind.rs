@@ -30,6 +30,8 @@ const STEPS_OF_QUERY: usize = 200;
 struct Binder<'a> {
     catalog: &'a Catalog,
     purpose: Purpose,
+    /// False if only calls with the same text share a total, which is then named by that text.
+    shares_totals: bool,
     session: Session,
     ids: Ids,
     /// The WITH queries that can be used. Each can use those before it.
@@ -73,11 +75,17 @@ impl Selection {
     }
 }
 
-pub(crate) fn bind(query: &ast::Query, catalog: &Catalog, options: &Options) -> Result<Tree> {
+pub(crate) fn bind(
+    query: &ast::Query,
+    catalog: &Catalog,
+    options: &Options,
+    shares_totals: bool,
+) -> Result<Tree> {
     let now_ms = if let Purpose::Once { now_ms } = options.purpose { Some(now_ms) } else { None };
     let mut binder = Binder {
         catalog,
         purpose: options.purpose,
+        shares_totals,
         session: Session::new(options.zone.as_deref(), now_ms)
             .map_err(|reason| SqlError::new(START, reason))?,
         ids: Ids::default(),

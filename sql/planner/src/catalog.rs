@@ -6,6 +6,8 @@ use millstream_sql_program::Late;
 use millstream_sql_value::Type;
 use serde::{Deserialize, Serialize};
 
+use crate::query::Query;
+
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     /// By the name in the query: a topic or a file.
@@ -92,6 +94,10 @@ pub struct Options {
     pub zone: Option<String>,
     /// The [ids](crate::Query::state_id) of the states that the pipeline has now. A plan that continues one is preferred.
     pub applied_states: Vec<u32>,
+    /// The query that the stage runs now. If that has gained aggregates, a plan that continues its states is preferred.
+    pub applied: Option<Query>,
+    /// True if the plan may continue the states of `applied` with more aggregates, which then lack the earlier records.
+    pub may_extend_states: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,6 +14,7 @@ mod stream;
 use millstream_sql_scalar::{Place, SqlError};
 
 use self::pieces::Draft;
+pub(crate) use self::pieces::hash;
 use self::stream::Stream;
 use crate::catalog::{Catalog, Options, Purpose};
 use crate::query::Query;

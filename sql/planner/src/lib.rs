@@ -15,6 +15,7 @@ mod catalog;
 mod cut;
 mod declaration;
 mod defer;
+mod extend;
 mod inputs;
 mod query;
 mod rewrite;
@@ -35,8 +36,8 @@ pub use text_uses::converts_to_text;
 /// Returns the pieces of a query, and warnings.
 pub fn plan(text: &str, catalog: &Catalog, options: &Options) -> Result<(Query, Vec<SqlError>), SqlError> {
     syntax::with_query(text, |query| {
-        let planned = |defers: bool| {
-            let mut tree = bind::bind(query, catalog, options)?;
+        let planned = |defers: bool, shares_totals: bool| {
+            let mut tree = bind::bind(query, catalog, options, shares_totals)?;
             tree.root = rewrite::rewrite(std::mem::take(&mut tree.root), &mut tree.ids)?;
             if defers {
                 defer::defer(&mut tree.root, &tree.ids, options.purpose);
@@ -44,11 +45,20 @@ pub fn plan(text: &str, catalog: &Catalog, options: &Options) -> Result<(Query, 
             cut::cut(tree, catalog, options)
         };
         let continues = |query: &Query| options.applied_states.contains(&query.state_id);
-        let deferred = planned(true)?;
+        let deferred = planned(true, true)?;
+        if let Some(applied) = &options.applied
+            && (options.may_extend_states || !applied.earlier_state_ids().is_empty())
+            && let Some(extended) = [true, false].into_iter().find_map(|defers| {
+                let (query, warnings) = planned(defers, false).ok()?;
+                Some((extend::extend(query, applied, options.may_extend_states)?, warnings))
+            })
+        {
+            return Ok(extended);
+        }
         // Release 0.4 deferred nothing. Its plan differs only in the rows that it reports as failed, which is not worth a rebuild.
         if !options.applied_states.is_empty()
             && !continues(&deferred.0)
-            && let Ok((eager, mut warnings)) = planned(false)
+            && let Ok((eager, mut warnings)) = planned(false, true)
             && continues(&eager)
         {
             let message = "to keep its state, this query still computes a subquery's columns for rows that don't use them";

@@ -188,6 +188,73 @@ fn a_guarded_column_costs_no_state_of_release_0_4() {
     }
 }
 
+/// Plans an edit of a query of the events `e` and the table `t`.
+fn edited(text: &str, applied: Option<&Query>, may_extend_states: bool) -> Query {
+    let columns = parse_columns("k int primary key, x bigint, y bigint").unwrap();
+    let input = |kind| Input { columns: columns.clone(), kind, ..Input::default() };
+    let inputs = [("e".to_owned(), input(InputKind::Events)), ("t".to_owned(), input(InputKind::Table))];
+    let options = Options { applied: applied.cloned(), may_extend_states, ..Options::default() };
+    plan(text, &Catalog { inputs: inputs.into(), ..Catalog::default() }, &options).unwrap().0
+}
+
+#[test]
+fn added_aggregates_keep_the_states_only_on_request() {
+    let query = |columns| format!("SELECT k, {columns} FROM e GROUP BY k");
+    let (old, new) = (query("sum(y) s"), query("avg(y) a, max(x) + sum(y) m, sum(y) s"));
+    let first = edited(&old, None, false);
+    assert_eq!(edited(&old, Some(&first), true), first);
+    assert_eq!(edited(&new, Some(&first), false), edited(&new, None, false));
+    let second = edited(&new, Some(&first), true);
+    assert_eq!(second.earlier_state_ids(), [first.state_id]);
+    assert_eq!(second.columns_added_since(first.state_id).unwrap(), ["a", "m"]);
+    assert_eq!(second.columns_added_since(second.state_id), None);
+    for asks in [false, true] {
+        assert_eq!(edited(&new, Some(&second), asks), second);
+        assert_eq!(edited(&query("sum(y), max(x), avg(y)"), Some(&second), asks).state_id, second.state_id);
+        assert_eq!(edited(&old, Some(&second), asks), first);
+    }
+    assert_ne!(second.state_id, first.state_id);
+    let more = query("min(x) lo, sum(y), max(x), avg(y)");
+    assert_eq!(edited(&more, Some(&second), false), edited(&more, None, false));
+    let third = edited(&more, Some(&second), true);
+    assert_eq!(third.earlier_state_ids(), [first.state_id, second.state_id]);
+    assert_eq!(third.columns_added_since(second.state_id).unwrap(), ["lo"]);
+}
+
+#[test]
+fn only_running_totals_of_the_same_events_can_gain_aggregates() {
+    let extends = |old: &str, new: &str| {
+        let (applied, fresh) = (edited(old, None, false), edited(new, None, false));
+        let query = edited(new, Some(&applied), true);
+        assert_eq!(query == fresh, query.earlier_state_ids().is_empty(), "{new}");
+        query != fresh
+    };
+    for (rest, expect) in [
+        ("FROM e", true),
+        ("FROM e WHERE y > 0 GROUP BY k HAVING sum(y) > 1", true),
+        ("FROM (SELECT * FROM e UNION ALL SELECT k, y, x FROM e) u GROUP BY k", true),
+        ("FROM t GROUP BY k", false),
+        ("FROM e JOIN t USING (k, x, y) GROUP BY k", false),
+        ("FROM tumble(e, _timestamp, interval '1 minute') GROUP BY k, window_start", false),
+        ("FROM e GROUP BY k ORDER BY sum(y) LIMIT 3", false),
+    ] {
+        let key = if rest.contains("GROUP") { "k," } else { "" };
+        let [old, new] = ["", "max(x),"].map(|added| format!("SELECT {key} {added} sum(y) {rest}"));
+        assert_eq!(extends(&old, &new), expect, "{new}");
+    }
+    for new in [
+        "SELECT k, sum(x), count(*) FROM e WHERE y > 0 GROUP BY k",
+        "SELECT k, sum(DISTINCT y), count(*) FROM e WHERE y > 0 GROUP BY k",
+        "SELECT k, avg(y) FROM e WHERE y > 0 GROUP BY k",
+        "SELECT k, sum(y), count(*) FROM e WHERE x > 0 GROUP BY k",
+        "SELECT k, sum(y), count(*) FROM e GROUP BY k",
+        "SELECT k + 1 AS k, sum(y), count(*) FROM e WHERE y > 0 GROUP BY 1",
+        "SELECT k AS other, sum(y), count(*) FROM e WHERE y > 0 GROUP BY k",
+    ] {
+        assert!(!extends("SELECT k, sum(y) FROM e WHERE y > 0 GROUP BY k", new), "{new}");
+    }
+}
+
 #[test]
 fn the_copies_of_guarded_columns_are_bounded() {
     let doubling = (0..60).map(|n| format!("e{} AS (SELECT id, k * k AS k FROM e{n})", n + 1));

@@ -17,7 +17,7 @@ mod program;
 mod terms;
 
 pub use operator::{
-    Aggregate, AsOf, Deadline, Fold, Join, JoinKind, Operator, Panes, Sessions, Top, Total, Within,
+    Aggregate, AsOf, Deadline, Earlier, Fold, Join, JoinKind, Operator, Panes, Sessions, Top, Total, Within,
 };
 pub use program::{
     Ask, Combine, Field, Hop, Late, Named, Program, Read, ReadMode, ResultKey, Results, Shortlist, Shuffle,

@@ -63,6 +63,16 @@ pub struct Aggregate {
     pub is_global: bool,
     /// The window of a group that is written only once.
     pub closes: Option<Deadline>,
+    /// The queries whose groups and shuffled records it continues, beginning with the oldest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Earlier>,
+}
+
+/// A query that had only the first totals of an [`Aggregate`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Earlier {
+    pub id: u32,
+    pub totals: usize,
 }
 
 /// Makes the totals of hopping windows of those of panes, which are as long as the slide.

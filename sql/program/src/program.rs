@@ -136,6 +136,9 @@ pub struct Combine {
     /// The column of the window that closes a group, if there is one.
     #[serde(default)]
     pub closed_by: Option<usize>,
+    /// The id of its records, if totals were added. All before this shuffle keeps the id of the first query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<u32>,
 }
 
 /// Shuffles only the first events of each group in a call, because no other one can enter a top list.

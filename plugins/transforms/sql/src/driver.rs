@@ -8,6 +8,7 @@ use std::ops::Range;
 use millstream_sdk::description::WAITING_STORE;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
+use millstream_sql_program::wire::Message;
 use millstream_sql_program::{self as program, Answer, Program};
 use millstream_sql_value::{read_bytes, read_int, write_bytes, write_int};
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,8 @@ pub(crate) struct Driver {
 
 struct Work {
     id: u32,
+    /// The ids of the queries whose state and records it takes, too.
+    earlier: Vec<u32>,
     operator: Box<dyn Operator>,
     answer: Option<Answer>,
     waits: bool,
@@ -88,6 +91,10 @@ impl Driver {
             },
             work: Work {
                 id: program.id,
+                earlier: match operator {
+                    program::Operator::Aggregate(plan) => plan.earlier.iter().map(|of| of.id).collect(),
+                    _ => Vec::new(),
+                },
                 operator: operators::open(operator.clone())?,
                 answer: if let program::Operator::Answers(answer) = operator {
                     Some(answer.clone())
@@ -108,10 +115,11 @@ impl Driver {
     fn begin_call(&mut self) -> Result<()> {
         let new = || Meta { id: self.work.id, results_id: self.results_id, ..Meta::default() };
         let mut meta = self.metas.get(META)?.unwrap_or_else(new);
-        if meta.id != self.work.id {
+        if meta.id != self.work.id && !self.work.earlier.contains(&meta.id) {
             return Err(table_rows::changed("another query"));
         }
         self.before = Some(meta.clone());
+        meta.id = self.work.id;
         if meta.results_id != self.results_id {
             meta.results_id = self.results_id;
             meta.outdated = Some(Vec::new());
@@ -174,6 +182,12 @@ impl Driver {
 }
 
 impl Work {
+    fn message<'v>(&self, value: Option<&'v [u8]>) -> Result<Message<'v>> {
+        message(value, self.id).or_else(|error| {
+            value.and_then(Message::read).filter(|of| self.earlier.contains(&of.id)).ok_or(error)
+        })
+    }
+
     fn event_time(&self, ctx: &Context<'_, '_>) -> Result<i64> {
         Ok(if self.waits { ctx.shared.timers.event_time()?.unwrap_or(0) } else { 0 })
     }
@@ -182,8 +196,7 @@ impl Work {
         let answered =
             self.answer.as_ref().map(|answer| functions::answered(answer, record, self.id)).transpose()?;
         let value = answered.as_deref().or(record.value());
-        let task =
-            Task { key: record.key(), message: message(value, self.id)?, time_ms: self.event_time(ctx)? };
+        let task = Task { key: record.key(), message: self.message(value)?, time_ms: self.event_time(ctx)? };
         self.meta.latest = self.meta.latest.max(record.timestamp());
         if !self.meta.is_busy() && ctx.has_room() {
             ctx.shared.room += ROOM_OF_RECORD * task.message.rows().take(BUNDLE_ROWS).count().max(1);
@@ -229,7 +242,7 @@ impl Work {
             let time_ms = number()?;
             let has_key = number()? != 0;
             let key = read_bytes(&mut rest).filter(|_| has_key);
-            if !self.take(&Task { key, message: message(Some(rest), self.id)?, time_ms }, ctx)? {
+            if !self.take(&Task { key, message: self.message(Some(rest))?, time_ms }, ctx)? {
                 break;
             }
             // It has also read some pages.

@@ -31,20 +31,28 @@ impl Group {
 
     pub(crate) fn add_stored(&mut self, mut rest: &[u8]) -> Result<()> {
         let counted = read_bytes(&mut rest).zip(read_int(&mut rest)).ok_or_else(malformed)?;
-        self.add(counted, rest).map(drop)
+        self.add(counted, rest, 0)?;
+        // The group of an earlier query lacks the last totals.
+        let merge = |total: &mut Running| if rest.is_empty() { Some(()) } else { total.merge(&mut rest) };
+        self.totals.iter_mut().try_for_each(merge).ok_or_else(malformed)
     }
 
-    /// Adds the totals of some rows. Returns the bytes behind them.
+    /// Adds the first `count` totals of some rows. Returns the bytes behind them.
     pub(crate) fn add<'t>(
         &mut self,
         (columns, rows): (&[u8], i64),
         mut totals: &'t [u8],
+        count: usize,
     ) -> Result<&'t [u8]> {
         if self.rows == 0 {
             self.columns = columns.to_vec();
         }
         self.rows = self.rows.checked_add(rows).ok_or_else(too_many)?;
-        self.totals.iter_mut().try_for_each(|total| total.merge(&mut totals)).ok_or_else(malformed)?;
+        self.totals
+            .iter_mut()
+            .take(count)
+            .try_for_each(|total| total.merge(&mut totals))
+            .ok_or_else(malformed)?;
         Ok(totals)
     }
 

@@ -80,7 +80,7 @@ impl Writer {
             Sink::Ask(_) | Sink::Results(_) => Vec::new(),
         };
         Self {
-            id,
+            id: if let Sink::Combine(Combine { id: Some(own), .. }) = sink { own } else { id },
             results: if let Sink::Results(results) = &sink { Some(ResultWriter::new(results)) } else { None },
             sink,
             stored,

@@ -1,5 +1,6 @@
 //! Compares whole queries with plain computations. tests/connectors/sql_random.py compares many more with PostgreSQL.
 
+mod added;
 mod cluster;
 mod times;
 

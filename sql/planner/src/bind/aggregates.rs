@@ -146,12 +146,14 @@ impl Scope<'_, '_> {
             Fold::Min | Fold::Max => (of.ty, false),
         };
         let totals = &mut self.found.totals;
+        let text = (!self.binder.shares_totals).then(|| written.call.to_string());
         let known = totals
             .iter()
+            .filter(|known| text.as_ref().is_none_or(|text| self.binder.ids.names[known.id] == *text))
             .find(|known| (known.fold, known.is_distinct, &known.of.expr) == (fold, is_distinct, &of.expr));
         let id = known.map(|known| known.id).unwrap_or_else(|| {
             let of = formula(of.expr.clone(), written.call);
-            let id = self.binder.ids.add(&of.label);
+            let id = self.binder.ids.add(text.as_ref().unwrap_or(&of.label));
             totals.push(Call { id, fold, is_distinct, of });
             id
         });

@@ -64,8 +64,12 @@ impl Cutter<'_> {
             None => "groups",
         };
         let title = Title::new("group", format!("adds up{}", self.by(groups)), Some(grows_with));
-        let plan =
-            program::Aggregate { totals: folds, is_global: groups.is_empty(), closes: closing.deadline };
+        let plan = program::Aggregate {
+            totals: folds,
+            is_global: groups.is_empty(),
+            closes: closing.deadline,
+            earlier: Vec::new(),
+        };
         let panes = cut_into_panes(&mut input, &plan, groups, &arguments);
         let writers = self.close_all(input.open, &read, |layout| {
             let key = layout.all(groups)?;
@@ -76,7 +80,7 @@ impl Cutter<'_> {
             });
             let totals = plan.totals.iter().copied().zip(layout.all(&arguments)?).collect();
             let closed_by = plan.closes.as_ref().map(|window| key[window.column]);
-            Ok(Sink::Combine(Combine { key, shuffle_key, totals, closed_by }))
+            Ok(Sink::Combine(Combine { key, shuffle_key, totals, closed_by, id: None }))
         })?;
         let columns = groups.iter().copied().chain(totals.iter().map(|total| total.id)).collect();
         let open = Open::new(

@@ -211,7 +211,7 @@ fn free_name(wanted: &str, pieces: &[Piece]) -> String {
 }
 
 /// Ignores the fields on which no state depends. It is never 0.
-fn hash(mut meaning: Json) -> u32 {
+pub(crate) fn hash(mut meaning: Json) -> u32 {
     let mut rest = vec![&mut meaning];
     while let Some(next) = rest.pop() {
         match next {

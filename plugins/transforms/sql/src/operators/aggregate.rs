@@ -90,7 +90,9 @@ impl Operator for Groups {
                 ctx.shared.agenda.add(due_ms, key, &[])?;
             }
         }
-        let mut rest = group.add((columns, rows), task.message.extra)?;
+        let earlier = self.plan.earlier.iter().find(|earlier| earlier.id == task.message.id);
+        let count = earlier.map_or(self.plan.totals.len(), |earlier| earlier.totals);
+        let mut rest = group.add((columns, rows), task.message.extra, count)?;
         while let Some(index) = read_int(&mut rest) {
             let (value, count) = Value::read(&mut rest).zip(read_int(&mut rest)).ok_or_else(malformed)?;
             let total = group.totals.get_mut(index as usize).ok_or_else(malformed)?;

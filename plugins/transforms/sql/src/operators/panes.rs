@@ -97,7 +97,7 @@ impl Operator for OpenPanes {
             ctx.shared.agenda.add(self.due_ms(window), key, &[])?;
             ctx.shared.agenda.expect(self.due_ms(pane));
         }
-        group.add((columns, rows), task.message.extra)?;
+        group.add((columns, rows), task.message.extra, self.plan.totals.len())?;
         let member = [pane, window].map(ordered);
         self.panes
             .add(key, Entry { mark: window, ..Entry::once(member.as_flattened(), &group.to_bytes()) })

@@ -31,7 +31,7 @@ pub(super) fn sorted(mut rows: Vec<Json>) -> Vec<Json> {
 }
 
 /// `a` and `b` are tables, and `e` and `f` have events.
-fn planned(text: &str) -> Query {
+fn planned(text: &str, options: Options) -> Query {
     let input = |name: &str| {
         let columns =
             parse_columns("id int primary key, k int, n int, pad text, t timestamp, doc jsonb").unwrap();
@@ -39,7 +39,7 @@ fn planned(text: &str) -> Query {
         (name.to_owned(), millstream_sql::Input { columns, kind, time: Some("t".to_owned()), lags: None })
     };
     let catalog = Catalog { inputs: ["a", "b", "e", "f"].map(input).into(), ..Catalog::default() };
-    plan(text, &catalog, &Options { grace_ms: GRACE_MS, ..Options::default() }).unwrap().0
+    plan(text, &catalog, &Options { grace_ms: GRACE_MS, ..options }).unwrap().0
 }
 
 fn config(piece: &Piece) -> String {
@@ -49,7 +49,7 @@ fn config(piece: &Piece) -> String {
 
 impl Cluster {
     pub(super) fn new(text: &str, partitions: u32) -> Self {
-        let query = planned(text);
+        let query = planned(text, Options::default());
         let mut pieces: Vec<Harness<Sql>> =
             query.pieces.iter().map(|piece| Harness::new(&config(piece)).unwrap()).collect();
         pieces.iter_mut().for_each(|piece| _ = piece.hold_event_time());
@@ -67,7 +67,19 @@ impl Cluster {
     }
 
     pub(super) fn edit(&mut self, text: &str) {
-        self.query = planned(text);
+        self.replace(text, false);
+    }
+
+    /// Keeps the states for a query with more aggregates. Returns the columns that count from now on.
+    pub(super) fn extend(&mut self, text: &str) -> Option<Vec<String>> {
+        let before = self.query.state_id;
+        self.replace(text, true);
+        self.query.columns_added_since(before)
+    }
+
+    fn replace(&mut self, text: &str, may_extend_states: bool) {
+        let applied = Some(self.query.clone());
+        self.query = planned(text, Options { applied, may_extend_states, ..Options::default() });
         let pairs = self.pieces.drain(..).zip(&self.query.pieces);
         self.pieces = pairs.map(|(old, new)| old.upgrade(&config(new)).unwrap()).collect();
     }
@@ -128,6 +140,15 @@ impl Cluster {
             }
             self.waiting.retain(|_, queue| !queue.is_empty());
             outcomes.into_iter().for_each(|outcome| self.deliver(place, outcome));
+        }
+    }
+
+    /// Runs only the first piece.
+    pub(super) fn fill_shuffles(&mut self) {
+        for place in (0..self.partitions).map(|partition| (0, partition)) {
+            let records = self.waiting.remove(&[place; 2]).unwrap_or_default();
+            let outcome = self.pieces[0].partition(place.1).run(records).unwrap();
+            self.deliver(place, outcome);
         }
     }
 
