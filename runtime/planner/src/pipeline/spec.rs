@@ -91,6 +91,9 @@ pub struct PipelineSpec {
     pub columns: BTreeMap<String, Columns>,
     /// The answers of sources and schemas, by topic. The caller of `make_plan` adds them.
     pub found: BTreeMap<String, FoundColumns>,
+    /// Set by the caller of `make_plan` if a query may keep its states when it gains aggregates, which then lack the earlier
+    /// records. Such a plan needs cluster level 5.
+    pub may_extend_states: bool,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
@@ -117,6 +120,7 @@ impl PipelineSpec {
             kinds: BTreeMap::new(),
             columns: BTreeMap::new(),
             found: BTreeMap::new(),
+            may_extend_states: false,
             functions: Vec::new(),
             schemas: Vec::new(),
             plugins: Vec::new(),

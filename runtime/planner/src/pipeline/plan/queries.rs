@@ -157,11 +157,7 @@ impl<'a> Queries<'a> {
         let mut catalog = self.catalog(part, sql)?;
         self.add_times(sql, &mut catalog)?;
         let in_file = |place| place_in_sql(&spec.text, &sql.node, place);
-        let applied =
-            self.others.iter().filter(|other| other.name == spec.name).flat_map(|other| &other.stages);
-        let applied_states = applied.filter_map(|stage| Some(stage.query()?.state_id)).collect();
-        let planned =
-            millstream_sql::plan(&sql.text, &catalog, &Options { applied_states, ..sql.options.clone() });
+        let planned = millstream_sql::plan(&sql.text, &catalog, &self.options(part, sql));
         let (mut query, warnings) = planned
             .map_err(|error| self.problems.error(in_file(error.place), error.message, error.remedy))
             .ok()?;
@@ -187,6 +183,27 @@ impl<'a> Queries<'a> {
         let originals = catalog.inputs.keys().filter_map(original).collect();
         catalog.inputs.retain(|_, input| input.kind == InputKind::Table);
         Some(PlannedQuery { query, tables: catalog.inputs.into_keys().collect(), encoded, originals })
+    }
+
+    /// Adds the states that a query could continue to its options.
+    fn options(&self, part: &StageDefinition, sql: &SqlStage) -> Options {
+        let stages = |pipeline: &str| {
+            self.others.iter().find(|of| of.name == pipeline).map_or(&[][..], |of| &of.stages[..])
+        };
+        let find = |pipeline: &str, name: &str| stages(pipeline).iter().find(|stage| stage.name == name);
+        let own = find(&self.spec.name, &part.name);
+        // A `was` that has taken effect is not followed again.
+        let was = part.was.as_ref().filter(|_| own.is_none_or(|own| own.was != part.was));
+        let before = was.and_then(|was| find(&was.pipeline, &was.stage)).or(own);
+        Options {
+            applied_states: stages(&self.spec.name)
+                .iter()
+                .filter_map(|of| Some(of.query()?.state_id))
+                .collect(),
+            applied: before.and_then(StageDefinition::query).cloned(),
+            may_extend_states: self.spec.may_extend_states,
+            ..sql.options.clone()
+        }
     }
 
     fn catalog(&mut self, part: &StageDefinition, sql: &SqlStage) -> Option<Catalog> {

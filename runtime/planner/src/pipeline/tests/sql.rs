@@ -15,10 +15,13 @@ const TOPICS: &str =
 
 /// Plans a file. No plugin describes itself, so each counts as one that may drop records.
 fn planned(text: &str, others: &[PipelineSpec]) -> (PipelineSpec, Vec<Problem>) {
-    let written = parse("p.yaml", text).unwrap().unsplit();
+    plan_of(&parse("p.yaml", text).unwrap().unsplit(), others)
+}
+
+fn plan_of(written: &PipelineSpec, others: &[PipelineSpec]) -> (PipelineSpec, Vec<Problem>) {
     let describe = |part: &StageDefinition| vec![Description::default(); part.plugins.len()];
     let (plan, problems) =
-        make_plan(&written, &describe, &Cluster { topics: &Awaiting, others }, &BTreeMap::new());
+        make_plan(written, &describe, &Cluster { topics: &Awaiting, others }, &BTreeMap::new());
     let stored: Plan = serde_json::from_str(&serde_json::to_string(&plan).unwrap()).unwrap();
     assert_eq!(stored, plan);
     (written.with_plan(&stored).unwrap(), problems)
@@ -129,4 +132,21 @@ fn a_time_that_an_earlier_query_does_not_keep_in_order_needs_grace() {
             "{problems:?}"
         );
     }
+}
+
+#[test]
+fn a_query_that_has_gained_an_aggregate_keeps_its_plan_and_can_be_renamed() {
+    let file = |name: &str, rest: &str| {
+        format!("{TOPICS}  {name}: {{read: events, to: sink, sql: 'SELECT sum(n) AS s{rest}}}")
+    };
+    let query = |spec: &PipelineSpec| spec.stages[0].query().unwrap().clone();
+    let first = [planned(&file("s", " FROM rows'"), &[]).0];
+    let (old_id, more) = (query(&first[0]).state_id, file("s", ", count(*) AS c FROM rows'"));
+    assert_eq!(query(&planned(&more, &first).0).columns_added_since(old_id), None);
+    let asking = PipelineSpec { may_extend_states: true, ..parse("p.yaml", &more).unwrap().unsplit() };
+    let second = [plan_of(&asking, &first).0];
+    assert_eq!(query(&second[0]).columns_added_since(old_id).unwrap(), ["c"]);
+    assert_eq!(planned(&more, &second).0.plan, second[0].plan);
+    let renamed = planned(&file("t", ", count(*) AS c FROM rows', was: s"), &second).0;
+    assert_eq!(query(&renamed), query(&second[0]));
 }
