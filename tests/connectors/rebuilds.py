@@ -1,6 +1,7 @@
 """Checkpoints, and builds beside the running version. Plain Python computes the right results."""
 
 import json
+import subprocess
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +21,19 @@ from sql_lifecycle import expect, refused
 SUM = builtin("aggregate", by="who", values={"total": {"sum": "amount"}})
 # Turns a pipeline with built-in plugins into the one that is applied.
 Plugins = Callable[[Row], Row]
+# Counts the records of each key. It parses its state itself, so that no SDK notices a renamed field.
+COUNTER = """
+import { state, transform } from "millstream-sdk";
+
+const counts = state("counts", { bytes: true, ...FORMAT });
+
+export default transform((record) => {
+  const stored = counts.get(record.key);
+  const count = ((stored && JSON.parse(new TextDecoder().decode(stored)).FIELD) ?? 0) + 1;
+  counts.put(record.key, new TextEncoder().encode(JSON.stringify({ FIELD: count })));
+  return { json: { count } };
+});
+"""
 
 
 def totals(node: Node, topic: str) -> dict[str, int]:
@@ -207,6 +221,37 @@ def test_a_rollback_mends_what_the_bad_version_has_added(node: Node, plugins: Pl
     equal({"a": 1007, "b": 500}, totals(node, "back.out"))
     books.pay(b=1)
     books.expect(a=1007, b=501)
+
+
+@not_in_gate
+def test_a_rollback_mends_the_state_of_a_canary_and_of_a_new_format(node: Node, _: Plugins) -> None:
+    def build(name: str, field: str, state_format: str = "{}") -> str:
+        new = [node.program, "plugin", "new", name, "--lang", "js"]
+        subprocess.run(new, cwd=node.directory, check=True, capture_output=True)
+        project = node.directory / name
+        (project / "plugin.ts").write_text(COUNTER.replace("FIELD", field).replace("FORMAT", state_format))
+        node.run("plugin", "build", str(project))
+        return str(project / f"build/{name}.wasm")
+
+    def count(*expected: int) -> None:
+        produce(node, "bird.in", [("a", {"who": "a"})] * len(expected))
+        counts.extend(expected)
+        until_equal(lambda: [row["count"] for row in values(node, "bird.out")], counts, "the counts")
+
+    counts: list[int] = []
+    topics = {"bird.in": kept(1), "bird.out": kept(1)}
+    stages = {"s": {"from": "bird.in", "plugin": "count", "to": "bird.out"}}
+    node.apply({"pipeline": "bird", "topics": topics, "plugins": {"count": build("first", "count")}, "stages": stages})
+    count(1, 2, 3)
+    node.run("plugin", "deploy", "bird/count", build("renamed", "seen"), "--partitions", "0")
+    count(1)
+    node.run("plugin", "rollback", "bird/count", "--rebuild")
+    count(5)
+    node.run("plugin", "deploy", "bird/count", build("newer", "count", "{ format: 1, older: { 0: (old) => old } }"))
+    count(6)
+    refused(node, "has values of format 1", "plugin", "rollback", "bird/count")
+    node.run("plugin", "rollback", "bird/count", "--rebuild")
+    count(7)
 
 
 def test_a_reset_names_its_loss_and_can_be_undone(node: Node, plugins: Plugins) -> None:
