@@ -32,6 +32,8 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
     add("--only", nargs="+", action="extend", choices=choices, metavar="NAME", help="benchmarks, groups, or all")
     add("--page", action="store_true", help="measure nothing: write the pages from the results that are there")
     add("--smoke", action="store_true", help="try it out: tiny sizes, one round, and --out target/bench-smoke")
+    sizes = ", ".join(sorted({name for benchmark in benchmarks for name in benchmark.sizes}))
+    add("--size", nargs="+", action="extend", metavar="NAME=N", help=f"set one of {sizes}; needs --out or --smoke")
     add("--rounds", type=int, help="the number of runs of each side [default: 3 for most benchmarks]")
     add("--access-log", type=Path, metavar="FILE", help="a log in the combined format, in place of the generated one")
     add("--no-peers", action="store_true", help="leave out the sides that need Java; needs --out or --smoke")
@@ -56,8 +58,13 @@ def parse(description: str, benchmarks: Sequence[Benchmark]) -> argparse.Namespa
         parser.error("--rounds must be at least 1")
     if unknown := set(options.side or ()) - {side.name for benchmark in benchmarks for side in benchmark.sides}:
         parser.error(f"no benchmark has the side {min(unknown)!r}")
+    options.sizes = {}
+    for name, _, number in (size.partition("=") for size in options.size or ()):
+        if not any(name in each.sizes for each in options.benchmarks) or not number.isdecimal() or not int(number):
+            parser.error("--size needs a size of a chosen benchmark and a positive number, like rows=100000")
+        options.sizes[name] = int(number)
     is_partial = (options.rounds or rounds_min) < rounds_min or options.no_peers or options.side or options.smoke
-    if options.out.resolve() == ROOT and is_partial:
+    if options.out.resolve() == ROOT and (is_partial or options.sizes):
         parser.error(f"BENCHMARKS.md needs the full sizes, the peers and {rounds_min} rounds: add --out DIR")
     if not options.page and not os.access(options.binary, os.X_OK):
         parser.error(f"there is no {options.binary}: run `cargo build --release`, or set MILLSTREAM")
@@ -102,7 +109,7 @@ def measure(benchmark: Benchmark, lab: Lab, options: argparse.Namespace, directo
         hardware=results.hardware(),
         peers=java.versions() if has_peers else "",
         access_log=log_name if benchmark.reads_access_log else "",
-        is_smoke=lab.is_smoke,
+        is_smoke=lab.is_smoke or bool(lab.sizes),
         seconds=round(time.monotonic() - started),
         samples=samples,
     )
@@ -122,6 +129,7 @@ def measure_all(options: argparse.Namespace, directory: Path) -> list[str]:
             print(f"{benchmark.name}:", flush=True)
             started = time.monotonic()
             lab = Lab(options.binary, options.binary, Path(scratch), options.smoke, options.access_log, servers)
+            lab.sizes.update(options.sizes)
             try:
                 measure(benchmark, lab, options, directory)
             except Exception as error:

@@ -67,9 +67,11 @@ class Lab:
     servers: Shared
     # Lasts for one benchmark.
     inputs: Shared = field(default_factory=Shared)
+    # Those of `--size`, by their names.
+    sizes: dict[str, int] = field(default_factory=dict)
 
-    def size(self, full: int, smoke: int) -> int:
-        return smoke if self.is_smoke else full
+    def size(self, full: int, smoke: int, name: str = "") -> int:
+        return self.sizes.get(name, smoke if self.is_smoke else full)
 
     def pause(self, *, warms_memory: bool = True) -> None:
         """Keeps the last run from affecting the next one.

@@ -95,3 +95,5 @@ class Benchmark:
     reads_access_log: bool = False
     # The default, and the fewest for BENCHMARKS.md. One round suffices only if it consists of many runs.
     rounds: int = 3
+    # The names that it passes to `Lab.size`, and that `--size` can set.
+    sizes: tuple[str, ...] = ()

@@ -40,10 +40,13 @@ class Node(Broker):
         """Runs a command of `millstream` that takes `--admin`, and returns its JSON."""
         return call_for_json([self.lab.binary, *arguments, "--admin", self.admin])
 
-    def metrics(self) -> str:
+    def get(self, path: str) -> str:
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with direct.open(f"http://{self.admin}/metrics") as response:
+        with direct.open(f"http://{self.admin}/{path}") as response:
             return response.read().decode()
+
+    def metrics(self) -> str:
+        return self.get("metrics")
 
     def counter(self, prefix: str) -> float:
         """Returns the sum of the series that begin with `millstream_` and the prefix."""

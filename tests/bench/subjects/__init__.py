@@ -22,6 +22,7 @@ from subjects import (
     postgres_changes,
     produce,
     rebalance,
+    rebuilds,
     restart,
     short_run,
     state,
@@ -74,4 +75,7 @@ BENCHMARKS = (
     hostile.BENCHMARK,
     calls.OUTAGES,
     budget.BENCHMARK,
+    rebuilds.SWITCH,
+    rebuilds.REBUILD_TIME,
+    rebuilds.CHECKPOINTS,
 )
