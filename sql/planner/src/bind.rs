@@ -18,7 +18,8 @@ use millstream_sql_scalar::{Place, Session, SqlError};
 use sqlparser::ast;
 
 use self::names::Item;
-use crate::catalog::{Catalog, Options, Purpose};
+use crate::catalog::{Catalog, Purpose};
+use crate::options::Options;
 use crate::query::Finish;
 use crate::syntax::{Result, START};
 use crate::tree::{Id, IdSet, Ids, Node, Op, TOP_ROWS_MAX, Tree};

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use millstream_sql_program::Late;
 use millstream_sql_value::Type;
 use serde::{Deserialize, Serialize};
-
-use crate::query::Query;
 
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
@@ -80,24 +77,6 @@ pub struct Column {
 pub struct Signature {
     pub takes: Vec<Column>,
     pub returns: Type,
-}
-
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    pub purpose: Purpose,
-    /// The columns of the result that become the records' keys.
-    pub key: Option<Vec<String>>,
-    /// How far a record may lag behind the event time.
-    pub grace_ms: i64,
-    pub late: Option<Late>,
-    /// The time zone of the session. Default: UTC.
-    pub zone: Option<String>,
-    /// The [ids](crate::Query::state_id) of the states that the pipeline has now. A plan that continues one is preferred.
-    pub applied_states: Vec<u32>,
-    /// The query that the stage runs now. If that has gained aggregates, a plan that continues its states is preferred.
-    pub applied: Option<Query>,
-    /// True if the plan may continue the states of `applied` with more aggregates, which then lack the earlier records.
-    pub may_extend_states: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,19 +17,21 @@ mod declaration;
 mod defer;
 mod extend;
 mod inputs;
+mod options;
 mod query;
 mod rewrite;
 mod syntax;
 mod text_uses;
 mod tree;
 
-pub use catalog::{Catalog, Column, Columns, Input, InputKind, Lags, Options, Purpose, Signature};
+pub use catalog::{Catalog, Column, Columns, Input, InputKind, Lags, Purpose, Signature};
 pub use declaration::{parse_columns, parse_type};
 pub use inputs::inputs;
 pub use millstream_sql_program::wire::shown;
 pub use millstream_sql_program::{ERROR_HEADER, Late, SORT_HEADER};
 pub use millstream_sql_scalar::{Place, SqlError};
 pub use millstream_sql_value::{Type, Value, time_type};
+pub use options::Options;
 pub use query::{Finish, Link, Piece, PieceInput, Query};
 pub use text_uses::converts_to_text;
 
