@@ -13,6 +13,7 @@ mod completions;
 mod consume;
 mod demo;
 mod dlq;
+mod explain;
 mod group;
 mod limits;
 mod login;
@@ -107,6 +108,8 @@ enum Command {
     Top(top::TopArgs),
     /// Show live records of a stage, an ingest or a view: its input, its output, and what happened to each record
     Tap(tap::TapArgs),
+    /// Show how a stage came to an output: its inputs, the versions of its plugins, and its state before and after
+    Explain(explain::ExplainArgs),
     /// Read the state of stages: the values that their plugins store
     #[command(subcommand)]
     State(state::StateCommand),
@@ -204,6 +207,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Top(args) => top::run(&args, output),
         Command::Test(args) => test::run(&args, output),
         Command::Tap(args) => tap::run(&args, output),
+        Command::Explain(args) => explain::run(&args, output),
         Command::State(command) => state::run(command, output),
         Command::Pipeline(command) => pipeline::run(command, output),
         Command::Plugin(command) => plugin::run(command, output),

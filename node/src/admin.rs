@@ -23,6 +23,7 @@ mod credentials;
 mod dead_letters;
 mod demo;
 mod diff;
+mod explain;
 mod extract;
 mod gate;
 mod graph;
@@ -291,6 +292,7 @@ fn pipeline_failed(error: PipelineError) -> Response {
         | PipelineError::State { .. }
         | PipelineError::Write(_)
         | PipelineError::Trial(_)
+        | PipelineError::Explain(_)
         | PipelineError::Diff(_)
         | PipelineError::OwnConfig { .. }
         | PipelineError::NotBuildable { .. }

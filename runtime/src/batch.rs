@@ -1,5 +1,7 @@
 //! A record batch opened for plugins: its uncompressed records, and the position of each.
 
+pub(crate) mod owned;
+
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;

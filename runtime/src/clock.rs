@@ -1,7 +1,11 @@
 //! The only access to clocks. Tests replace them, so that a run can be reproduced.
 
+mod trial;
+
 use std::sync::Arc;
 use std::time::Duration;
+
+pub(crate) use self::trial::TrialClock;
 
 /// The clocks that the runtime uses.
 pub trait Clock: Send + Sync + 'static {

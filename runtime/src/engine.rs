@@ -266,6 +266,20 @@ impl<L: Link> Engine<L> {
         Ok(plugin)
     }
 
+    /// True if none of the files with these hashes would have to be compiled.
+    pub fn has_compiled(&self, sha256s: &BTreeSet<String>) -> bool {
+        let mut known =
+            self.config.cache_dir.clone().map(|dir| CompileCache::new(dir).files()).unwrap_or_default();
+        known.extend(
+            self.shared
+                .lock()
+                .iter()
+                .filter(|(_, of)| of.strong_count() > 0)
+                .map(|(hash, _)| hex::encode(hash)),
+        );
+        sha256s.is_subset(&known)
+    }
+
     /// Removes the compiled code of all components that are not in `sha256s`. From a shared cache, removes the oldest
     /// code instead.
     pub fn forget_others(&self, sha256s: &BTreeSet<String>) {

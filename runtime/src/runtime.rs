@@ -28,7 +28,7 @@ use tokio_util::task::TaskTracker;
 
 pub use self::change::{Change, stays_finished};
 use self::inlines::Inlines;
-pub use self::lockstep::{BulkTopics, Lockstep, StoredRecord};
+pub use self::lockstep::{BulkTopics, Lockstep, LockstepOptions, StoredRecord};
 pub use self::pauses::Pauses;
 pub use self::state::StateQueryError;
 use crate::clock::SharedClock;
@@ -39,7 +39,7 @@ use crate::pipeline::{Pipeline, PipelineSpec, PluginSource, Problem};
 use crate::plugin::{PluginLogs, Prefixes};
 use crate::runner::run_runner;
 use crate::stage::{
-    AnyFactory, EventTime, PortFactory, RuntimeMetrics, Shadow, StageEvent, StageShared, StageSpec,
+    AnyFactory, EventTime, PortFactory, Rerun, RuntimeMetrics, Shadow, StageEvent, StageShared, StageSpec,
     StageStatus, Tap, TapError, TapFilter, run_stage,
 };
 use crate::state::{Placement, StateBackend};
@@ -326,6 +326,13 @@ impl Runtime {
             self.running.lock().get(&key(&new.pipeline, &new.name)).map(|of| Arc::clone(&of.shared));
         let stage = running.or_else(|| self.inlines.shared(&new.pipeline, &new.name))?;
         Some(Shadow { stage, new, backend: self.state.clone()? })
+    }
+
+    /// Prepares these stages to run again, without any effect. Each must come after those that write its inputs. Returns
+    /// none if plugins can't keep state.
+    pub fn rerun(&self, stages: Vec<StageSpec>) -> Option<Rerun> {
+        let (backend, prefixes) = (self.state.clone()?, self.prefixes.of(&stages.first()?.pipeline));
+        Some(Rerun::new(stages, backend, &self.environment, prefixes, &self.clock))
     }
 
     /// Returns the ingests and views of a pipeline.

@@ -19,6 +19,7 @@
 //! output       gathers outputs into batches      rejection   rejected records and dead letters
 //! ports        opens ports; a cluster in memory  observe     metrics, lag, warnings and taps
 //! shadow       compares two versions, and commits nothing
+//! rerun        runs a stage again from a checkpoint, and commits nothing
 //! narrowing    shuffles only the fields that are read
 //! ```
 
@@ -29,6 +30,7 @@ mod observe;
 mod output;
 mod ports;
 mod rejection;
+mod rerun;
 mod shadow;
 mod spec;
 mod status;
@@ -56,6 +58,8 @@ pub use observe::consumer_lag::consumer_lag;
 pub use observe::lags::GroupPosition;
 pub use observe::metrics::RuntimeMetrics;
 pub use observe::tap::{Tap, TapError, TapFate, TapFilter, TapNews, TapRecord, TapSide};
+pub use rerun::pass::{PlacedRecord, RerunCall, RerunPass, RerunStep};
+pub use rerun::{RERUN_STORE_SUFFIX, Rerun, RerunStates};
 pub use shadow::{Shadow, ShadowSample, add_diff};
 pub use spec::{
     BUILD_STORE_SUFFIX, KeyUse, OnError, PieceUse, Previous, RunnerSpec, StagePlugin, StageSpec,

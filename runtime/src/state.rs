@@ -45,7 +45,8 @@ mod trim;
 
 pub(crate) use budget::COMMIT_BYTES_MAX;
 pub use budget::StateBudget;
-pub use call::UsedFormats;
+pub use call::{OTHER_FORMAT, UsedFormats};
+pub use changes::Changes;
 pub use inserts::inserts_begin;
 pub use key::{COMPLETE_FROM, EVENT_TIME};
 pub use local_store::{

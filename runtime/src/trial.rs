@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use millstream_record::{BatchBuilder, Header, RecordBatch, RecordBody};
+use millstream_record::{BatchBuilder, RecordBatch, RecordBody};
 
+pub(crate) use crate::batch::owned::append;
+pub use crate::batch::owned::{TrialRecord, record};
 use crate::batch::{InputBatch, Position};
 use crate::call_size::CallSize;
-use crate::clock::{Clock as _, SharedClock};
+use crate::clock::{Clock as _, SharedClock, TrialClock};
 use crate::grants::{Grants, RunnerKind};
 use crate::inline::InlineOrder;
 use crate::limits::PluginLimits;
@@ -24,7 +26,6 @@ use crate::state::{PartitionState, TimerClock, timers_of};
 
 pub use run::{RunTrial, RunTrialEnd, RunTrialMessage, RunTrialOutcome};
 pub use stage::{NotPassed, StageTrial};
-pub(crate) use state::TrialClock;
 pub use state::TrialEntry;
 
 /// Bytes of the records that one call may get.
@@ -42,16 +43,6 @@ pub struct Trial {
     clock: Arc<TrialClock>,
     /// The state of each partition; none if the plugin keeps no state.
     states: Option<BTreeMap<i32, Arc<PartitionState>>>,
-}
-
-/// An input or output record.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TrialRecord {
-    /// Milliseconds since the Unix epoch.
-    pub timestamp: i64,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
 /// An input batch, and the source that the plugin sees for it.
@@ -234,26 +225,6 @@ fn encoded(batch: &TrialBatch) -> Result<Bytes, TrialError> {
     let mut builder = BatchBuilder::new(BATCH_BYTES_MAX).base_offset(*base_offset);
     records.iter().try_for_each(|record| append(&mut builder, record)).map_err(|_| TrialError::TooLarge)?;
     Ok(builder.finish().expect("an uncompressed batch has nothing that can fail").into())
-}
-
-pub(crate) fn append(batch: &mut BatchBuilder, record: &TrialRecord) -> Result<(), String> {
-    let TrialRecord { timestamp, key, value, headers } = record;
-    let headers = headers.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() });
-    let headers: Vec<Header<'_>> = headers.collect();
-    batch.append(*timestamp, key.as_deref(), value.as_deref(), headers).map_err(|error| error.to_string())
-}
-
-pub(crate) fn record(timestamp: i64, body: RecordBody<'_>) -> TrialRecord {
-    let (key, value, headers) = body.fields();
-    let header = |header: Header<'_>| {
-        (String::from_utf8_lossy(header.key).into_owned(), header.value.map(<[u8]>::to_vec))
-    };
-    TrialRecord {
-        timestamp,
-        key: key.map(<[u8]>::to_vec),
-        value: value.map(<[u8]>::to_vec),
-        headers: headers.map(header).collect(),
-    }
 }
 
 #[cfg(test)]

@@ -18,17 +18,17 @@ use serde::de::DeserializeOwned;
 /// Parses one case, or a list of cases.
 pub(super) fn parse_cases<Case: DeserializeOwned>(text: &str) -> Result<Vec<Case>, String> {
     let options = yaml_options();
-    let is_content = |line: &&str| !["", "---"].contains(&line.trim_end()) && !line.starts_with('#');
-    let cases = match text
-        .lines()
-        .map(str::trim_start)
-        .find(is_content)
-        .is_some_and(|line| line.starts_with(['-', '[']))
-    {
+    let cases = match is_list(text) {
         true => serde_saphyr::from_str_with_options::<Vec<Case>>(text, options),
         false => serde_saphyr::from_str_with_options(text, options).map(|case| vec![case]),
     };
     cases.map_err(|error| yaml_error(&error, text))
+}
+
+/// True if a file has a list, and not a single case.
+pub(super) fn is_list(text: &str) -> bool {
+    let is_content = |line: &&str| !["", "---"].contains(&line.trim_end()) && !line.starts_with('#');
+    text.lines().map(str::trim_start).find(is_content).is_some_and(|line| line.starts_with(['-', '[']))
 }
 
 /// Returns the words before each problem of a step. Step 0 is the case itself.

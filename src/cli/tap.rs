@@ -176,7 +176,7 @@ struct DecodedRecord<'a> {
 }
 
 /// Replaces the bytes that have a schema by their JSON. Returns none if the record has none.
-fn put_json_in_place(record: &mut TapRecord, is_raw: bool) -> Option<RecordJson> {
+pub(super) fn put_json_in_place(record: &mut TapRecord, is_raw: bool) -> Option<RecordJson> {
     record.key_decoded.as_ref().or(record.value_decoded.as_ref())?;
     let is_shown = |decoded: &Decoded| !is_raw && decoded.json.is_some();
     let key = record.key_decoded.take().filter(is_shown);

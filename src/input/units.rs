@@ -84,6 +84,15 @@ pub(crate) fn two_parts(text: &str, separator: char) -> Option<(String, String)>
     (!first.is_empty() && !second.is_empty()).then(|| (first.to_owned(), second.to_owned()))
 }
 
+/// Parses a time, or a duration before now, to milliseconds since 1970.
+pub(crate) fn time_or_ago_ms(text: &str) -> Result<i64, String> {
+    millstream_api::timestamp::parse(text.strip_prefix('@').unwrap_or(text)).or_else(|error| {
+        let ago = seconds(text).map_err(|_| format!("{error}, or a duration like 2h"))?;
+        Ok(i64::try_from(crate::terminal::clock::since_1970().saturating_sub(ago).as_millis())
+            .unwrap_or(i64::MAX))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

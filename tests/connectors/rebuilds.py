@@ -249,9 +249,79 @@ def test_a_rollback_mends_the_state_of_a_canary_and_of_a_new_format(node: Node, 
     count(5)
     node.run("plugin", "deploy", "bird/count", build("newer", "count", "{ format: 1, older: { 0: (old) => old } }"))
     count(6)
-    refused(node, "has values of format 1", "plugin", "rollback", "bird/count")
-    node.run("plugin", "rollback", "bird/count", "--rebuild")
+    # The first version can't read this format, so its rollback builds by itself.
+    node.run("plugin", "rollback", "bird/count")
     count(7)
+
+
+def test_a_value_that_is_added_to_an_old_total_counts_from_now_on(node: Node, plugins: Plugins) -> None:
+    def file(more_sql: str, **more: object) -> Row:
+        add = builtin("aggregate", by="who", values={"total": {"sum": "x"}} | more)
+        sql = f"SELECT who, {more_sql} sum(x) AS total FROM add.in GROUP BY who"
+        table = {"partitions": 2, "kind": "table"}
+        topics = {"add.in": kept(3) | {"columns": "who int, x int"}, "add.plugin": table, "add.sql": table}
+        stages = {"p": add | {"from": "add.in", "to": "add.plugin"}, "q": {"sql": sql, "to": "add.sql"}}
+        return plugins({"pipeline": "add", "topics": topics, "stages": stages})
+
+    def expect_both(rows: list[Row]) -> None:
+        expect(node, "add.plugin", rows)
+        expect(node, "add.sql", rows)
+
+    node.apply(file(""))
+    produce(node, "add.in", ((n, {"who": n % 2, "x": 100}) for n in range(6)))
+    expect_both([{"who": 0, "total": 300}, {"who": 1, "total": 300}])
+    expire(node, "add.in")
+    longer = edit(node, file("max(x) AS most,", most={"max": "x"}))
+    refused(node, "apply with --swap, so that these count from now on", "apply", longer)
+    assert "counts most from now on" in str(run_json(node, "apply", longer, "--swap")["warnings"])
+    produce(node, "add.in", ((n, {"who": n % 2, "x": n}) for n in range(6)))
+    expect_both([{"who": 0, "most": 4, "total": 306}, {"who": 1, "most": 5, "total": 309}])
+    equal([], run_json(node, "apply", longer)["warnings"])
+    node.run("apply", edit(node, file("")), "--checkpoint", "1")
+    expect_both([{"who": 0, "total": 306}, {"who": 1, "total": 309}])
+    equal([], [key for key, row in node.records("add.sql") if not row])
+
+
+def test_corrected_windows_are_sent_again_on_request(node: Node, plugins: Plugins) -> None:
+    def file(program: str) -> Row:
+        add = builtin("aggregate", by="who", window="10s", values={"n": {"sum": "x"}})
+        stages = {
+            "sum": {"from": "again.in", "plugins": [builtin("jq", program=program), add], "to": "again.sums"},
+            "tell": builtin("jq", program="{n}") | {"from": "again.sums", "to": "again.told"},
+        }
+        topics = {"again.in": kept(2), "again.sums": kept(2), "again.told": kept(2)}
+        return plugins({"pipeline": "again", "topics": topics, "stages": stages})
+
+    def told() -> list[list[int]]:
+        return [sorted(row["n"] for row in values(node, topic)) for topic in ("again.sums", "again.told")]
+
+    node.apply(file(".x *= 10"))
+    produce(node, "again.in", ((n, {"who": "a", "x": n, "at": n * 10_000}) for n in (1, 2)))
+    node.run("pipeline", "flush", "again")
+    until_equal(told, [[10, 20]] * 2, "the wrong windows")
+    build = run_json(node, "apply", edit(node, file(".")), "--resend")["build"]
+    equal(([], ["again.sums", "again.told"]), (build["kept_events"], build["resent_events"]))
+    assert build["bytes_needed"] > 0, build
+    produce(node, "again.in", [(3, {"who": "a", "x": 3, "at": 60_000})])
+    node.run("pipeline", "flush", "again")
+    until_equal(told, [[1, 2, 3, 10, 20]] * 2, "the corrected windows, once each")
+    until_equal(lambda: leftovers(node, "again"), [], "nothing of the build remains")
+
+
+@not_in_gate
+def test_an_edit_that_can_not_give_a_fresh_answer_needs_consent(node: Node, plugins: Plugins) -> None:
+    def file(least: int) -> Row:
+        stage = {"from": "ask.in", "read": "table", "plugins": [builtin("filter", field="amount", gte=least), SUM]}
+        topics = {"ask.in": kept(2), "ask.out": {"kind": "table"}}
+        return plugins({"pipeline": "ask", "topics": topics, "stages": {"s": stage | {"to": "ask.out"}}})
+
+    node.apply(file(0))
+    produce(node, "ask.in", [(1, {"who": "a", "amount": 1}), (2, {"who": "a", "amount": 20})])
+    expect_totals(node, "ask.out", {"a": 21})
+    expire(node, "ask.in")
+    refused(node, "add --swap", "apply", edit(node, file(10)))
+    node.run("apply", edit(node, file(10)), "--swap")
+    equal({"a": 21}, totals(node, "ask.out"))
 
 
 def test_a_reset_names_its_loss_and_can_be_undone(node: Node, plugins: Plugins) -> None:
@@ -294,6 +364,7 @@ def test_a_rejected_record_counts_once_after_a_rebuild_and_a_replay(node: Node, 
     books.expect(a=1007)
     done = node.attempt("dlq", "replay", "letter.dead")
     assert "was rebuilt or reset since" in done.stdout + done.stderr, done
+    books.command("rebuild")
     books.pay(b=1)
     books.expect(a=1007, b=1)
 

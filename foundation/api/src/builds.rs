@@ -28,7 +28,7 @@ pub struct Checkpoint {
 }
 
 /// The start and the end of a build.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BuildOptions {
     /// Starts from the last checkpoint before this time, in milliseconds since 1970, or else from the beginning.
@@ -39,6 +39,9 @@ pub struct BuildOptions {
     pub checkpoint: Option<u64>,
     /// Waits before the switch, until the build is promoted.
     pub hold: bool,
+    /// Writes the events of the records that it reads again, although the running version has written its own.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub resend: bool,
     /// Only describes the build.
     pub dry_run: bool,
     /// Builds even if the results would lack records, or if calls are repeated.
@@ -94,10 +97,14 @@ pub struct Build {
     pub checkpoint: Option<u64>,
     /// The offsets that it had to read when it began, by topic.
     pub inputs: BTreeMap<String, i64>,
+    /// An estimate of the disk space that one replica of its topics and its local state need, in bytes.
+    pub bytes_needed: u64,
     /// The offsets that it still has to read in its inputs and shuffles.
     pub offsets_left: i64,
     /// The topics whose events stay as they are, and are not written again.
     pub kept_events: Vec<String>,
+    /// The topics that get the events of the build at its switch.
+    pub resent_events: Vec<String>,
     /// The thing that it waits for, or the reason why it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,

@@ -17,6 +17,7 @@ pub mod dead_letters;
 pub mod demo;
 pub mod diff;
 pub mod error;
+pub mod explain;
 pub mod graph;
 pub mod groups;
 pub mod history;

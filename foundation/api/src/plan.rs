@@ -27,6 +27,15 @@ pub struct ApplyParameters {
     /// Lets a build wait before its switch, until it is promoted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hold: bool,
+    /// Lets a build write its events, although the running version has written its own.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub resend: bool,
+    /// Lets a build start from the last checkpoint before this time, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since_ms: Option<i64>,
+    /// Lets a build start from the checkpoint with this id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<u64>,
     /// Refuses the file unless the stored pipeline has this `pipeline_version`. 0 means that there is no such pipeline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub if_version: Option<u64>,
@@ -83,6 +92,9 @@ pub struct PipelinePlan {
     /// The build that runs beside the applied version before it is replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<Build>,
+    /// The changed stages that continue with their state, so that the change applies only to later records.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub continued: Vec<String>,
     /// The errors, and the warnings about records that would be repeated or lost.
     pub problems: Vec<FileProblem>,
     /// True if the file is refused without the parameter `force`. The warnings say why.

@@ -20,6 +20,7 @@ use crate::dead_letters::{
 use crate::demo::Demo;
 use crate::diff::{DiffRequest, PluginDiff};
 use crate::error::FileProblem;
+use crate::explain::{ExplainParameters, Explanation};
 use crate::graph::Graph;
 use crate::groups::{
     Group, GroupList, GroupListParameters, GroupParameters, GroupReset, ResetGroupParameters,
@@ -162,6 +163,10 @@ routes! {
     "Streams the records that pass a stage, from all brokers"
     Tap(): Get "/v1/tap",
         TapParameters, Empty => Lines<TapLine>, [200];
+
+    "Runs a stage again from a checkpoint, and shows how it came to an output"
+    Explain(): Get "/v1/explain",
+        ExplainParameters, Empty => Explanation, [200];
 
     "Lists the partitions of the state of stages"
     ListState(): Get "/v1/state",

@@ -9,7 +9,7 @@ use std::task::Poll;
 
 use millstream_runtime::environment::Environment;
 use millstream_runtime::loader::PluginEngine;
-use millstream_runtime::runtime::{BulkTopics, Lockstep};
+use millstream_runtime::runtime::{BulkTopics, Lockstep, LockstepOptions};
 use millstream_runtime::stage::dead_letter_headers as letter;
 use millstream_runtime::state::LocalStores;
 use millstream_runtime::trial::TrialRecord;
@@ -87,8 +87,13 @@ impl Run {
             let (spec, pipeline) = pipeline_of(query.clone(), &inputs, engine, stop_compiling)?;
             let runtime = Builder::new_current_thread().enable_time().build().map_err(QueryError::failed)?;
             let stores = Some(Arc::clone(&settings.stores));
-            let start =
-                Lockstep::start_with(&spec, &pipeline, Environment::default(), settings.now_ms, stores);
+            let start = Lockstep::start(
+                &spec,
+                &pipeline,
+                Environment::default(),
+                settings.now_ms,
+                LockstepOptions { stores, ..Default::default() },
+            );
             let lockstep = runtime.block_on(start).map_err(QueryError::failed)?;
             let is_read = |at: &usize| spec.topics.iter().any(|topic| topic.name == topic_of(*at));
             let inputs = (0..inputs.len()).filter(is_read).collect();

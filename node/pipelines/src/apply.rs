@@ -14,9 +14,8 @@ use millstream_api::pipelines::{ApplyOutcome, ApplyRequest};
 use millstream_api::plan::ApplyParameters;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Validated};
 use millstream_runtime::runtime::Applied;
-use tokio::sync::OwnedMutexGuard;
 
-use crate::attempts::{FilePermit, retry_overtaken, run_to_completion};
+use crate::attempts::{ChangeGuard, FilePermit, retry_overtaken, run_to_completion};
 use crate::backend::DocumentError;
 use crate::builds::ANSWER_WAIT;
 use crate::check::building::Building;
@@ -32,7 +31,6 @@ use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views
 use crate::stored::builds::{query_topics, remember_builds};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
-use crate::stored::parts::Part;
 use crate::stored::rebuilds::{Rebuild, make_way};
 use crate::stored::{applied_specs, caught_up, find_spec};
 
@@ -62,11 +60,15 @@ impl Pipelines {
             let ApplyParameters { update_topics, force, if_version, .. } = parameters;
             // This comes before the lock: a captured server that hangs must delay no other change.
             let inputs = self.checker.inputs_of(request, None).await?;
+            // The check refuses a file that can't be parsed.
+            let name = self.spec_of(&request.file, &request.text).map(|spec| spec.name).unwrap_or_default();
+            let formats = self.queries.state_formats(&name).await;
             let check = async || {
-                let applying = self.applying.lock().await;
+                let applying = self.applying.lock_with_files(&name).await;
                 let options = FileOptions {
                     update_topics,
                     building: Building::of(parameters),
+                    formats: formats.clone(),
                     ..FileOptions::default()
                 };
                 let mut checked = self.checker.checked_with(request.clone(), options, &inputs).await?;
@@ -113,7 +115,7 @@ impl Pipelines {
     /// Runs a checked file at once, or starts its build.
     async fn apply_checked(
         self: &Arc<Self>,
-        applying: OwnedMutexGuard<()>,
+        applying: ChangeGuard,
         mut checked: Checked,
         ApplyParameters { force, hold, swap, .. }: ApplyParameters,
     ) -> Result<ApplyOutcome, PipelineError> {
@@ -123,7 +125,9 @@ impl Pipelines {
         let mut outcome = ApplyOutcome { pipeline: pipeline.name.clone(), ..ApplyOutcome::default() };
         let running = Rebuild::running(&self.node.snapshot(), &pipeline.name);
         // A node that keeps a directory applied sends the file again after each start.
-        if let Some(build) = running.filter(|of| !swap && of.brings(document)) {
+        if let Some(build) =
+            running.filter(|of| !swap && of.brings(document, checked.build.as_ref().map(|of| &of.status)))
+        {
             drop(applying);
             outcome.build = Some(if build.is_held && !hold {
                 self.promote_build(&pipeline.name).await?
@@ -166,7 +170,7 @@ impl Pipelines {
     /// comes first, for which `reason` names the change.
     pub(crate) async fn run_checked(
         self: &Arc<Self>,
-        applying: OwnedMutexGuard<()>,
+        applying: ChangeGuard,
         checked: Checked,
         reason: Option<&str>,
     ) -> Result<ApplyOutcome, PipelineError> {
@@ -184,14 +188,13 @@ impl Pipelines {
         if !keeps_build && make_way(&*self.node.documents, name).await? {
             warnings.push(warning_of(name, "this change has aborted the pipeline's build".to_owned(), None));
         }
-        let touched = change.map(|change| change.touched_states()).unwrap_or_default();
-        if let Some(reason) = reason.filter(|_| !touched.is_empty() || document.rebuilding.is_some()) {
+        let touches_state = change.as_ref().is_some_and(|change| !change.touched_states().is_empty());
+        if let Some(reason) = reason.filter(|_| touches_state || document.rebuilding.is_some()) {
+            let reason = if document.rebuilding.is_some() { "rebuild" } else { reason };
             warnings.extend(self.checkpoints.before_change(name, reason).await.err());
         }
-        let is_continued = |part: &Part| part.query.is_none() && !document.rebuilds(&part.name);
-        let continued = touched.into_iter().filter(is_continued).map(|part| part.name).collect();
         let mut outcome = self.store_checked(applying, checked).await?;
-        outcome.continued = continued;
+        outcome.continued = change.map(|change| change.continued_states()).unwrap_or_default();
         outcome.warnings.extend(warnings);
         outcome.warnings.extend(self.queries.run_everywhere(&outcome.pipeline).await);
         Ok(outcome)
@@ -200,7 +203,7 @@ impl Pipelines {
     /// Writes a checked pipeline, and runs it on this node. A document that is stored already is not written again.
     pub(crate) async fn store_checked(
         self: &Arc<Self>,
-        applying: OwnedMutexGuard<()>,
+        applying: ChangeGuard,
         checked: Checked,
     ) -> Result<ApplyOutcome, PipelineError> {
         let Checked { validated, document, basis, uploaded, topics, schemas, is_stored, .. } = checked;
@@ -281,6 +284,7 @@ impl Pipelines {
         mut document: PipelineDocument,
         basis: Basis,
     ) -> Result<u64, PipelineError> {
+        self.checkpoints.keep_version(&document, spec).await;
         // A deploy changes no query.
         if basis.newest.is_some() {
             remember_builds(&*self.node.documents, &spec.name, Some(&document)).await?;
@@ -321,7 +325,7 @@ impl Pipelines {
     /// Writes a document that does not change what runs.
     pub(crate) async fn write_document(
         self: &Arc<Self>,
-        applying: OwnedMutexGuard<()>,
+        applying: ChangeGuard,
         pipeline: &str,
         document: PipelineDocument,
         basis: Basis,

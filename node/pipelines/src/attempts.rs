@@ -1,6 +1,7 @@
 //! Makes changes of pipelines one at a time and to their end. Retries those that another change has overtaken, or that
 //! the cluster can't make now.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,18 +22,48 @@ pub type Permit<'a> = Box<dyn Fn() -> Result<(), String> + Send + Sync + 'a>;
 pub type FilePermit<'a> =
     Box<dyn Fn(&millstream_runtime::pipeline::PipelineSpec) -> Result<(), String> + Send + Sync + 'a>;
 
-/// A lock that lets one change run at a time on this node. Clones share it.
+/// A lock of the whole node. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct ChangeLock(Arc<Mutex<()>>);
+pub(crate) struct NodeLock(Arc<Mutex<()>>);
 
-impl ChangeLock {
-    /// Nobody else makes such a change through this node until the returned guard is dropped.
+impl NodeLock {
     pub(crate) async fn lock(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.0).lock_owned().await
     }
+}
+
+/// Lets one change of a pipeline run at a time on this node. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct ChangeLock {
+    files: NodeLock,
+    pipelines: Arc<parking_lot::Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
+}
+
+/// Nobody else makes such a change through this node until this is dropped.
+pub struct ChangeGuard {
+    _files: Option<OwnedMutexGuard<()>>,
+    _pipeline: OwnedMutexGuard<()>,
+}
+
+impl ChangeLock {
+    /// For a change that other pipelines can't notice, like one of the versions of plugins.
+    pub(crate) async fn lock(&self, pipeline: &str) -> ChangeGuard {
+        let lock = {
+            let mut pipelines = self.pipelines.lock();
+            pipelines.retain(|_, lock| Arc::strong_count(lock) > 1);
+            Arc::clone(pipelines.entry(pipeline.to_owned()).or_default())
+        };
+        ChangeGuard { _files: None, _pipeline: lock.lock_owned().await }
+    }
+
+    /// For a change of the topics and groups that a pipeline uses, which is checked against the other pipelines.
+    pub(crate) async fn lock_with_files(&self, pipeline: &str) -> ChangeGuard {
+        let files = self.files.lock().await;
+        ChangeGuard { _files: Some(files), ..self.lock(pipeline).await }
+    }
 
     pub(crate) fn is_locked(&self) -> bool {
-        self.0.try_lock().is_err()
+        self.pipelines.lock().values().any(|lock| lock.try_lock().is_err())
     }
 }
 

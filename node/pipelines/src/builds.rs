@@ -8,6 +8,7 @@
 //!     port         gives them the build's topics under the usual names
 //!   comparison   finds the rows and the entries of state that differ
 //!   switch       writes these, and moves the offsets
+//!     resend       copies the events of the build, if the user has asked for them
 //! ```
 //!
 //! The names of topics and groups never change: state and results get only the difference.
@@ -20,6 +21,7 @@ mod comparison;
 mod driver;
 mod layout;
 mod port;
+mod resend;
 mod restore;
 mod switch;
 
@@ -29,10 +31,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use millstream_api::builds::{Build, BuildOptions, BuildPhase, RebuildRequest};
 use millstream_api::pipelines::ApplyOutcome;
-use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
-use crate::attempts::{Permit, retry_overtaken, run_to_completion};
+use crate::attempts::{ChangeGuard, Permit, retry_overtaken, run_to_completion};
 use crate::check::{Checked, OF_CHECKPOINT};
 use crate::error::{PipelineError, TransferError};
 use crate::pipelines::Pipelines;
@@ -58,7 +59,7 @@ impl Pipelines {
     ) -> BoxFuture<'a, Result<Build, PipelineError>> {
         Box::pin(async move {
             let attempt = async || {
-                let applying = self.applying.lock().await;
+                let applying = self.applying.lock(pipeline).await;
                 let (document, basis) = read_document(&self.node.snapshot(), pipeline)?;
                 permit().map_err(PipelineError::Forbidden)?;
                 if Rebuild::running(&self.node.snapshot(), pipeline).is_some() && !request.options.dry_run {
@@ -74,7 +75,7 @@ impl Pipelines {
     /// Starts the build of a document that differs from the stored one at most in the versions of its plugins.
     pub(crate) async fn build_document(
         self: &Arc<Self>,
-        applying: OwnedMutexGuard<()>,
+        applying: ChangeGuard,
         mut document: PipelineDocument,
         read: u64,
         seeds: Seeds,
@@ -105,7 +106,7 @@ impl Pipelines {
     /// Stores the build of a checked document. Its node begins with it then.
     pub(crate) async fn start_build(
         self: &Arc<Self>,
-        applying: OwnedMutexGuard<()>,
+        applying: ChangeGuard,
         checked: Checked,
         mut proposal: Proposal,
         BuildOptions { hold, force, .. }: BuildOptions,
@@ -122,7 +123,8 @@ impl Pipelines {
             let overtaken = || PipelineError::Overtaken(name.clone());
             let is_of_file = basis.newest.is_some();
             if is_of_file
-                && Rebuild::running(&state.node.snapshot(), name).is_some_and(|build| build.brings(&document))
+                && Rebuild::running(&state.node.snapshot(), name)
+                    .is_some_and(|build| build.brings(&document, Some(&proposal.status)))
             {
                 return Err(overtaken());
             }

@@ -31,6 +31,7 @@ use millstream_runtime::pipeline::{
     FoundColumns, PipelineSpec, Place, Problem, Severity, TopicCatalogue as _, Validated, World, parse,
     refuse_passwords, validate,
 };
+use millstream_runtime::state::UsedFormats;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::comparison::OF_CHECKPOINT;
@@ -58,13 +59,15 @@ use crate::stored::{applied_specs, find_spec};
 use crate::uploads::{Needed, Uploaded, Uploads};
 use crate::versions::Versions;
 
-/// Checks pipelines, one at a time. A check changes nothing but the stored plugins.
+/// Checks pipelines. A check changes nothing but the stored plugins.
 pub(crate) struct Checker {
     pub(crate) node: Arc<Dependencies>,
     uploads: Arc<Uploads>,
     pub(crate) diagnostics: Arc<Diagnostics>,
     pub(crate) columns: ColumnFinder,
     pub(crate) checks: Checks,
+    /// For applied pipelines whose plugins are all compiled. So a rollback waits for no compilation.
+    pub(crate) quick_checks: Checks,
 }
 
 impl Checker {
@@ -75,6 +78,7 @@ impl Checker {
             diagnostics: Diagnostics::new(node, uploads),
             columns: ColumnFinder::new(node, uploads),
             checks: Checks::new(node.stop.clone()),
+            quick_checks: Checks::new(node.stop.clone()),
         }
     }
 
@@ -103,7 +107,11 @@ impl Checker {
         let preview = options.preview.clone();
         let mut checked = self.checked(Wanted::File(request.clone()), options.clone()).await?;
         if let Some(proposal) = self.choose_build(&mut checked, options.building).await {
-            let options = FileOptions { built: proposal.parts.clone(), ..options };
+            let options = FileOptions {
+                built: proposal.parts.clone(),
+                built_from: proposal.status.checkpoint,
+                ..options
+            };
             checked = self.checked(Wanted::File(request), options).await?;
             checked.add_build(proposal);
         }
@@ -143,14 +151,26 @@ impl Checker {
         self.checked(Wanted::Document { document, read }, FileOptions::default()).await
     }
 
+    /// Does the same for a client's change, which must fit the `formats` that the states have on all nodes.
+    pub(crate) async fn checked_change(
+        self: &Arc<Self>,
+        document: PipelineDocument,
+        read: u64,
+        formats: BTreeMap<String, UsedFormats>,
+    ) -> Result<Checked, CheckError> {
+        self.checked(Wanted::Document { document, read }, FileOptions { formats, ..FileOptions::default() })
+            .await
+    }
+
     async fn checked(self: &Arc<Self>, wanted: Wanted, options: FileOptions) -> Result<Checked, CheckError> {
         if options.preview.is_none() {
             self.uploads.fetch(wanted.needed()).await;
         }
         let state = Arc::clone(self);
         let is_file = matches!(wanted, Wanted::File(_));
-        let mut checked = self
-            .checks
+        let is_quick = !is_file && self.node.engine.has_compiled(&wanted.needed().running);
+        let queue = if is_quick { &self.quick_checks } else { &self.checks };
+        let mut checked = queue
             .run(move |stop| state.check(wanted, &options, stop).unwrap_or_else(Checked::refused))
             .await?;
         let mut of_topics = Vec::new();
@@ -234,7 +254,7 @@ impl Checker {
                 let mut document =
                     PipelineDocument::applied(request, &spec, before.as_ref(), self.node.clock.wall_ms());
                 kept.extend(end_other_versions(&*self.node.peers, before.as_ref(), &spec, &mut document));
-                document.built.clone_from(&options.built);
+                (document.built, document.built_from) = (options.built.clone(), options.built_from);
                 is_stored = self.note_rebuilds(&snapshot, &spec, &mut document, before.as_ref());
                 (document, Basis { replaces, newest: Some(snapshot.newest_document(PIPELINE)) }, uploaded)
             }
@@ -293,7 +313,7 @@ impl Checker {
         spec: &PipelineSpec,
         document: &PipelineDocument,
         mut topics: KnownTopics<'_>,
-        FileOptions { update_topics, preview, .. }: &FileOptions,
+        FileOptions { update_topics, preview, formats, .. }: &FileOptions,
         stop: &CancellationToken,
     ) -> Result<(Validated, TopicFindings), Problem> {
         let lent = preview.as_ref().map(|preview| &preview.components);
@@ -322,8 +342,11 @@ impl Checker {
             if spec.stages.iter().any(|of| of.name == stage && document.rebuilds(of.name_in_file())) {
                 return Default::default();
             }
-            let before = applied.as_ref().and_then(|applied| name_before(applied, spec, stage));
-            self.node.runtime.state_formats(pipeline, before.unwrap_or(stage))
+            let before =
+                applied.as_ref().and_then(|applied| name_before(applied, spec, stage)).unwrap_or(stage);
+            let mut used = self.node.runtime.state_formats(pipeline, before);
+            used.extend(formats.get(before).into_iter().flatten().cloned());
+            used
         };
         let Dependencies { environment, engine, clock, .. } = &*self.node;
         let world = World { topics: &topics, others: &others, environment, formats: &formats };
@@ -350,8 +373,11 @@ pub(crate) struct FileOptions {
     /// The columns of the topics that its queries read. The check fills them in.
     pub(crate) found: BTreeMap<String, FoundColumns>,
     pub(crate) building: Building,
-    /// The stages that are built beside the running version. The check fills them in.
+    /// By stage, the formats in its state on all nodes. The check adds those of this node.
+    pub(crate) formats: BTreeMap<String, UsedFormats>,
+    /// The stages that are built beside the running version, and their checkpoint. The check fills them in.
     pub(crate) built: BTreeSet<String>,
+    pub(crate) built_from: Option<u64>,
 }
 
 /// The additions to a check that stores nothing, not even plugins.

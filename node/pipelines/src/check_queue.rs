@@ -1,16 +1,16 @@
-//! Runs the checks of pipelines, which compile plugins and run their code. Checks run one at a time, each on its own
+//! Runs the checks of pipelines, which compile plugins and run their code. The checks of a queue run one at a time, each on its own
 //! thread and within a deadline, so that they take nothing from the threads that serve reads.
 //!
 //! | thread | owner | ends when |
 //! | --- | --- | --- |
-//! | `plugin-check`, at most one | the caller of [`Checks::run`] | the check is done, its deadline is over, its caller is gone, or the node stops |
+//! | `plugin-check`, at most one for each queue | the caller of [`Checks::run`] | the check is done, its deadline is over, its caller is gone, or the node stops |
 
 use std::io;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 /// How long all plugins of a pipeline together may take to compile and to start, even on a busy machine. Clients wait
@@ -41,6 +41,10 @@ impl Checks {
         Self { queue: Semaphore::new(CHECKS_MAX), turn: Arc::new(Semaphore::new(1)), stop }
     }
 
+    pub(crate) async fn turn(&self) -> OwnedSemaphorePermit {
+        Arc::clone(&self.turn).acquire_owned().await.expect("the semaphore is never closed")
+    }
+
     /// Runs `check` when it is its turn. The token that it gets fires when the check must end: its time is over, the
     /// node stops, or this future was dropped.
     pub(crate) async fn run<T: Send + 'static>(
@@ -48,7 +52,7 @@ impl Checks {
         check: impl FnOnce(&CancellationToken) -> T + Send + 'static,
     ) -> Result<T, CheckError> {
         let _queued = self.queue.try_acquire().map_err(|_| CheckError::Busy)?;
-        let turn = Arc::clone(&self.turn).acquire_owned().await.expect("the semaphore is never closed");
+        let turn = self.turn().await;
         let stop = self.stop.child_token();
         let _unless_dropped = stop.clone().drop_guard();
         let in_thread = stop.clone();

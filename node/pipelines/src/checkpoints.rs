@@ -32,6 +32,8 @@ use crate::error::{PipelineError, TransferError};
 use crate::offsets::{has_records, partitions_of, source_of};
 use crate::problems::warning_of;
 use crate::stored::checkpoints::{CHECKPOINT, Checkpoint};
+use crate::stored::document::PipelineDocument;
+use crate::stored::earlier::{EARLIER_MAX, forget_documents, keep_document};
 use crate::stored::parts::Part;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::works::work_of_all;
@@ -43,6 +45,8 @@ pub(crate) const LEVEL: i32 = 5;
 /// How long a change waits for its checkpoint if an earlier one leads to the same state, and how long otherwise.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
 const LONG_WAIT: Duration = Duration::from_secs(120);
+/// A checkpoint of this size takes about a second.
+const LARGE_BYTES: u64 = 32 << 20;
 
 pub struct Checkpoints {
     node: Arc<Dependencies>,
@@ -126,7 +130,26 @@ impl Checkpoints {
         for checkpoint in Checkpoint::with_unfinished(&self.node.snapshot(), pipeline) {
             self.remove(&checkpoint).await?;
         }
-        Ok(())
+        Ok(forget_documents(&*self.node.documents, pipeline, 0).await?)
+    }
+
+    /// Keeps the running document of a pipeline for explanations, if `next` computes something else. A change is never
+    /// refused for that.
+    pub(crate) async fn keep_version(&self, next: &PipelineDocument, spec: &PipelineSpec) {
+        let (documents, pipeline) = (&*self.node.documents, &spec.name);
+        let running = read_document(&self.node.snapshot(), pipeline).ok();
+        let work = running.and_then(|(document, _)| Some(work_of_all(&document, &document.spec().ok()?)));
+        // A deletion may have left those of another pipeline with this name.
+        let kept = if spec.checkpoints.is_on && work.is_some() { EARLIER_MAX } else { 0 };
+        let keeping = async {
+            if kept > 0 && require_level(&self.node).is_ok() && work != Some(work_of_all(next, spec)) {
+                keep_document(documents, pipeline).await?;
+            }
+            forget_documents(documents, pipeline, kept).await
+        };
+        if let Err(error) = keeping.await {
+            tracing::warn!(pipeline, %error, "can't keep the earlier versions of a pipeline for explanations");
+        }
     }
 
     fn lock_of(&self, pipeline: &str) -> Arc<tokio::sync::Mutex<()>> {
@@ -163,27 +186,49 @@ impl Checkpoints {
         if require_level(&self.node).is_err() || !spec.checkpoints.is_on || !self.has_state(&spec).await {
             return Ok(None);
         }
-        let mut earlier = Checkpoint::all_of(&self.node.snapshot(), pipeline).pop();
         // A reset must save the offsets that it moves.
-        earlier.take_if(|of| {
-            of.work != work_of_all(&document, &spec) || !of.replaced.is_empty() || reason == "reset"
-        });
-        if let Some(checkpoint) = &earlier
-            && problem_of(&self.node, &Reader::new(&self.node), checkpoint, &checkpoint.parts).await
-                != Ok(None)
-        {
-            earlier = None;
+        let mut earlier = self.last_usable(pipeline).await.filter(|_| reason != "reset");
+        let has_same_work = |of: &Checkpoint| of.work == work_of_all(&document, &spec);
+        // A swap destroys no state, and the schedule takes the next checkpoint at once.
+        if earlier.as_ref().is_some_and(|of| is_large(of) && (has_same_work(of) || reason != "rebuild")) {
+            return Ok(self.keep_for_change(earlier, reason).await);
         }
+        earlier.take_if(|of| !has_same_work(of));
         // A rollback may end an outage, and few want the state of a bad version back.
         let wait = if earlier.is_some() || reason == "rollback" { SHORT_WAIT } else { LONG_WAIT };
         let failure = match (timeout(wait, self.take(pipeline, reason)).await, earlier) {
-            (Ok(Ok(checkpoint)), _) | (_, Some(checkpoint)) => return Ok(Some(checkpoint.id)),
+            (Ok(Ok(checkpoint)), _) => return Ok(Some(checkpoint.id)),
+            (_, earlier @ Some(_)) => return Ok(self.keep_for_change(earlier, reason).await),
             _ if reason == "rollback" => return Ok(None),
             (Ok(Err(error)), None) => error.to_string(),
             (Err(_), None) => format!("it takes over {wait:?}"),
         };
         let message = format!("no checkpoint has the state from before this {reason}: {failure}");
         Err(warning_of(pipeline, message, Some("to do without, write \"checkpoints: false\"".to_owned())))
+    }
+
+    /// Returns the last checkpoint, if a build can reach the present state from it.
+    async fn last_usable(&self, pipeline: &str) -> Option<Checkpoint> {
+        let last =
+            Checkpoint::all_of(&self.node.snapshot(), pipeline).pop().filter(|of| of.replaced.is_empty())?;
+        let problem = problem_of(&self.node, &Reader::new(&self.node), &last, &last.parts).await;
+        (problem == Ok(None)).then_some(last)
+    }
+
+    /// Lets an earlier checkpoint stand for that of a change, so that it is among the last to be deleted. Returns its id.
+    async fn keep_for_change(&self, earlier: Option<Checkpoint>, reason: &str) -> Option<u64> {
+        let Checkpoint { pipeline, id, .. } = earlier?;
+        let snapshot = self.node.snapshot();
+        if let Some(scheduled) =
+            Checkpoint::find(&snapshot, &pipeline, id).filter(|of| of.reason == "schedule")
+        {
+            let version = snapshot.version(CHECKPOINT, &scheduled.name());
+            // If this fails, it only goes sooner.
+            let _ = Checkpoint { reason: reason.to_owned(), ..scheduled }
+                .store(&*self.node.documents, version)
+                .await;
+        }
+        Some(id)
     }
 
     /// False if no stage of a pipeline has stored anything.
@@ -194,6 +239,11 @@ impl Checkpoints {
         changelogs.retain(|topic| snapshot.topic(topic).is_some());
         !changelogs.is_empty() && has_records(&snapshot, &Reader::new(&self.node).0, &changelogs).await
     }
+}
+
+/// True if no change should wait for the next one.
+fn is_large(checkpoint: &Checkpoint) -> bool {
+    checkpoint.bytes >= LARGE_BYTES
 }
 
 fn to_api(checkpoint: &Checkpoint) -> api::Checkpoint {

@@ -32,6 +32,8 @@ pub enum PipelineError {
     OtherVersion { pipeline: String, change: &'static str },
     #[error("can't try the stage: {0}")]
     Trial(String),
+    #[error("can't explain the output: {0}")]
+    Explain(String),
     #[error("can't compare the versions: {0}")]
     Diff(String),
     /// The client lacks a permission.

@@ -17,6 +17,7 @@
 //!   builds          computes states and results again beside the running version, and switches
 //!   rebuild         does that in place, for the queries that can't be built beside it
 //!   checkpoints     saves the offsets, states and result rows of one moment
+//!   explain         runs a stage again from a checkpoint, to show how it came to an output
 //!   transfer        reads, compares and writes whole topics for these
 //!   stage_topics    changelogs, repartition topics and views
 //!   run             makes this node run what the documents say
@@ -56,6 +57,7 @@ mod declared_schemas;
 mod dependencies;
 mod deployments;
 mod error;
+mod explain;
 mod flows;
 mod flush;
 mod graph;
@@ -112,6 +114,7 @@ pub use self::dependencies::Dependencies;
 pub use self::deployments::Deployments;
 pub use self::deployments::deploy::Deployment;
 pub use self::error::{FlushError, PauseError, PipelineError, ResetError, TransferError};
+pub use self::explain::ExplainedStage;
 pub use self::flows::NodeFlows;
 pub use self::graph::graph_of;
 pub use self::inputs::{GuardedPorts, InputReport, Inputs, unread_tombstones};

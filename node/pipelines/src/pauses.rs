@@ -18,7 +18,7 @@ use millstream_runtime::runtime::Pauses;
 use millstream_runtime::stage::StoredName;
 use tokio::sync::Mutex;
 
-use crate::attempts::{ChangeLock, retry_overtaken, run_to_completion};
+use crate::attempts::{NodeLock, retry_overtaken, run_to_completion};
 use crate::backend::DocumentError;
 use crate::cluster_queries::ClusterQueries;
 use crate::dependencies::Dependencies;
@@ -34,7 +34,7 @@ pub(crate) struct Pauser {
     queries: Arc<ClusterQueries>,
     run_state: Arc<RunState>,
     /// Held while pauses are changed or applied through this node.
-    pub(crate) pausing: ChangeLock,
+    pub(crate) pausing: NodeLock,
     /// Pipelines, and stages as `PIPELINE/STAGE`, that were paused through this node before their first `apply`.
     paused_ahead: Mutex<BTreeSet<String>>,
 }
@@ -49,7 +49,7 @@ impl Pauser {
             node: Arc::clone(node),
             queries: Arc::clone(queries),
             run_state: Arc::clone(run_state),
-            pausing: ChangeLock::default(),
+            pausing: NodeLock::default(),
             paused_ahead: Mutex::default(),
         }
     }

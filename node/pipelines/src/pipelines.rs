@@ -9,8 +9,8 @@
 //! flush                               closes windows
 //! ```
 //!
-//! Changes are made one at a time. Each change holds `applying` from when it reads the document until what runs
-//! matches the document. That may take minutes, because plugins are compiled. Pauses don't wait for that: they have the
+//! The changes of a pipeline are made one at a time, and so are all files. Each change holds `applying` from when it reads
+//! the document until what runs matches the document. That may take minutes, because plugins are compiled. Pauses don't wait for that: they have the
 //! lock `pausing`, which a change holds only while its checked pipeline starts. A change that needs both locks takes
 //! `applying` first.
 
@@ -24,7 +24,7 @@ use millstream_api::trial::{TrialOutcome, TrialRequest};
 use millstream_runtime::grants::{Access, Grants};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition, Stopping};
 
-use crate::attempts::ChangeLock;
+use crate::attempts::{ChangeLock, NodeLock};
 use crate::check::copies::Copies;
 use crate::check::known_topics::{KnownTopics, MissingTopics};
 use crate::check::topic_updates::{TopicDifference, differences};
@@ -59,6 +59,7 @@ pub struct Pipelines {
     pub(crate) runner: Arc<Runner>,
     pub checkpoints: Arc<Checkpoints>,
     pub(crate) applying: ChangeLock,
+    pub(crate) explaining: NodeLock,
 }
 
 impl Pipelines {
@@ -71,7 +72,17 @@ impl Pipelines {
         let pauser = Arc::new(Pauser::new(&node, &queries, &run_state));
         let runner = Arc::new(Runner::new(&node, &uploads, &run_state, &checker, &pauser, &applying, on_run));
         let checkpoints = Arc::new(Checkpoints::new(&node, &queries));
-        Self { node, uploads, queries, checker, pauser, runner, checkpoints, applying }
+        Self {
+            node,
+            uploads,
+            queries,
+            checker,
+            pauser,
+            runner,
+            checkpoints,
+            applying,
+            explaining: NodeLock::default(),
+        }
     }
 
     /// Checks a pipeline without any change to it. Returns its errors and warnings.

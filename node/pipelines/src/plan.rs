@@ -27,8 +27,10 @@ use crate::check::{Checked, FileOptions, Preview};
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
+use crate::proposal::scope::Change;
 use crate::stage_topics::{key_moves, repartition, views};
 use crate::stored::document::PipelineDocument;
+use crate::stored::rebuilds::Rebuild;
 
 impl Pipelines {
     /// Returns the changes that applying a file would make. Changes and stores nothing.
@@ -41,7 +43,9 @@ impl Pipelines {
             let ApplyParameters { update_topics, if_version, .. } = parameters;
             let earlier = after.iter().filter_map(|text| parse("an earlier file", text).ok()).collect();
             let preview = Some(Arc::new(Preview { components, earlier }));
+            let name = self.spec_of(&file, &text).map(|spec| spec.name).unwrap_or_default();
             let options = FileOptions {
+                formats: self.queries.state_formats(&name).await,
                 update_topics,
                 preview,
                 building: Building::of(parameters),
@@ -52,7 +56,7 @@ impl Pipelines {
             checked.require_version(if_version)?;
             let mut problems = checked.validated.problems.clone();
             // A change that is under way comes first, such as the start of this pipeline after that of the node.
-            drop(self.applying.lock().await);
+            drop(self.applying.lock_with_files(&name).await);
             if let Some(comparison) = self.compare(&checked) {
                 match self.refusal(&comparison).await {
                     Ok(()) => self.describe(&comparison, &checked, &mut plan, &mut problems).await,
@@ -103,8 +107,27 @@ impl Pipelines {
         let (name, topics) = (&comparison.spec.name, &checked.topics);
         plan.pipeline.clone_from(name);
         plan.needs_force = !checked.harms.is_empty();
-        plan.build =
-            checked.build.as_ref().map(|build| Build { warnings: Vec::new(), ..build.status.clone() });
+        // The problems have its losses, and only `pipeline diff` checks the right to read its rows and failures.
+        let shown =
+            |build: &Build| Build { warnings: Vec::new(), tables: Vec::new(), remark: None, ..build.clone() };
+        plan.build = checked.build.as_ref().map(|build| shown(&build.status));
+        let running = Rebuild::running(&comparison.snapshot, name);
+        match running {
+            Some(build) if build.brings(comparison.document, plan.build.as_ref()) => {
+                plan.build = Some(shown(&build.status))
+            }
+            Some(build) if build.is_of_file || !checked.is_stored => {
+                problems.push(warning_of(
+                    name,
+                    "this file would abort the pipeline's build".to_owned(),
+                    None,
+                ));
+            }
+            _ => {}
+        }
+        if let (None, Ok(change)) = (&plan.build, Change::new(&self.node, comparison.document)) {
+            plan.continued = change.continued_states();
+        }
         plan.stores_file = !checked.is_stored;
         let new = comparison.pipeline.topics.iter().filter(|topic| !topics.existing.contains(&topic.name));
         plan.topics = new.map(values::new_topic).collect();

@@ -1,6 +1,7 @@
 //! Chooses the checkpoint from which a build starts, and finds the losses that need the user's consent.
 
 pub(crate) mod scope;
+mod size;
 mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,13 +16,13 @@ use crate::checkpoints::cut::replay_progress;
 use crate::checkpoints::{problem_of, require_support};
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, TransferError};
-use crate::offsets::{group_client, partitions_of};
+use crate::offsets::{group_client, partitions_of, source_of};
 use crate::problems::warning_at;
 use crate::stage_topics::repartition::unprocessed;
 use crate::stored::builds::successions;
 use crate::stored::checkpoints::Checkpoint;
 use crate::stored::parts::Part;
-use crate::stored::works::{has_state, stages_of};
+use crate::stored::works::{counts_events, has_state, stages_of};
 use crate::transfer::new_token;
 use crate::transfer::read::Reader;
 use crate::writers::{SEARCH_TIME_MAX, Writers, find_writers};
@@ -67,16 +68,20 @@ pub(crate) async fn propose(
     let pipeline = &change.new.spec.name;
     let refused = |reason: String| PipelineError::NotBuildable { pipeline: pipeline.clone(), reason };
     require_support(node, &change.new.spec).await.map_err(|error| refused(error.to_string()))?;
-    let parts = change.scope(seeds).map_err(refused)?;
+    let parts = change.scope(seeds, options.resend).map_err(refused)?;
     if parts.is_empty() {
         return Err(PipelineError::NothingToBuild(pipeline.clone()));
     }
     let names: BTreeSet<String> = parts.iter().map(|part| part.name.clone()).collect();
+    let events = Vec::from_iter(change.event_topics(&parts).into_iter().cloned());
+    let (resent_events, kept_events) =
+        if options.resend { (events, Vec::new()) } else { (Vec::new(), events) };
     let status = Build {
         pipeline: pipeline.clone(),
         id: new_token(),
         stages: names.iter().cloned().collect(),
-        kept_events: change.event_topics(&parts).into_iter().cloned().collect(),
+        kept_events,
+        resent_events,
         ..Build::default()
     };
     let proposal = Proposal { status, parts: names, start: None, replays: BTreeMap::new() };
@@ -100,9 +105,12 @@ impl Review<'_> {
                     self.check_input(part, topic).await?;
                 }
             }
+            self.check_readers(part);
             self.check_effects(part).await?;
         }
         self.proposal.status.offsets_left = self.proposal.status.inputs.values().sum();
+        self.proposal.status.bytes_needed =
+            size::bytes_needed(&self.reader, self.change, &self.parts, &self.proposal.status).await?;
         Ok(())
     }
 
@@ -147,8 +155,7 @@ impl Review<'_> {
 
     fn continues(&self, part: &Part, saved: &Part, checkpoint: &Checkpoint) -> bool {
         let shape = |of: &Part| {
-            let query = of.query.as_ref().map(|query| (query.state_id, query.pieces.clone()));
-            (of.stored_as.clone(), of.from.clone(), of.is_repartitioned, of.reads_events, query)
+            (of.stored_as.clone(), of.from.clone(), of.is_repartitioned, of.reads_events, of.query.is_some())
         };
         let has_same_partitions = |topic: &String| {
             let then = checkpoint.topics.get(topic).map(|saved| saved.ends.len());
@@ -156,6 +163,7 @@ impl Review<'_> {
         };
         let has_rows = |topic: &String| checkpoint.topics.get(topic).is_some_and(|saved| saved.has_rows);
         shape(part) == shape(saved)
+            && part.query.as_ref().zip(saved.query.as_ref()).is_none_or(|(new, old)| new.continues(old))
             && (part.is_repartitioned
                 || !has_state(&self.change.new.spec, part)
                 || part.from.iter().all(has_same_partitions))
@@ -190,7 +198,7 @@ impl Review<'_> {
 
     /// Nobody knows which events the records between two stopped stages would have made.
     async fn check_backlog(&self) -> Result<(), TransferError> {
-        if self.proposal.status.kept_events.is_empty() {
+        if self.change.event_topics(&self.parts).is_empty() {
             return Ok(());
         }
         let (spec, statuses) = (&self.change.old.spec, self.node.runtime.status());
@@ -230,7 +238,7 @@ impl Review<'_> {
         let unread = (0..ends.len()).map(|at| (ends[at] - first(at)).max(0)).sum();
         self.proposal.status.inputs.insert(topic.clone(), unread);
         let policy = self.node.topics.config(topic, "cleanup.policy").unwrap_or_default();
-        let counts_events = has_state(&new.spec, part)
+        let reads_events = has_state(&new.spec, part)
             && stages_of(&new.spec, &part.name).any(|stage| {
                 stage.from.iter().any(|of| of.0 == *topic)
                     && !stage.reads_rows()
@@ -239,27 +247,64 @@ impl Review<'_> {
         let is_first = self.proposal.start.is_none();
         let is_lost =
             |of: &crate::stored::builds::Succession| of.new.part == *part && of.old.has_lost(topic, snapshot);
+        let checkpoints = Checkpoint::all_of(snapshot, &new.spec.name);
+        let had_other_topic = |of: &Checkpoint| {
+            let ids = of.topics.get(topic).zip(source_of(snapshot, topic));
+            !of.replaced.contains(&part.stored_as.to_string())
+                && ids.is_some_and(|(then, now)| then.id != now.1.to_string())
+        };
         let flaw = if is_first && policy != "compact" && starts.iter().any(|start| *start > 0) {
             "has lost its beginning, so the results will lack those records"
-        } else if is_first && successions(snapshot, &new.spec).iter().any(is_lost) {
+        } else if is_first
+            && (checkpoints.iter().any(had_other_topic)
+                || successions(snapshot, &new.spec).iter().any(is_lost))
+        {
             "was deleted, so the results will lack its old records"
-        } else if counts_events && policy.contains("compact") {
+        } else if reads_events && policy.contains("compact") {
             "is compacted, so the results may lack earlier events"
-        } else if counts_events
+        } else if reads_events
             && snapshot.topic(topic).is_some_and(|of| history.rewritten.contains(&of.id.to_string()))
         {
             "has records that were written twice, and both will count"
         } else {
             return Ok(());
         };
-        let remedy = match Checkpoint::all_of(snapshot, &new.spec.name).is_empty() || !is_first {
-            true => {
-                "keep the running stage, and add the new one with another name and another output".to_owned()
-            }
-            false => format!("start from one of `millstream pipeline checkpoint list {}`", new.spec.name),
-        };
+        let remedy = self.other_way(part, &checkpoints).await?;
         self.name_loss(part, &format!("topic {topic} {flaw}"), &remedy);
         Ok(())
+    }
+
+    /// Returns the remedy for input that a build can't read as it was.
+    async fn other_way(&self, part: &Part, checkpoints: &[Checkpoint]) -> Result<String, TransferError> {
+        for checkpoint in checkpoints.iter().filter(|_| self.proposal.start.is_none()) {
+            if self.problem_with(checkpoint).await?.is_none() {
+                return Ok(format!(
+                    "add --since or --checkpoint, to start from one of `millstream pipeline checkpoint list {}`",
+                    self.change.pipeline()
+                ));
+            }
+        }
+        let swap = match &part.query {
+            Some(query) if query.is_table && !query.events.is_empty() && !self.change.is_none() => {
+                "if the query only gains aggregates, apply with --swap, so that these count from now on; otherwise "
+            }
+            _ => "",
+        };
+        Ok(format!("{swap}keep the running stage, and add the new one with another name and another output"))
+    }
+
+    /// With other columns, the switch writes all rows. The readers in the same pipeline are part of the build.
+    fn check_readers(&mut self, part: &Part) {
+        let change = self.change;
+        let others = || change.all.iter().filter(|spec| spec.name != change.pipeline());
+        let is_counted = |topic: &&String| {
+            change.writes_rows(part, topic)
+                && others().any(|spec| spec.stages.iter().any(|stage| counts_events(spec, stage, topic)))
+        };
+        if let Some(topic) = part.to.iter().find(is_counted).filter(|_| change.has_other_columns(part)) {
+            let flaw = format!("a stage reads topic {topic} as events, and gets its rows a second time");
+            self.name_loss(part, &flaw, "let it write to an empty topic");
+        }
     }
 
     async fn check_effects(&mut self, part: &Part) -> Result<(), TransferError> {
@@ -274,11 +319,12 @@ impl Review<'_> {
             };
             self.name_loss(part, "that repeats its HTTP calls", remedy);
         }
-        if let Some(topic) = timing::retimed_topic(self.change, &self.parts, part) {
+        let retimed = timing::retimed_topic(self.change, &self.parts, part);
+        if let Some(topic) = retimed.filter(|topic| self.proposal.status.kept_events.contains(topic)) {
             let flaw = format!(
                 "its windows or waits have changed, so the events in {topic} may miss records or count them twice"
             );
-            self.name_loss(part, &flaw, "write to another topic");
+            self.name_loss(part, &flaw, "write to another topic, or add --resend");
         }
         if let Some(topic) = &part.dead_letter
             && self

@@ -136,7 +136,7 @@ impl Pipelines {
         if let Some(behind) = self.queries.run_everywhere(name).await.pop() {
             return Err(RebuildError::NotStopped(behind.message));
         }
-        let _applying = self.applying.lock().await;
+        let _applying = self.applying.lock_with_files(name).await;
         if self.version(name) != basis.replaces {
             return Ok(());
         }

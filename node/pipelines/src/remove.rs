@@ -77,7 +77,7 @@ impl Pipelines {
     }
 
     async fn delete(self: &Arc<Self>, name: String) -> Result<Applied, PipelineError> {
-        let applying = self.applying.lock().await;
+        let applying = self.applying.lock_with_files(&name).await;
         let state = Arc::clone(self);
         run_to_completion(&self.node.tasks, async move {
             let _applying = applying;

@@ -28,7 +28,7 @@ use millstream_runtime::stage::{Commit, PortError, StagePort as _, TopicPartitio
 use millstream_runtime::state::inserts_begin;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::attempts::{Permit, run_to_completion};
+use crate::attempts::{ChangeGuard, Permit, run_to_completion};
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID, TRANSACTIONAL_ID_PREFIX};
 use crate::error::{PauseError, PipelineError, ResetError};
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, reset_targets};
@@ -46,7 +46,7 @@ use crate::stored::{applied_spec, caught_up, effective_pauses, has_changelog, re
 const BATCHES_TOGETHER: usize = 256;
 
 /// The guards of `applying` and `pausing`.
-type Locks = (OwnedMutexGuard<()>, OwnedMutexGuard<()>);
+type Locks = (ChangeGuard, OwnedMutexGuard<()>);
 
 /// The reset of a stage.
 pub(crate) struct Planned {
@@ -100,7 +100,7 @@ impl Pipelines {
     ) -> Result<ResetOutcome, PipelineError> {
         // Keeps clients from resuming them through this broker in the meantime. If another broker resumes them, they
         // join their groups, and then only members can commit offsets.
-        let locked = (self.applying.lock().await, self.pauser.pausing.lock().await);
+        let locked = (self.applying.lock_with_files(pipeline).await, self.pauser.pausing.lock().await);
         let spec = applied_spec(&self.node.snapshot(), pipeline)?;
         permit().map_err(PipelineError::Forbidden)?;
         let version = self.check_paused(&spec, stage, request).await?;

@@ -24,6 +24,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use millstream_base::gather::Gather as _;
 use millstream_runtime::inline::InlineSpec;
 use millstream_runtime::pipeline::{Pipeline, Problem, Severity, Validated};
@@ -45,6 +46,9 @@ use crate::stored::applied_specs;
 use crate::stored::document::{PAUSES, PIPELINE, PipelineDocument};
 use crate::transfer::TEMPORARY_STORE_MARK;
 use crate::uploads::Uploads;
+
+/// The pipelines that are started at the same time. Requests must find room in the queues of checks, too.
+const RESUMING_MAX: usize = 4;
 
 /// Called with the name of each pipeline that runs something new.
 pub(crate) type OnRun = Box<dyn Fn(&str) + Send + Sync>;
@@ -157,10 +161,10 @@ impl Runner {
     pub(crate) async fn resume_all(self: Arc<Self>) {
         let mut wait = RETRY_WAIT_MIN;
         loop {
-            for name in self.run_state.pending() {
-                if self.node.stop.run_until_cancelled(self.resume(&name)).await.is_none() {
-                    return;
-                }
+            match self.node.stop.run_until_cancelled(self.resume_pending()).await {
+                None => return,
+                Some(true) => wait = RETRY_WAIT_MIN,
+                Some(false) => {}
             }
             let Some(are_views_synced) = self.node.stop.run_until_cancelled(views::sync(&self.node)).await
             else {
@@ -178,8 +182,35 @@ impl Runner {
         }
     }
 
+    /// Tries each pending pipeline, and those that are requested meanwhile, so that none waits for the compilation of
+    /// another. Returns true if there were such requests.
+    async fn resume_pending(&self) -> bool {
+        let (mut waiting, mut has_news) = (self.run_state.pending(), false);
+        let (mut begun, mut resuming) = (Vec::new(), FuturesUnordered::new());
+        loop {
+            while begun.len() < RESUMING_MAX
+                && let Some(at) = waiting.iter().position(|name| !begun.contains(name))
+            {
+                let name = waiting.remove(at);
+                begun.push(name.clone());
+                resuming.push(async move {
+                    self.resume(&name).await;
+                    name
+                });
+            }
+            tokio::select! {
+                biased;
+                done = resuming.next() => match done {
+                    Some(name) => begun.retain(|other| *other != name),
+                    None => return has_news,
+                },
+                () = self.run_state.wait_for_work() => (waiting, has_news) = (self.run_state.pending(), true),
+            }
+        }
+    }
+
     async fn resume(&self, name: &str) {
-        let _applying = self.applying.lock().await;
+        let _applying = self.applying.lock(name).await;
         // The change may have been made in the meantime.
         if !self.run_state.is_pending(name) {
             return;

@@ -5,6 +5,7 @@ pub(crate) mod builds;
 pub(crate) mod caught_up;
 pub(crate) mod checkpoints;
 pub(crate) mod document;
+pub(crate) mod earlier;
 pub(crate) mod history;
 pub(crate) mod lineage;
 pub(crate) mod old_letters;

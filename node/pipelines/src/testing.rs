@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use millstream_runtime::pipeline::Problem;
 use millstream_runtime::stage::StageSpec;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
 use crate::backend::Snapshot;
@@ -16,6 +16,7 @@ use crate::stage_topics::processed::Trimmer;
 use crate::stage_topics::{changelogs, views};
 use crate::stored::applied_specs;
 
+pub use crate::attempts::ChangeGuard;
 pub use crate::plugins::store::PluginStore;
 pub use crate::run_state::Progress;
 pub use crate::stored::document::{Basis, PAUSES, PIPELINE, PipelineDocument};
@@ -32,8 +33,13 @@ impl Internals {
         Box::pin(self.0.checker.checks.run(check))
     }
 
-    pub async fn lock_changes(&self) -> OwnedMutexGuard<()> {
-        self.0.applying.lock().await
+    /// Keeps the checks from starting that have nothing to compile.
+    pub async fn hold_quick_checks(&self) -> OwnedSemaphorePermit {
+        self.0.checker.quick_checks.turn().await
+    }
+
+    pub async fn lock_changes(&self, pipeline: &str) -> ChangeGuard {
+        self.0.applying.lock_with_files(pipeline).await
     }
 
     /// True while a change holds the lock for changes.

@@ -117,6 +117,8 @@ pub(super) fn pipeline_routes() -> Routes {
 
 fn build_routes() -> Routes {
     Routes::default()
+        // The handler also requires what a tap of the stage does.
+        .serve(api::Explain, WATCH, super::explain::explain)
         .serve(api::ListCheckpoints, Needs::Pipeline(Operation::Describe), builds::list_checkpoints)
         .serve(api::TakeCheckpoint, Needs::PipelineAndTopics, builds::take_checkpoint)
         .serve(api::DeleteCheckpoint, CHANGE, builds::delete_checkpoint)

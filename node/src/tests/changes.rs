@@ -160,3 +160,23 @@ async fn permissions_hold_for_the_document_that_is_changed() {
     assert_eq!(node.document().0.versions["f"].active, 2);
     node.node.stop().await;
 }
+
+/// Symptom: a rollback took 13 s. Cause: it waited for the check of another pipeline, which compiled a plugin. Fix: it
+/// needs only its own pipeline's lock, and has a queue for checks without a compilation.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_waits_for_no_other_pipeline() {
+    let node = TestNode::start(&[]).await;
+    node.apply(node.request("p", &[TOPICS, STAGE])).await.unwrap();
+    let deployments = &node.node.parts.deployments;
+    let request =
+        DeployRequest { config: Some(json!({"field": "b", "exists": true})), ..DeployRequest::default() };
+    deployments.deploy("p", "f", request.into(), Box::new(|| Ok(()))).await.unwrap();
+
+    let hold = (node.hold_compilations().await, node.internals.lock_changes("q").await);
+    let rolled_back = deployments.roll_back("p", "f", Default::default(), Box::new(|| Ok(()))).await;
+    assert_eq!(rolled_back.unwrap().version, 1);
+    let newest = node.change_elsewhere().await;
+    until(|| node.internals.progress("p").runs == newest).await;
+    drop(hold);
+    node.node.stop().await;
+}

@@ -121,7 +121,7 @@ async fn a_stage_is_resumed_as_it_was_applied_last() {
     node.pause("p", Some("s"), true).await.unwrap();
 
     let hold = node.hold_checks().await;
-    let applying = node.internals.lock_changes().await;
+    let applying = node.internals.lock_changes("p").await;
     // Through other brokers, the pipeline is changed and resumed.
     node.change_elsewhere().await;
     let metadata = node.broker.metadata();

@@ -110,8 +110,13 @@ impl TestNode {
         ApplyRequest { file: "p.yaml".to_owned(), text, plugins: BTreeMap::from([(FILE.to_owned(), sha256)]) }
     }
 
-    /// Keeps all checks from starting until the returned sender is dropped.
-    pub(super) async fn hold_checks(&self) -> mpsc::Sender<()> {
+    /// Keeps all checks from starting until the result is dropped.
+    pub(super) async fn hold_checks(&self) -> impl Sized + use<> {
+        (self.hold_compilations().await, self.internals.hold_quick_checks().await)
+    }
+
+    /// Does the same for the checks that may have to compile a plugin.
+    pub(super) async fn hold_compilations(&self) -> mpsc::Sender<()> {
         let (hold, held) = mpsc::channel::<()>();
         let (begin, begun) = tokio::sync::oneshot::channel();
         let internals = Internals(Arc::clone(&self.node.parts.pipelines));

@@ -81,6 +81,12 @@ impl CompileCache {
         }
     }
 
+    /// Returns the hashes of the plugin files that it has code for.
+    pub(super) fn files(&self) -> BTreeSet<String> {
+        let names = fs::read_dir(&self.dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
+        names.filter_map(|name| Some(name.to_str()?.split_once('-')?.0.to_owned())).collect()
+    }
+
     /// Removes the code of all components except `components`, and unfinished files of a crash.
     pub(super) fn retain(&self, components: &BTreeSet<String>) {
         let Ok(entries) = fs::read_dir(&self.dir) else { return };

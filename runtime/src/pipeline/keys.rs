@@ -57,6 +57,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         keys.deleting_plugins = if piece.reads_table() { stage.plugins.len() } else { 0 };
         keys.piece = Some(PieceUse {
             query: fnv1a(stage.name_in_file().as_bytes()),
+            state_id: piece.query.state_id,
             is_single: piece.is_single(),
             is_last: piece.is_last(),
             functions: bits(stage.plugins.iter().map(|used| used.step.is_function)),

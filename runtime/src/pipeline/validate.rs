@@ -489,7 +489,7 @@ fn start_remedy(error: &StartError) -> &'static str {
         StartError::Failed(PluginError::StartTimeout { .. } | PluginError::MemoryLimit { .. }) => {
             "raise this limit under its \"limits\", or correct its \"config\""
         }
-        StartError::State { .. } => "deploy a version that reads the present values too",
+        StartError::State { .. } => "deploy a version that reads the present values too, or add --rebuild",
         StartError::ConfigRefused { .. } | StartError::Failed(_) => "correct its \"config\"",
     }
 }

@@ -13,6 +13,7 @@ mod bulk;
 mod flows;
 mod topics;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use self::flows::MemoryFlows;
 pub use self::topics::StoredRecord;
 use self::topics::Topics;
 use super::Runtime;
-use crate::clock::Clock as _;
+use crate::clock::{Clock as _, TrialClock};
 use crate::environment::Environment;
 use crate::inline::{InlineSpec, RunningInline};
 use crate::pipeline::{Pipeline, PipelineSpec};
@@ -33,7 +34,7 @@ use crate::stage::memory::MemoryCluster;
 use crate::stage::{RuntimeMetrics, StageShared, StageSpec, StageState, StageStatus, SteppedStage};
 use crate::state::{LocalStores, MemoryStores, StateBackend, StateError};
 use crate::time::{Flows as _, Now};
-use crate::trial::{TrialClock, TrialEntry, TrialRecord};
+use crate::trial::{TrialEntry, TrialRecord};
 
 /// A time that passes is divided into this many parts at least, so that inputs become idle and windows close on the way.
 const TICKS: u64 = 50;
@@ -55,6 +56,15 @@ pub struct Lockstep {
     flushes: u64,
 }
 
+#[derive(Default)]
+pub struct LockstepOptions {
+    /// With these, the stages keep their state there, and work in bulk: without limits of time, while the caller empties
+    /// the [`BulkTopics`].
+    pub stores: Option<Arc<dyn LocalStores>>,
+    /// By stage, the records with which its changelog begins.
+    pub changelogs: BTreeMap<String, Vec<StoredRecord>>,
+}
+
 struct Stage {
     shared: Arc<StageShared>,
     /// The names of the check stages for which it waits.
@@ -68,21 +78,9 @@ impl Lockstep {
     pub fn start<'a>(
         spec: &'a PipelineSpec,
         pipeline: &'a Pipeline,
-
         environment: Environment,
         now_ms: i64,
-    ) -> LocalBoxFuture<'a, std::io::Result<Self>> {
-        Self::start_with(spec, pipeline, environment, now_ms, None)
-    }
-
-    /// With `stores`, the stages keep their state there, and work in bulk: without limits of time, while the caller
-    /// empties the [`BulkTopics`].
-    pub fn start_with<'a>(
-        spec: &'a PipelineSpec,
-        pipeline: &'a Pipeline,
-        environment: Environment,
-        now_ms: i64,
-        stores: Option<Arc<dyn LocalStores>>,
+        LockstepOptions { stores, changelogs: first_records }: LockstepOptions,
     ) -> LocalBoxFuture<'a, std::io::Result<Self>> {
         Box::pin(async move {
             let clock = Arc::new(TrialClock::standing(now_ms));
@@ -109,6 +107,9 @@ impl Lockstep {
                 let checks = defined.flat_map(|defined| spec.checks_before(defined));
                 let checks = checks.map(|check| check.name.clone()).collect();
                 let shared = runtime.share(alone(stage));
+                if let Some(records) = first_records.get(&stage.name) {
+                    topics.begin_changelog(&shared, records).await.map_err(std::io::Error::other)?;
+                }
                 let started = SteppedStage::start(Arc::clone(&shared), &runtime.factory, is_bulk).await;
                 let running = started.map_err(|failure| shared.set_state(StageState::Failed(*failure))).ok();
                 stages.push(Stage { shared, checks, running });

@@ -170,6 +170,8 @@ pub struct KeyUse {
 pub struct PieceUse {
     /// Equal in all pieces of a query.
     pub query: u32,
+    /// With another one, all pieces must stop before any starts: they can't read the shuffles of a newer plan.
+    pub(crate) state_id: u32,
     /// True if it reads a shuffle that must have exactly one partition.
     pub is_single: bool,
     pub(crate) is_last: bool,

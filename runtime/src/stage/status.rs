@@ -94,6 +94,10 @@ impl StageFailure {
     /// Logs that the stage has stopped.
     pub(crate) fn log(&self, spec: &StageSpec) {
         let Self { kind, reason, plugin, topic, partition, offset, backtrace } = self;
+        // The running stage has the same name. The build reports its own failure.
+        if spec.keys.is_in_build {
+            return;
+        }
         tracing::error!(
             pipeline = spec.pipeline,
             stage = spec.name,

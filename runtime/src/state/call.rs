@@ -394,6 +394,9 @@ impl StateCall {
 /// The formats of the values that stores have had, with the names of the stores.
 pub type UsedFormats = BTreeSet<(String, u32)>;
 
+/// Part of each error of [`check_formats`].
+pub const OTHER_FORMAT: &str = "has values of format";
+
 /// Returns an error if a version of the plugin can't read values of these formats.
 pub(crate) fn check_formats(used: &UsedFormats, declared: &DeclaredFormats) -> Result<(), String> {
     let default = StoreFormats::default();
@@ -401,7 +404,7 @@ pub(crate) fn check_formats(used: &UsedFormats, declared: &DeclaredFormats) -> R
         let StoreFormats { current, older } = declared.get(store).unwrap_or(&default);
         if current != format && !older.contains(format) {
             return Err(format!(
-                "store {store:?} has values of format {format}, and this version of the plugin reads only {}",
+                "store {store:?} {OTHER_FORMAT} {format}, and this version of the plugin reads only {}",
                 older.iter().chain([current]).map(u32::to_string).collect::<Vec<_>>().join(", ")
             ));
         }

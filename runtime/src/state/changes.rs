@@ -23,7 +23,7 @@ const UNUSED_BYTES_FREE: usize = 64 * 1024;
 
 /// The last change of each key. Values have the form in which local stores have them; none deletes the key.
 #[derive(Debug, Default)]
-pub(crate) struct Changes {
+pub struct Changes {
     /// Each key is followed by its value.
     buffer: Vec<u8>,
     /// The bytes of the buffer that belong to a place.
@@ -77,6 +77,11 @@ impl Changes {
 
     pub(super) fn put(&mut self, key: &[u8], entry: &Entry<impl AsRef<[u8]>>) {
         self.set(key, |buffer| entry.encode_into(buffer));
+    }
+
+    /// Sets a key to these parts, one after the other. No bytes at all delete it.
+    pub fn put_parts(&mut self, key: &[u8], parts: &[&[u8]]) {
+        self.set(key, |buffer| parts.iter().for_each(|part| buffer.extend_from_slice(part)));
     }
 
     pub(super) fn delete(&mut self, key: &[u8]) {
@@ -148,7 +153,7 @@ impl Changes {
     }
 
     /// Returns the change of a key, if there is one.
-    pub(super) fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+    pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
         self.find(key, self.hash(key)).map(|index| self.change(index).1)
     }
 
@@ -158,12 +163,12 @@ impl Changes {
     }
 
     /// Returns all changes in the order of their keys.
-    pub(super) fn sorted(&self) -> impl ExactSizeIterator<Item = StoreChange<'_>> {
+    pub fn sorted(&self) -> impl ExactSizeIterator<Item = StoreChange<'_>> {
         self.in_order(self.order(None), 0..self.len())
     }
 
     /// Returns the changes of a range in the order of their keys.
-    pub(super) fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = StoreChange<'_>> + use<'_> {
+    pub fn range(&self, range: Range<&[u8]>) -> impl Iterator<Item = StoreChange<'_>> + use<'_> {
         let order = self.order(range.start.first().copied().filter(|byte| range.end.first() == Some(byte)));
         let positions = self.count_before(&order, range.start)..self.count_before(&order, range.end);
         self.in_order(order, positions)
@@ -224,7 +229,7 @@ impl Changes {
     }
 
     /// Returns about the memory that the changes take, with the values that they have replaced.
-    pub(super) fn held_bytes(&self) -> u64 {
+    pub fn held_bytes(&self) -> u64 {
         (self.buffer.len() + self.len() * OVERHEAD_BYTES) as u64
     }
 }

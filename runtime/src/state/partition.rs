@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use millstream_port::{Changelog, StateError};
-use millstream_record::Compression;
+use millstream_record::{Compression, RecordBatch};
 
 use self::rewrite::Rewrite;
 use super::changelog;
@@ -133,6 +133,14 @@ impl PartitionState {
         state.lock().event_time =
             event_time.and_then(|entry| str::from_utf8(&entry.bytes).ok()?.parse().ok());
         Ok(state)
+    }
+
+    /// Adds a batch of a changelog to what is committed. Nothing may have read the state yet. Blocks.
+    pub(crate) fn restore(&self, batch: &RecordBatch<'_>) -> Result<(), StateError> {
+        let mut changes = Changes::default();
+        changelog::decode(batch, 0, changelog::Form::Changelog, &mut changes)?;
+        self.copy.extend(changes);
+        self.make_room()
     }
 
     /// Deletes everything with the next unit. The stage reads its input from the beginning, so what the state knows of it would

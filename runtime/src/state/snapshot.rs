@@ -1,4 +1,4 @@
-//! Copy-on-write snapshots of a partition's state, for shadows.
+//! Copy-on-write snapshots of a partition's state, for shadows and reruns.
 //!
 //! The stage saves the value of a key before it first changes it. A reader reads the live state first, and the saved values
 //! then. So it misses no change in between.
@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use millstream_base::gather::Gather as _;
 use millstream_port::{Changelog, ChangelogBounds, StateError};
+use millstream_record::Compression;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::changelog::Form;
+use super::changelog::{Form, encode};
 use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
@@ -27,6 +29,8 @@ pub(super) const MOVED: &str = "the stage was stopped or has rebalanced";
 const SAVED_BYTES_MAX: usize = 64 << 20;
 /// A scan locks the live state only for a page of this size.
 const PAGE_BYTES: usize = 8 << 10;
+/// The most memory for the entries that a traced snapshot notes.
+const READ_BYTES_MAX: usize = 4 << 20;
 
 /// The snapshots of a state.
 #[derive(Default)]
@@ -41,6 +45,8 @@ pub(crate) struct Snapshot {
     size: StoreSize,
     saved: Mutex<SavedValues>,
     saved_bytes: Arc<Mutex<usize>>,
+    /// The entries that were read, if it is traced.
+    read: Option<Mutex<Changes>>,
 }
 
 #[derive(Default)]
@@ -105,6 +111,38 @@ impl Snapshot {
         snapshot
     }
 
+    /// Takes a snapshot of a state that does not change any more. If it `is_traced`, it notes the entries that are read.
+    pub(crate) fn of_resting(state: &Arc<PartitionState>, is_traced: bool) -> Arc<Self> {
+        Arc::new(Self {
+            live: Some(Arc::downgrade(state)),
+            size: state.saved_size(),
+            read: is_traced.then(Mutex::default),
+            ..Self::of_tables(state)
+        })
+    }
+
+    fn note_read(&self, key: &[u8], value: &[u8]) -> Result<(), StateError> {
+        let read = self.read.as_ref().map(Mutex::lock);
+        if let Some(mut read) = read.filter(|read| read.bytes() <= READ_BYTES_MAX) {
+            read.put(key, &Entry::view(value)?);
+        }
+        Ok(())
+    }
+
+    /// Returns the entries that were read, as batches of a changelog. None if they were too many.
+    pub(crate) fn read_entries(&self) -> Option<Vec<Bytes>> {
+        let read = self.read.as_ref()?.lock();
+        let batches = encode(&read, Compression::None, 0).into_iter().map(|(_, batch)| batch);
+        (read.bytes() <= READ_BYTES_MAX).then(|| batches.collect())
+    }
+
+    /// Returns the name of the table, the key and the value of each row that was read since `unpin_tables`.
+    pub(crate) fn read_rows(&self) -> impl Iterator<Item = (&String, Vec<u8>, Vec<u8>)> {
+        self.tables.iter().flat_map(|(name, table)| {
+            table.pinned_rows().into_iter().map(move |(key, row)| (name, key, row.bytes))
+        })
+    }
+
     /// Returns an empty state with the tables of `state`.
     pub(crate) fn of_tables(state: &PartitionState) -> Self {
         let tables = state.tables.iter().map(|(name, table)| (name.clone(), table.pinned()));
@@ -146,7 +184,9 @@ impl LocalStore for Arc<Snapshot> {
         for (at, key) in keys.iter().enumerate() {
             let present = upgraded(live)?.get(key)?;
             let value = self.saved_values()?.values.get(*key).cloned().unwrap_or(present);
-            if value.is_some_and(|value| each(at, &value.encode()).is_break()) {
+            let Some(value) = value.map(|value| value.encode()) else { continue };
+            self.note_read(key, &value)?;
+            if each(at, &value).is_break() {
                 break;
             }
         }
@@ -169,7 +209,9 @@ impl LocalStore for Arc<Snapshot> {
                 .range(range)
                 .try_for_each(|(key, entry)| page.add(key, entry.as_ref()));
             for (key, value) in page.entries.iter().take_while(|(key, _)| **key < page.end) {
-                if value.as_ref().is_some_and(|value| each(key, value).is_break()) {
+                let Some(value) = value else { continue };
+                self.note_read(key, value)?;
+                if each(key, value).is_break() {
                     return Ok(());
                 }
             }
@@ -179,7 +221,7 @@ impl LocalStore for Arc<Snapshot> {
     }
 
     fn write(&self, _: &mut SortedChanges<'_, '_>, _: Saved) -> Result<(), StateError> {
-        Err(StateError::Fatal("a snapshot can't be written".to_owned()))
+        Err(StateError::Fatal("its changes don't fit the memory".to_owned()))
     }
 
     fn size(&self) -> Result<StoreSize, StateError> {

@@ -163,6 +163,15 @@ impl StageStates {
         Ok(())
     }
 
+    /// Opens the tables of a partition, and a state that has nothing of the changelog. Its local store must be new.
+    pub(crate) async fn open_empty(&self, partition: i32) -> Result<(), StateError> {
+        let changelog = self.changelog(partition);
+        let tables = self.tables.open(&changelog).await?;
+        let (copy, _) = self.copies.open_as_it_is(&changelog, Form::Changelog).await?;
+        self.insert(PartitionState::new(copy, BTreeMap::new(), tables)?);
+        Ok(())
+    }
+
     /// Returns the partitions of an input topic and those of the state, if the topic has more, and the state can't follow.
     pub(crate) fn outgrown_by(&self, input: &str) -> Option<(i32, i32)> {
         let (input, state) = (self.placement.partitions(input)?, self.placement.partitions(self.topic())?);
@@ -207,7 +216,7 @@ impl StageStates {
         }
     }
 
-    /// Adds the private state of a shadow.
+    /// Adds the private state of a shadow or a rerun.
     pub(crate) fn insert(&self, state: PartitionState) {
         self.slots.lock().insert(state.partition(), Slot::Open(Arc::new(state)));
     }
@@ -258,7 +267,7 @@ impl StageStates {
     }
 
     /// Ends the standbys, and closes all copies. No task has a partition any more.
-    pub(super) async fn close_all(&self) {
+    pub(crate) async fn close_all(&self) {
         self.slots.lock().clear();
         self.followers.close();
         self.followers.wait().await;

@@ -93,7 +93,7 @@ pub(in crate::cli) fn time(ms: i64) -> String {
     }
 }
 
-fn field(name: &str, bytes: Option<&[u8]>, write: fn(&str) -> String) -> String {
+pub(in crate::cli) fn field(name: &str, bytes: Option<&[u8]>, write: fn(&str) -> String) -> String {
     match bytes.map(|bytes| str::from_utf8(bytes).map_err(|_| BASE64_STANDARD.encode(bytes))) {
         None => format!("{name}: null"),
         Some(Ok(text)) => format!("{name}: {}", write(text)),
@@ -116,7 +116,7 @@ fn json_or_text(value: &str) -> String {
 }
 
 /// Rewrites valid JSON with spaces, and without needless quotes. Numbers keep their digits, and fields their order.
-fn flow(json: &str) -> String {
+pub(in crate::cli) fn flow(json: &str) -> String {
     let (mut yaml, mut rest) = (String::new(), json);
     while let Some(first) = rest.chars().next() {
         let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();

@@ -7,14 +7,14 @@ use millstream_api::builds::{
     Build, BuildOptions, BuildPhase, RebuildRequest, RowDifference, TableDifference,
 };
 use millstream_api::pipelines::ApplyOutcome;
-use millstream_api::{name_of, route, timestamp};
+use millstream_api::{name_of, route};
 
 use super::pauses::StageName;
 use crate::admin::client::{AdminClient, AdminConnection, report_warnings};
 use crate::input::units;
-use crate::terminal::clock::{Stopwatch, retry_for, since_1970};
+use crate::terminal::clock::{Stopwatch, retry_for};
 use crate::terminal::failure::Failure;
-use crate::terminal::output::{Output, joined, remark, safe};
+use crate::terminal::output::{Output, human_bytes, joined, remark, safe};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,6 +38,10 @@ pub(crate) struct BuildArgs {
     #[arg(long)]
     hold: bool,
 
+    /// Write the events of the records that are read again, such as corrected windows
+    #[arg(long)]
+    resend: bool,
+
     /// Only say what would be read again, and what would be lost
     #[arg(long)]
     dry_run: bool,
@@ -49,8 +53,8 @@ pub(crate) struct BuildArgs {
 
 impl BuildArgs {
     pub(crate) fn options(&self) -> BuildOptions {
-        let Self { since, checkpoint, hold, dry_run, force } = *self;
-        BuildOptions { since_ms: since, checkpoint, hold, dry_run, force }
+        let Self { since, checkpoint, hold, resend, dry_run, force } = *self;
+        BuildOptions { since_ms: since, checkpoint, hold, resend, dry_run, force }
     }
 }
 
@@ -76,14 +80,11 @@ pub(crate) struct PipelineNameArgs {
     pub(super) name: String,
 }
 
-fn since_ms(text: &str) -> Result<i64, String> {
+pub(super) fn since_ms(text: &str) -> Result<i64, String> {
     if text == "beginning" {
         return Ok(0);
     }
-    timestamp::parse(text.strip_prefix('@').unwrap_or(text)).or_else(|error| {
-        let ago = units::seconds(text).map_err(|_| format!("{error}, or a duration like 2h"))?;
-        Ok(i64::try_from(since_1970().saturating_sub(ago).as_millis()).unwrap_or(i64::MAX))
-    })
+    units::time_or_ago_ms(text)
 }
 
 pub(super) fn rebuild(args: &PipelineRebuildArgs, output: &mut Output) -> Result<(), Failure> {
@@ -175,6 +176,7 @@ pub(crate) fn lines(build: &Build) -> Vec<String> {
         lines.extend(
             build.inputs.iter().map(|(topic, offsets)| format!("  reads {offsets} offsets of {topic} again")),
         );
+        lines.push(format!("  needs about {} on disk meanwhile", human_bytes(build.bytes_needed)));
     }
     for TableDifference { topic, added, changed, deleted, still_changing, examples } in &build.tables {
         let unsettled =
@@ -187,6 +189,9 @@ pub(crate) fn lines(build: &Build) -> Vec<String> {
     }
     if !build.kept_events.is_empty() {
         lines.push(format!("  no event is sent again to {}", joined(&build.kept_events, ", ")));
+    }
+    if !build.resent_events.is_empty() {
+        lines.push(format!("  events are sent again to {}", joined(&build.resent_events, ", ")));
     }
     if build.phase == BuildPhase::Held {
         let name = &build.pipeline;

@@ -44,12 +44,24 @@ pub(crate) struct ApplyArgs {
     pub(crate) rebuild: bool,
 
     /// Build nothing beside the running version: stages that can continue apply the change only to later records
-    #[arg(long, conflicts_with_all = ["rebuild", "hold"])]
+    #[arg(long, conflicts_with_all = ["rebuild", "hold", "resend", "since", "checkpoint"])]
     pub(crate) swap: bool,
 
     /// Let a build wait before its switch, until `millstream pipeline promote`
     #[arg(long)]
     pub(crate) hold: bool,
+
+    /// Let a build write the events of old records again, such as corrected windows
+    #[arg(long)]
+    pub(crate) resend: bool,
+
+    /// Rebuild from the last checkpoint before this time, like 2026-01-31T12:00 or 2h (ago)
+    #[arg(long, value_name = "TIME", value_parser = super::builds::since_ms, conflicts_with = "checkpoint")]
+    pub(crate) since: Option<i64>,
+
+    /// Rebuild from this checkpoint
+    #[arg(long, value_name = "ID")]
+    pub(crate) checkpoint: Option<u64>,
 
     /// Pipeline files, or directories of them
     #[arg(required = true, value_name = "FILE")]
@@ -58,8 +70,18 @@ pub(crate) struct ApplyArgs {
 
 impl ApplyArgs {
     pub(super) fn parameters(&self) -> ApplyParameters {
-        let Self { update_topics, force, rebuild, swap, hold, .. } = *self;
-        ApplyParameters { update_topics, force, rebuild, swap, hold, if_version: None }
+        let Self { update_topics, force, rebuild, swap, hold, resend, since, checkpoint, .. } = *self;
+        ApplyParameters {
+            update_topics,
+            force,
+            rebuild,
+            swap,
+            hold,
+            resend,
+            since_ms: since,
+            checkpoint,
+            if_version: None,
+        }
     }
 }
 

@@ -205,9 +205,10 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
     let Some(name) = &args.name else {
         let file = Project::here()?.pipeline()?;
         let (connection, variables) = (args.connection.clone(), VariableArgs::default());
-        let BuildOptions { hold, force, .. } = args.rebuild.build.options();
-        if args.rebuild.build.options() != (BuildOptions { hold, force, ..BuildOptions::default() }) {
-            return Err(Failure::usage("--since, --checkpoint and --dry-run need PIPELINE/PLUGIN"));
+        let BuildOptions { since_ms, checkpoint, hold, resend, dry_run, force } =
+            args.rebuild.build.options();
+        if dry_run {
+            return Err(Failure::usage("--dry-run needs PIPELINE/PLUGIN"));
         }
         let (rebuild, files) = (args.rebuild.rebuild, vec![file]);
         let apply = ApplyArgs {
@@ -218,6 +219,9 @@ pub(super) fn deploy(args: &PluginDeployArgs, output: &mut Output) -> Result<(),
             rebuild,
             swap: false,
             hold,
+            resend,
+            since: since_ms,
+            checkpoint,
             files,
         };
         return pipeline::apply(&apply, output);

@@ -31,6 +31,8 @@ pub(super) struct Step {
     pub(super) partitions: BTreeMap<String, i32>,
     /// Versions that the registry has before the pipeline is applied.
     pub(super) schemas: Vec<CaseSchema>,
+    /// By stage, the records with which its changelog begins.
+    pub(super) initial_state: BTreeMap<String, Vec<Record>>,
     now: Option<Time>,
     #[serde(alias = "after_ms")]
     after: Option<Wait>,
@@ -106,16 +108,18 @@ impl Step {
         if self.now_ms() < 0 {
             return Err("`now` is before 1970".to_owned());
         }
-        for Self { set, secrets, calls, partitions, schemas, now, then, .. } in &self.then {
+        for Self { set, secrets, calls, partitions, schemas, initial_state, now, then, .. } in &self.then {
             if set.len() + secrets.len() + calls.len() + partitions.len() + schemas.len() + then.len() > 0
                 || now.is_some()
+                || !initial_state.is_empty()
             {
                 return Err(
-                    "`set`, `secrets`, `calls`, `partitions`, `schemas`, `now` and `then` belong to the case, not to a step"
+                    "`set`, `secrets`, `calls`, `partitions`, `schemas`, `initial_state`, `now` and `then` belong to the case, not to a step"
                         .to_owned(),
                 );
             }
         }
+        self.initial_state.values().flatten().try_for_each(Record::check_as_input)?;
         for step in self.steps() {
             check_after(step.after)?;
             let records = || step.input.values().chain(step.output.values().flatten()).flatten();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_base::gather::Gather as _;
 use millstream_runtime::batch::Position;
-use millstream_runtime::runtime::Lockstep;
+use millstream_runtime::runtime::{Lockstep, LockstepOptions, StoredRecord};
 use millstream_runtime::stage::{OnError, StageStatus};
 use millstream_runtime::trial::TrialRecord;
 use serde_json::Value;
@@ -123,6 +123,27 @@ fn check_names(case: &Case, prepared: &Prepared) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns the records with which the changelogs begin, by stage.
+fn initial_state(
+    file: &CaseFile,
+    case: &Case,
+    prepared: &Prepared,
+) -> Result<BTreeMap<String, Vec<StoredRecord>>, String> {
+    let with_state = prepared.pipeline.stages.iter().filter(|stage| stage.has_state());
+    let mut changelogs = BTreeMap::<_, Vec<_>>::new();
+    for (stage, entries) in &case.initial_state {
+        check_name("stage with state", stage, with_state.clone().map(|stage| &stage.name))?;
+        for entry in entries {
+            let stored = |record| StoredRecord { partition: entry.partition.unwrap_or(0), record };
+            changelogs
+                .entry(stage.clone())
+                .or_default()
+                .extend(entry.to_inputs(file.dir(), 0)?.into_iter().map(stored));
+        }
+    }
+    Ok(changelogs)
+}
+
 /// A case while it runs.
 struct Player<'a> {
     file: &'a CaseFile,
@@ -142,7 +163,8 @@ impl<'a> Player<'a> {
         let Prepared { spec, pipeline, grants, .. } = prepared;
         let schemas = CaseSchemas::new(case, &prepared.file).await?;
         let environment = grants.environment().with_schemas(schemas.source()).with_answers(&case.calls);
-        let started = Lockstep::start(spec, pipeline, environment, case.now_ms()).await;
+        let options = LockstepOptions { changelogs: initial_state(file, case, prepared)?, stores: None };
+        let started = Lockstep::start(spec, pipeline, environment, case.now_ms(), options).await;
         let lockstep = started.map_err(|error| format!("can't start the pipeline: {error}"))?;
         let (compared, stopped, outcome) = Default::default();
         let mut player = Self { file, case, prepared, schemas, lockstep, compared, stopped, outcome };

@@ -13,7 +13,7 @@ use std::time::Duration;
 use millstream_api::builds::BuildPhase;
 use millstream_api::stage::StageState;
 use millstream_runtime::pipeline::Pipeline;
-use millstream_runtime::runtime::{Pauses, Runtime};
+use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::TimeNote;
 use tokio::time::{Instant, sleep, timeout};
@@ -76,6 +76,7 @@ impl<'a> CatchUp<'a> {
             let began = Instant::now();
             self.round().await?;
             let took = began.elapsed();
+            tracing::debug!(pipeline = self.driver.pipeline, ?took, "a build has finished a round");
             let is_near =
                 took <= SHORT_ROUND || (took <= LONG_ROUND && took >= before.mul_f32(0.75).min(LONG_ROUND));
             before = took;
@@ -260,7 +261,10 @@ impl<'a> CatchUp<'a> {
             }
         }
         if self.reported.elapsed() >= REPORT_INTERVAL && self.stopped.is_empty() {
-            self.comparison.tables.follow_all().await?;
+            // The first scan is faster if it gets one partition after the other, and not a slice of each.
+            if self.comparison.tables.has_scanned() {
+                self.comparison.tables.follow_all().await?;
+            }
             let mut left = 0;
             for (stage, limits) in self.layout.stages.iter().zip(limits) {
                 left += self.offsets_left(stage, limits).await?;
@@ -316,7 +320,7 @@ impl<'a> CatchUp<'a> {
             self.driver.pipelines.pauser.stop_for_switch(&self.driver.pipeline, stopping).await?;
         }
         let limits = self.round().await?;
-        self.set_paused(true).await;
+        self.controls.set_frozen(true).await;
         for (stage, limits) in self.layout.stages.iter().zip(&limits) {
             self.driver.reader.decided_commits(&stage.hidden_group, &self.hidden_inputs(stage)).await?;
             if self.offsets_left(stage, limits).await? > 0 {
@@ -355,12 +359,6 @@ impl<'a> CatchUp<'a> {
         Ok(first.zip(time).is_none_or(|(first, time)| first > time))
     }
 
-    async fn set_paused(&self, is_paused: bool) {
-        let mut pauses = Pauses::default();
-        pauses.set(None, is_paused);
-        self.runtime.pause(&self.driver.pipeline, pauses).await;
-    }
-
     async fn resume_both(&mut self, patience: Duration) -> Result<(), TransferError> {
         let waiting = self.layout.old_stages.iter().find(|stage| !self.stopped.contains(&stage.name));
         let remark = match waiting {
@@ -374,7 +372,7 @@ impl<'a> CatchUp<'a> {
         };
         self.stopped.clear();
         self.driver.pipelines.pauser.stop_for_switch(&self.driver.pipeline, BTreeSet::new()).await?;
-        self.set_paused(false).await;
+        self.controls.set_frozen(false).await;
         self.driver.update(|build| build.status.remark = Some(remark.clone())).await
     }
 

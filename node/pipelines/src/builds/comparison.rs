@@ -117,7 +117,7 @@ fn content_of(role: Role) -> Option<Content> {
     match role {
         Role::State => Some(Content::State),
         Role::Rows { .. } => Some(Content::Results),
-        Role::Shuffle | Role::Events | Role::Letters => None,
+        Role::Shuffle | Role::Events | Role::Letters | Role::Resent => None,
     }
 }
 

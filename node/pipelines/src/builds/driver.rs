@@ -144,6 +144,10 @@ impl Driver {
             _ = self.pipelines.until_build(&self.pipeline, is_withdrawn) => None,
             outcome = Box::pin(self.attempt(build, &runtime, &controls)) => Some(outcome),
         };
+        // The results must not wait for the build's stages to stop. If this fails, `tidy` repeats it.
+        if self.document().is_some_and(|(build, _)| build.status.phase.is_over()) {
+            let _ = self.pipelines.pauser.stop_for_switch(&self.pipeline, Default::default()).await;
+        }
         runtime.shutdown().await;
         outcome
     }

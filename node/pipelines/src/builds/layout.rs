@@ -1,7 +1,5 @@
 //! Names the topics and groups of a build.
 
-use std::collections::BTreeSet;
-
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, StageDefinition};
 use millstream_runtime::stage::StoredName;
 use millstream_runtime::state::changelog_topic;
@@ -13,8 +11,8 @@ use crate::proposal::scope::{Change, is_read_by};
 use crate::stage_topics::shuffles;
 use crate::stored::document::PipelineDocument;
 use crate::stored::parts::Part;
-use crate::stored::rebuilds::{Layout, NewStage, OldStage, Output, Role};
-use crate::stored::works::{has_state, stages_of};
+use crate::stored::rebuilds::{Layout, NewStage, OldStage, Output, RESENT, Role};
+use crate::stored::works::{has_state, in_order};
 
 struct Planner<'a> {
     change: &'a Change,
@@ -51,6 +49,9 @@ pub(super) fn lay_out(
         let has_state = pipeline.stages.iter().any(|of| of.name == stage.name && of.has_state());
         planner.add_stage(stage, has_state, replaces.collect())?;
     }
+    if !proposal.status.resent_events.is_empty() {
+        planner.add_topic(RESENT, 1, Role::Resent, true);
+    }
     let mut layout = planner.layout;
     let stores = old_stages.iter().flat_map(|stage| {
         [stage.stored_name(&pipeline.name).changelog()]
@@ -60,18 +61,6 @@ pub(super) fn lay_out(
     layout.obsolete =
         stores.filter(|of| !layout.topics.contains_key(of) && change.snapshot.topic(of).is_some()).collect();
     Ok(layout)
-}
-
-/// Returns the stages of these parts, each after those that write its inputs.
-fn in_order<'a>(spec: &'a PipelineSpec, parts: &[&'a Part]) -> Vec<&'a StageDefinition> {
-    let mut waiting: Vec<_> = parts.iter().flat_map(|part| stages_of(spec, &part.name)).collect();
-    let mut ordered = Vec::new();
-    while !waiting.is_empty() {
-        let written: BTreeSet<&String> = waiting.iter().flat_map(|stage| &stage.to).map(|of| &of.0).collect();
-        let next = waiting.iter().position(|stage| !stage.from.iter().any(|of| written.contains(&of.0)));
-        ordered.push(waiting.remove(next.expect("the check of a file refuses circles")));
-    }
-    ordered
 }
 
 fn names(topics: &[(String, millstream_runtime::pipeline::Place)]) -> Vec<String> {
@@ -111,7 +100,9 @@ impl Planner<'_> {
         for topic in &part.to {
             let is_table = self.change.writes_rows(part, topic);
             let role = if is_table { self.role_of_rows(part, old) } else { Role::Events };
-            self.add_topic(topic, self.partitions(topic)?, role, is_table || is_read_by(parts, topic));
+            let is_kept =
+                is_table || is_read_by(parts, topic) || self.proposal.status.resent_events.contains(topic);
+            self.add_topic(topic, self.partitions(topic)?, role, is_kept);
         }
         if let Some(topic) = &part.dead_letter {
             self.add_topic(topic, self.partitions(topic)?, Role::Letters, true);
@@ -124,8 +115,6 @@ impl Planner<'_> {
     fn role_of_rows(&self, part: &Part, old: Option<&Part>) -> Role {
         let Change { old: before, new: after, .. } = self.change;
         let Some(old) = old else { return Role::Rows { has_other_columns: false, has_other_keys: false } };
-        let columns =
-            |spec: &PipelineSpec, part: &Part| Some(spec.plan.as_ref()?.query(&part.name)?.columns.clone());
         let key = |spec: &PipelineSpec, part: &Part| {
             let plugins =
                 spec.stages.iter().filter(|of| of.name == part.name).flat_map(StageDefinition::descriptions);
@@ -134,7 +123,7 @@ impl Planner<'_> {
             (part.query.as_ref().map(|query| query.key.clone()), groups, has_state(spec, part))
         };
         Role::Rows {
-            has_other_columns: columns(&before.spec, old) != columns(&after.spec, part),
+            has_other_columns: self.change.has_other_columns(part),
             has_other_keys: key(&before.spec, old) != key(&after.spec, part),
         }
     }

@@ -37,6 +37,8 @@ pub(super) struct Controls {
     /// An input that has deleted records before the build could read them.
     lost_input: OnceLock<Arc<str>>,
     is_forced: bool,
+    /// True while no stage may commit. Each commit holds it for reading.
+    is_frozen: tokio::sync::RwLock<bool>,
 }
 
 impl Controls {
@@ -45,6 +47,7 @@ impl Controls {
         Arc::new(Self {
             layout: build.layout.clone(),
             is_forced: build.is_forced,
+            is_frozen: Default::default(),
             flows: Arc::clone(flows),
             limits,
             times,
@@ -57,6 +60,12 @@ impl Controls {
         self.lost_input.get().filter(|_| !self.is_forced).map_or(Ok(()), |topic| {
             Err(format!("topic {topic} has deleted records before the build has read them; to accept this, build again with --force"))
         })
+    }
+
+    /// Waits for the commits in flight, and then refuses later ones, or allows them again. A pause would take longer, because
+    /// it writes the local stores.
+    pub(super) async fn set_frozen(&self, is_frozen: bool) {
+        *self.is_frozen.write().await = is_frozen;
     }
 
     pub(super) fn set_limits(&self, stage: &str, limits: HashMap<TopicPartition, i64>) {
@@ -316,7 +325,13 @@ impl StagePort for BuildPort {
             batch.topic = self.controls.hide(&batch.topic);
         }
         commit.offsets.iter_mut().for_each(|offset| offset.topic = self.controls.hide(&offset.topic));
-        self.port.commit(commit)
+        Box::pin(async move {
+            let is_frozen = self.controls.is_frozen.read().await;
+            match *is_frozen {
+                true => Err(PortError::Unavailable("the build is stopped for its switch".to_owned())),
+                false => self.port.commit(commit).await,
+            }
+        })
     }
 
     /// The usual topics decide which records are rejected. A shuffle may have other partitions in the build.

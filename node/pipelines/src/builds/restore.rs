@@ -143,7 +143,16 @@ impl Driver {
             starts.insert(places[at], self.reader.settled_ends(std::slice::from_ref(&to)).await?[0]);
             let next_reader = places.get(at + 1).filter(|next| (next.0, next.1) == (topic, partition));
             let end = next_reader.map_or(checkpoint.topics[topic].ends[partition as usize], |next| next.2);
-            self.copy(writer, &TopicPartition { topic: topic.into(), partition }, offset..end, &to).await?;
+            let from = TopicPartition { topic: topic.into(), partition };
+            self.copy(writer, &from, offset..end, &to).await?;
+            // These are events of the running version.
+            writer.commit().await?;
+            self.note_sent(
+                writer,
+                layout,
+                &from,
+                self.reader.settled_ends(std::slice::from_ref(&to)).await?[0],
+            );
         }
         Ok(starts)
     }

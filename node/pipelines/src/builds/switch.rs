@@ -76,6 +76,7 @@ impl Driver {
         let changes = self.store_version(build, checked).await?;
         self.create_stores(layout, &pipeline).await?;
         self.write_differences(&mut writer, &mut comparison).await?;
+        self.resend_events(&mut writer, build).await?;
         self.replace_letters(&mut writer, build).await?;
         writer.finish().await?;
         self.move_offsets(layout).await?;
@@ -96,7 +97,7 @@ impl Driver {
     ) -> Result<StageChanges, TransferError> {
         let mut changes = StageChanges::default();
         while build.next.is_some() && self.node.snapshot().version(PIPELINE, &self.pipeline) == build.basis {
-            let applying = self.pipelines.applying.lock().await;
+            let applying = self.pipelines.applying.lock_with_files(&self.pipeline).await;
             match self.pipelines.store_checked(applying, checked).await {
                 Ok(outcome) => {
                     changes = outcome.stages;
@@ -128,7 +129,7 @@ impl Driver {
                 Role::Shuffle => {
                     shuffles.iter().find(|of| of.name == *topic).expect("a stage has it").config.clone()
                 }
-                Role::Rows { .. } | Role::Events | Role::Letters => continue,
+                Role::Rows { .. } | Role::Events | Role::Letters | Role::Resent => continue,
             };
             if self.node.snapshot().partition_count(topic) != Some(output.partitions) {
                 self.node.topics.delete(topic).await?;
@@ -248,6 +249,9 @@ impl Driver {
                 unfit.retain(|id| !states.contains(id));
             }
             history.of_old_builds.extend(ids_of(Role::Events));
+            history
+                .rewritten
+                .extend(ids_of(Role::Events).into_iter().filter(|_| !build.status.resent_events.is_empty()));
         })
         .await?;
         let parts = layout.parts.keys().cloned().collect();

@@ -6,7 +6,8 @@ use millstream_api::builds::BuildOptions;
 use millstream_api::plan::ApplyParameters;
 use millstream_runtime::pipeline::{Problem, Severity};
 
-use super::{Checked, Checker, add_problems};
+use super::{Checked, Checker, OF_CHECKPOINT, add_problems};
+use crate::checkpoints::require_level;
 use crate::error::PipelineError;
 use crate::problems::{error_of, warning_of};
 use crate::proposal::scope::{Change, Seeds};
@@ -18,19 +19,18 @@ pub(crate) enum Building {
     /// If results follow from tables, or if a state can't continue.
     #[default]
     IfNeeded,
-    /// The same, also with losses if the only other way is a rebuild in place, which has them too.
-    Forced,
     /// For all changed stages.
-    Always,
+    Always(BuildOptions),
     Never,
 }
 
 impl Building {
-    pub(crate) fn of(ApplyParameters { force, rebuild, swap, hold, .. }: ApplyParameters) -> Self {
-        match (rebuild || hold, swap, force) {
-            (true, ..) => Self::Always,
-            (_, true, _) => Self::Never,
-            (.., true) => Self::Forced,
+    pub(crate) fn of(parameters: ApplyParameters) -> Self {
+        let ApplyParameters { rebuild, swap, hold, resend, since_ms, checkpoint, .. } = parameters;
+        let options = BuildOptions { since_ms, checkpoint, hold, resend, ..BuildOptions::default() };
+        match (rebuild || options != BuildOptions::default(), swap) {
+            (true, _) => Self::Always(options),
+            (_, true) => Self::Never,
             _ => Self::IfNeeded,
         }
     }
@@ -39,18 +39,12 @@ impl Building {
 impl Checker {
     /// Returns the build for a file that was checked as if there was none. Otherwise adds a problem if one was called for.
     pub(super) async fn choose_build(&self, checked: &mut Checked, building: Building) -> Option<Proposal> {
-        let is_wanted = building == Building::Always || (building != Building::Never && !checked.is_stored);
+        let is_always = matches!(building, Building::Always(_));
+        let is_wanted = is_always || (building != Building::Never && !checked.is_stored);
         let document = checked.document.as_ref().filter(|_| is_wanted)?;
         let change = Change::new(&self.node, document).ok()?;
         if checked.is_stored {
-            let (pipeline, message) =
-                (change.pipeline(), "nothing is rebuilt, because this file is applied already");
-            let remedy =
-                format!("to compute its results again, run `millstream pipeline rebuild {pipeline}`");
-            add_problems(
-                &mut checked.validated,
-                vec![warning_of(pipeline, message.to_owned(), Some(remedy))],
-            );
+            add_problems(&mut checked.validated, vec![applied_warning(change.pipeline())]);
             return None;
         }
         let in_place: BTreeSet<String> =
@@ -58,34 +52,34 @@ impl Checker {
         let is_refused = checked.validated.pipeline.is_none();
         let mut wanted = &in_place | &change.changed_tables();
         wanted.extend(change.unfit_states());
-        if is_refused || building == Building::Always {
+        if is_refused || is_always {
             wanted.extend(change.changed_states());
         }
         let seeds = match building {
-            Building::Always if in_place.is_empty() => Seeds::Changed,
+            _ if is_always && in_place.is_empty() => Seeds::Changed,
             _ if wanted.is_empty() => return None,
             _ => Seeds::These(wanted),
         };
         let pipeline = change.pipeline();
+        let options =
+            if let Building::Always(options) = building { options } else { BuildOptions::default() };
         let proposed = match checked.topics.updates() {
-            [] => propose(&self.node, &change, &seeds, BuildOptions::default()).await,
+            [] => propose(&self.node, &change, &seeds, options).await,
             _ => Err(PipelineError::NotBuildable {
                 pipeline: pipeline.to_owned(),
                 reason: "the file also changes topics: apply that first".to_owned(),
             }),
         };
-        let accepts_losses =
-            building == Building::Always || (building == Building::Forced && !in_place.is_empty());
-        let problem = match proposed {
+        // A rebuild in place would have the same losses, and delete the results first.
+        let accepts_losses = is_always || !in_place.is_empty();
+        let mut problem = match proposed {
             Ok(proposal) if accepts_losses || proposal.status.warnings.is_empty() => return Some(proposal),
-            Err(error @ PipelineError::NothingToBuild(_)) if building == Building::Always => error_of(
+            Err(error @ PipelineError::NothingToBuild(_)) if is_always => error_of(
                 pipeline,
                 error.to_string(),
-                Some("apply the file without --rebuild and --hold".to_owned()),
+                Some("apply the file without --rebuild, and the options that imply it".to_owned()),
             ),
-            Err(error) if building == Building::Always || error.may_pass() => {
-                error_of(pipeline, error.to_string(), None)
-            }
+            Err(error) if is_always || error.may_pass() => error_of(pipeline, error.to_string(), None),
             // The rebuild in place names its own losses.
             _ if !in_place.is_empty() => return None,
             Err(PipelineError::NothingToBuild(_)) => return None,
@@ -95,9 +89,26 @@ impl Checker {
                 swap_warning(pipeline, &proposal.status.warnings[0].message, Some(remedy), is_refused)
             }
         };
+        // Totals would have rows of both versions. A cluster that can't build at all works as it did.
+        if problem.severity == Severity::Warning
+            && !is_refused
+            && !change.changed_tables().is_empty()
+            && !change.touched_states().is_empty()
+            && require_level(&self.node).is_ok()
+            && self.has_state(&change.old.spec).await
+        {
+            let own = problem.remedy.take().map(|own| own + "; ").unwrap_or_default();
+            problem.remedy = Some(own + "to keep the old rows in the totals until they change, add --swap");
+            checked.harms.push(checked.validated.problems.len());
+        }
         add_problems(&mut checked.validated, vec![problem]);
         None
     }
+}
+
+fn applied_warning(pipeline: &str) -> Problem {
+    let remedy = format!("to compute its results again, run `millstream pipeline rebuild {pipeline}`");
+    warning_of(pipeline, "nothing is rebuilt, because this file is applied already".to_owned(), Some(remedy))
 }
 
 fn swap_warning(pipeline: &str, reason: &str, remedy: Option<String>, is_refused: bool) -> Problem {
@@ -109,6 +120,11 @@ fn swap_warning(pipeline: &str, reason: &str, remedy: Option<String>, is_refused
 impl Checked {
     /// Adds the build with which the file was checked. Its losses need `--force`.
     pub(super) fn add_build(&mut self, proposal: Proposal) {
+        let is_of_checkpoint =
+            |of: &Problem| of.severity == Severity::Warning && of.message.contains(OF_CHECKPOINT);
+        self.harms.extend(
+            (0..).zip(&self.validated.problems).filter(|(_, of)| is_of_checkpoint(of)).map(|(at, _)| at),
+        );
         for loss in &proposal.status.warnings {
             assert_eq!(loss.severity, Severity::Warning);
             self.harms.push(self.validated.problems.len());

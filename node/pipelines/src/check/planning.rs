@@ -10,6 +10,7 @@ use millstream_runtime::pipeline::{
 };
 use tokio_util::sync::CancellationToken;
 
+use super::building::Building;
 use super::known_topics::{KnownTopics, MissingTopics};
 use super::{Checker, FileOptions};
 use crate::backend::{ClusterLevel, Snapshot};
@@ -36,7 +37,7 @@ impl Checker {
         spec: &mut PipelineSpec,
         mut request: ApplyRequest,
         snapshot: &Snapshot,
-        FileOptions { update_topics, preview, found, .. }: &FileOptions,
+        FileOptions { update_topics, preview, found, building, .. }: &FileOptions,
         stop: &CancellationToken,
     ) -> Result<Planned, Vec<Problem>> {
         super::level::check_sql(&*self.node.peers, spec)?;
@@ -45,6 +46,7 @@ impl Checker {
             require_level(&self.node).map_err(refused)?;
         }
         let mut written = spec.unsplit();
+        written.may_extend_states = *building == Building::Never && require_level(&self.node).is_ok();
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads
             .add_builtins(&written, &mut request.plugins, preview.is_none())

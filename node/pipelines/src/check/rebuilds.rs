@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_client::{ClientError, Cluster, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry};
-use millstream_runtime::pipeline::{PipelineSpec, Problem, StageDefinition, known_columns};
+use millstream_runtime::pipeline::{PipelineSpec, Problem, known_columns};
 use tokio::time::timeout;
 
 use crate::backend::Snapshot;
@@ -16,6 +16,7 @@ use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PipelineDocument, Rebuilding};
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part};
+use crate::stored::works::counts_events;
 use crate::stored::{applied_specs, find_spec};
 use crate::writers::{SEARCH_TIME_MAX, Writers, find_writers};
 
@@ -77,6 +78,9 @@ impl Review<'_> {
                     rebuilding.cleared.insert(topic.clone());
                 }
             }
+        } else if let Some(columns) = self.added_columns(stage) {
+            let message = format!("stage {name:?} keeps its sums, and counts {columns} from now on");
+            self.warnings.push((warning_at(&self.spec.file, new.part.place, message, None), false));
         } else if is_query && !new.has_state && !new.tables.is_empty() && old.part.work != new.part.work {
             let message =
                 format!("stage {name:?} has no state, so the rows of its old query stay until they change");
@@ -87,6 +91,13 @@ impl Review<'_> {
             self.warnings.push((warning_at(&self.spec.file, new.part.place, message, Some(remedy)), false));
         }
         Ok(())
+    }
+
+    /// Names the aggregates that a query has gained without a rebuild.
+    fn added_columns(&self, Succession { old, new, .. }: &Succession) -> Option<String> {
+        let query = self.spec.stages.iter().find(|stage| stage.name == new.part.name)?.query()?;
+        let columns = query.columns_added_since(old.part.query.as_ref()?.state_id)?;
+        Some(if columns.is_empty() { "its new aggregates".to_owned() } else { columns.join(", ") })
     }
 
     /// False if no piece has an offset in an input. The offsets of a deleted pipeline expire.
@@ -209,14 +220,4 @@ impl Review<'_> {
         let message = format!("stage {:?} must read its input again, but {flaw}", part.name);
         self.warnings.push((warning_at(&self.spec.file, part.place, message, Some(remedy.to_owned())), true));
     }
-}
-
-/// True if a query, or a stage with a state of its own, takes each record of a topic as a new one.
-fn counts_events(spec: &PipelineSpec, stage: &StageDefinition, topic: &str) -> bool {
-    let whole = spec.stages.iter().filter(|other| other.name_in_file() == stage.name_in_file());
-    let has_state =
-        whole.flat_map(StageDefinition::descriptions).any(|of| of.has_state && of.looks_up.is_none());
-    stage.from.iter().any(|(input, _)| input == topic)
-        && !stage.reads_rows()
-        && (stage.piece.is_some() || has_state)
 }

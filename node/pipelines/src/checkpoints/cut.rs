@@ -23,6 +23,7 @@ use crate::inputs::holds::HOLD_TIME_MAX;
 use crate::offsets::{partitions_of, source_of};
 use crate::stored::checkpoints::{Checkpoint, Maker, SavedOffset, SavedTopic};
 use crate::stored::document::{PIPELINE, PipelineDocument};
+use crate::stored::old_letters::old_letters;
 use crate::stored::parts::{Part, kind_of};
 use crate::stored::works::{work_of_all, writes_rows};
 use crate::stored::{pauses_of, read_document};
@@ -100,10 +101,20 @@ pub(crate) async fn replay_progress(
 ) -> Result<String, TransferError> {
     let partitions = partitions_of(&node.snapshot(), [topic]);
     let done = reader.last_commits(&replay_group(topic), &partitions).await?;
+    // A replay only steps over outdated letters. Those of another part may lie among them.
+    let snapshot = node.snapshot();
+    let mut writers = Part::applied(&snapshot);
+    writers.retain(|part| part.dead_letter.as_deref() == Some(topic));
+    let outdated =
+        if let [part] = &writers[..] { old_letters(&snapshot, &part.stored_as, topic) } else { Vec::new() };
     let texts = partitions.iter().filter_map(|of| {
-        let (offset, metadata) =
-            done.get(of).filter(|(offset, metadata)| *offset > 0 || !metadata.is_empty())?;
-        Some(format!("{} {offset} {metadata};", of.partition))
+        let (mut offset, metadata) = done.get(of).cloned()?;
+        while let Some((_, range)) =
+            outdated.iter().find(|(at, range)| *at == of.partition && range.contains(&(offset - 1)))
+        {
+            offset = range.start;
+        }
+        (offset > 0 || !metadata.is_empty()).then(|| format!("{} {offset} {metadata};", of.partition))
     });
     Ok(texts.collect())
 }
@@ -132,7 +143,7 @@ impl<'a> Cutter<'a> {
                     logs.push(topic.clone());
                 }
             }
-            named.extend(part.dead_letter.clone());
+            named.extend(part.outputs().cloned());
         }
         let reader = Reader::new(node);
         let mut tables = Tables::new(node, &reader, &spec.name);
@@ -253,8 +264,10 @@ impl<'a> Cutter<'a> {
                 saved.has_rows || stages(&self.spec).flat_map(|of| &of.to).any(|of| of.0 == *topic);
             let is_input = stages(&self.spec).flat_map(|of| &of.from).any(|of| of.0 == *topic);
             // The open transaction of a producer must not delay the stages.
+            let is_unread_output = is_written && !is_input && !saved.has_rows;
             saved.ends = match is_input && !is_written {
                 true => vec![0; partitions.len()],
+                false if is_unread_output => self.reader.ends(&partitions).await?,
                 false => self.reader.settled_ends(&partitions).await?,
             };
         }

@@ -8,13 +8,13 @@ use std::time::Duration;
 use millstream_runtime::pipeline::{self, PipelineSpec};
 use tokio::time::sleep;
 
-use super::{Checkpoints, require_level};
+use super::{Checkpoints, is_large, require_level};
 use crate::error::TransferError;
 use crate::stored::checkpoints::{CHECKPOINT, Checkpoint, pipeline_of};
 use crate::stored::document::PIPELINE;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::works::work_of_all;
-use crate::stored::{applied_spec, find_spec, is_restoring, read_document};
+use crate::stored::{applied_spec, find_spec, is_restoring, pauses_of, read_document};
 
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for the first checkpoint of a version, and for the next attempt after a failure.
@@ -50,7 +50,8 @@ impl Checkpoints {
                     self.node.clock.wall_ms() + millis(spec.checkpoints.every.min(LOOK_INTERVAL_MAX));
                 let (known, look_ms) = looks.entry(spec.name.clone()).or_insert((version, later_ms));
                 if std::mem::replace(known, version) != version {
-                    *look_ms = later_ms.min(*look_ms);
+                    let is_large = Checkpoint::all_of(&snapshot, &spec.name).last().is_some_and(is_large);
+                    *look_ms = if is_large { 0 } else { later_ms.min(*look_ms) };
                 }
                 if *look_ms <= self.node.clock.wall_ms() {
                     *look_ms = self.take_if_due(spec).await.unwrap_or(later_ms);
@@ -63,6 +64,10 @@ impl Checkpoints {
     /// need not wait for its own.
     async fn take_if_due(&self, spec: &PipelineSpec) -> Option<i64> {
         let (pipeline, snapshot) = (&spec.name, self.node.snapshot());
+        // It would fail during a switch.
+        if pauses_of(&snapshot, pipeline).0.is_ok_and(|pauses| !pauses.switching.is_empty()) {
+            return Some(0);
+        }
         let work = work_of_all(&read_document(&snapshot, pipeline).ok()?.0, spec);
         let last = Checkpoint::all_of(&snapshot, pipeline)
             .pop()

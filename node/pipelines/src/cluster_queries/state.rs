@@ -5,6 +5,7 @@ mod own;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -13,13 +14,14 @@ use millstream_api::state::{
     EntryPosition, MissingPartition, StageId, StandbyPlace, StatePlace, StatePlaces,
 };
 use millstream_base::ids::BrokerId;
-use millstream_runtime::state::StateEntry;
+use millstream_runtime::state::{StateEntry, UsedFormats};
 use serde::{Deserialize, Serialize};
 
 use self::own::{OwnState, PartitionEntries};
 use super::ClusterQueries;
 use super::broker_query::BrokerQuery;
 use crate::stored::document::changelog_of;
+use crate::stored::find_spec;
 
 /// An answer ends after the entry that exceeds this number of bytes. The client continues with another query.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -94,6 +96,23 @@ impl ClusterQueries {
             let (answers, unheard) = self.query_all_blocking::<Vec<OwnState>>(&query).await;
             places(stages.into_iter().zip(counts), &answers, unheard)
         })
+    }
+
+    /// Returns the formats of the values that the stages of a pipeline have stored, as the nodes that answer know them.
+    pub(crate) async fn state_formats(self: &Arc<Self>, pipeline: &str) -> BTreeMap<String, UsedFormats> {
+        let stages = find_spec(&self.node.snapshot(), pipeline).into_iter().flat_map(|spec| spec.stages);
+        let stages = stages.map(|stage| StageId { pipeline: pipeline.to_owned(), stage: stage.name });
+        let stages = Vec::from_iter(stages.filter(|of| self.state_partition_count(of) > 0));
+        let mut formats = BTreeMap::<_, UsedFormats>::new();
+        if !stages.is_empty() {
+            let query = BrokerQuery::StatePartitions(stages.clone());
+            for (_, answer) in self.query_all_blocking::<Vec<OwnState>>(&query).await.0 {
+                for (of, own) in stages.iter().zip(answer) {
+                    formats.entry(of.stage.clone()).or_default().extend(own.formats);
+                }
+            }
+        }
+        formats
     }
 
     /// Looks a key up in all partitions. Several can have it if the stage's input is not partitioned by this key.

@@ -16,10 +16,10 @@ use millstream_runtime::grants::Grants;
 use millstream_runtime::passwords::has_password;
 use millstream_runtime::pipeline::PipelineSpec;
 use millstream_runtime::stage::{RolledBack, StageEvent};
-use tokio::sync::OwnedMutexGuard;
+use millstream_runtime::state::OTHER_FORMAT;
 
 use super::Deployments;
-use crate::attempts::{Permit, retry_overtaken, retry_until_possible};
+use crate::attempts::{ChangeGuard, Permit, retry_overtaken, retry_until_possible};
 use crate::builds::ANSWER_WAIT;
 use crate::check::Checked;
 use crate::error::PipelineError;
@@ -137,7 +137,7 @@ impl Deployments {
         permit: &(impl Fn() -> Result<(), String> + Sync),
     ) -> Result<DeployOutcome, PipelineError> {
         let now_ms = self.node.clock.wall_ms();
-        let applying = self.pipelines.applying.lock().await;
+        let applying = self.pipelines.applying.lock(pipeline).await;
         if request.wanted.config.is_some() {
             self.check_config_has_effect(pipeline, plugin)?;
         }
@@ -195,7 +195,7 @@ impl Deployments {
         request: RejectRequest,
     ) -> BoxFuture<'a, Result<DeployOutcome, PipelineError>> {
         Box::pin(retry_overtaken(move || async move {
-            let applying = self.pipelines.applying.lock().await;
+            let applying = self.pipelines.applying.lock(pipeline).await;
             let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
             let version = versions_of(&mut document, pipeline, plugin)?.reject(request.version)?;
             self.pipelines.write_document(applying, pipeline, document, basis).await?;
@@ -214,7 +214,7 @@ impl Deployments {
         let broker = self.node.peers.own_id();
         // Other brokers may find the same file at the same time.
         retry_overtaken(async || {
-            let applying = self.pipelines.applying.lock().await;
+            let applying = self.pipelines.applying.lock(pipeline).await;
             let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
             match versions_of(&mut document, pipeline, plugin)?.record_watched(broker, sha256) {
                 true => self.pipelines.write_document(applying, pipeline, document, basis).await,
@@ -261,16 +261,29 @@ impl Deployments {
                     _ => versions.roll_back(request.to, now_ms),
                 }
             };
-            if let Some(options) = request.rebuild {
-                let last_with = |version: u32| {
-                    let all = Checkpoint::all_of(&self.node.snapshot(), pipeline);
-                    let last =
-                        all.iter().rfind(|checkpoint| checkpoint.versions.get(plugin) == Some(&version));
-                    BuildOptions { since_ms: options.since_ms.or(last.map(|last| last.time_ms)), ..options }
-                };
+            let options = request.rebuild.unwrap_or_default();
+            let last_with = |version: u32| {
+                let all = Checkpoint::all_of(&self.node.snapshot(), pipeline);
+                let last = all.iter().rfind(|checkpoint| checkpoint.versions.get(plugin) == Some(&version));
+                BuildOptions { since_ms: options.since_ms.or(last.map(|last| last.time_ms)), ..options }
+            };
+            if request.rebuild.is_some() {
                 return self.build_version(pipeline, plugin, permit, change, last_with).await;
             }
-            self.change_versions(pipeline, plugin, permit, change).await
+            match self.change_versions(pipeline, plugin, &permit, &change).await {
+                // The version can't read the state that its successor has written.
+                Err(PipelineError::Problems(problems))
+                    if problems.iter().any(|of| of.message.contains(OTHER_FORMAT)) =>
+                {
+                    match self.build_version(pipeline, plugin, permit, change, last_with).await {
+                        Err(PipelineError::Problems(_) | PipelineError::NotBuildable { .. }) => {
+                            Err(PipelineError::Problems(problems))
+                        }
+                        built => built,
+                    }
+                }
+                changed => changed,
+            }
         })
     }
 
@@ -308,7 +321,7 @@ impl Deployments {
         change: impl Fn(&mut Versions) -> Result<u32, VersionError>,
     ) -> Result<DeployOutcome, PipelineError> {
         retry_overtaken(async || {
-            let applying = self.pipelines.applying.lock().await;
+            let applying = self.pipelines.applying.lock(pipeline).await;
             let changed = self.checked_change(pipeline, plugin, &permit, &change).await?;
             self.finish_change(applying, plugin, changed).await
         })
@@ -325,7 +338,7 @@ impl Deployments {
         options: impl Fn(u32) -> BuildOptions,
     ) -> Result<DeployOutcome, PipelineError> {
         let started = retry_overtaken(async || {
-            let applying = self.pipelines.applying.lock().await;
+            let applying = self.pipelines.applying.lock(pipeline).await;
             let (mut document, basis) = read_document(&self.node.snapshot(), pipeline)?;
             permit().map_err(PipelineError::Forbidden)?;
             self.version_all(pipeline, &mut document)?;
@@ -374,7 +387,8 @@ impl Deployments {
         let versions = versions_of(&mut document, pipeline, plugin)?;
         let version = change(versions)?;
         let uploaded = versions.version(version).map(|version| version.sha256.clone());
-        let mut checked = self.pipelines.checker.checked_document(document, read).await?;
+        let formats = self.pipelines.queries.state_formats(pipeline).await;
+        let mut checked = self.pipelines.checker.checked_change(document, read, formats).await?;
         checked.uploaded.extend(uploaded);
         Ok(Change { before, version, checked })
     }
@@ -395,7 +409,7 @@ impl Deployments {
 
     async fn finish_change(
         &self,
-        applying: OwnedMutexGuard<()>,
+        applying: ChangeGuard,
         plugin: &str,
         changed: Change,
     ) -> Result<DeployOutcome, PipelineError> {
@@ -434,7 +448,7 @@ impl Deployments {
     /// Records an automatic rollback. It also rolls back the other stages of the pipeline with that version.
     async fn record_rollback(&self, event: &StageEvent) -> Result<(), PipelineError> {
         let StageEvent { pipeline, rolled_back, .. } = event;
-        let applying = self.pipelines.applying.lock().await;
+        let applying = self.pipelines.applying.lock(pipeline).await;
         let (mut document, Basis { replaces: read, .. }) = read_document(&self.node.snapshot(), pipeline)?;
         let now_ms = self.node.clock.wall_ms();
         let Some(versions) = document.versions.get_mut(&rolled_back.plugin) else { return Ok(()) };

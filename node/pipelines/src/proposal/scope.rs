@@ -121,6 +121,19 @@ impl Change {
         with_state.filter(is_touched).cloned().collect()
     }
 
+    /// Returns the names of those that are no queries, and get no new state.
+    pub(crate) fn continued_states(&self) -> Vec<String> {
+        let is_continued = |part: &Part| part.query.is_none() && !self.new.document.rebuilds(&part.name);
+        self.touched_states().into_iter().filter(is_continued).map(|part| part.name).collect()
+    }
+
+    /// True if a query writes other columns than its running version.
+    pub(crate) fn has_other_columns(&self, part: &Part) -> bool {
+        let columns =
+            |of: &Version, part: &Part| Some(of.spec.plan.as_ref()?.query(&part.name)?.columns.clone());
+        self.old_part(part).is_some_and(|old| columns(&self.old, old) != columns(&self.new, part))
+    }
+
     /// Returns the parts whose state was made for other groups, or of rows where they now read events, or the reverse.
     pub(crate) fn unfit_states(&self) -> BTreeSet<String> {
         let form = |of: &Version, part: &Part| {
@@ -157,8 +170,8 @@ impl Change {
         found.map(|part| part.name.clone()).collect()
     }
 
-    /// Returns the parts of the build. The error says why there can be none.
-    pub(crate) fn scope<'a>(&'a self, seeds: &Seeds) -> Result<Vec<&'a Part>, String> {
+    /// Returns the parts of a build, which may `resend` their events. The error says why there can be none.
+    pub(crate) fn scope<'a>(&'a self, seeds: &Seeds, resend: bool) -> Result<Vec<&'a Part>, String> {
         let mut parts: Vec<&Part> = match seeds {
             Seeds::All => self.continued().collect(),
             Seeds::Named(name) => self.continued().filter(|part| part.name == *name).collect(),
@@ -184,7 +197,7 @@ impl Change {
             parts.push(needed);
         }
         // A stage that only passes events on has nothing to mend.
-        while let Some(at) = parts.iter().position(|part| !self.matters(part, &parts)) {
+        while let Some(at) = parts.iter().position(|part| !resend && !self.matters(part, &parts)) {
             parts.remove(at);
         }
         if !parts.is_empty() {

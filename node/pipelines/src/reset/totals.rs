@@ -57,8 +57,8 @@ fn find_lack<'a>(
     Some((totals, skipping?))
 }
 
-/// Names the records that totals would lack after a reset. Refuses it if these have expired, so that the user has not
-/// chosen to leave them out.
+/// Names the records that totals would lack after a reset. Refuses it if some have expired, so that no later reset
+/// can bring them back.
 pub(super) async fn check_totals(
     node: &Dependencies,
     spec: &PipelineSpec,
@@ -76,7 +76,7 @@ pub(super) async fn check_totals(
         "to process records again and keep the older ones, run `millstream pipeline rebuild {pipeline} --since TIME`"
     );
     let of = TopicPartition { topic: topic.as_str().into(), partition: skipping.partition };
-    match Reader::new(node).starts(&[of]).await?[0] < skipping.to {
+    match Reader::new(node).starts(&[of]).await?[0] == 0 {
         true => replay.warn(message, remedy),
         false => replay.refuse(message, remedy)?,
     }

@@ -17,7 +17,7 @@ use millstream_runtime::pipeline::{OnErrorSpec, StageDefinition};
 use millstream_runtime::stage::{PortError, PortRequest, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::attempts::ChangeLock;
+use crate::attempts::NodeLock;
 use crate::backend::{DocumentError, Snapshot};
 use crate::client_ids::PRINCIPAL;
 use crate::dead_letters::replay_group;
@@ -54,14 +54,14 @@ enum TrimError {
 pub(crate) struct Trimmer {
     node: Arc<Dependencies>,
     run_state: Arc<RunState>,
-    pausing: ChangeLock,
+    pausing: NodeLock,
     cluster: Arc<Cluster>,
     /// The time of the next attempt, by topic.
     forbidden: BTreeMap<String, Instant>,
 }
 
 impl Trimmer {
-    pub(crate) fn new(node: &Arc<Dependencies>, run_state: &Arc<RunState>, pausing: &ChangeLock) -> Self {
+    pub(crate) fn new(node: &Arc<Dependencies>, run_state: &Arc<RunState>, pausing: &NodeLock) -> Self {
         Self {
             node: Arc::clone(node),
             run_state: Arc::clone(run_state),

@@ -109,7 +109,7 @@ async fn delete_unused(
     retired: &RetiredStage,
 ) -> Result<(), InUse> {
     // Keeps clients from applying the pipeline again through this broker in the meantime.
-    let _applying = applying.lock().await;
+    let _applying = applying.lock_with_files(&retired.pipeline).await;
     let RetiredStage { pipeline, writers, reader, topic } = retired;
     if node.snapshot().topic(topic).is_none() {
         return Ok(());

@@ -86,9 +86,7 @@ impl Build {
             _ if !has_state && new.tables.is_empty() => return None,
             (None, Some(_)) => "it becomes a query",
             (Some(_), None) => "it is no longer a query",
-            (Some(old), Some(new)) if old.state_id != new.state_id || old.pieces != new.pieces => {
-                "the new query needs other states"
-            }
+            (Some(old), Some(new)) if !new.continues(old) => "the new query needs other states",
             _ if self.part.from != new.part.from => "it reads other topics",
             _ if self.part.group != new.part.group => "it has another group",
             _ if !new.tables.is_empty() && self.part.to != new.part.to => "its table goes to another topic",

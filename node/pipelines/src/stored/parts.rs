@@ -61,6 +61,9 @@ pub(crate) struct Part {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct QueryPart {
     pub(crate) state_id: u32,
+    /// The ids of the states that it continues, too, because it has only gained aggregates since.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) earlier_ids: Vec<u32>,
     /// The names of all pieces but the last.
     pub(crate) pieces: Vec<String>,
     /// The inputs that it reads as events.
@@ -71,12 +74,18 @@ pub(crate) struct QueryPart {
 }
 
 impl QueryPart {
+    pub(crate) fn continues(&self, old: &Self) -> bool {
+        self.pieces == old.pieces
+            && (self.state_id == old.state_id || self.earlier_ids.contains(&old.state_id))
+    }
+
     fn of(spec: &PipelineSpec, stage: &StageDefinition) -> Option<Self> {
         let query = stage.query()?;
         let of_events =
             spec.pieces_of(&stage.name).filter(|of| of.shuffle_input().is_none() && !of.reads_rows());
         Some(Self {
             state_id: query.state_id,
+            earlier_ids: query.earlier_state_ids(),
             pieces: query
                 .pieces
                 .iter()

@@ -14,6 +14,8 @@ use crate::stored::document::{PIPELINE, PipelineDocument};
 
 /// The kind of the document. It has the name of the pipeline.
 pub(crate) const REBUILD: &str = "pipeline-rebuild";
+/// The name of the output with [`Role::Resent`]. No topic can have it.
+pub(crate) const RESENT: &str = "(resent)";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Rebuild {
@@ -90,9 +92,11 @@ pub(crate) enum Role {
         has_other_columns: bool,
         has_other_keys: bool,
     },
-    /// They can't be taken back, so those of the build are dropped.
+    /// They can't be taken back, so those of the build are dropped, unless the user has asked for them.
     Events,
     Letters,
+    /// Notes how far the switch has sent events again.
+    Resent,
 }
 
 impl Layout {
@@ -135,11 +139,15 @@ impl Rebuild {
         }
     }
 
-    /// True if it builds the file of this document.
-    pub(crate) fn brings(&self, document: &PipelineDocument) -> bool {
+    /// True if it builds the file of this document, from the checkpoint and with the events that are `wanted`.
+    pub(crate) fn brings(&self, document: &PipelineDocument, wanted: Option<&Build>) -> bool {
+        let fits = |wanted: &Build| {
+            wanted.checkpoint.is_none_or(|id| self.status.checkpoint == Some(id))
+                && (wanted.resent_events.is_empty() || self.status.kept_events.is_empty())
+        };
         let is_same =
             |next: &PipelineDocument| (&next.text, &next.plugins) == (&document.text, &document.plugins);
-        self.is_of_file && self.next.as_ref().is_some_and(is_same)
+        self.is_of_file && wanted.is_none_or(fits) && self.next.as_ref().is_some_and(is_same)
     }
 
     /// True if the switch has begun to replace the running version. It stores the new one first.

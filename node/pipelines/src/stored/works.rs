@@ -1,5 +1,7 @@
 //! Says what decides the results of a pipeline's parts, and which of their outputs are rows.
 
+use std::collections::BTreeSet;
+
 use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, StageDefinition};
 use serde_json::{Value, json};
@@ -14,6 +16,18 @@ pub(crate) fn stages_of<'a>(
     part: &'a str,
 ) -> impl Iterator<Item = &'a StageDefinition> {
     spec.stages.iter().filter(move |stage| stage.name_in_file() == part)
+}
+
+/// Returns the stages of these parts, each after those that write its inputs.
+pub(crate) fn in_order<'a>(spec: &'a PipelineSpec, parts: &[&'a Part]) -> Vec<&'a StageDefinition> {
+    let mut waiting: Vec<_> = parts.iter().flat_map(|part| stages_of(spec, &part.name)).collect();
+    let mut ordered = Vec::new();
+    while !waiting.is_empty() {
+        let written: BTreeSet<&String> = waiting.iter().flat_map(|stage| &stage.to).map(|of| &of.0).collect();
+        let next = waiting.iter().position(|stage| !stage.from.iter().any(|of| written.contains(&of.0)));
+        ordered.push(waiting.remove(next.expect("the check of a file refuses circles")));
+    }
+    ordered
 }
 
 /// Returns a value that is equal for two versions of a part if they compute the same. An upgrade of a built-in plugin and
@@ -67,4 +81,14 @@ pub(crate) fn writes_rows(specs: &[PipelineSpec], spec: &PipelineSpec, part: &Pa
         source.descriptions().any(|plugin| plugin.marks_changes)
             && source.to.iter().any(|(topic, _)| upstream.contains(topic))
     })
+}
+
+/// True if a query, or a stage with a state of its own, takes each record of a topic as a new one.
+pub(crate) fn counts_events(spec: &PipelineSpec, stage: &StageDefinition, topic: &str) -> bool {
+    let whole = spec.stages.iter().filter(|other| other.name_in_file() == stage.name_in_file());
+    let has_state =
+        whole.flat_map(StageDefinition::descriptions).any(|of| of.has_state && of.looks_up.is_none());
+    stage.from.iter().any(|(input, _)| input == topic)
+        && !stage.reads_rows()
+        && (stage.piece.is_some() || has_state)
 }

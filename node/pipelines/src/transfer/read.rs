@@ -18,7 +18,6 @@ use crate::error::TransferError;
 use crate::offsets::{RETRY_TIME_MAX, group_client};
 
 const CLIENT_ID: &str = "millstream-transfer";
-/// A portion ends behind the batch that reaches this size.
 const PORTION_BYTES: usize = 4 << 20;
 const PORTION_TIME_MAX: Duration = Duration::from_secs(60);
 /// Longer than a stage's transaction can stay open.
@@ -105,10 +104,20 @@ impl Reader {
         of: &TopicPartition,
         offsets: &mut Range<i64>,
     ) -> Result<Portion, TransferError> {
+        self.portion_within(of, offsets, PORTION_BYTES).await
+    }
+
+    /// Does the same, and ends behind the batch that reaches this size.
+    pub(crate) async fn portion_within(
+        &self,
+        of: &TopicPartition,
+        offsets: &mut Range<i64>,
+        bytes: usize,
+    ) -> Result<Portion, TransferError> {
         let mut portion = Portion { offsets: offsets.clone(), batches: Vec::new() };
         let mut next = offsets.end;
         let mut gather = |batch: &RecordBatch<'_>| {
-            if portion.batches.len() >= PORTION_BYTES {
+            if portion.batches.len() >= bytes {
                 next = next.min(batch.base_offset());
                 return Ok(ControlFlow::Break(()));
             }
@@ -141,10 +150,29 @@ impl Portion {
         Self { offsets: 0..i64::MAX, batches: batch.to_vec() }
     }
 
+    /// Returns a portion for each batch.
+    pub(crate) fn parts(&self) -> Result<Vec<Self>, TransferError> {
+        let part =
+            |batch: RecordBatch<'_>| Self { offsets: self.offsets.clone(), batches: batch.bytes().to_vec() };
+        RecordBatch::batches(&self.batches).map(|batch| batch.map(part).map_err(damaged)).collect()
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.batches
+    }
+
     /// Passes the timestamp and the body of each record to `visit`.
     pub(crate) fn each_record(
         &self,
         visit: &mut dyn FnMut(i64, RecordBody<'_>) -> Result<(), TransferError>,
+    ) -> Result<(), TransferError> {
+        self.each_at(&mut |_, timestamp, body| visit(timestamp, body))
+    }
+
+    /// Passes the offset, the timestamp and the body of each record to `visit`.
+    pub(crate) fn each_at(
+        &self,
+        visit: &mut dyn FnMut(i64, i64, RecordBody<'_>) -> Result<(), TransferError>,
     ) -> Result<(), TransferError> {
         for batch in RecordBatch::batches(&self.batches) {
             let batch = batch.map_err(damaged)?;
@@ -153,7 +181,7 @@ impl Portion {
             for record in RecordIter::new(&section) {
                 let record = record.map_err(damaged)?;
                 if self.offsets.contains(&batch.offset_of(&record)) {
-                    visit(batch.timestamp_of(&record), record.body)?;
+                    visit(batch.offset_of(&record), batch.timestamp_of(&record), record.body)?;
                 }
             }
         }

@@ -167,12 +167,24 @@ pub(crate) struct Tables {
     pub(crate) logs: Vec<Log>,
     /// The number of the round with which records mark their rows. 0 before the first scan.
     round: u32,
+    key_buffer: Vec<u8>,
 }
 
 impl Tables {
     pub(crate) fn new(node: &Dependencies, reader: &Reader, pipeline: &str) -> Self {
         let rows = SortedRows::new(&node.state_stores, pipeline);
-        Self { reader: reader.clone(), clock: node.clock.clone(), rows, logs: Vec::new(), round: 0 }
+        Self {
+            reader: reader.clone(),
+            clock: node.clock.clone(),
+            rows,
+            logs: Vec::new(),
+            round: 0,
+            key_buffer: Vec::new(),
+        }
+    }
+
+    pub(crate) fn has_scanned(&self) -> bool {
+        self.round > 0
     }
 
     /// Reads all logs as far as their transactions are decided.
@@ -199,7 +211,11 @@ impl Tables {
             let mut unread = self.logs[log].next[at]..ends[at];
             while !unread.is_empty() {
                 let portion = self.reader.portion(of, &mut unread).await?;
-                portion.each_record(&mut |timestamp, body| self.add(log, of.partition, timestamp, body))?;
+                for part in portion.parts()? {
+                    part.each_record(&mut |timestamp, body| self.add(log, of.partition, timestamp, body))?;
+                    // The requests of the running stages share this thread.
+                    tokio::task::yield_now().await;
+                }
                 self.logs[log].next[at] = unread.start;
                 self.limit_memory().await?;
             }
@@ -241,16 +257,31 @@ impl Tables {
         }
         let Some((table, side)) = log.place else { return Ok(()) };
         let length = u32::try_from(key.len()).expect("a batch has less than 4 GiB");
-        let place = [&table.to_be_bytes(), &partition.to_be_bytes(), &length.to_be_bytes(), key].concat();
-        self.rows.set(row_key(&place, side), Some([&timestamp.to_be_bytes(), body.as_bytes()].concat()));
+        let whole = &mut self.key_buffer;
+        whole.clear();
+        for part in [
+            &[ROW][..],
+            &table.to_be_bytes(),
+            &partition.to_be_bytes(),
+            &length.to_be_bytes(),
+            key,
+            &[side as u8],
+        ] {
+            whole.extend_from_slice(part);
+        }
+        self.rows.set(whole, &[&timestamp.to_be_bytes(), body.as_bytes()]);
         if self.round > 0 {
-            self.mark(&place, Some(self.round));
+            whole[0] = MARK;
+            self.rows.set(&whole[..whole.len() - 1], &[&self.round.to_be_bytes()]);
         }
         Ok(())
     }
 
     fn mark(&mut self, place: &[u8], round: Option<u32>) {
-        self.rows.set([&[MARK], place].concat(), round.map(|round| round.to_be_bytes().to_vec()));
+        self.rows.set(
+            &[&[MARK], place].concat(),
+            round.map(u32::to_be_bytes).as_ref().map(|round| &round[..]).as_slice(),
+        );
     }
 
     /// Lets later records count as changes. The first call scans all rows, and later ones remove the marks of equal rows.
@@ -277,13 +308,14 @@ impl Tables {
         if page.is_empty() {
             return Ok(Some(pairs).filter(|last| !last.is_empty()));
         }
-        for (key, row) in page {
-            let (side, place) = key[1..].split_last().expect("a row's key ends with its side");
+        for (mut place, row) in page {
+            let side = place.pop().expect("a row's key ends with its side");
+            place.remove(0);
             if pairs.last().is_none_or(|last| last.place != place) {
-                pairs.push(Pair { place: place.to_vec(), old: None, new: None, is_changing: false });
+                pairs.push(Pair { place, old: None, new: None, is_changing: false });
             }
             let pair = pairs.last_mut().expect("it was just added");
-            *(if *side == Side::Old as u8 { &mut pair.old } else { &mut pair.new }) = Some(Row(row));
+            *(if side == Side::Old as u8 { &mut pair.old } else { &mut pair.new }) = Some(Row(row));
         }
         cursor.unfinished = pairs.pop();
         Ok(Some(pairs))

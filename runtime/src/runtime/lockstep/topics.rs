@@ -14,7 +14,8 @@ use crate::partitioner::partition_of_key;
 use crate::pipeline::TopicSpec;
 use crate::stage::memory::MemoryCluster;
 use crate::stage::{
-    OutputBatch, REPARTITION_PREFIX, SHUFFLE_BYTES_MAX, StageFailure, StageSpec, StageState, TopicRules,
+    Commit, CommittedOffset, OutputBatch, PortFactory as _, REPARTITION_PREFIX, SHUFFLE_BYTES_MAX,
+    StageFailure, StageShared, StageSpec, StageState, TopicRules,
 };
 use crate::trial::{TrialRecord, append};
 
@@ -189,6 +190,34 @@ impl Topics {
             Some(partition) => Err(format!("the topic has no partition {partition}: it has {partitions}")),
             None => Ok(key.as_ref().map_or(0, |key| partition_of_key(key, partitions))),
         }
+    }
+
+    /// Writes the first records of a changelog, and offsets, without which its stage would forget them.
+    pub(super) async fn begin_changelog(
+        &self,
+        stage: &StageShared,
+        records: &[StoredRecord],
+    ) -> Result<(), String> {
+        let (mut commit, changelog) = (Commit::default(), Arc::from(stage.spec.stored_name().changelog()));
+        for StoredRecord { partition, record } in records {
+            let mut batch = BatchBuilder::new(usize::MAX);
+            append(&mut batch, record)?;
+            let bytes = batch.finish().map_err(|error| error.to_string())?.into();
+            commit.outputs.push(OutputBatch {
+                topic: Arc::clone(&changelog),
+                partition: *partition,
+                records: 1,
+                bytes,
+            });
+            commit.offsets.extend(stage.spec.from.iter().map(|topic| CommittedOffset {
+                topic: Arc::clone(topic),
+                partition: *partition,
+                next_offset: 0,
+                metadata: "".into(),
+            }));
+        }
+        let port = self.cluster.open(stage.port_request(0)).await.map_err(|error| error.to_string())?;
+        port.commit(commit).await.map_err(|error| error.to_string())
     }
 
     /// Writes the outputs of a stage: all of them, or none.

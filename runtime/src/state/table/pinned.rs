@@ -33,8 +33,16 @@ struct ReadRows {
 impl Table {
     /// Returns a table that repeats its answers until `unpin`. Its clones share them.
     pub(in crate::state) fn pinned(&self) -> Self {
-        let pinned = PinnedRows { parts: Arc::downgrade(&self.parts), read: Mutex::default() };
+        let parts = self.pinned.as_ref().map_or_else(|| Arc::downgrade(&self.parts), |of| of.parts.clone());
+        let pinned = PinnedRows { parts, read: Mutex::default() };
         Self { parts: Arc::default(), pinned: Some(Arc::new(pinned)) }
+    }
+
+    /// Returns the rows that it repeats.
+    pub(in crate::state) fn pinned_rows(&self) -> Vec<(Vec<u8>, Entry)> {
+        let Some(read) = self.pinned.as_ref().map(|pinned| pinned.read.lock()) else { return Vec::new() };
+        let found = read.by_key.iter().filter_map(|(key, row)| Some((key.clone(), row.clone()?)));
+        found.chain(read.by_scan.values().flatten().cloned()).collect()
     }
 
     pub(in crate::state) fn unpin(&self) {

@@ -4,8 +4,8 @@ use millstream_api::error::Severity;
 use millstream_api::plan::{InputPlan, NamedPlan, PartPlan, PipelinePlan, PlanAction, ValueChange};
 use serde_json::Value;
 
-use super::super::builds;
 use super::super::pulled::Pulled;
+use super::super::{CONTINUED, builds};
 
 /// Most partitions of a topic whose offsets are listed.
 const PARTITIONS_MAX: usize = 12;
@@ -45,6 +45,9 @@ pub(super) fn lines(plan: &PipelinePlan, pulled: &[Pulled]) -> Vec<String> {
         lines.push(format!("  unchanged: {}", unchanged.join(", ")));
     }
     lines.extend(plan.build.iter().flat_map(builds::lines).map(|line| format!("  {line}")));
+    lines.extend(
+        (!plan.continued.is_empty()).then(|| format!("  {CONTINUED}: {}", plan.continued.join(", "))),
+    );
     if plan.action == PlanAction::Unchanged && plan.stores_file {
         lines.push("  apply only stores the new text of the file".to_owned());
     }

@@ -3,7 +3,7 @@ import { bytes, count } from '../../lib/format.js';
 import { Facts } from '../../ui.js';
 import { html } from '../../vendor/preact.js';
 
-/** @typedef {Api<'Build'> & {bytes_needed?: number, resent_events?: string[]}} Build */
+/** @typedef {Api<'Build'>} Build */
 /** @typedef {ApiBody<'post', '/v1/pipelines/{pipeline}/rebuild'>['options']} Options */
 
 export const RESEND = 'Send its events again';

@@ -20,11 +20,11 @@ export function report(title, warnings = [], build) {
 }
 
 /**
- * @param {string} title the message after a success @param {Promise<{warnings?: Api<'FileProblem'>[]}>} answer
- * @param {() => void} [onChanged]
+ * @param {string} title the message after a success
+ * @param {Promise<{warnings?: Api<'FileProblem'>[], build?: Api<'Build'> | null}>} answer @param {() => void} [onChanged]
  */
 export async function change(title, answer, onChanged) {
   const outcome = await answer.catch((error) => Promise.reject(withProblems(error)));
-  report(title, outcome.warnings);
+  report(title, outcome.warnings, outcome.build);
   onChanged?.();
 }

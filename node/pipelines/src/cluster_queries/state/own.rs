@@ -1,7 +1,7 @@
 //! The part of this node: it reads the partitions that it has. All functions block on the disk.
 
 use millstream_api::state::{PartitionState, restoring};
-use millstream_runtime::state::StateStandby;
+use millstream_runtime::state::{StateStandby, UsedFormats};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -28,6 +28,8 @@ pub(in crate::cluster_queries) struct OwnState {
     /// The stores that have had values. Brokers of older releases report none.
     #[serde(default)]
     pub(super) stores: Vec<String>,
+    #[serde(default)]
+    pub(super) formats: UsedFormats,
 }
 
 impl ClusterQueries {
@@ -38,6 +40,7 @@ impl ClusterQueries {
             partitions: self.own_partitions(of),
             standbys: runtime.state_standbys(&of.pipeline, &of.stage),
             stores: runtime.state_formats(&of.pipeline, &of.stage).into_iter().map(|of| of.0).collect(),
+            formats: runtime.state_formats(&of.pipeline, &of.stage),
         };
         stages.iter().map(own).collect()
     }

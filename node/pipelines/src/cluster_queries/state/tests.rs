@@ -55,7 +55,7 @@ fn a_partition_is_listed_at_the_broker_that_has_all_of_it() {
     let standbys = vec![StateStandby { partition: 1, restoring: None, error: None }];
     let answers = [
         (ONE, vec![one]),
-        (TWO, vec![OwnState { partitions: vec![copy(0, None)], standbys, stores: Vec::new() }]),
+        (TWO, vec![OwnState { partitions: vec![copy(0, None)], standbys, ..OwnState::default() }]),
     ];
     let places = places([(store().of, 3)].into_iter(), &answers, Vec::new());
     let place = |partition, broker: Option<i32>, restoring| StatePlace {
