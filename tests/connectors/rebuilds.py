@@ -132,6 +132,28 @@ def test_a_new_where_that_changes_one_result_writes_one_record(node: Node, _: Pl
     until_equal(lambda: leftovers(node, "one"), [], "nothing of the build remains")
 
 
+def test_a_switch_writes_all_of_many_differences(node: Node, _: Plugins) -> None:
+    """They are more than the switch looks up together. A stale entry of state shows only when its row changes."""
+
+    def file(factor: int) -> Row:
+        sums = f"SELECT who, sum(amount * {factor}) AS total FROM many.in GROUP BY who"
+        table = {"partitions": 3, "kind": "table"}
+        topics = {"many.in": table | {"columns": "who text, amount int"}, "many.out": table}
+        return {"pipeline": "many", "topics": topics, "stages": {"s": {"sql": sums, "to": "many.out"}}}
+
+    def set_all(amount: int) -> None:
+        produce(node, "many.in", [(who, {"who": who, "amount": amount}) for who in names])
+
+    names = [f"w{n}" for n in range(1000)]
+    node.apply(file(1))
+    set_all(1)
+    expect_totals(node, "many.out", dict.fromkeys(names, 1))
+    equal("done", run_json(node, "apply", edit(node, file(2)))["build"]["phase"])
+    expect_totals(node, "many.out", dict.fromkeys(names, 2))
+    set_all(5)
+    expect_totals(node, "many.out", dict.fromkeys(names, 10))
+
+
 def test_an_edit_before_the_totals_of_a_table_gives_the_answer_of_a_fresh_run(node: Node, plugins: Plugins) -> None:
     def file(least: int, **more: object) -> Row:
         add = builtin("aggregate", by="who", values={"total": {"sum": "amount"}} | more)

@@ -139,6 +139,8 @@ impl Pair {
 
 /// The position of a scan.
 pub(crate) struct Cursor {
+    /// [`ROW`] or [`MARK`]. The range is used up before the marks of its last page are.
+    first: u8,
     range: Range<Vec<u8>>,
     /// A row whose new side may begin the next page.
     unfinished: Option<Pair>,
@@ -155,7 +157,7 @@ impl Cursor {
     }
 
     fn of(first: u8) -> Self {
-        Self { range: vec![first]..vec![first + 1], unfinished: None, marks: Vec::new().into_iter() }
+        Self { first, range: vec![first]..vec![first + 1], unfinished: None, marks: Vec::new().into_iter() }
     }
 }
 
@@ -300,7 +302,7 @@ impl Tables {
 
     /// Returns the next rows of a scan, in the order of their tables; none at its end.
     pub(crate) async fn next(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Pair>>, TransferError> {
-        if cursor.range.start[0] == MARK {
+        if cursor.first == MARK {
             return self.next_marked(cursor).await;
         }
         let page = self.rows.page(&mut cursor.range).await?;
