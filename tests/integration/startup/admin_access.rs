@@ -170,14 +170,19 @@ fn a_pipeline_needs_the_permissions_of_its_author() {
     admin.succeeds("acl add --allow-principal User:alice --operation alter --cluster");
     alice.fails("apply p.yaml", "READ on topic secret");
     admin.succeeds("apply p.yaml");
-    for command in
-        ["tap p/s", "state get p/s/counts a", "pipeline reset p --to beginning", "plugin rollback p/f"]
-    {
+    for command in [
+        "tap p/s",
+        "explain p/s --key a",
+        "state get p/s/counts a",
+        "pipeline reset p --to beginning",
+        "plugin rollback p/f",
+    ] {
         let error = alice.fails(command, "READ on a topic that it may not describe");
         assert!(!error.contains("secret") && !error.contains("p.s"), "{error}");
     }
     admin.succeeds("acl add --allow-principal User:alice --operation describe --topic secret");
     alice.fails("tap p/s", "READ on topic secret");
+    alice.fails("explain p/s --key a", "READ on topic secret");
     alice.fails("state get p/s/counts a", "READ on topic secret");
     admin.fails("state get p/s/counts a", "stage p/s has no state");
     alice.fails("pipeline reset p --to beginning", "READ on topic secret");
