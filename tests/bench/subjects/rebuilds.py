@@ -95,6 +95,13 @@ class Totals:
             return json.loads(self.node.get("v1/pipelines/totals/build"))["phase"]
         return None
 
+    def change_edited_rows(self) -> None:
+        """An entry of state that a switch has missed shows only when its row changes."""
+        rows = range(0, len(self.amounts), EDITED)
+        for row in rows:
+            self.amounts[row] += 1
+        self.node.fill("in", ((*self.record(row), 0) for row in rows))
+
     def check(self) -> None:
         self.node.control("pipeline", "flush", "totals")
         found = {}
@@ -193,6 +200,8 @@ def switch(lab: Lab) -> Figures:
             rebuild.result()
             seconds = time.monotonic() - started
             changes.await_fresh_results()
+        totals.check()
+        totals.change_edited_rows()
         totals.check()
         return {
             PAUSE: changes.arrivals.longest_gap(started),
