@@ -68,7 +68,7 @@ struct Found {
     value: Option<Vec<u8>>,
 }
 
-/// Of outputs that are equally alike, the last one is taken.
+/// What an output has in common with the wanted one. The search takes the best match, and the last of equal ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Likeness {
     KeyAtLaterTime,
