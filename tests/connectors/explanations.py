@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import time
 
 from confluent_kafka.admin import AdminClient
 
@@ -99,14 +100,16 @@ def test_each_total_of_a_backlog_is_the_sum_of_its_inputs(node: Node, plugins: P
     topics = {"b.in": kept(3), "b.out": kept(1)}
     add = builtin("aggregate", by="who", emit="change", values={"n": {"sum": "x"}})
     stages = {"s": add | {"from": "b.in", "to": "b.out"}}
-    node.apply(plugins({"pipeline": "b", "topics": topics, "stages": stages}))
+    file = plugins({"pipeline": "b", "topics": topics, "stages": stages})
+    node.apply(file)
     node.run("pipeline", "pause", "b")
-    produce(node, "b.in", ((n, {"who": "a", "x": 2**n, "at": n + 1}) for n in range(9)))
+    now_ms = time.time_ns() // 1_000_000
+    produce(node, "b.in", ((n, {"who": "a", "x": 2**n, "at": now_ms - PAST + n}) for n in range(9)))
     node.run("pipeline", "resume", "b")
     until_equal(lambda: [row["n"] for row in values(node, "b.out")][-1:], [511], "the total")
     for line in node.run("consume", "-t", "b.out", "--from", "beginning", "--until-end", "-f", "json").splitlines():
         record = json.loads(line)
-        found = run_json(node, "explain", "b.out", "--offset", str(record["offset"]))
+        found = explain(node, file, "b.out", "--offset", str(record["offset"]))
         equal(json.loads(record["value"])["n"], sum(row["x"] for row in inputs(found) if row))
 
 

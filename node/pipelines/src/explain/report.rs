@@ -59,7 +59,8 @@ impl<'a> Report<'a> {
         outputs.retain(|made| !self.is_cut || self.target.has_key(made));
         let offset = step.input.as_ref().and_then(|input| input.offset).unwrap_or(-1);
         let explained = ExplainedStep {
-            wall_ms: step.wall_ms,
+            // The clock does not go back for inputs that were put in another order.
+            wall_ms: self.steps.last().map_or(step.wall_ms, |(last, _)| last.wall_ms.max(step.wall_ms)),
             event_time_ms: step.event_time,
             is_end: step.is_end,
             input: step.input.as_ref().map(|input| TapRecord { reason, ..shown(input, TapSide::In) }),
