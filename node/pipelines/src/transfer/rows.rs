@@ -1,34 +1,65 @@
 //! Sorted keys and values. They stay in memory while they are few, and move to a temporary local store otherwise.
 
 use std::ops::{ControlFlow, Range};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use millstream_base::blocking::joined;
 use millstream_runtime::state::{Changelog, Changes, LocalStore, LocalStores as _, Saved, StateError};
 use millstream_stores::StateStores;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{TEMPORARY_STORE_MARK, new_token};
 
-const MEMORY_BYTES_MAX: u64 = 32 << 20;
+/// The changes that are gathered in memory. As many may be on their way to the store.
+const MEMORY_BYTES_MAX: u64 = 16 << 20;
 /// About the memory of an entry beside its bytes.
 const ENTRY_BYTES: usize = 96;
 const PAGE_BYTES: usize = 1 << 20;
 
 pub(super) type Entry = (Vec<u8>, Vec<u8>);
 
+/// Each of its futures may be dropped. After an error, it may lack rows.
 pub(super) struct SortedRows {
     stores: Arc<StateStores>,
-    name: Changelog,
-    store: Option<Arc<dyn LocalStore>>,
-    /// The changes that the store lacks.
+    pipeline: String,
+    file: Option<Arc<TemporaryFile>>,
+    /// Writes the changes before `recent` to the store, on another core.
+    saving: Option<JoinHandle<Result<(), StateError>>>,
     recent: Changes,
+}
+
+/// Its last user deletes it. If that fails, the next start does.
+struct TemporaryFile {
+    stores: Arc<StateStores>,
+    name: Changelog,
+    store: OnceLock<Box<dyn LocalStore>>,
+}
+
+impl TemporaryFile {
+    fn write(&self, changes: &Changes) -> Result<(), StateError> {
+        if self.store.get().is_none() {
+            let opened = self.stores.open(&self.name, &self.name.stage)?;
+            self.store.get_or_init(|| opened);
+        }
+        self.store().write(&mut changes.sorted(), Saved { next_offset: 0, saved_ms: i64::MAX })
+    }
+
+    fn store(&self) -> &dyn LocalStore {
+        &**self.store.get().expect("the first write has opened it")
+    }
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        drop(self.store.take());
+        let _ = self.stores.remove(&self.name);
+    }
 }
 
 impl SortedRows {
     pub(super) fn new(stores: &Arc<StateStores>, pipeline: &str) -> Self {
-        let stage = format!("{TEMPORARY_STORE_MARK}{}", new_token());
-        let name = Changelog { pipeline: pipeline.to_owned(), stage, ..Changelog::default() };
-        Self { stores: Arc::clone(stores), name, store: None, recent: Changes::default() }
+        let (stores, pipeline) = (Arc::clone(stores), pipeline.to_owned());
+        Self { stores, pipeline, file: None, saving: None, recent: Changes::default() }
     }
 
     /// Sets a key to the parts of a value, or deletes it if there are none. Call [`Self::limit_memory`] after some megabytes.
@@ -40,20 +71,32 @@ impl SortedRows {
         if self.recent.held_bytes() > MEMORY_BYTES_MAX { self.save().await } else { Ok(()) }
     }
 
+    /// Begins to write the recent changes, when the earlier ones are written.
     async fn save(&mut self) -> Result<(), StateError> {
-        let (stores, name, store) = (Arc::clone(&self.stores), self.name.clone(), self.store.clone());
-        let recent = std::mem::take(&mut self.recent);
-        let saving = tokio::task::spawn_blocking(move || {
-            let store = store.map_or_else(|| stores.open(&name, &name.stage).map(Arc::from), Ok)?;
-            store.write(&mut recent.sorted(), Saved { next_offset: 0, saved_ms: i64::MAX })?;
-            Ok::<_, StateError>(store)
+        let file = self.saved_file().await?.unwrap_or_else(|| {
+            let stage = format!("{TEMPORARY_STORE_MARK}{}", new_token());
+            let name = Changelog { pipeline: self.pipeline.clone(), stage, ..Changelog::default() };
+            Arc::new(TemporaryFile { stores: Arc::clone(&self.stores), name, store: OnceLock::new() })
         });
-        self.store = Some(joined(saving.await)?);
+        self.file = Some(Arc::clone(&file));
+        let recent = std::mem::take(&mut self.recent);
+        self.saving = Some(spawn_blocking(move || file.write(&recent)));
         Ok(())
     }
 
+    /// Returns the file when it has all changes but the recent ones.
+    async fn saved_file(&mut self) -> Result<Option<Arc<TemporaryFile>>, StateError> {
+        // The handle stays until the write has ended, so that a later call still waits for it.
+        if let Some(saving) = &mut self.saving {
+            let saved = saving.await;
+            self.saving = None;
+            joined(saved)?;
+        }
+        Ok(self.file.clone())
+    }
+
     /// Returns the first entries of a range, and moves its start behind them. Returns none at its end.
-    pub(super) async fn page(&self, range: &mut Range<Vec<u8>>) -> Result<Vec<Entry>, StateError> {
+    pub(super) async fn page(&mut self, range: &mut Range<Vec<u8>>) -> Result<Vec<Entry>, StateError> {
         while range.start < range.end {
             let stored = self.stored_page(range.clone()).await?;
             // The page is complete up to the last key of each source that has more.
@@ -77,24 +120,27 @@ impl SortedRows {
         Ok(Vec::new())
     }
 
-    async fn stored_page(&self, Range { start, end }: Range<Vec<u8>>) -> Result<Page, StateError> {
-        let Some(store) = self.store.clone() else { return Ok(Page::default()) };
-        let scanning = tokio::task::spawn_blocking(move || {
+    async fn stored_page(&mut self, Range { start, end }: Range<Vec<u8>>) -> Result<Page, StateError> {
+        let Some(file) = self.saved_file().await? else { return Ok(Page::default()) };
+        let scanning = spawn_blocking(move || {
             let mut page = Page::default();
-            store.scan(&start, &end, &mut |key, value| page.add(key, value)).map(|()| page)
+            file.store().scan(&start, &end, &mut |key, value| page.add(key, value)).map(|()| page)
         });
         joined(scanning.await)
     }
 
-    pub(super) async fn values(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Option<Vec<u8>>>, StateError> {
-        let store = self.store.clone();
-        let reading = tokio::task::spawn_blocking(move || {
+    pub(super) async fn values(&mut self, keys: Vec<Vec<u8>>) -> Result<Vec<Option<Vec<u8>>>, StateError> {
+        let file = self.saved_file().await?;
+        let reading = spawn_blocking(move || {
             let mut values = vec![None; keys.len()];
-            if let Some(store) = store {
-                store.get_each(&Vec::from_iter(keys.iter().map(Vec::as_slice)), &mut |at, value| {
-                    values[at] = Some(value.to_vec());
-                    ControlFlow::Continue(())
-                })?;
+            if let Some(file) = file {
+                file.store().get_each(
+                    &Vec::from_iter(keys.iter().map(Vec::as_slice)),
+                    &mut |at, value| {
+                        values[at] = Some(value.to_vec());
+                        ControlFlow::Continue(())
+                    },
+                )?;
             }
             Ok::<_, StateError>((keys, values))
         });
@@ -109,13 +155,9 @@ impl SortedRows {
 
 impl Drop for SortedRows {
     fn drop(&mut self) {
-        let (stores, name, store) = (Arc::clone(&self.stores), self.name.clone(), self.store.take());
-        // A large file takes a while, and a switch must not wait for that. If it fails, the next start deletes the file.
-        if store.is_some() {
-            drop(tokio::task::spawn_blocking(move || {
-                drop(store);
-                stores.remove(&name)
-            }));
+        // A large file takes a while, and a switch must not wait for that.
+        if let Some(file) = self.file.take() {
+            drop(spawn_blocking(move || drop(file)));
         }
     }
 }
@@ -144,6 +186,7 @@ impl Page {
 mod tests {
     use std::collections::BTreeMap;
 
+    use futures_util::FutureExt as _;
     use millstream_runtime::clock::SystemClock;
 
     use super::*;
@@ -170,6 +213,8 @@ mod tests {
             assert_eq!(found, Vec::from_iter(present), "round {round}");
             if round == 1 {
                 rows.save().await.unwrap();
+                // A caller that gives up must not take the write with it.
+                drop(rows.values(Vec::new()).now_or_never());
             }
         }
         drop(rows);
