@@ -282,8 +282,9 @@ pub(crate) async fn problem_of(
         }
         let setting = |key: &str| node.topics.config(topic, key).unwrap_or_default();
         let kept_ms = setting("delete.retention.ms").parse().unwrap_or(i64::MAX);
-        if setting("cleanup.policy").contains("compact")
-            && node.clock.wall_ms() - checkpoint.time_ms > kept_ms
+        let now_ms = node.clock.wall_ms();
+        if (setting("cleanup.policy").contains("compact") && now_ms - checkpoint.time_ms > kept_ms)
+            || checkpoint.topics[topic].deletes_expire_ms.is_some_and(|at_ms| at_ms <= now_ms)
         {
             return Ok(Some(format!("topic {topic} may have removed the deletes after it")));
         }

@@ -133,6 +133,24 @@ impl Inputs {
         Ok(found)
     }
 
+    /// Returns the inputs with deletes that the stage has not read, each with the time from which a later reader may miss one.
+    pub(crate) async fn expiry_of_unread_deletes(
+        &self,
+        stage: &StageDefinition,
+    ) -> Result<Vec<(String, i64)>, ClientError> {
+        let (snapshot, cluster) = (self.documents.snapshot(), self.cluster());
+        let mut found = Vec::new();
+        for input in self.inputs_of(&snapshot, stage).into_iter().filter(|input| input.needs_deletes) {
+            let progress = Progress::of(&input, stored::find(&snapshot, &input.key));
+            let partitions = input.partitions(&snapshot);
+            let bounds = retry(RETRY_TIME_MAX, || read_bounds(&cluster, &input.key.0, &partitions)).await?;
+            found.extend(
+                progress.unheld_expiry_ms(&bounds, &input.retention).map(|at_ms| (input.key.1, at_ms)),
+            );
+        }
+        Ok(found)
+    }
+
     /// Returns the topics in which the stage has a loss that nobody has acknowledged.
     pub(crate) fn topics_with_losses(&self, stage: &StageDefinition) -> Vec<String> {
         self.losses_of(stage).into_iter().map(|progress| progress.topic).collect()

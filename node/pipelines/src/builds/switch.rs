@@ -235,7 +235,10 @@ impl Driver {
             self.node.topics.delete(topic).await?;
         }
         for stage in applied_spec(&snapshot, &self.pipeline)?.stages {
-            if layout.stages.iter().any(|built| built.name == stage.name) {
+            // The state of a checkpoint still lacks the records that were lost before it.
+            let keeps_losses =
+                build.status.checkpoint.is_some() && !self.node.inputs.topics_with_losses(&stage).is_empty();
+            if layout.stages.iter().any(|built| built.name == stage.name) && !keeps_losses {
                 self.node.inputs.forget(&stage).await?;
             }
         }

@@ -63,6 +63,7 @@ pub(super) async fn make(
     let mut cutter = Cutter::new(node, snapshot, spec);
     cutter.require_unchanged()?;
     cutter.recall_expired_rows().await?;
+    cutter.date_unread_deletes().await?;
     let (offsets, time_ms) = cutter.cut(queries).await?;
     let mut replays = BTreeMap::new();
     let mut parts = Part::all_of(&cutter.spec);
@@ -154,10 +155,7 @@ impl<'a> Cutter<'a> {
         }
         let saved = |topic: &String| {
             let id = source_of(&snapshot, topic)?.1.to_string();
-            Some((
-                topic.clone(),
-                SavedTopic { id, ends: Vec::new(), has_rows: logs.contains(topic), lacks_rows: false },
-            ))
+            Some((topic.clone(), SavedTopic { id, has_rows: logs.contains(topic), ..SavedTopic::default() }))
         };
         let topics = named.iter().chain(&logs).filter_map(saved).gather();
         Self { node, reader, snapshot, spec, changelogs, tables, logs, topics }
@@ -218,6 +216,19 @@ impl<'a> Cutter<'a> {
                 })?;
             }
             self.tables.limit_memory().await?;
+        }
+        Ok(())
+    }
+
+    /// A paused or failed stage may lag by days. The tombstones behind its offsets then expire long before those that are
+    /// written now.
+    async fn date_unread_deletes(&mut self) -> Result<(), TransferError> {
+        for stage in stages(&self.spec) {
+            for (topic, at_ms) in self.node.inputs.expiry_of_unread_deletes(stage).await? {
+                if let Some(saved) = self.topics.get_mut(&topic) {
+                    saved.deletes_expire_ms = saved.deletes_expire_ms.into_iter().chain([at_ms]).min();
+                }
+            }
         }
         Ok(())
     }

@@ -334,6 +334,21 @@ impl Progress {
         bounds.iter().enumerate().filter_map(unread).max().unwrap_or(UnreadDeletes::None)
     }
 
+    /// Returns the earliest time at which one of the unread tombstones can be removed, once nobody holds it. That is the least
+    /// time if one may be lost already.
+    pub(super) fn unheld_expiry_ms(&self, bounds: &[Bounds], retention: &Retention) -> Option<i64> {
+        if self.loss.may_lack_deletes {
+            return Some(i64::MIN);
+        }
+        let kept_ms = self.tombstones_kept_ms?.min(retention.tombstones_ms.unwrap_or(i64::MAX));
+        let expiry_ms = |(at, bounds): (usize, &Bounds)| {
+            let position = self.position(at, bounds);
+            let mark = if position >= self.next.offset(at) { &self.next } else { &self.passed };
+            (bounds.has_read() && position < bounds.end).then(|| mark.at_ms.saturating_add(kept_ms))
+        };
+        bounds.iter().enumerate().filter_map(expiry_ms).min()
+    }
+
     /// True if the offsets before `next` were there when the group began.
     fn is_loading(&self) -> bool {
         self.passed.at_ms == self.next.at_ms

@@ -55,7 +55,7 @@ pub(crate) struct SavedOffset {
     pub(crate) metadata: String,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct SavedTopic {
     pub(crate) id: String,
     /// The end of each partition.
@@ -64,6 +64,9 @@ pub(crate) struct SavedTopic {
     pub(crate) has_rows: bool,
     /// True if retention may have deleted some of these before any checkpoint had them.
     pub(crate) lacks_rows: bool,
+    /// The time from which tombstones may be gone that a lagging stage had not read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) deletes_expire_ms: Option<i64>,
 }
 
 impl Checkpoint {

@@ -130,6 +130,9 @@ fn a_copy_that_goes_back_still_needs_its_unread_tombstones() {
     assert_eq!(progress.unread_deletes(9 * DAY, &at(0, 2, 2)), UnreadDeletes::None);
     assert_eq!(progress.unread_deletes(DAY - 1, &at(0, 2, 9)), UnreadDeletes::Kept);
     assert_eq!(progress.unread_deletes(DAY, &at(0, 2, 9)), UnreadDeletes::MayHaveExpired);
+    let shorter = Retention { tombstones_ms: Some(DAY / 2), ..Retention::default() };
+    assert_eq!(progress.unheld_expiry_ms(&at(0, 2, 2), &shorter), None);
+    assert_eq!(progress.unheld_expiry_ms(&at(0, 2, 9), &shorter), Some(DAY / 2));
     progress.observe(DAY / 2, &at(0, 0, 9), &input, Halted::Everywhere);
     progress.observe(DAY, &at(0, 0, 9), &input, Halted::Everywhere);
     assert!(stops_at_gap(&progress, &input, DAY, 2));
