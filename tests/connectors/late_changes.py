@@ -46,6 +46,8 @@ def test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table(node: Node) ->
     applied = node.attempt("apply", node.write(copy))
     assert "not those that it has dropped so far" in applied.stdout + applied.stderr, applied
     expect(node, "f.copy", {"2": {"g": 2, "n": 1}})
+    node.run("pipeline", "rebuild", "f.copy")
+    expect(node, "f.copy", {"2": {"g": 2, "n": 1}})
 
 
 @not_in_gate

@@ -114,9 +114,9 @@ class Table:
         return str(stage(self.node, self.name, name)["reason"])
 
     def expect_stops(self) -> None:
-        for name in ("sum.by", "copy"):
+        for name, remedy in (("sum.by", f"rebuild {self.name}/sum"), ("copy", f"reset {self.name} --to beginning")):
             reason = self.reason_of_stop(name)
-            assert f"millstream pipeline reset {self.name} --to beginning" in reason, reason
+            assert f"millstream pipeline {remedy}" in reason, reason
         equal((105, "1 2"), (total(self.node, f"{self.name}.sum"), self.copied()))
         eventually(lambda: check_fails(self.node, f"tombstones of topic {self.rows}"), "the check fails")
 
@@ -157,6 +157,29 @@ def test_a_missed_delete_stops_its_readers_until_a_reset(node: Node, server: Pos
 
 
 @not_in_gate
+def test_a_rebuild_finds_a_missed_delete_and_no_checkpoint_hides_it(node: Node, server: Postgres) -> None:
+    def take_checkpoint() -> str:
+        return str(json.loads(node.run("pipeline", "checkpoint", "take", "built", "--json"))["id"])
+
+    table = Table(node, server, "built")
+    node.run("pipeline", "pause", "built")
+    table.lose_the_delete()
+    while_paused = take_checkpoint()
+    node.run("pipeline", "resume", "built")
+    table.expect_stops()
+    # By their own age, both checkpoints would be usable now.
+    configure(node, table.rows, {"delete.retention.ms": "86400000"})
+    for checkpoint in (while_paused, take_checkpoint()):
+        refused = node.attempt("pipeline", "rebuild", "built/sum", "--checkpoint", checkpoint)
+        assert "may have removed the deletes" in refused.stderr, refused
+    node.run("pipeline", "rebuild", "built/sum", "--since", str(int(time.time() * 1000)))
+    equal(6, total(node, "built.sum"))
+    produce(node, table.rows, [("4", {"id": 4, "amount": 20})])
+    until_equal(lambda: total(node, "built.sum"), 26, "the stage runs again")
+    node.run("pipeline", "delete", "built")
+
+
+@not_in_gate
 def test_a_delete_that_expires_while_the_pipeline_is_away_can_be_acknowledged(node: Node, server: Postgres) -> None:
     table = Table(node, server, "away")
     if isinstance(node, Workers):
@@ -194,6 +217,13 @@ def create(node: Node, topic: str, config: dict[str, str]) -> None:
     node.run("topic", "create", topic, "-p", "1", *(f"--config={key}={value}" for key, value in config.items()))
 
 
+def configure(node: Node, name: str, config: dict[str, str]) -> None:
+    admin = AdminClient({"bootstrap.servers": node.bootstrap})
+    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in config.items()]
+    topic = ConfigResource("topic", name, incremental_configs=entries)
+    admin.incremental_alter_configs([topic])[topic].result(PATIENCE)
+
+
 def commit(node: Node, group: str, topic: str, offset: int) -> None:
     with closing(Consumer({"bootstrap.servers": node.bootstrap, "group.id": group})) as consumer:
         consumer.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
@@ -223,10 +253,7 @@ def test_a_new_reader_that_fails_at_a_bad_record_misses_no_delete(node: Node, _:
     node.apply({"pipeline": "bad", "topics": topics, "stages": stages})
     expect_stop(node, "bad", "keep", "offset 12")
     until_equal(lambda: total(node, "bad.sum"), 105, "the first rows are counted")
-    admin = AdminClient({"bootstrap.servers": node.bootstrap})
-    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in config.items()]
-    topic = ConfigResource("topic", "bad.rows", incremental_configs=entries)
-    admin.incremental_alter_configs([topic])[topic].result(PATIENCE)
+    configure(node, "bad.rows", config)
     eventually(lambda: not has_tombstone(node, "bad.rows"), "the tombstone expires", WAIT_MAX)
     produce(node, "bad.rows", [("3", {"id": 3, "amount": 1})])
     node.run("pipeline", "pause", "bad")
@@ -581,6 +608,7 @@ def main() -> None:
     ]
     others = [
         test_a_missed_delete_stops_its_readers_until_a_reset,
+        test_a_rebuild_finds_a_missed_delete_and_no_checkpoint_hides_it,
         test_a_reset_to_the_end_ends_a_stop_and_keeps_the_loss,
         test_a_new_reader_that_fails_at_a_bad_record_misses_no_delete,
         test_a_recreated_input_is_a_loss_only_with_unread_records,

@@ -131,8 +131,12 @@ fn remedy(pipeline: &str, stage: &StageDefinition, progress: &Progress) -> Strin
             Cause::Compaction | Cause::TopicDeletion => remedy,
         };
     }
-    format!(
-        "to compute them again, run `millstream pipeline pause {pipeline}`, `millstream pipeline reset {pipeline} --to \
-         beginning` and `millstream pipeline resume {pipeline}`; to continue with them as they are, run {accept}"
-    )
+    let commands = match stage.runner {
+        None => format!("`millstream pipeline rebuild {pipeline}/{}`", stage.name_in_file()),
+        Some(_) => format!(
+            "`millstream pipeline pause {pipeline}`, `millstream pipeline reset {pipeline} --to beginning` and `millstream \
+             pipeline resume {pipeline}`"
+        ),
+    };
+    format!("to compute them again, run {commands}; to continue with them as they are, run {accept}")
 }

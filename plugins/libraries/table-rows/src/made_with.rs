@@ -50,7 +50,7 @@ impl MadeWith {
 /// Returns the error for state that was made with this setting.
 pub fn changed(setting: &str) -> Error {
     Error::stop(format!(
-        "the state was made with {setting}, so the results would miss records: go back to that setting, or pause the \
-         pipeline and compute the results again with `millstream pipeline reset PIPELINE --to beginning`"
+        "the state was made with {setting}, so the results would miss records: go back to that setting, or compute the \
+         results again with `millstream pipeline rebuild PIPELINE`"
     ))
 }

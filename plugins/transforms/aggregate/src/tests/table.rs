@@ -96,7 +96,7 @@ fn state_of_other_settings_stops_the_stage() {
         let mut harness = harness(COUNT);
         harness.run([first]).unwrap();
         let error = harness.upgrade::<Aggregate>(config).unwrap().run([second]).unwrap_err();
-        assert!(error.reason().contains("pipeline reset"), "{error:?}");
+        assert!(error.reason().contains("pipeline rebuild"), "{error:?}");
     }
 }
 

@@ -72,7 +72,7 @@ pub fn make_plan(
             "stage {:?} now reads a table, so it stops if it has state that was made of events",
             part.name
         );
-        let remedy = format!("{}; or write \"read: events\" in the stage", reset_of(spec));
+        let remedy = format!("{}; or write \"read: events\" in the stage", rebuild_of(spec));
         problems.warning(part.place, message, Some(remedy));
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
@@ -206,13 +206,13 @@ fn check_earlier_drops(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, 
                 "stage {:?} now deletes the rows that it drops, but not those that it has dropped so far",
                 part.name
             );
-            problems.warning(part.place, message, Some(reset_of(spec)));
+            problems.warning(part.place, message, Some(rebuild_of(spec)));
         }
     }
 }
 
-fn reset_of(spec: &PipelineSpec) -> String {
-    format!("pause the pipeline and run `millstream pipeline reset {} --to beginning`", spec.name)
+fn rebuild_of(spec: &PipelineSpec) -> String {
+    format!("unless this apply rebuilds it, run `millstream pipeline rebuild {}` afterwards", spec.name)
 }
 
 /// Names the readers in other pipelines that were planned for another kind of input.
