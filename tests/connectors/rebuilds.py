@@ -1,6 +1,10 @@
-"""Checkpoints, and builds beside the running version. Plain Python computes the right results."""
+"""Checkpoints, and builds beside the running version. Plain Python computes the right results.
+
+$PLUGINS is `files` or `builtin`. Without it, only a node has files, which are like a user's own plugins.
+"""
 
 import json
+import os
 import subprocess
 from collections import Counter
 from collections.abc import Callable
@@ -391,6 +395,38 @@ def test_a_rejected_record_counts_once_after_a_rebuild_and_a_replay(node: Node, 
     books.expect(a=1007, b=1)
 
 
+@not_in_gate
+def test_a_query_counts_each_record_once_through_a_fix_a_replay_and_a_reset(node: Node, plugins: Plugins) -> None:
+    class Query(Payments):
+        def file(self, program: str) -> Row:
+            file = super().file(".")
+            sql = f"SELECT who, sum({program}) AS total FROM sums.in GROUP BY who"
+            file["topics"]["sums.in"]["columns"] = "who text, amount int"
+            stage = {"sql": sql, "to": "sums.out", "on_error": {"dead_letter": "sums.dead"}}
+            return {"pipeline": "sums", "topics": file["topics"], "stages": {"s": stage}}
+
+    books = Query(node, plugins, "sums", "amount + 0 / (amount - 1000)")
+    books.pay(a=1000, b=500)
+    books.pay(a=7)
+    books.expect(a=7, b=500)
+    books.apply("amount")
+    books.expect(a=1007, b=500)
+    node.attempt("dlq", "replay", "sums.dead")
+    since = str(books.command("checkpoint take")["time_ms"])
+    expire(node, "sums.in")
+    books.pay(a=1)
+    books.expect(a=1008, b=500)
+    books.command("rebuild", "--since", since)
+    equal({"a": 1008, "b": 500}, totals(node, "sums.out"))
+    books.command("pause")
+    refused(node, "--force", "pipeline", "reset", "sums", "--to", "beginning")
+    checkpoint = books.command("reset", "--to", "beginning", "--force")["checkpoint"]
+    books.command("resume")
+    books.expect(a=1)
+    books.command("rebuild", "--checkpoint", str(checkpoint))
+    books.expect(a=1008, b=500)
+
+
 def test_a_rebuild_sends_no_event_again_and_mends_the_open_windows(node: Node, plugins: Plugins) -> None:
     def file(factor: int) -> Row:
         window = builtin("aggregate", by="who", window="10s", values={"total": {"sum": "amount"}})
@@ -551,8 +587,8 @@ def main() -> None:
         for platform in chosen_platforms():
             print(f"on {platform}", flush=True)
             with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
-                # The host can't tell these files from a user's own plugins.
-                run_tests(tests, node, files.rewrite if platform == "node" else dict)
+                kind = os.environ.get("PLUGINS", "files" if platform == "node" else "builtin")
+                run_tests(tests, node, {"files": files.rewrite, "builtin": dict}[kind])
 
 
 if __name__ == "__main__":
