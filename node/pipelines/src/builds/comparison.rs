@@ -80,6 +80,13 @@ impl Comparison {
         Ok(())
     }
 
+    /// Returns the next rows that the switch may have to write; none at the end.
+    pub(super) async fn next(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Pair>>, TransferError> {
+        let Some(mut pairs) = self.tables.next(cursor).await? else { return Ok(None) };
+        self.tables.remove_moved(&mut pairs).await?;
+        Ok(Some(pairs))
+    }
+
     /// While the versions still run, the rows that have changed in this round are set apart, and there are examples.
     pub(super) async fn report(&mut self, is_running: bool) -> Result<Report, TransferError> {
         let results = self.topics.iter().take_while(|(_, role)| *role != Role::State);
@@ -89,7 +96,7 @@ impl Comparison {
         };
         let mut report = Report { tables: results.map(new).collect(), with_unknown_rows: Vec::new() };
         let mut cursor = Cursor::marked_rows();
-        while let Some(pairs) = self.tables.next(&mut cursor).await? {
+        while let Some(pairs) = self.next(&mut cursor).await? {
             for pair in pairs.iter().filter(|pair| pair.differs()) {
                 let Some(table) = report.tables.get_mut(pair.table()) else { return Ok(report) };
                 if is_running && pair.is_changing {

@@ -268,7 +268,7 @@ async fn write_pass(
     mut cursor: Cursor,
     pass: Pass,
 ) -> Result<(), TransferError> {
-    while let Some(pairs) = comparison.tables.next(&mut cursor).await? {
+    while let Some(pairs) = comparison.next(&mut cursor).await? {
         for pair in &pairs {
             let (topic, role) = &comparison.topics[pair.table()];
             let is_early =

@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use millstream_record::{Header, RecordBody};
 use millstream_runtime::clock::SharedClock;
+use millstream_runtime::partitioner::Partitioner;
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::state::{COMPLETE_FROM, EVENT_TIME, wall_timer_at};
 
@@ -53,6 +54,8 @@ pub(crate) struct Log {
     due_timers: BTreeSet<(i32, Vec<u8>)>,
     /// True if a plugin has waited for a time of the node's clock. A timer at 0 only continues long work.
     pub(crate) follows_clock: bool,
+    /// True while each result has been in the partition that the default partitioner gives its key.
+    is_hashed: bool,
 }
 
 impl Log {
@@ -66,11 +69,23 @@ impl Log {
             event_time: None,
             due_timers: BTreeSet::new(),
             follows_clock: false,
+            is_hashed: true,
         }
     }
 
     pub(crate) fn has_due_timers(&self) -> bool {
         !self.due_timers.is_empty()
+    }
+
+    fn hashed_partition(&self, key: &[u8]) -> i32 {
+        let count = i32::try_from(self.partitions.len()).expect("it was a number of partitions");
+        Partitioner::default().partition(key, count)
+    }
+
+    /// Returns the partitions that may have a result with this key.
+    fn partitions_for(&self, key: &[u8]) -> impl Iterator<Item = i32> {
+        let only = self.is_hashed.then(|| self.hashed_partition(key));
+        self.partitions.iter().map(|of| of.partition).filter(move |at| only.is_none_or(|only| only == *at))
     }
 }
 
@@ -122,6 +137,11 @@ impl Pair {
 
     pub(crate) fn key(&self) -> &[u8] {
         &self.place[HEAD_BYTES - 1..]
+    }
+
+    /// Returns the place of its key in another partition.
+    fn place_in(&self, partition: i32) -> Vec<u8> {
+        [&self.number(0)[..], &partition.to_be_bytes(), &self.place[8..]].concat()
     }
 
     /// Returns the old and the new row, without tombstones.
@@ -258,6 +278,9 @@ impl Tables {
             }
         }
         let Some((table, side)) = log.place else { return Ok(()) };
+        if (log.content, side) == (Content::Results, Side::New) {
+            log.is_hashed &= partition == log.hashed_partition(key);
+        }
         let length = u32::try_from(key.len()).expect("a batch has less than 4 GiB");
         let whole = &mut self.key_buffer;
         whole.clear();
@@ -321,6 +344,30 @@ impl Tables {
         }
         cursor.unfinished = pairs.pop();
         Ok(Some(pairs))
+    }
+
+    /// Removes the old results whose keys the new side has in another partition, as after a topic has got more of them. Their
+    /// tombstones would delete live rows in sinks.
+    pub(crate) async fn remove_moved(&mut self, pairs: &mut Vec<Pair>) -> Result<(), TransferError> {
+        let mut is_moved = vec![false; pairs.len()];
+        let mut elsewhere = Vec::new();
+        for (at, pair) in
+            pairs.iter().enumerate().filter(|(_, pair)| matches!(pair.present(), [Some(_), None]))
+        {
+            let place = Some((u32::from_be_bytes(pair.number(0)), Side::New));
+            let new = self.logs.iter().filter(|log| log.place == place && log.content == Content::Results);
+            let others = new.flat_map(|log| log.partitions_for(pair.key()));
+            elsewhere.extend(others.filter(|other| *other != pair.partition()).map(|other| (at, other)));
+        }
+        for together in elsewhere.chunks(ROWS_TOGETHER) {
+            let keys = together.iter().map(|(at, other)| row_key(&pairs[*at].place_in(*other), Side::New));
+            for ((at, _), row) in together.iter().zip(self.rows.values(keys.collect()).await?) {
+                is_moved[*at] |= row.is_some_and(|row| Row(row).value().is_some());
+            }
+        }
+        let mut is_moved = is_moved.into_iter();
+        pairs.retain(|_| is_moved.next() == Some(false));
+        Ok(())
     }
 
     async fn next_marked(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Pair>>, TransferError> {
