@@ -342,7 +342,7 @@ impl Review<'_> {
         let Some(topic) = part.dead_letter.as_ref().filter(|_| !self.change.reads_rows(part)) else {
             return Ok(());
         };
-        let now = replay_progress(self.node, &self.reader, topic).await?;
+        let now = replay_progress(self.node, &self.reader, topic, self.proposal.start.as_ref()).await?;
         let then = self.proposal.start.as_ref().and_then(|start| start.replays.get(topic));
         if now != then.map_or("", String::as_str) {
             let flaw = format!(

@@ -380,7 +380,7 @@ impl<'a> CatchUp<'a> {
     async fn begin_switch(self) -> Result<(), TransferError> {
         let Self { driver, build, layout, controls, comparison, .. } = self;
         comparison.follow_settled().await?;
-        let report = comparison.report(false).await?;
+        let (report, start) = (comparison.report(false).await?, driver.checkpoint(build)?);
         let refused = |reason: String| {
             Err(TransferError::Failed(format!("{reason}; to accept this, build again with --force")))
         };
@@ -392,7 +392,6 @@ impl<'a> CatchUp<'a> {
                         .to_owned(),
                 );
             }
-            let start = driver.checkpoint(build)?;
             let lacks_rows = |topic: &&String| {
                 start.as_ref().and_then(|of| of.topics.get(*topic)).is_some_and(|of| of.lacks_rows)
             };
@@ -403,7 +402,7 @@ impl<'a> CatchUp<'a> {
             }
         }
         for (topic, then) in &layout.replays {
-            if replay_progress(&driver.node, &driver.reader, topic).await? != *then {
+            if replay_progress(&driver.node, &driver.reader, topic, start.as_ref()).await? != *then {
                 return Err(TransferError::Failed(format!(
                     "letters of topic {topic} were replayed or dismissed meanwhile"
                 )));

@@ -20,7 +20,7 @@ use crate::stage_topics::{changelogs, repartition};
 use crate::stored::checkpoints::note_replaced;
 use crate::stored::document::PIPELINE;
 use crate::stored::history::change_history;
-use crate::stored::old_letters::note_reread_letters;
+use crate::stored::old_letters::{note_reread_letters, restore_old_letters};
 use crate::stored::rebuilds::{Layout, Rebuild, Role};
 use crate::stored::{applied_spec, pauses_of, unit_of};
 use crate::transfer::read::numbered;
@@ -176,6 +176,9 @@ impl Driver {
     async fn replace_letters(&self, writer: &mut Writer<'_>, build: &Rebuild) -> Result<(), TransferError> {
         let (snapshot, start) = (self.node.snapshot(), self.checkpoint(build)?);
         for (part, topics) in &build.layout.parts {
+            if let Some(saved) = start.as_ref().and_then(|start| start.old_letters.get(part)) {
+                restore_old_letters(&*self.node.documents, part, saved).await?;
+            }
             for topic in topics.iter().filter_map(|name| snapshot.topic(name)) {
                 let saved = start.as_ref().and_then(|start| start.topics.get(topic.name));
                 let first = |at: usize| saved.and_then(|saved| saved.ends.get(at).copied()).unwrap_or(0);

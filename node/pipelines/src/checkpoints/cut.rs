@@ -5,6 +5,7 @@
 //! transaction is cut in two, and compaction has removed no record for a later one.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use millstream_api::graph::NodeKind;
@@ -23,7 +24,7 @@ use crate::inputs::holds::HOLD_TIME_MAX;
 use crate::offsets::{partitions_of, source_of};
 use crate::stored::checkpoints::{Checkpoint, Maker, SavedOffset, SavedTopic};
 use crate::stored::document::{PIPELINE, PipelineDocument};
-use crate::stored::old_letters::old_letters;
+use crate::stored::old_letters::{all_old_letters, offsets_in, old_letters};
 use crate::stored::parts::{Part, kind_of};
 use crate::stored::works::{work_of_all, writes_rows};
 use crate::stored::{pauses_of, read_document};
@@ -65,11 +66,14 @@ pub(super) async fn make(
     cutter.recall_expired_rows().await?;
     cutter.date_unread_deletes().await?;
     let (offsets, time_ms) = cutter.cut(queries).await?;
-    let mut replays = BTreeMap::new();
+    let (mut replays, mut old_letters) = (BTreeMap::new(), BTreeMap::new());
     let mut parts = Part::all_of(&cutter.spec);
     parts.retain(|part| part.kind == NodeKind::Stage);
-    for topic in parts.iter().filter_map(|part| part.dead_letter.as_ref()) {
-        replays.insert(topic.clone(), replay_progress(node, &cutter.reader, topic).await?);
+    for part in &parts {
+        let Some(topic) = &part.dead_letter else { continue };
+        replays.insert(topic.clone(), replay_progress(node, &cutter.reader, topic, None).await?);
+        let name = part.stored_as.to_string();
+        old_letters.insert(name.clone(), all_old_letters(&cutter.snapshot, &name));
     }
     cutter.require_unchanged()?;
     let without_canary = document.versions.iter().filter(|(_, versions)| versions.canary.is_none());
@@ -89,16 +93,19 @@ pub(super) async fn make(
         offsets,
         topics: cutter.topics,
         replays,
+        old_letters,
         replaced: Default::default(),
     };
     Ok(Cut { checkpoint, tables: cutter.tables, bytes_max: cutter.spec.checkpoints.bytes_max })
 }
 
 /// Returns a text that changes when a letter of this topic is replayed or dismissed. It is empty before the first one.
+/// A letter also counts if a replay has skipped it, but the state of `start` lacks its record.
 pub(crate) async fn replay_progress(
     node: &Dependencies,
     reader: &Reader,
     topic: &str,
+    start: Option<&Checkpoint>,
 ) -> Result<String, TransferError> {
     let partitions = partitions_of(&node.snapshot(), [topic]);
     let done = reader.last_commits(&replay_group(topic), &partitions).await?;
@@ -107,7 +114,7 @@ pub(crate) async fn replay_progress(
     let mut writers = Part::applied(&snapshot);
     writers.retain(|part| part.dead_letter.as_deref() == Some(topic));
     let outdated =
-        if let [part] = &writers[..] { old_letters(&snapshot, &part.stored_as, topic) } else { Vec::new() };
+        if let [part] = &writers[..] { outdated_letters(&snapshot, part, topic, start) } else { Vec::new() };
     let texts = partitions.iter().filter_map(|of| {
         let (mut offset, metadata) = done.get(of).cloned()?;
         while let Some((_, range)) =
@@ -118,6 +125,25 @@ pub(crate) async fn replay_progress(
         (offset > 0 || !metadata.is_empty()).then(|| format!("{} {offset} {metadata};", of.partition))
     });
     Ok(texts.collect())
+}
+
+/// Returns the letters of a part that are outdated now, and stay so after a build from `start`.
+fn outdated_letters(
+    snapshot: &Snapshot,
+    part: &Part,
+    topic: &str,
+    start: Option<&Checkpoint>,
+) -> Vec<(i32, Range<i64>)> {
+    let mut outdated = old_letters(snapshot, &part.stored_as, topic);
+    let then = start
+        .and_then(|start| start.old_letters.get(&part.stored_as.to_string()).zip(start.topics.get(topic)));
+    if let Some((notes, saved)) = then {
+        for (partition, offsets) in &mut outdated {
+            offsets.start = offsets.start.max(saved.ends.get(*partition as usize).copied().unwrap_or(0));
+        }
+        outdated.extend(offsets_in(snapshot, notes.clone(), topic));
+    }
+    outdated
 }
 
 fn maker_of(document: &PipelineDocument, pipeline: &str, stage: &StageDefinition) -> Option<(String, Maker)> {

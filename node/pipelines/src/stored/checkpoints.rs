@@ -6,6 +6,7 @@ use millstream_base::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
+use crate::stored::old_letters::Reread;
 use crate::stored::parts::Part;
 
 /// The kind of the documents. Each has the name `PIPELINE/ID`.
@@ -37,6 +38,9 @@ pub(crate) struct Checkpoint {
     pub(crate) topics: BTreeMap<String, SavedTopic>,
     /// The progress of the replays, by dead letter topic.
     pub(crate) replays: BTreeMap<String, String>,
+    /// The letters that were outdated, by the stored names of the parts that have a dead letter topic.
+    #[serde(default)]
+    pub(crate) old_letters: BTreeMap<String, Vec<Reread>>,
     /// The stored names of the parts that have gone back behind it since.
     pub(crate) replaced: BTreeSet<String>,
 }

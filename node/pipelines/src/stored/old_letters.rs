@@ -1,6 +1,7 @@
 //! Notes the dead letters whose records a stage has read again, after a reset or in a build. A replay would count them
 //! twice.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use millstream_client::Offsets;
@@ -18,7 +19,7 @@ const REREAD_LETTERS: &str = "pipeline-reread-letters";
 const REREAD_MAX: usize = 64;
 
 /// The id of a dead letter topic, and a range of offsets for each of its partitions.
-type Reread = (Uuid, Vec<Range<i64>>);
+pub(crate) type Reread = (Uuid, Vec<Range<i64>>);
 
 pub(crate) async fn note_old_letters(
     documents: &dyn Documents,
@@ -50,20 +51,46 @@ pub(crate) async fn note_reread_letters(
     documents.put(REREAD_LETTERS, part, bytes, None).await.map(drop)
 }
 
+/// Takes back all notes of a part but these, because it has returned to the state of a checkpoint.
+pub(crate) async fn restore_old_letters(
+    documents: &dyn Documents,
+    part: &str,
+    saved: &[Reread],
+) -> Result<(), DocumentError> {
+    if all_old_letters(&documents.snapshot(), part) == saved {
+        return Ok(());
+    }
+    documents.put(REREAD_LETTERS, part, serde_json::to_vec(saved).expect("numbers are JSON"), None).await?;
+    match documents.delete(OLD_LETTERS, part, None).await {
+        Ok(()) | Err(DocumentError::Missing(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
 fn reread(snapshot: &Snapshot, part: &str) -> Vec<Reread> {
     let document = snapshot.document(REREAD_LETTERS, part);
     document.and_then(|of| serde_json::from_slice(of.bytes).ok()).unwrap_or_default()
 }
 
+/// Returns the notes of both documents of a part.
+pub(crate) fn all_old_letters(snapshot: &Snapshot, part: &str) -> Vec<Reread> {
+    let document = snapshot.document(OLD_LETTERS, part);
+    let ends: Option<(Uuid, Vec<(i32, i64)>)> = document.and_then(|of| serde_json::from_slice(of.bytes).ok());
+    let of_query = ends.map(|(id, ends)| {
+        let ends = BTreeMap::from_iter(ends);
+        let partitions = 0..=ends.keys().max().copied().unwrap_or(0);
+        (id, partitions.map(|partition| 0..ends.get(&partition).copied().unwrap_or(0)).collect())
+    });
+    of_query.into_iter().chain(reread(snapshot, part)).collect()
+}
+
 /// Returns partitions of a dead letter topic, each with offsets at which the letters of a part are outdated.
 pub fn old_letters(snapshot: &Snapshot, part: &StoredName, topic: &str) -> Vec<(i32, Range<i64>)> {
-    let is_meant = |id: &Uuid| snapshot.topic(topic).is_some_and(|topic| topic.id == *id);
-    let document = snapshot.document(OLD_LETTERS, &part.to_string());
-    let ends: Option<(Uuid, Vec<(i32, i64)>)> = document.and_then(|of| serde_json::from_slice(of.bytes).ok());
-    let of_query = ends.filter(|(id, _)| is_meant(id)).into_iter().flat_map(|(_, ends)| ends);
-    let of_any = reread(snapshot, &part.to_string()).into_iter().filter(|(id, _)| is_meant(id));
-    of_query
-        .map(|(partition, end)| (partition, 0..end))
-        .chain(of_any.flat_map(|(_, ranges)| (0..).zip(ranges)))
-        .collect()
+    offsets_in(snapshot, all_old_letters(snapshot, &part.to_string()), topic)
+}
+
+/// Returns the partitions and offsets that some notes have for a dead letter topic.
+pub(crate) fn offsets_in(snapshot: &Snapshot, notes: Vec<Reread>, topic: &str) -> Vec<(i32, Range<i64>)> {
+    let is_meant = |(id, _): &Reread| snapshot.topic(topic).is_some_and(|topic| topic.id == *id);
+    notes.into_iter().filter(is_meant).flat_map(|(_, ranges)| (0..).zip(ranges)).collect()
 }
