@@ -1,8 +1,12 @@
 """Builds at their edges: moved keys, dead letters of an earlier history, and results that a build can't reproduce."""
 
+from changing_rows import builtin
 from checks import equal, not_in_gate, run_tests
+from joins import kept, produce
 from node import Node
-from rebuilds import Payments, totals
+from rebuilds import SUM, Payments, edit, run_json, totals
+
+TABLE = {"kind": "table"}
 
 
 @not_in_gate
@@ -33,6 +37,28 @@ def test_the_letters_of_a_checkpoint_can_be_replayed_after_a_return_to_it(node: 
     node.run("dlq", "replay", "return.dead")
     books.command("flush")
     equal({"a": 1007}, totals(node, "return.out"))
+
+
+@not_in_gate
+def test_an_edit_of_a_query_does_not_hide_another_change(node: Node) -> None:
+    def file(factor: int) -> str:
+        sql = f"SELECT who, sum(amount * {factor}) AS total FROM both.in GROUP BY who"
+        stages = {
+            "query": {"sql": sql, "to": "both.query"},
+            "price": builtin("jq", program=f".amount *= {factor}") | {"from": "both.in", "to": "both.priced"},
+            "sum": SUM | {"from": "both.priced", "to": "both.sum"},
+        }
+        topics = {"both.in": kept(2) | {"columns": "who text, amount int"}, "both.priced": {}}
+        topics |= {"both.query": TABLE, "both.sum": TABLE}
+        return edit(node, {"pipeline": "both", "topics": topics, "stages": stages})
+
+    node.run("apply", file(1))
+    produce(node, "both.in", [("a", {"who": "a", "amount": 1})])
+    node.run("pipeline", "flush", "both")
+    equal(["sum"], run_json(node, "apply", file(2))["continued"])
+    equal([{"a": 2}, {"a": 1}], [totals(node, topic) for topic in ("both.query", "both.sum")])
+    assert "continued" not in run_json(node, "apply", file(3), "--rebuild")
+    equal([{"a": 3}, {"a": 3}], [totals(node, topic) for topic in ("both.query", "both.sum")])
 
 
 def main() -> None:

@@ -142,6 +142,7 @@ impl Pipelines {
             let only_topics = Pipeline { stages: Vec::new(), ..document.continuing(&spec, pipeline).1 };
             outcome.created_topics = stage_topics::create(&self.node, &only_topics).await?;
             outcome.warnings.clone_from(&checked.validated.problems);
+            outcome.continued = Change::new(&self.node, document)?.continued_states();
             let options = BuildOptions { hold, force, ..BuildOptions::default() };
             outcome.build = Some(self.start_build(applying, checked, proposal, options).await?);
         } else {

@@ -125,7 +125,7 @@ impl Pipelines {
             }
             _ => {}
         }
-        if let (None, Ok(change)) = (&plan.build, Change::new(&self.node, comparison.document)) {
+        if let Ok(change) = Change::new(&self.node, comparison.document) {
             plan.continued = change.continued_states();
         }
         plan.stores_file = !checked.is_stored;

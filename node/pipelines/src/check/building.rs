@@ -52,14 +52,15 @@ impl Checker {
         let is_refused = checked.validated.pipeline.is_none();
         let mut wanted = &in_place | &change.changed_tables();
         wanted.extend(change.unfit_states());
-        if is_refused || is_always {
+        if is_always {
+            wanted.extend(change.changed_parts());
+        } else if is_refused {
             wanted.extend(change.changed_states());
         }
-        let seeds = match building {
-            _ if is_always && in_place.is_empty() => Seeds::Changed,
-            _ if wanted.is_empty() => return None,
-            _ => Seeds::These(wanted),
-        };
+        if wanted.is_empty() && !is_always {
+            return None;
+        }
+        let seeds = Seeds::These(wanted);
         let pipeline = change.pipeline();
         let options =
             if let Building::Always(options) = building { options } else { BuildOptions::default() };

@@ -21,8 +21,6 @@ pub(crate) enum Seeds {
     All,
     Named(String),
     WithPlugin(String),
-    /// All that compute something else in the new version.
-    Changed,
     These(BTreeSet<String>),
 }
 
@@ -108,16 +106,16 @@ impl Change {
             && self.new.parts.iter().all(|part| part.kind != NodeKind::Stage || !self.is_changed(part))
     }
 
-    /// Returns the parts with a state that are changed, or behind a changed one.
+    /// Returns the parts with a state that are changed, or behind a changed one. A part that a build mends counts as unchanged.
     pub(crate) fn touched_states(&self) -> Vec<Part> {
-        let changed = self.new.parts.iter().filter(|part| self.is_changed(part));
+        let is_swapped = |part: &Part| self.is_changed(part) && !self.new.document.built.contains(&part.name);
+        let changed = self.new.parts.iter().filter(|part| is_swapped(part));
         let behind = Flow::of(&self.new.parts).downstream(changed.flat_map(|part| &part.to));
         let with_state = self.continued().filter(|part| {
             has_state(&self.new.spec, part)
                 || self.old_part(part).is_some_and(|old| has_state(&self.old.spec, old))
         });
-        let is_touched =
-            |part: &&Part| self.is_changed(part) || part.from.iter().any(|of| behind.contains(of));
+        let is_touched = |part: &&Part| is_swapped(part) || part.from.iter().any(|of| behind.contains(of));
         with_state.filter(is_touched).cloned().collect()
     }
 
@@ -147,6 +145,11 @@ impl Change {
             old.zip(form(&self.new, part)).is_some_and(|(old, new)| old != new && self.is_changed(part))
         });
         found.map(|part| part.name.clone()).collect()
+    }
+
+    /// Returns the parts that compute something else in the new version.
+    pub(crate) fn changed_parts(&self) -> BTreeSet<String> {
+        self.continued().filter(|part| self.is_changed(part)).map(|part| part.name.clone()).collect()
     }
 
     /// Returns the changed parts that have a state.
@@ -180,7 +183,6 @@ impl Change {
                     |part: &'a Part| stages_of(&self.new.spec, &part.name).flat_map(|of| &of.plugins);
                 self.continued().filter(|part| plugins(part).any(|used| used.name == *plugin)).collect()
             }
-            Seeds::Changed => self.continued().filter(|part| self.is_changed(part)).collect(),
             Seeds::These(names) => self.continued().filter(|part| names.contains(&part.name)).collect(),
         };
         match seeds {
