@@ -129,10 +129,9 @@ impl Pipelines {
             running.filter(|of| !swap && of.brings(document, checked.build.as_ref().map(|of| &of.status)))
         {
             drop(applying);
-            outcome.build = Some(if build.is_held && !hold {
-                self.promote_build(&pipeline.name).await?
-            } else {
-                build.status
+            outcome.build = Some(match build.is_held == hold {
+                true => build.status,
+                false => self.set_held(&pipeline.name, hold).await?,
             });
         } else if let Some(proposal) = checked.build.take() {
             let spec = document.spec().map_err(PipelineError::Problems)?;

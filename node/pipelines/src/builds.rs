@@ -237,13 +237,26 @@ impl Pipelines {
 
     /// Lets a build switch as soon as it has caught up.
     pub fn promote_build<'a>(&'a self, pipeline: &'a str) -> BoxFuture<'a, Result<Build, PipelineError>> {
+        self.set_held(pipeline, false)
+    }
+
+    /// Decides whether a running build waits before its switch.
+    pub(crate) fn set_held<'a>(
+        &'a self,
+        pipeline: &'a str,
+        is_held: bool,
+    ) -> BoxFuture<'a, Result<Build, PipelineError>> {
         Box::pin(retry_overtaken(move || async move {
             let found =
                 Rebuild::find(&self.node.snapshot(), pipeline).filter(|of| !of.0.status.phase.is_over());
             let (mut build, version) = found.ok_or_else(|| PipelineError::NoBuild(pipeline.to_owned()))?;
-            build.is_held = false;
-            if build.status.phase == BuildPhase::Held {
-                build.status.phase = BuildPhase::Building;
+            build.is_held = is_held;
+            match build.status.phase {
+                BuildPhase::Held if !is_held => build.status.phase = BuildPhase::Building,
+                BuildPhase::Switching if is_held => {
+                    return Err(PipelineError::Switching(pipeline.to_owned()));
+                }
+                _ => {}
             }
             build.store(&*self.node.documents, version).await?;
             self.await_build(build.status, ANSWER_WAIT).await
