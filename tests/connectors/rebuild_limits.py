@@ -1,10 +1,11 @@
 """Builds at their edges: moved keys, dead letters of an earlier history, and results that a build can't reproduce."""
 
 from changing_rows import builtin
-from checks import equal, not_in_gate, run_tests
+from checks import equal, not_in_gate, run_tests, until_equal
 from joins import kept, produce
 from node import Node
 from rebuilds import SUM, Payments, edit, run_json, totals
+from sql_lifecycle import refused
 
 TABLE = {"kind": "table"}
 
@@ -59,6 +60,28 @@ def test_an_edit_of_a_query_does_not_hide_another_change(node: Node) -> None:
     equal([{"a": 2}, {"a": 1}], [totals(node, topic) for topic in ("both.query", "both.sum")])
     assert "continued" not in run_json(node, "apply", file(3), "--rebuild")
     equal([{"a": 3}, {"a": 3}], [totals(node, topic) for topic in ("both.query", "both.sum")])
+
+
+@not_in_gate
+def test_a_table_is_rebuilt_before_the_stage_that_looks_it_up(node: Node) -> None:
+    look_up = builtin("enrich", table="row", by="who")
+    stages = {
+        "rates": {"from": "look.raw", "plugin": "fix", "to": "look.rates"},
+        "sum": {"from": "look.in", "tables": {"row": "look.rates"}, "to": "look.out"}
+        | {"plugins": [look_up, builtin("jq", program=".amount *= .row.rate"), SUM]},
+    }
+    plugins = {"fix": {"file": "builtin:jq", "config": {"program": ".rate *= 10"}}}
+    topics = {"look.raw": TABLE, "look.rates": TABLE, "look.in": kept(2), "look.out": TABLE}
+    node.apply({"pipeline": "look", "topics": topics, "plugins": plugins, "stages": stages})
+    produce(node, "look.raw", [("a", {"rate": 2})])
+    node.run("pipeline", "flush", "look")
+    produce(node, "look.in", [("a", {"who": "a", "amount": 1})])
+    until_equal(lambda: totals(node, "look.out"), {"a": 20}, "the wrong total")
+    node.run("plugin", "deploy", "look/fix", "--config", '{"program": "."}')
+    refused(node, 'rebuild stage "rates" first', "pipeline", "rebuild", "look")
+    for stage in stages:
+        node.run("pipeline", "rebuild", f"look/{stage}")
+    equal({"a": 2}, totals(node, "look.out"))
 
 
 def main() -> None:

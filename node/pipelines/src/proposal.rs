@@ -106,6 +106,7 @@ impl Review<'_> {
                 }
             }
             self.check_readers(part);
+            self.check_lookups(part);
             self.check_effects(part).await?;
         }
         self.proposal.status.offsets_left = self.proposal.status.inputs.values().sum();
@@ -304,6 +305,16 @@ impl Review<'_> {
         if let Some(topic) = part.to.iter().find(is_counted).filter(|_| change.has_other_columns(part)) {
             let flaw = format!("a stage reads topic {topic} as events, and gets its rows a second time");
             self.name_loss(part, &flaw, "let it write to an empty topic");
+        }
+    }
+
+    /// Lookups read the usual topics, which get the build's rows only at its switch.
+    fn check_lookups(&mut self, part: &Part) {
+        let writes =
+            |writer: &&&Part| writer.name != part.name && writer.to.iter().any(|to| part.tables.contains(to));
+        if let Some(writer) = self.parts.iter().find(writes).map(|writer| writer.name.clone()) {
+            let flaw = format!("it would look up the rows that stage {writer:?} had before this build");
+            self.name_loss(part, &flaw, &format!("rebuild stage {writer:?} first, and then this one"));
         }
     }
 
