@@ -63,7 +63,7 @@ pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
 pub use table::{StageTable, TableCopy};
 pub(crate) use table_rows::{MOVED_HEADER, is_envelope, is_truncate};
-pub use timer::{is_event_timer, wall_timer_at};
+pub use timer::{is_event_timer, is_expiry, wall_timer_at};
 
 pub(crate) use call::{CallError, DeclaredFormats, StateCall, StateChanges, StoreFormats, check_formats};
 pub(crate) use entry::Entry;

@@ -89,6 +89,11 @@ pub fn is_event_timer(key: &[u8]) -> bool {
     key.strip_prefix(TimerClock::Event.store().as_bytes()).is_some_and(|rest| rest.starts_with(b"/"))
 }
 
+/// True if this key of a changelog ends the lifetime of an entry.
+pub fn is_expiry(key: &[u8]) -> bool {
+    key.strip_prefix(TimerClock::Expiry.store().as_bytes()).is_some_and(|rest| rest.starts_with(b"/"))
+}
+
 /// Returns the time of the timer with this key of a changelog, if it waits for the node's clock.
 pub fn wall_timer_at(key: &[u8]) -> Option<i64> {
     Timer::of_key(TimerClock::Wall, key).map(|timer| timer.at)

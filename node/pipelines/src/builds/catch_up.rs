@@ -392,6 +392,15 @@ impl<'a> CatchUp<'a> {
                         .to_owned(),
                 );
             }
+            let is_new = |topic: &str| layout.hidden_topics().any(|(hidden, _)| hidden == topic);
+            if comparison.tables.logs.iter().any(|log| log.has_lifetimes && is_new(&log.partitions[0].topic))
+            {
+                return refused(
+                    "its plugins store entries with a lifetime, and these have not expired between the old records as they \
+                     once did"
+                        .to_owned(),
+                );
+            }
             let lacks_rows = |topic: &&String| {
                 start.as_ref().and_then(|of| of.topics.get(*topic)).is_some_and(|of| of.lacks_rows)
             };

@@ -11,7 +11,7 @@ use millstream_record::{Header, RecordBody};
 use millstream_runtime::clock::SharedClock;
 use millstream_runtime::partitioner::Partitioner;
 use millstream_runtime::stage::TopicPartition;
-use millstream_runtime::state::{COMPLETE_FROM, EVENT_TIME, wall_timer_at};
+use millstream_runtime::state::{COMPLETE_FROM, EVENT_TIME, is_expiry, wall_timer_at};
 
 use super::read::{Reader, numbered};
 use super::rows::SortedRows;
@@ -54,6 +54,8 @@ pub(crate) struct Log {
     due_timers: BTreeSet<(i32, Vec<u8>)>,
     /// True if a plugin has waited for a time of the node's clock. A timer at 0 only continues long work.
     pub(crate) follows_clock: bool,
+    /// True if a plugin has stored an entry that expires by the node's clock.
+    pub(crate) has_lifetimes: bool,
     /// True while each result has been in the partition that the default partitioner gives its key.
     is_hashed: bool,
 }
@@ -69,6 +71,7 @@ impl Log {
             event_time: None,
             due_timers: BTreeSet::new(),
             follows_clock: false,
+            has_lifetimes: false,
             is_hashed: true,
         }
     }
@@ -266,6 +269,7 @@ impl Tables {
         };
         if log.content == Content::State {
             log.follows_clock |= value.is_some() && wall_timer_at(key).is_some_and(|at| at > 0);
+            log.has_lifetimes |= is_expiry(key);
             match (key, wall_timer_at(key)) {
                 // It names an offset of this changelog, and means nothing in another.
                 (COMPLETE_FROM, _) => return Ok(()),
