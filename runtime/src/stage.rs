@@ -42,8 +42,7 @@ pub use ports::memory;
 pub use rejection::headers as dead_letter_headers;
 
 pub use deployment::{Canary, RolledBack};
-pub use millstream_description::ORDER_HEADER;
-pub use millstream_description::{REPLAY_HEADER, RecordPlace};
+pub use millstream_description::{CHANGE_HEADER, ORDER_HEADER, REPLAY_HEADER, RecordPlace};
 pub use millstream_planner::stage::{
     Deletes, KEY_HEADER, Numbering, Numbers, PLUGINS_MAX, REPARTITION_PREFIX, RetryPolicy, SHUFFLE_BYTES_MAX,
     SOURCE_HEADER, TOPICS_MAX, repartition_topic,

@@ -158,6 +158,7 @@ impl Planner<'_> {
             group: stage.group.clone(),
             hidden_group: hidden.default_group(),
             hidden,
+            reads_rows: stage.reads_rows(),
             replaces,
         });
         Ok(())

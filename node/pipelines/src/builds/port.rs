@@ -11,8 +11,9 @@ use futures_util::future::BoxFuture;
 use millstream_record::{BatchBuilder, RecordBatch, RecordIter};
 use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::stage::{
-    AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory,
-    PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo, TopicPartition,
+    AnyFactory, AnyPort, CHANGE_HEADER, Commit, CommittedOffset, FetchedPartition, Polled, PortError,
+    PortFactory, PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo,
+    TopicPartition,
 };
 use millstream_runtime::state::{Changelog, Placement};
 use millstream_runtime::time::{Flow, Flows, Readings, TimeNote};
@@ -229,6 +230,33 @@ impl BuildPort {
         Ok(!fetched.batches.is_empty())
     }
 
+    /// A captured row without a key is known by its offset. The offsets of a hidden topic also occur in the usual one, so two
+    /// rows would become one.
+    fn require_keys(&self, fetched: &FetchedPartition) -> Result<(), String> {
+        let (layout, topic) = (&self.controls.layout, &fetched.topic);
+        let is_between = layout.topics.get(&**topic).is_some_and(|output| output.role == Role::Events);
+        if !is_between || !layout.stages.iter().any(|stage| stage.name == self.stage && stage.reads_rows) {
+            return Ok(());
+        }
+        for batch in RecordBatch::batches(&fetched.batches) {
+            let batch = batch.map_err(|error| error.to_string())?;
+            let section =
+                batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
+            for record in RecordIter::new(&section) {
+                let (key, _, headers) = record.map_err(|error| error.to_string())?.body.fields();
+                if key.is_none()
+                    && headers.last_of(CHANGE_HEADER.as_bytes()).is_some_and(|of| of.value == Some(b"c"))
+                {
+                    return Err(format!(
+                        "topic {topic} has rows without a key, which a build can't tell from the running version's: give \
+                         the table a key, or reset the pipeline"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn forget(&self, partitions: &mut [TopicPartition]) {
         for of in partitions {
             self.controls.show(&mut of.topic);
@@ -292,6 +320,7 @@ impl StagePort for BuildPort {
             for mut fetched in std::mem::take(&mut polled.fetched) {
                 self.controls.show(&mut fetched.topic);
                 if self.limit(&mut fetched)? {
+                    self.require_keys(&fetched).map_err(PortError::Fatal)?;
                     polled.fetched.push(fetched);
                 }
             }

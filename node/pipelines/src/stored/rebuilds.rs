@@ -62,6 +62,8 @@ pub(crate) struct NewStage {
     pub(crate) group: String,
     pub(crate) hidden: StoredName,
     pub(crate) hidden_group: String,
+    #[serde(default)]
+    pub(crate) reads_rows: bool,
     /// The indexes of the old stages of its part.
     pub(crate) replaces: Vec<usize>,
 }
