@@ -46,11 +46,8 @@ async function review({ pipeline, file, draft: { text, uploads } }, choices, sig
     plugins: pluginsOf(text, applied?.plugins, keepDeployed ? applied?.deployed : {}, uploads),
   };
   const wishes = { update_topics: updateTopics, ...(mode && { [mode]: true }), ...(resend && { resend }) };
-  const planWith = (/** @type {boolean} */ force) => post('/v1/plans', { ...wishes, force }, body, { signal });
-  let plan = await planWith(choices.force);
+  const plan = await post('/v1/plans', wishes, body, { signal });
   const force = choices.force || plan.needs_force;
-  // With `force`, the node may choose a build that has losses.
-  if (force !== choices.force && !mode && applied) plan = await planWith(force);
   const replaced = plan.pipeline === pipeline ? applied : undefined;
   const losses = lossesOf(plan);
   if (plan.pipeline === pipeline && !applied)
