@@ -92,6 +92,9 @@ pub(crate) enum PipelineCommand {
 pub(super) fn apply(args: &ApplyArgs, output: &mut Output) -> Result<(), Failure> {
     let client = AdminClient::new(&args.connection);
     let files = load_all(&args.files, &args.variables)?;
+    if args.asks_for_build() {
+        builds::require_support(&client)?;
+    }
     // An error in one file keeps all from being applied. A node that would ignore `--update-topics` has no plans either.
     if files.len() > 1 || args.update_topics {
         let plans = plan::plan_all(&client, &files, args.parameters())?;

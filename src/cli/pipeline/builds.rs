@@ -200,6 +200,16 @@ pub(crate) fn lines(build: &Build) -> Vec<String> {
     lines
 }
 
+/// An older node would ignore the options of a build, and apply the file at once.
+pub(super) fn require_support(client: &AdminClient) -> Result<(), Failure> {
+    if client.call(&route::GetOpenApi::request())?["paths"].get("/v1/pipelines/{pipeline}/build").is_some() {
+        return Ok(());
+    }
+    let why =
+        format!("the node at {} can't build beside a running version: upgrade it first", client.address());
+    Err(Failure::Problems(vec![why]))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

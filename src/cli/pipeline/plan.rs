@@ -69,6 +69,10 @@ pub(crate) struct ApplyArgs {
 }
 
 impl ApplyArgs {
+    pub(super) fn asks_for_build(&self) -> bool {
+        self.rebuild || self.hold || self.resend || self.since.is_some() || self.checkpoint.is_some()
+    }
+
     pub(super) fn parameters(&self) -> ApplyParameters {
         let Self { update_topics, force, rebuild, swap, hold, resend, since, checkpoint, .. } = *self;
         ApplyParameters {
