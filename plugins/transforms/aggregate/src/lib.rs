@@ -208,7 +208,7 @@ impl Transform for Aggregate {
         if self.changes == Changes::Stop && self.is_change(&record, has_other_headers) {
             return Err(Error::stop(
                 "the record updates or deletes a row of a captured table, but the stage reads events, so its totals would \
-                 not be those of the table: add `read: table` to a stage without a window, and reset it; or set \
+                 not be those of the table: add `read: table` to a stage without a window, and apply the file; or set \
                  `changes: count` to count each change as a record",
             ));
         }

@@ -156,7 +156,7 @@ impl Transform for Top {
         let origin = origin_of(&record);
         match (record.header(ROW_HEADER), record.key()) {
             (None, _) if Change::of(&record, &self.envelopes).replaces_rows() => Err(Error::stop(
-                "the record updates or deletes a captured row, but the stage reads events: add `read: table`, and reset it",
+                "the record updates or deletes a captured row, but the stage reads events: add `read: table`, and apply the file",
             )),
             (None, _) => self.add(&record, None, origin),
             (Some(_), None) => self.truncates.add(origin, &mut self.timers),

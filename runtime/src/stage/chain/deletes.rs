@@ -13,7 +13,7 @@ use crate::stage::spec::KeyUse;
 use crate::state::{is_envelope, is_truncate};
 
 const MISSED_CHANGE: &str = "it has dropped a change of a row that the totals behind it may have counted as an event: write \
-    `read: table` in their stage and reset the pipeline, or `read: events` to keep such rows";
+    `read: table` in their stage and rebuild the pipeline, or `read: events` to keep such rows";
 
 /// Adds the deletes of one plugin.
 pub(super) struct Deleter {
