@@ -1,13 +1,26 @@
 """Builds at their edges: moved keys, dead letters of an earlier history, and results that a build can't reproduce."""
 
+from captured import Captured
 from changing_rows import builtin
-from checks import equal, not_in_gate, run_tests, until_equal
-from joins import kept, produce
+from checks import equal, eventually, not_in_gate, run_tests, until_equal
+from joins import kept, produce, values
 from node import Node
-from rebuilds import SUM, Payments, edit, run_json, totals
+from rebuilds import SUM, Payments, build_plugin, edit, run_json, totals
+from servers import Postgres
 from sql_lifecycle import refused
 
 TABLE = {"kind": "table"}
+ONCE_A_MOMENT = """
+import { state, transform } from "millstream-sdk";
+
+const seen = state("seen");
+
+export default transform((record) => {
+  if (seen.get(record.key)) return [];
+  seen.put(record.key, true, "1s");
+  return { json: record.json() };
+});
+"""
 
 
 @not_in_gate
@@ -82,6 +95,46 @@ def test_a_table_is_rebuilt_before_the_stage_that_looks_it_up(node: Node) -> Non
     for stage in stages:
         node.run("pipeline", "rebuild", f"look/{stage}")
     equal({"a": 2}, totals(node, "look.out"))
+
+
+@not_in_gate
+def test_entries_with_a_lifetime_need_consent(node: Node) -> None:
+    once = {"from": "life.in", "plugins": [{"plugin": "once"}], "to": "life.once"}
+    stages = {"once": once, "sum": SUM | {"from": "life.once", "to": "life.out"}}
+    topics = {"life.in": kept(1), "life.once": kept(1), "life.out": TABLE}
+    plugins = {"once": build_plugin(node, "once", ONCE_A_MOMENT)}
+    node.apply({"pipeline": "life", "topics": topics, "plugins": plugins, "stages": stages})
+
+    def counts_again() -> bool:
+        produce(node, "life.in", [("a", {"who": "a", "amount": 1})])
+        return totals(node, "life.out").get("a", 0) > 1
+
+    eventually(counts_again, "the entry has expired")
+    refused(node, "entries with a lifetime", "pipeline", "rebuild", "life")
+    assert totals(node, "life.out")["a"] > 1
+
+
+@not_in_gate
+def test_captured_rows_without_a_key_are_not_mixed_up(node: Node) -> None:
+    def count() -> list[int]:
+        return [row["n"] for row in values(node, "keyless.out")][-1:]
+
+    schema = "CREATE TABLE t (x int); ALTER TABLE t REPLICA IDENTITY FULL"
+    with Postgres() as server, Captured(node, server, schema) as shop:
+        node.secret("postgres", server.PASSWORD)
+        shop.start("t", format="rows")
+        stages = {
+            "keep": builtin("jq", program=".") | {"from": shop.topic_of("t"), "to": "keyless.kept"},
+            "count": builtin("aggregate", by=[], values={"n": "count"}) | {"from": "keyless.kept", "to": "keyless.out"},
+        }
+        node.apply({"pipeline": "keyless", "topics": {"keyless.kept": kept(1), "keyless.out": TABLE}, "stages": stages})
+        shop.sql("INSERT INTO t VALUES (1), (2)")
+        until_equal(count, [2], "two rows")
+        checkpoint = str(run_json(node, "pipeline", "checkpoint", "take", "keyless")["id"])
+        shop.sql("INSERT INTO t VALUES (3), (4)")
+        until_equal(count, [4], "four rows")
+        refused(node, "has rows without a key", "pipeline", "rebuild", "keyless", "--checkpoint", checkpoint)
+        equal([4], count())
 
 
 def main() -> None:

@@ -75,6 +75,15 @@ def run_json(node: Node, *arguments: str) -> Row:
     return dict(json.loads(node.run(*arguments, "--json")))
 
 
+def build_plugin(node: Node, name: str, typescript: str) -> str:
+    new = [node.program, "plugin", "new", name, "--lang", "js"]
+    subprocess.run(new, cwd=node.directory, check=True, capture_output=True)
+    project = node.directory / name
+    (project / "plugin.ts").write_text(typescript)
+    node.run("plugin", "build", str(project))
+    return str(project / f"build/{name}.wasm")
+
+
 class Payments:
     """A pipeline whose stage `s` adds up events by their field `who`, behind a jq program."""
 
@@ -252,12 +261,7 @@ def test_a_rollback_mends_what_the_bad_version_has_added(node: Node, plugins: Pl
 @not_in_gate
 def test_a_rollback_mends_the_state_of_a_canary_and_of_a_new_format(node: Node, _: Plugins) -> None:
     def build(name: str, field: str, state_format: str = "{}") -> str:
-        new = [node.program, "plugin", "new", name, "--lang", "js"]
-        subprocess.run(new, cwd=node.directory, check=True, capture_output=True)
-        project = node.directory / name
-        (project / "plugin.ts").write_text(COUNTER.replace("FIELD", field).replace("FORMAT", state_format))
-        node.run("plugin", "build", str(project))
-        return str(project / f"build/{name}.wasm")
+        return build_plugin(node, name, COUNTER.replace("FIELD", field).replace("FORMAT", state_format))
 
     def count(*expected: int) -> None:
         produce(node, "bird.in", [("a", {"who": "a"})] * len(expected))
