@@ -122,6 +122,8 @@ class Life:
         # These rows stay and pass each filter, so all versions have their groups. The last group has none.
         self.rows = {-1 - g: {"id": -1 - g, "g": g, "x": 70} for g in range(GROUPS - 1)}
         produce(self.node, f"{self.name}.in", self.rows.items())
+        # Otherwise a row of another partition could come and go before them, and take its group with it.
+        self.catch_up()
         self.write()
 
     def write(self) -> None:
