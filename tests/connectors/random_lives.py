@@ -66,8 +66,6 @@ class Life:
         self.unsent: set[int] = set()
         self.has_expired = False
         self.has_replayed = False
-        # True once the input has a good record twice, because of a replay.
-        self.has_copies = False
         self.duckdb = duckdb.connect(config={"threads": 1})
         self.steps: list[str] = [f"{self.form} of {'a table' if self.is_table else 'events'}, {self.partitions}"]
         self.outcomes: Counter[str] = Counter()
@@ -209,26 +207,19 @@ class Life:
             eventually(lambda: self.build().get("phase") in ("done", "held", "failed", "aborted"), "the build ends")
             assert self.build()["phase"] in ("done", "held"), self.build()
         elif done.returncode != 0:
-            return self.follow_refusal(command, done.stderr)
-        return True
+            self.check_refusal(done.stderr)
+        return is_killed or done.returncode == 0
 
-    def follow_refusal(self, command: tuple[str, ...], error: str) -> bool:
-        """Checks the reason, and forces the command if that can't change the answer. True if it has run then."""
-        assert "--force" not in command, error
+    def check_refusal(self, error: str) -> None:
         is_expiry = self.has_expired and any(loss in error for loss in EXPIRED)
         assert is_expiry or (self.has_replayed and REPLAYED in error), error
         self.steps.append(f"refused: {error.strip()}")
         self.outcomes["refused"] += 1
         self.outcomes["refused for expired input" if is_expiry else "refused for a replay"] += 1
-        if self.has_expired or self.has_copies:
-            return False
-        self.outcomes["forced"] += 1
-        return self.change(*command, "--force")
 
     def edit(self) -> None:
         version = self.draw_version()
-        # After a replay, a plain `apply` would swap the plugins of a table's stage.
-        flags = ["--rebuild"] if self.has_plugins() and (self.has_replayed or not self.is_table) else []
+        flags = ["--rebuild"] if self.has_plugins() and not self.is_table else []
         is_held = self.chance.random() < 0.3
         self.steps.append(str(version))
         is_applied = self.change("apply", edit(self.node, self.file(version)), *flags, *["--hold"] * is_held)
@@ -269,7 +260,6 @@ class Life:
         else:
             self.steps.append("a rollback without a rebuild")
             self.node.run("plugin", "rollback", f"{self.name}/fix")
-            self.has_copies = True
         self.replay()
 
     def replay(self) -> None:

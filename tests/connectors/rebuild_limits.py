@@ -137,6 +137,21 @@ def test_captured_rows_without_a_key_are_not_mixed_up(node: Node) -> None:
         equal([4], count())
 
 
+@not_in_gate
+def test_a_replayed_record_counts_once_in_each_later_build(node: Node) -> None:
+    books = Payments(node, dict, "copy", 'if .amount > 999 then error("a bug") else . end')
+    books.pay(a=1000)
+    books.pay(a=7)
+    books.expect(a=7)
+    books.apply(".")
+    between = str(books.command("checkpoint take")["id"])
+    node.run("dlq", "replay", "copy.dead", "--reason-contains", "bug")
+    books.expect(a=1007)
+    for start in (["--checkpoint", between], []):
+        books.command("rebuild", *start)
+        equal({"a": 1007}, totals(node, "copy.out"))
+
+
 def main() -> None:
     with Node() as node:
         run_tests([test for name, test in globals().items() if name.startswith("test_")], node)

@@ -12,7 +12,7 @@ use millstream_record::{Compression, crc32c_append};
 use millstream_runtime::stage::{KEY_HEADER, MARK_HEADER, Mark, SOURCE_HEADER};
 
 use super::access::Access;
-use super::first_place::FirstArrival;
+use super::first_place::{FirstArrival, mark_copy};
 use super::inputs::{Origin, Trust, Withheld, Writer, check_team, is_outdated, origin_of};
 use millstream_topic_records::lane::whole_lanes;
 use millstream_topic_records::refusal::{Refused, refused};
@@ -222,6 +222,7 @@ impl Delivery {
         if let Some(first) = first {
             first.mark(&mut record, topic.name(), &access.specs, is_corrected);
         }
+        mark_copy(&mut record, error, topic.name(), &access.specs, is_corrected);
         if record.key.is_none() {
             // Records without a key stay together, and so keep their order.
             record.partition.get_or_insert(error.partition.rem_euclid(topic.partitions()));

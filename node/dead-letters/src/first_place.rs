@@ -1,8 +1,8 @@
-//! Tells the plugins that call services where a replayed record first arrived, so that it keeps its idempotency keys.
+//! Tells where a replayed record first arrived. So it keeps its idempotency keys, and a rebuild counts it once.
 
-use millstream_pipelines::dead_letters::Error;
+use millstream_pipelines::dead_letters::{COPY_HEADER, Error, copy_mark};
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
-use millstream_runtime::stage::{REPLAY_HEADER, RecordPlace};
+use millstream_runtime::stage::{REPARTITION_PREFIX, REPLAY_HEADER, RecordPlace};
 
 use super::inputs::{Input, Origin, Trust};
 use millstream_topic_records::send::RecordBytes;
@@ -61,6 +61,28 @@ impl FirstArrival {
         // The headers of a shuffle must stay the last ones.
         let value = format!("{} {valid_in}", self.place);
         record.headers.insert(0, (REPLAY_HEADER.into(), Some(value.into_bytes())));
+    }
+}
+
+/// Marks a record that goes back to the topic in which it was rejected, if a pipeline with state reads that. A correction is
+/// a new record.
+pub(super) fn mark_copy(
+    record: &mut RecordBytes,
+    error: &Error,
+    target: &str,
+    specs: &[PipelineSpec],
+    is_corrected: bool,
+) {
+    record.headers.retain(|(name, _)| name != COPY_HEADER.as_bytes());
+    let counts = |spec: &PipelineSpec| {
+        spec.stages.iter().any(|stage| stage.from.iter().any(|of| of.0 == target))
+            && spec.stages.iter().flat_map(StageDefinition::descriptions).any(|plugin| plugin.has_state)
+    };
+    let is_copy = !is_corrected && error.topic == target && error.offset >= 0;
+    // A build has shuffles of its own.
+    if is_copy && !target.starts_with(REPARTITION_PREFIX) && specs.iter().any(counts) {
+        let mark = copy_mark(target, error.partition, error.offset);
+        record.headers.insert(0, (COPY_HEADER.into(), Some(mark)));
     }
 }
 

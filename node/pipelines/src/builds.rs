@@ -6,6 +6,7 @@
 //!   restore      fills its topics from the checkpoint
 //!   catch_up     runs its stages until they have reached the old ones, and then stops both
 //!     port         gives them the build's topics under the usual names
+//!     batches      takes records out of their input
 //!   comparison   finds the rows and the entries of state that differ
 //!   switch       writes these, and moves the offsets
 //!     resend       copies the events of the build, if the user has asked for them
@@ -16,6 +17,7 @@
 //! **Invariant**: before the phase `switching`, a build writes nothing that the running version uses. From then on, each
 //! step can be repeated, and the build only goes forwards.
 
+mod batches;
 mod catch_up;
 mod comparison;
 mod driver;

@@ -2,12 +2,15 @@
 //! memory of replays.
 
 mod cause;
+mod copies;
 #[doc(hidden)]
 pub mod examples;
 mod lateness;
 mod letter;
 mod replayed;
 
+pub(crate) use self::copies::is_copy_since;
+pub use self::copies::{COPY_HEADER, copy_mark};
 pub use self::lateness::{Deadlines, Lateness};
 pub use self::letter::{Error, Letter};
 pub use self::replayed::{Replayed, replay_group};

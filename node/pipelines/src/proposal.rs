@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::builds::{Build, BuildOptions};
 use millstream_api::stage::StageState;
+use millstream_record::RecordBody;
 use millstream_runtime::pipeline::{Problem, Severity};
+use millstream_runtime::stage::dead_letter_headers;
 use tokio::time::timeout;
 
 use self::scope::{Change, Seeds, is_read_by};
@@ -349,20 +351,59 @@ impl Review<'_> {
             let flaw = format!("the readers of topic {topic} may get the same dead letters again");
             self.name_loss(part, &flaw, "make sure that they do no harm then");
         }
+        self.check_replays(part).await
+    }
+
+    /// A build finds the records that a replay has written to its inputs, and reads those of later letters again. But it
+    /// misses an earlier letter's record if that was replayed to a topic that the build fills itself.
+    async fn check_replays(&mut self, part: &Part) -> Result<(), TransferError> {
         // The rows of a table are never replayed.
-        let Some(topic) = part.dead_letter.as_ref().filter(|_| !self.change.reads_rows(part)) else {
+        let topic = part.dead_letter.as_ref().filter(|_| !self.change.reads_rows(part));
+        let Some((topic, start)) = topic.zip(self.proposal.start.as_ref()) else { return Ok(()) };
+        let search = timeout(SEARCH_TIME_MAX, self.has_inner_letters(part, topic, start)).await;
+        // A reset or a build since may have let a replay skip any letter.
+        if !start.replaced.contains(&part.stored_as.to_string()) && !search.unwrap_or(Ok(true))? {
             return Ok(());
-        };
-        let now = replay_progress(self.node, &self.reader, topic, self.proposal.start.as_ref()).await?;
-        let then = self.proposal.start.as_ref().and_then(|start| start.replays.get(topic));
-        if now != then.map_or("", String::as_str) {
+        }
+        let now = replay_progress(self.node, &self.reader, topic, Some(start)).await?;
+        if now != start.replays.get(topic).map_or("", String::as_str) {
             let flaw = format!(
-                "letters of topic {topic} were replayed or dismissed since, so their records may count twice or not at all"
+                "letters of topic {topic} were replayed or dismissed since the checkpoint, so their records may be missing"
             );
-            self.name_loss(part, &flaw, "start from a later checkpoint");
+            self.name_loss(part, &flaw, "start from a later checkpoint, or from the beginning");
         }
         self.proposal.replays.insert(topic.clone(), now);
         Ok(())
+    }
+
+    /// False if all letters before a checkpoint come straight from an input of the build.
+    async fn has_inner_letters(
+        &self,
+        part: &Part,
+        topic: &str,
+        start: &Checkpoint,
+    ) -> Result<bool, TransferError> {
+        let is_inner = |_, letter: RecordBody<'_>| {
+            let header = |name: &str| letter.fields().2.last_of(name.as_bytes()).and_then(|of| of.value);
+            let mut inputs =
+                part.from.iter().filter(|of| self.parts.iter().all(|writer| !writer.to.contains(of)));
+            header(dead_letter_headers::REPARTITIONED).is_some()
+                || !inputs.any(|input| header(dead_letter_headers::TOPIC) == Some(input.as_bytes()))
+        };
+        let partitions = partitions_of(&self.change.snapshot, [topic]);
+        let (starts, stable) =
+            (self.reader.starts(&partitions).await?, self.reader.stable_ends(&partitions).await?);
+        for (at, of) in partitions.iter().enumerate() {
+            let end = start.topics.get(topic).and_then(|saved| saved.ends.get(at)).copied().unwrap_or(0);
+            if end > 0
+                && (starts[at] > 0
+                    || stable[at] < end
+                    || self.reader.has_record(of, 0..end, is_inner).await?)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn name_loss(&mut self, part: &Part, flaw: &str, remedy: &str) {

@@ -67,6 +67,7 @@ impl<'a> CatchUp<'a> {
 
     /// Returns in the phase `switching`. Both versions are stopped then, and the comparison has all their records.
     pub(super) async fn run(mut self, pipeline: &Pipeline) -> Result<(), TransferError> {
+        self.note_starts().await?;
         self.runtime.apply(&self.hidden_pipeline(pipeline)).await;
         self.round().await?;
         let (mut before, mut patience) = (Duration::MAX, FIRST_PATIENCE);
@@ -91,6 +92,24 @@ impl<'a> CatchUp<'a> {
                 patience = PATIENCE_MAX.min(patience * 2);
             }
         }
+    }
+
+    /// Tells the ports which records the build reads again, so that they can skip replayed copies of these.
+    async fn note_starts(&self) -> Result<(), TransferError> {
+        let checkpoint = self.driver.checkpoint(self.build)?;
+        for stage in self.layout.stages.iter().filter(|stage| !stage.reads_rows) {
+            let inputs = stage.from.iter().filter(|topic| !self.layout.topics.contains_key(*topic));
+            let partitions = partitions_of(&self.driver.node.snapshot(), inputs);
+            let saved = checkpoint.as_ref().and_then(|of| of.offsets.get(&stage.stored.to_string()));
+            for (of, log_start) in partitions.iter().zip(self.driver.reader.starts(&partitions).await?) {
+                let mut saved = saved.into_iter().flatten();
+                let saved = saved.find(|saved| *saved.topic == *of.topic && saved.partition == of.partition);
+                // Only a forced build may skip expired records.
+                let first = if self.build.is_forced { log_start } else { 0 };
+                self.controls.set_start(&stage.name, of.clone(), saved.map_or(first, |saved| saved.offset));
+            }
+        }
+        Ok(())
     }
 
     fn hidden_pipeline(&self, pipeline: &Pipeline) -> Pipeline {

@@ -8,18 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use millstream_record::{BatchBuilder, RecordBatch, RecordIter};
-use millstream_runtime::batch::UNCOMPRESSED_BYTES_MAX;
 use millstream_runtime::stage::{
-    AnyFactory, AnyPort, CHANGE_HEADER, Commit, CommittedOffset, FetchedPartition, Polled, PortError,
-    PortFactory, PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo,
-    TopicPartition,
+    AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory,
+    PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo, TopicPartition,
 };
 use millstream_runtime::state::{Changelog, Placement};
 use millstream_runtime::time::{Flow, Flows, Readings, TimeNote};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::batches::{batches_before, has_keyless_row, without};
+use crate::dead_letters::is_copy_since;
 use crate::flows::NodeFlows;
 use crate::stored::rebuilds::{Layout, Rebuild, Role};
 
@@ -32,6 +31,8 @@ pub(super) struct Controls {
     flows: Arc<NodeFlows>,
     /// By stage, the offsets before which it stops in the inputs that the build does not write.
     limits: Mutex<HashMap<String, HashMap<TopicPartition, i64>>>,
+    /// The offsets at which the stages have begun in those inputs, if they read them as events.
+    starts: Mutex<HashMap<(String, TopicPartition), i64>>,
     /// The event time of each stage.
     times: Mutex<HashMap<String, i64>>,
     time_moved: Notify,
@@ -44,13 +45,14 @@ pub(super) struct Controls {
 
 impl Controls {
     pub(super) fn new(build: &Rebuild, flows: &Arc<NodeFlows>) -> Arc<Self> {
-        let (limits, times, time_moved, lost_input) = Default::default();
+        let (limits, starts, times, time_moved, lost_input) = Default::default();
         Arc::new(Self {
             layout: build.layout.clone(),
             is_forced: build.is_forced,
             is_frozen: Default::default(),
             flows: Arc::clone(flows),
             limits,
+            starts,
             times,
             time_moved,
             lost_input,
@@ -71,6 +73,10 @@ impl Controls {
 
     pub(super) fn set_limits(&self, stage: &str, limits: HashMap<TopicPartition, i64>) {
         self.limits.lock().insert(stage.to_owned(), limits);
+    }
+
+    pub(super) fn set_start(&self, stage: &str, of: TopicPartition, offset: i64) {
+        self.starts.lock().insert((stage.to_owned(), of), offset);
     }
 
     pub(super) fn give_time(&self, stage: &str, time: i64) {
@@ -238,23 +244,23 @@ impl BuildPort {
         if !is_between || !layout.stages.iter().any(|stage| stage.name == self.stage && stage.reads_rows) {
             return Ok(());
         }
-        for batch in RecordBatch::batches(&fetched.batches) {
-            let batch = batch.map_err(|error| error.to_string())?;
-            let section =
-                batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
-            for record in RecordIter::new(&section) {
-                let (key, _, headers) = record.map_err(|error| error.to_string())?.body.fields();
-                if key.is_none()
-                    && headers.last_of(CHANGE_HEADER.as_bytes()).is_some_and(|of| of.value == Some(b"c"))
-                {
-                    return Err(format!(
-                        "topic {topic} has rows without a key, which a build can't tell from the running version's: give \
-                         the table a key, or reset the pipeline"
-                    ));
-                }
-            }
+        if has_keyless_row(&fetched.batches) {
+            return Err(format!(
+                "topic {topic} has rows without a key, which a build can't tell from the running version's: give the \
+                 table a key, or reset the pipeline"
+            ));
         }
         Ok(())
+    }
+
+    /// Removes the copies that replays have made of records which this build reads, too.
+    fn remove_copies(&self, fetched: &mut FetchedPartition) {
+        let of = TopicPartition { topic: Arc::clone(&fetched.topic), partition: fetched.partition };
+        let start = self.controls.starts.lock().get(&(self.stage.clone(), of.clone())).copied();
+        if let Some(start) = start {
+            fetched.batches =
+                without(&fetched.batches, &|offset, body| is_copy_since(start, &of, offset, body));
+        }
     }
 
     fn forget(&self, partitions: &mut [TopicPartition]) {
@@ -263,44 +269,6 @@ impl BuildPort {
             self.stopped.lock().remove(of);
         }
     }
-}
-
-/// Returns batches that end exactly at `limit`, or nothing if `position` has reached it. None if no batch goes beyond it.
-fn batches_before(batches: &Bytes, position: i64, limit: i64) -> Result<Option<Bytes>, String> {
-    let mut kept = Vec::new();
-    let mut next = position;
-    for batch in RecordBatch::batches(batches) {
-        let batch = batch.map_err(|error| error.to_string())?;
-        if batch.next_offset() <= limit {
-            next = batch.next_offset();
-            kept.push(batch.bytes());
-            continue;
-        }
-        let mut kept = kept.concat();
-        if next < limit {
-            // Compaction may have left a gap before the limit. Then a batch without records leads over it.
-            let base = batch.base_offset().min(limit - 1);
-            let delta = |offset: i64| i32::try_from(offset - base).expect("it is within one batch");
-            let mut part = BatchBuilder::new(usize::MAX)
-                .base_offset(base)
-                .last_offset_delta(delta(limit - 1))
-                .producer(batch.producer_id(), batch.producer_epoch(), batch.base_sequence())
-                .transactional(batch.is_transactional());
-            let section =
-                batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
-            for record in RecordIter::new(&section) {
-                let record = record.map_err(|error| error.to_string())?;
-                let (offset, timestamp) = (batch.offset_of(&record), batch.timestamp_of(&record));
-                if offset < limit {
-                    part.append_body_at(delta(offset), timestamp, record.body)
-                        .map_err(|error| error.to_string())?;
-                }
-            }
-            kept.extend(part.finish().map_err(|error| error.to_string())?);
-        }
-        return Ok(Some(kept.into()));
-    }
-    Ok(None)
 }
 
 impl StagePort for BuildPort {
@@ -321,6 +289,7 @@ impl StagePort for BuildPort {
                 self.controls.show(&mut fetched.topic);
                 if self.limit(&mut fetched)? {
                     self.require_keys(&fetched).map_err(PortError::Fatal)?;
+                    self.remove_copies(&mut fetched);
                     polled.fetched.push(fetched);
                 }
             }
@@ -409,38 +378,5 @@ impl StagePort for BuildPort {
 
     fn close(self: Box<Self>) -> BoxFuture<'static, ()> {
         self.port.close()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn records_end_exactly_at_the_limit() {
-        let batch = |base: i64| {
-            let mut batch = BatchBuilder::new(usize::MAX).base_offset(base);
-            (0..3).for_each(|_| batch.append(7, None, Some(b"v"), []).unwrap());
-            batch.finish().unwrap()
-        };
-        let batches: Bytes = [batch(0), batch(10)].concat().into();
-        // The offsets of the records, and the offset behind the last batch.
-        let cut = |position, limit| {
-            let kept = batches_before(&batches, position, limit).unwrap()?;
-            let (mut offsets, mut next) = (Vec::new(), position);
-            for batch in RecordBatch::batches(&kept).map(Result::unwrap) {
-                let section = batch.uncompressed_records(1000).unwrap();
-                offsets.extend(RecordIter::new(&section).map(|record| batch.offset_of(&record.unwrap())));
-                next = batch.next_offset();
-            }
-            Some((offsets, next))
-        };
-        assert_eq!(cut(0, 13), None);
-        assert_eq!(cut(0, 12), Some((vec![0, 1, 2, 10, 11], 12)));
-        assert_eq!(cut(0, 7), Some((vec![0, 1, 2], 7)));
-        assert_eq!(cut(0, 3), Some((vec![0, 1, 2], 3)));
-        assert_eq!(cut(1, 2), Some((vec![0, 1], 2)));
-        assert_eq!(cut(1, 1), Some((vec![], 1)));
-        assert_eq!(cut(2, 0), Some((vec![], 2)));
     }
 }

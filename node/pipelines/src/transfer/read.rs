@@ -107,7 +107,24 @@ impl Reader {
         self.portion_within(of, offsets, PORTION_BYTES).await
     }
 
-    /// Does the same, and ends behind the batch that reaches this size.
+    /// True if a partition has a chosen record among these offsets, which must be decided.
+    pub(crate) async fn has_record(
+        &self,
+        of: &TopicPartition,
+        mut offsets: Range<i64>,
+        is_chosen: impl Fn(i64, RecordBody<'_>) -> bool,
+    ) -> Result<bool, TransferError> {
+        let mut is_found = false;
+        while !is_found && !offsets.is_empty() {
+            self.portion(of, &mut offsets).await?.each_at(&mut |offset, _, body| {
+                is_found |= is_chosen(offset, body);
+                Ok(())
+            })?;
+        }
+        Ok(is_found)
+    }
+
+    /// Does the same as [`Self::portion`], and ends behind the batch that reaches this size.
     pub(crate) async fn portion_within(
         &self,
         of: &TopicPartition,
