@@ -3,13 +3,26 @@
 from captured import Captured
 from changing_rows import builtin
 from checks import equal, eventually, not_in_gate, run_tests, until_equal
-from joins import kept, produce, values
+from joins import PAST, kept, produce, values
 from node import Node
-from rebuilds import SUM, Payments, build_plugin, edit, run_json, totals
+from rebuilds import SUM, Payments, build_plugin, edit, expect_totals, expire, run_json, totals
 from servers import Postgres
 from sql_lifecycle import refused
 
 TABLE = {"kind": "table"}
+# It stores a newer format if FORMAT is replaced.
+OWN_SUM = """
+import { state, transform } from "millstream-sdk";
+
+const sums = state("sums", { /* FORMAT */ });
+
+export default transform((record) => {
+  const { who, amount } = record.json();
+  const total = (sums.get(who) ?? 0) + amount;
+  sums.put(who, total);
+  return { json: { who, total } };
+});
+"""
 ONCE_A_MOMENT = """
 import { state, transform } from "millstream-sdk";
 
@@ -150,6 +163,30 @@ def test_a_replayed_record_counts_once_in_each_later_build(node: Node) -> None:
     for start in (["--checkpoint", between], []):
         books.command("rebuild", *start)
         equal({"a": 1007}, totals(node, "copy.out"))
+
+
+@not_in_gate
+def test_a_reset_names_the_loss_of_a_plugin_without_a_description(node: Node) -> None:
+    plugins = {"add": build_plugin(node, "add", OWN_SUM)}
+    stages = {"s": {"from": "own.in", "plugin": "add", "to": "own.out"}}
+    topics = {"own.in": kept(1), "own.out": {"config": {"cleanup.policy": "compact"}}}
+    node.apply({"pipeline": "own", "topics": topics, "plugins": plugins, "stages": stages})
+    payments = [("a", 1000, 0), ("b", 500, 0), ("a", 7, 5000)]
+    produce(node, "own.in", ((who, {"who": who, "amount": n, "at": at}) for who, n, at in payments))
+    expect_totals(node, "own.out", {"a": 1007, "b": 500})
+    node.run("pipeline", "pause", "own")
+    reset = ["pipeline", "reset", "own", "--to", f"@{PAST + 4000}"]
+    refused(node, "will lack the records", *reset)
+    checkpoint = run_json(node, *reset, "--force")["checkpoint"]
+    node.run("pipeline", "resume", "own")
+    expect_totals(node, "own.out", {"a": 7})
+    node.run("pipeline", "rebuild", "own", "--checkpoint", str(checkpoint))
+    equal({"a": 1007, "b": 500}, totals(node, "own.out"))
+    expire(node, "own.in")
+    produce(node, "own.in", [("a", {"who": "a", "amount": 1})])
+    expect_totals(node, "own.out", {"a": 1008, "b": 500})
+    node.run("pipeline", "pause", "own")
+    refused(node, "will lack the records", "pipeline", "reset", "own", "--to", "beginning")
 
 
 def main() -> None:

@@ -18,6 +18,7 @@ use crate::error::ResetError;
 use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::reset::Planned;
 use crate::reset::replay::Replay;
+use crate::reset::totals::{keeps_rows, may_keep_totals};
 use crate::stored::applied_specs;
 use crate::stored::history::{History, state_id};
 use crate::stored::parts::{Flow, Part};
@@ -141,7 +142,8 @@ fn is_exact(stage: &StageDefinition) -> bool {
 fn table_writer<'a>(spec: &'a PipelineSpec, reset: &'a Planned) -> Option<&'a StageDefinition> {
     let stage = reset.reader.as_ref().unwrap_or(&reset.stage);
     let Some(piece) = &stage.piece else {
-        return spec.plan.as_ref()?.computes_table(&stage.name).then_some(stage);
+        let may_compute_table = may_keep_totals(stage) && keeps_rows(spec, stage);
+        return (may_compute_table || spec.plan.as_ref()?.computes_table(&stage.name)).then_some(stage);
     };
     let is_computed_again = piece.index == 0 && piece.query.is_table && reset.begins_anew;
     spec.pieces_of(stage.name_in_file()).last().filter(|_| is_computed_again)

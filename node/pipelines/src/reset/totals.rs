@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use millstream_api::pipelines::{ResetOffset, ResetRequest};
 use millstream_runtime::pipeline::{
-    Description, Growth, OnErrorSpec, PipelineSpec, Problem, StageDefinition,
+    Description, Growth, OnErrorSpec, PipelineSpec, Problem, StageDefinition, Takes,
 };
 use millstream_runtime::stage::TopicPartition;
 use uuid::Uuid;
@@ -29,32 +29,57 @@ fn keeps_totals(plugin: &Description) -> bool {
     plugin.has_state && plugin.grows_with == Some(Growth::Groups)
 }
 
-/// Returns a stage that loses its totals, and an input that is not read again from its first record.
-fn find_lack<'a>(
+/// True if a plugin says nothing about what its state remembers, so that it may be totals.
+pub(super) fn may_keep_totals(stage: &StageDefinition) -> bool {
+    let is_unknown = |plugin: &Description| {
+        plugin.has_state
+            && (plugin.grows_with, plugin.window_ms, plugin.takes) == (None, None, Takes::default())
+            && plugin.looks_up.is_none()
+            && !(plugin.keeps_values || plugin.decodes)
+    };
+    stage.piece.is_none()
+        && !stage.reading.is_regrouped
+        && stage.name == stage.name_in_file()
+        && stage.descriptions().any(is_unknown)
+}
+
+/// True if all outputs of a stage are tables.
+pub(super) fn keeps_rows(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+    spec.plan.as_ref().is_some_and(|plan| stage.to.iter().all(|(topic, _)| plan.keeps_rows(topic)))
+}
+
+/// Returns a stage that loses its totals.
+fn find_totals<'a>(
     node: &Dependencies,
     spec: &PipelineSpec,
     planned: &'a [Planned],
-    replay: &Replay,
-) -> Option<(&'a StageDefinition, &'a ResetOffset)> {
-    let pipeline = &spec.name;
+) -> Option<&'a StageDefinition> {
     let is_losing = |reset: &&Planned| reset.goes_back() || reset.begins_anew;
-    let stages =
+    let mut stages =
         planned.iter().filter(is_losing).flat_map(|reset| std::iter::once(&reset.stage).chain(&reset.reader));
-    let mut totals = stages.filter(|stage| {
-        stage.descriptions().any(keeps_totals) && has_changelog(&node.snapshot(), pipeline, &stage.name)
-    });
-    let totals = totals.next()?;
+    stages.find(|stage| {
+        (stage.descriptions().any(keeps_totals) || may_keep_totals(stage))
+            && has_changelog(&node.snapshot(), &spec.name, &stage.name)
+    })
+}
+
+/// Returns an input of the totals that is not read again from its first record.
+fn find_lack<'a>(
+    node: &Dependencies,
+    totals: &StageDefinition,
+    planned: &'a [Planned],
+    replay: &Replay,
+) -> Option<&'a ResetOffset> {
     let upstream = replay.upstream_of(totals);
     // A loss that has stopped a stage is known, and its remedy is this reset.
     let is_unnamed = |reset: &&Planned| node.inputs.topics_with_losses(&reset.stage).is_empty();
     let mut offsets = planned.iter().filter(is_unnamed).flat_map(|reset| &reset.offsets);
-    let skipping = offsets.find(|offset| {
+    offsets.find(|offset| {
         offset.to > 0
             && upstream.contains(&offset.topic)
             && !replay.rewritten.contains(&offset.topic)
             && node.topics.config(&offset.topic, "cleanup.policy").is_none_or(|policy| policy != "compact")
-    });
-    Some((totals, skipping?))
+    })
 }
 
 /// Names the records that totals would lack after a reset. Refuses it if some have expired, so that no later reset
@@ -65,7 +90,8 @@ pub(super) async fn check_totals(
     planned: &[Planned],
     replay: &mut Replay,
 ) -> Result<(), PipelineError> {
-    let Some((totals, skipping)) = find_lack(node, spec, planned, replay) else { return Ok(()) };
+    let Some(totals) = find_totals(node, spec, planned) else { return Ok(()) };
+    let Some(skipping) = find_lack(node, totals, planned, replay) else { return Ok(()) };
     let pipeline = &spec.name;
     let (name, topic) = (totals.name_in_file(), &skipping.topic);
     let message = format!(
@@ -76,7 +102,9 @@ pub(super) async fn check_totals(
         "to process records again and keep the older ones, run `millstream pipeline rebuild {pipeline} --since TIME`"
     );
     let of = TopicPartition { topic: topic.as_str().into(), partition: skipping.partition };
-    match Reader::new(node).starts(&[of]).await?[0] == 0 {
+    // The rows of an unknown plugin may each follow from one record, so nobody may expect that they are deleted.
+    let deletes_unknown_rows = may_keep_totals(totals) && keeps_rows(spec, totals);
+    match !deletes_unknown_rows && Reader::new(node).starts(&[of]).await?[0] == 0 {
         true => replay.warn(message, remedy),
         false => replay.refuse(message, remedy)?,
     }
