@@ -163,6 +163,8 @@ def test_a_replayed_record_counts_once_in_each_later_build(node: Node) -> None:
     for start in (["--checkpoint", between], []):
         books.command("rebuild", *start)
         equal({"a": 1007}, totals(node, "copy.out"))
+    books.command("pause")
+    refused(node, "has replayed dead letters", "pipeline", "reset", "copy", "--to", "beginning")
 
 
 @not_in_gate

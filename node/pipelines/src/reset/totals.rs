@@ -8,21 +8,24 @@ use millstream_runtime::pipeline::{
     Description, Growth, OnErrorSpec, PipelineSpec, Problem, StageDefinition, Takes,
 };
 use millstream_runtime::stage::TopicPartition;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::Planned;
 use super::replay::Replay;
 use crate::backend::DocumentError;
 use crate::checkpoints::require_level;
+use crate::dead_letters::is_copy_since;
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, TransferError};
-use crate::offsets::partitions_of;
+use crate::offsets::{has_records, partitions_of};
 use crate::problems::warning_of;
 use crate::stored::checkpoints::note_replaced;
 use crate::stored::has_changelog;
 use crate::stored::old_letters::note_reread_letters;
 use crate::stored::parts::Part;
 use crate::transfer::read::Reader;
+use crate::writers::SEARCH_TIME_MAX;
 
 /// True if a plugin's state sums up all records that it has ever got.
 fn keeps_totals(plugin: &Description) -> bool {
@@ -91,6 +94,7 @@ pub(super) async fn check_totals(
     replay: &mut Replay,
 ) -> Result<(), PipelineError> {
     let Some(totals) = find_totals(node, spec, planned) else { return Ok(()) };
+    check_copies(node, spec, totals, planned, replay).await?;
     let Some(skipping) = find_lack(node, totals, planned, replay) else { return Ok(()) };
     let pipeline = &spec.name;
     let (name, topic) = (totals.name_in_file(), &skipping.topic);
@@ -107,6 +111,54 @@ pub(super) async fn check_totals(
     match !deletes_unknown_rows && Reader::new(node).starts(&[of]).await?[0] == 0 {
         true => replay.warn(message, remedy),
         false => replay.refuse(message, remedy)?,
+    }
+    Ok(())
+}
+
+/// Refuses a reset after which totals would count a rejected record, and the copy that a replay has made of it.
+async fn check_copies(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    totals: &StageDefinition,
+    planned: &[Planned],
+    replay: &mut Replay,
+) -> Result<(), PipelineError> {
+    let (reader, snapshot, upstream) = (Reader::new(node), node.snapshot(), replay.upstream_of(totals));
+    let letters = Vec::from_iter(
+        replay
+            .parts
+            .iter()
+            .filter(|part| part.from.iter().any(|of| upstream.contains(of)))
+            .filter_map(|part| part.dead_letter.clone()),
+    );
+    if letters.is_empty() || !has_records(&snapshot, &reader.0, &letters).await {
+        return Ok(());
+    }
+    let search = async {
+        let of_events = planned.iter().filter(|reset| !reset.stage.reads_rows());
+        for offset in of_events.flat_map(|reset| &reset.offsets).filter(|of| upstream.contains(&of.topic)) {
+            let of = [TopicPartition { topic: offset.topic.as_str().into(), partition: offset.partition }];
+            let unread = offset.to..reader.stable_ends(&of).await?[0];
+            if reader
+                .has_record(&of[0], unread, |at, body| is_copy_since(offset.to, &of[0], at, body))
+                .await?
+            {
+                return Ok(Some(&offset.topic));
+            }
+        }
+        Ok::<_, TransferError>(None)
+    };
+    let remedy = format!("to count each record once, run `millstream pipeline rebuild {}`", spec.name);
+    match timeout(SEARCH_TIME_MAX, search).await {
+        Ok(Ok(None)) => {}
+        Ok(Ok(Some(topic))) => replay.refuse(
+            format!("topic {topic} has replayed dead letters, and the totals may count their records twice"),
+            remedy,
+        )?,
+        _ => replay.warn(
+            "if dead letters were replayed, the totals may count their records twice".to_owned(),
+            remedy,
+        ),
     }
     Ok(())
 }
