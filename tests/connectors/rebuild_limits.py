@@ -191,6 +191,18 @@ def test_a_reset_names_the_loss_of_a_plugin_without_a_description(node: Node) ->
     refused(node, "will lack the records", "pipeline", "reset", "own", "--to", "beginning")
 
 
+@not_in_gate
+def test_a_version_that_crashes_does_not_empty_the_table(node: Node) -> None:
+    books = Payments(node, dict, "crash")
+    books.pay(a=1)
+    books.expect(a=1)
+    file = books.file("def forever: forever; forever")
+    file["plugins"]["fix"]["limits"] = {"call_timeout_ms": 100}
+    refused(node, "has failed", "apply", edit(node, file), "--rebuild")
+    books.pay(a=1)
+    books.expect(a=2)
+
+
 def main() -> None:
     with Node() as node:
         run_tests([test for name, test in globals().items() if name.startswith("test_")], node)

@@ -163,6 +163,8 @@ pub struct KeyUse {
     pub piece: Option<PieceUse>,
     /// True if it runs beside the stage with the same name, so that its local stores need other names.
     pub is_in_build: bool,
+    /// True if a crash stops it, whatever its `on_error` says.
+    pub stops_at_crash: bool,
 }
 
 /// The facts about a stage that is a piece of a query.

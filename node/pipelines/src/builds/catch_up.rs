@@ -126,6 +126,8 @@ impl<'a> CatchUp<'a> {
             spec.keys.commit_interval = Duration::ZERO;
             // A crash must end the build. An earlier version would compute the results that are to be replaced.
             spec.plugins.iter_mut().for_each(|plugin| plugin.previous = None);
+            // With `skip` or `dead_letter`, a new version that always crashes would delete all results.
+            spec.keys.stops_at_crash = self.build.next.is_some() && !self.build.is_forced;
             true
         });
         hidden
@@ -270,8 +272,12 @@ impl<'a> CatchUp<'a> {
                     } else {
                         ""
                     };
+                    let crashes = match self.build.next.is_some() && !self.build.is_forced {
+                        true => "; with --force, `on_error` also applies to crashes",
+                        false => "",
+                    };
                     return Err(TransferError::Failed(format!(
-                        "its stage {:?} has failed: {reason}{remedy}",
+                        "its stage {:?} has failed: {reason}{remedy}{crashes}",
                         status.stage
                     )));
                 }

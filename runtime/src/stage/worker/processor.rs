@@ -388,7 +388,8 @@ impl BatchProcessor {
             Mapping::Again => return Ok(false),
             Mapping::Failed(plugin, error) => (plugin, error),
         };
-        if is_needed || self.shared.spec.stops_at_failure(plugin) {
+        let stops_at_crash = self.shared.spec.keys.stops_at_crash && error.is_plugin_crash();
+        if is_needed || stops_at_crash || self.shared.spec.stops_at_failure(plugin) {
             return Err(self.stopped(input.partition, plugin, error));
         }
         self.restart_crashed(input.partition, plugin, &error).await?;
