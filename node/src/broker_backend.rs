@@ -164,6 +164,10 @@ impl Topics for BrokerBackend {
         self.0.topic_config(topic, key)
     }
 
+    fn disk_spaces(&self) -> Vec<(u64, u64)> {
+        self.0.log_dir_spaces()
+    }
+
     fn health(&self, topics: &BTreeSet<&str>) -> Health {
         let metadata = self.0.metadata();
         let image = metadata.image();

@@ -28,6 +28,12 @@ impl RunningBroker {
         self.broker.unwritable_log_dirs()
     }
 
+    /// Returns the size and the free bytes of each log dir that can tell them. May block.
+    pub fn log_dir_spaces(&self) -> Vec<(u64, u64)> {
+        let spaces = self.broker.topics.log_dirs.iter().filter_map(|dir| dir.space().ok());
+        spaces.map(|space| (space.bytes, space.free_bytes)).collect()
+    }
+
     pub fn log_dir_count(&self) -> usize {
         self.broker.topics.log_dirs.len()
     }

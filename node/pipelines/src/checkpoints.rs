@@ -39,6 +39,7 @@ use crate::stored::rebuilds::Rebuild;
 use crate::stored::works::work_of_all;
 use crate::stored::{applied_spec, read_document};
 use crate::transfer::read::{Reader, numbered};
+use crate::transfer::room::until_short_of_room;
 
 /// Nodes of lower levels don't hold their stages for a checkpoint, or stop them for a build.
 pub(crate) const LEVEL: i32 = 5;
@@ -167,8 +168,15 @@ impl Checkpoints {
         Box::pin(async move {
             require_support(&self.node, &applied_spec(&self.node.snapshot(), pipeline)?).await?;
             let _taking = self.lock_of(pipeline).lock_owned().await;
-            let cut = cut::make(&self.node, &self.queries, pipeline, reason).await?;
-            let checkpoint = archive::write(&self.node, cut).await?;
+            let writing = async {
+                let cut = cut::make(&self.node, &self.queries, pipeline, reason).await?;
+                archive::write(&self.node, cut).await
+            };
+            let checkpoint = tokio::select! {
+                biased;
+                error = until_short_of_room(&self.node) => return Err(error),
+                written = writing => written?,
+            };
             let Checkpoint { id, bytes, .. } = checkpoint;
             tracing::info!(pipeline, id, reason, bytes, "took a checkpoint");
             if let Err(error) = self.remove_surplus(pipeline).await {

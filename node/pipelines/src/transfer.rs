@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! read      the bounds of topics, their records in portions, and the offsets of groups
+//! room      watches the free space of the disks
 //! rows      sorted keys and values, in memory while they are few, and else on disk
 //! tables    the last record of each key in changelogs and results, and the difference of two such topics
 //! writer    writes records in transactions
 //! ```
 
 pub(crate) mod read;
+pub(crate) mod room;
 mod rows;
 pub(crate) mod tables;
 pub(crate) mod writer;

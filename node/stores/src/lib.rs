@@ -78,6 +78,13 @@ impl StateStores {
         self.clock.wall_ms().saturating_sub(kept_ms.min(TOMBSTONES_KEPT_MS) / 2)
     }
 
+    /// Returns the size of the disk that has the stores, and its free bytes.
+    pub fn disk_space(&self) -> Option<(u64, u64)> {
+        // The directory is made with the first store.
+        let disk = self.dir.ancestors().take(2).find_map(|dir| rustix::fs::statvfs(dir).ok())?;
+        Some((disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
+    }
+
     /// Deletes the files of all stages but those for which `is_needed` returns true. It gets the names of the pipeline
     /// and of the stage. None of the deleted stores may be open.
     pub fn retain(&self, is_needed: impl Fn(&str, &str) -> bool) {

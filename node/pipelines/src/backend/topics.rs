@@ -17,6 +17,11 @@ pub trait Topics: Send + Sync {
     /// Returns the health of the brokers, and of those of these topics and views that exist. Must not block.
     fn health(&self, topics: &BTreeSet<&str>) -> Health;
 
+    /// Returns the size and the free bytes of each disk on which this node stores topics. May block.
+    fn disk_spaces(&self) -> Vec<(u64, u64)> {
+        Vec::new()
+    }
+
     /// True for a topic in which the brokers store their own data, such as the offsets of groups.
     fn is_internal(&self, topic: &str) -> bool;
 

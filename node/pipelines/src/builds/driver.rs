@@ -24,6 +24,7 @@ use crate::stored::document::PIPELINE;
 use crate::stored::rebuilds::{REBUILD, Rebuild};
 use crate::stored::{is_restoring, read_document};
 use crate::transfer::read::Reader;
+use crate::transfer::room::until_short_of_room;
 
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(16);
 /// A worker may die without any change to the documents.
@@ -142,6 +143,7 @@ impl Driver {
         let outcome = tokio::select! {
             biased;
             _ = self.pipelines.until_build(&self.pipeline, is_withdrawn) => None,
+            error = self.until_short_of_room() => Some(Err(error)),
             outcome = Box::pin(self.attempt(build, &runtime, &controls)) => Some(outcome),
         };
         // The results must not wait for the build's stages to stop. If this fails, `tidy` repeats it.
@@ -150,6 +152,15 @@ impl Driver {
         }
         runtime.shutdown().await;
         outcome
+    }
+
+    /// Never returns once the switch has begun, because that only goes forwards.
+    async fn until_short_of_room(&self) -> TransferError {
+        let error = until_short_of_room(&self.node).await;
+        if self.document().is_some_and(|(build, _)| build.status.phase == BuildPhase::Switching) {
+            std::future::pending::<()>().await;
+        }
+        error
     }
 
     async fn attempt(
