@@ -203,6 +203,36 @@ def test_a_version_that_crashes_does_not_empty_the_table(node: Node) -> None:
     books.expect(a=2)
 
 
+@not_in_gate
+def test_a_rollback_returns_to_the_checkpoint_that_a_build_has_replaced(node: Node) -> None:
+    plugins = {"add": build_plugin(node, "first", OWN_SUM)}
+    newer = build_plugin(node, "newer", OWN_SUM.replace("/* FORMAT */", "format: 1, older: { 0: (old) => old }"))
+    stages = {"s": {"from": "form.in", "plugin": "add", "to": "form.out"}}
+    topics = {"form.in": kept(1), "form.out": TABLE}
+    node.apply({"pipeline": "form", "topics": topics, "plugins": plugins, "stages": stages})
+    produce(node, "form.in", [("a", {"who": "a", "amount": 1000})])
+    expect_totals(node, "form.out", {"a": 1000})
+    node.run("plugin", "deploy", "form/add", newer, "--rebuild")
+    expire(node, "form.in")
+    node.run("plugin", "rollback", "form/add")
+    produce(node, "form.in", [("a", {"who": "a", "amount": 7})])
+    expect_totals(node, "form.out", {"a": 1007})
+
+
+@not_in_gate
+def test_an_edit_on_a_table_applies_to_all_rows_also_with_since(node: Node) -> None:
+    def file(least: int) -> str:
+        stage = {"from": "all.in", "plugins": [builtin("filter", field="amount", gte=least), SUM], "to": "all.out"}
+        return edit(node, {"pipeline": "all", "topics": {"all.in": TABLE, "all.out": TABLE}, "stages": {"s": stage}})
+
+    node.run("apply", file(0))
+    produce(node, "all.in", [(n, {"who": "a", "amount": n}) for n in (1, 20)])
+    expect_totals(node, "all.out", {"a": 21})
+    since = str(run_json(node, "pipeline", "checkpoint", "take", "all")["time_ms"])
+    node.run("apply", file(10), "--since", since)
+    equal({"a": 20}, totals(node, "all.out"))
+
+
 def main() -> None:
     with Node() as node:
         run_tests([test for name, test in globals().items() if name.startswith("test_")], node)

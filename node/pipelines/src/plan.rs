@@ -127,6 +127,7 @@ impl Pipelines {
         }
         if let Ok(change) = Change::new(&self.node, comparison.document) {
             plan.continued = change.continued_states();
+            plan.continued.retain(|stage| plan.build.iter().all(|build| !build.stages.contains(stage)));
         }
         plan.stores_file = !checked.is_stored;
         let new = comparison.pipeline.topics.iter().filter(|topic| !topics.existing.contains(&topic.name));

@@ -58,6 +58,8 @@ struct Review<'a> {
     change: &'a Change,
     parts: Vec<&'a Part>,
     proposal: Proposal,
+    /// The reason why `since` has found no checkpoint.
+    unusable: Option<String>,
 }
 
 /// Fails with [`PipelineError::NotBuildable`] if there can be no such build.
@@ -87,7 +89,7 @@ pub(crate) async fn propose(
         ..Build::default()
     };
     let proposal = Proposal { status, parts: names, start: None, replays: BTreeMap::new() };
-    let mut review = Review { node, reader: Reader::new(node), change, parts, proposal };
+    let mut review = Review { node, reader: Reader::new(node), change, parts, proposal, unusable: None };
     match review.check(options).await {
         Ok(()) => Ok(review.proposal),
         Err(TransferError::Failed(reason)) => Err(refused(reason)),
@@ -117,7 +119,7 @@ impl Review<'_> {
         Ok(())
     }
 
-    async fn choose_start(&self, options: BuildOptions) -> Result<Option<Checkpoint>, TransferError> {
+    async fn choose_start(&mut self, options: BuildOptions) -> Result<Option<Checkpoint>, TransferError> {
         let mut all = Checkpoint::all_of(&self.change.snapshot, &self.change.new.spec.name);
         if let Some(id) = options.checkpoint {
             let found = all.into_iter().find(|checkpoint| checkpoint.id == id);
@@ -129,16 +131,45 @@ impl Review<'_> {
                 .await?
                 .map_or(Ok(Some(checkpoint)), |of| Err(unusable(&of)));
         }
+        if options.since_ms.is_none() || self.reads_whole_tables().await? {
+            return Ok(None);
+        }
+        // A rollback names the exact time of the last checkpoint with its version, whose state may have been replaced.
         all.retain(|checkpoint| {
             options.since_ms.is_some_and(|since| checkpoint.time_ms <= since)
-                && self.parts.iter().all(|part| !checkpoint.replaced.contains(&part.stored_as.to_string()))
+                && (Some(checkpoint.time_ms) == options.since_ms
+                    || self
+                        .parts
+                        .iter()
+                        .all(|part| !checkpoint.replaced.contains(&part.stored_as.to_string())))
         });
         while let Some(checkpoint) = all.pop() {
-            if self.problem_with(&checkpoint).await?.is_none() {
-                return Ok(Some(checkpoint));
+            match self.problem_with(&checkpoint).await? {
+                None => return Ok(Some(checkpoint)),
+                Some(problem) => {
+                    _ = self
+                        .unusable
+                        .get_or_insert(format!("checkpoint {} can't be used: {problem}", checkpoint.id))
+                }
             }
         }
+        self.unusable.get_or_insert("no checkpoint of this history is that old".to_owned());
         Ok(None)
+    }
+
+    /// True if the results follow from tables that still have all their rows. Such results are only right if one version has
+    /// seen all of these.
+    async fn reads_whole_tables(&self) -> Result<bool, TransferError> {
+        if !self.parts.iter().all(|part| self.change.reads_rows(part)) {
+            return Ok(false);
+        }
+        let may_expire = |topic: &&String| {
+            self.parts.iter().all(|writer| !writer.to.contains(topic))
+                && self.node.topics.config(topic, "cleanup.policy").is_none_or(|policy| policy != "compact")
+        };
+        let inputs = self.parts.iter().flat_map(|part| &part.from).filter(may_expire);
+        let partitions = partitions_of(&self.change.snapshot, inputs);
+        Ok(self.reader.starts(&partitions).await?.iter().all(|start| *start == 0))
     }
 
     async fn problem_with(&self, checkpoint: &Checkpoint) -> Result<Option<String>, TransferError> {
@@ -279,6 +310,12 @@ impl Review<'_> {
 
     /// Returns the remedy for input that a build can't read as it was.
     async fn other_way(&self, part: &Part, checkpoints: &[Checkpoint]) -> Result<String, TransferError> {
+        if let Some(reason) = &self.unusable.as_ref().filter(|_| self.proposal.start.is_none()) {
+            return Ok(format!(
+                "{reason}; see `millstream pipeline checkpoint list {}`",
+                self.change.pipeline()
+            ));
+        }
         for checkpoint in checkpoints.iter().filter(|_| self.proposal.start.is_none()) {
             if self.problem_with(checkpoint).await?.is_none() {
                 return Ok(format!(
