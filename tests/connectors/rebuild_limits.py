@@ -1,6 +1,6 @@
 """Builds at their edges: moved keys, dead letters of an earlier history, and results that a build can't reproduce."""
 
-from captured import Captured
+from captured import Captured, Row
 from changing_rows import builtin
 from checks import equal, eventually, not_in_gate, run_tests, until_equal
 from joins import PAST, kept, produce, values
@@ -68,7 +68,7 @@ def test_the_letters_of_a_checkpoint_can_be_replayed_after_a_return_to_it(node: 
 
 @not_in_gate
 def test_an_edit_of_a_query_does_not_hide_another_change(node: Node) -> None:
-    def file(factor: int) -> str:
+    def file(factor: int, more: Row | None = None) -> str:
         sql = f"SELECT who, sum(amount * {factor}) AS total FROM both.in GROUP BY who"
         stages = {
             "query": {"sql": sql, "to": "both.query"},
@@ -76,8 +76,8 @@ def test_an_edit_of_a_query_does_not_hide_another_change(node: Node) -> None:
             "sum": SUM | {"from": "both.priced", "to": "both.sum"},
         }
         topics = {"both.in": kept(2) | {"columns": "who text, amount int"}, "both.priced": {}}
-        topics |= {"both.query": TABLE, "both.sum": TABLE}
-        return edit(node, {"pipeline": "both", "topics": topics, "stages": stages})
+        topics |= {"both.query": TABLE, "both.sum": TABLE, "both.later": TABLE}
+        return edit(node, {"pipeline": "both", "topics": topics, "stages": stages | (more or {})})
 
     node.run("apply", file(1))
     produce(node, "both.in", [("a", {"who": "a", "amount": 1})])
@@ -86,6 +86,11 @@ def test_an_edit_of_a_query_does_not_hide_another_change(node: Node) -> None:
     equal([{"a": 2}, {"a": 1}], [totals(node, topic) for topic in ("both.query", "both.sum")])
     assert "continued" not in run_json(node, "apply", file(3), "--rebuild")
     equal([{"a": 3}, {"a": 3}], [totals(node, topic) for topic in ("both.query", "both.sum")])
+    later = {"later": SUM | {"from": "both.priced", "to": "both.later"}}
+    refused(node, "from before a rebuild", "apply", file(3, later))
+    node.run("apply", file(3, later), "--force")
+    node.run("pipeline", "rebuild", "both/later")
+    equal({"a": 3}, totals(node, "both.later"))
 
 
 @not_in_gate

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use millstream_api::graph::NodeKind;
 use millstream_client::{ClientError, Cluster, TIMESTAMP_EARLIEST, high_watermarks, offsets_at, retry};
 use millstream_runtime::pipeline::{PipelineSpec, Problem, known_columns};
 use tokio::time::timeout;
@@ -16,7 +17,7 @@ use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PipelineDocument, Rebuilding};
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part};
-use crate::stored::works::counts_events;
+use crate::stored::works::{counts_events, has_state, writes_rows};
 use crate::stored::{applied_specs, find_spec};
 use crate::writers::{SEARCH_TIME_MAX, Writers, find_writers};
 
@@ -59,6 +60,7 @@ pub(super) async fn check_rebuilds(
             review.check_neighbours(stage, &rebuilding).await;
         }
     }
+    review.check_new_readers(document);
     document.rebuilding = Some(rebuilding).filter(|rebuilding| !rebuilding.stages.is_empty());
     Ok(review.warnings)
 }
@@ -91,6 +93,39 @@ impl Review<'_> {
             self.warnings.push((warning_at(&self.spec.file, new.part.place, message, Some(remedy)), false));
         }
         Ok(())
+    }
+
+    /// A build leaves the old events of its stages in their topics. A new state would be made of these.
+    fn check_new_readers(&mut self, document: &PipelineDocument) {
+        let parts = Part::all_of(self.spec);
+        let of_old_builds = History::of_all(&self.snapshot).of_old_builds;
+        let specs = applied_specs(&self.snapshot);
+        let is_outdated = |topic: &&String| {
+            let was_built =
+                self.snapshot.topic(topic).is_some_and(|topic| of_old_builds.contains(&topic.id.to_string()));
+            let is_built = |writer: &Part| {
+                document.built.contains(&writer.name) && !writes_rows(&specs, self.spec, writer, topic)
+            };
+            parts.iter().any(|writer| writer.to.contains(topic) && (was_built || is_built(writer)))
+        };
+        let is_new = |part: &&Part| {
+            part.stores().iter().all(|topic| self.snapshot.topic(topic).is_none())
+                && !document.rebuilds(&part.name)
+        };
+        for part in parts
+            .iter()
+            .filter(is_new)
+            .filter(|part| part.kind == NodeKind::Stage && has_state(self.spec, part))
+        {
+            let Some(topic) = part.from.iter().find(is_outdated) else { continue };
+            let message = format!(
+                "stage {:?} would count the events in topic {topic} from before a rebuild of its writer",
+                part.name
+            );
+            let remedy =
+                format!("run `millstream pipeline rebuild {}/{}` afterwards", self.spec.name, part.name);
+            self.warnings.push((warning_at(&self.spec.file, part.place, message, Some(remedy)), true));
+        }
     }
 
     /// Names the aggregates that a query has gained without a rebuild.
