@@ -238,6 +238,35 @@ def test_an_edit_on_a_table_applies_to_all_rows_also_with_since(node: Node) -> N
     equal({"a": 20}, totals(node, "all.out"))
 
 
+@not_in_gate
+def test_a_query_that_is_older_than_its_input_is_edited_from_a_checkpoint(node: Node) -> None:
+    def file(argument: str, least: int) -> str:
+        sql = f"SELECT who, sum({argument}) AS total FROM old.in WHERE amount >= {least} GROUP BY who"
+        topics = {"old.in": kept(2) | {"columns": "who text, amount int"}, "old.out": TABLE}
+        return edit(node, {"pipeline": "old", "topics": topics, "stages": {"s": {"sql": sql, "to": "old.out"}}})
+
+    def pay(**amounts: int) -> None:
+        produce(node, "old.in", ((who, {"who": who, "amount": n}) for who, n in amounts.items()))
+        node.run("pipeline", "flush", "old")
+
+    node.run("apply", file("amount", 100))
+    pay(a=1000, b=500)
+    since = str(run_json(node, "pipeline", "checkpoint", "take", "old")["time_ms"])
+    expire(node, "old.in")
+    pay(a=7)
+    node.run("apply", file("amount * 10", 0), "--since", since)
+    equal({"a": 1070, "b": 500}, totals(node, "old.out"))
+    node.run("apply", file("amount", 0), "--checkpoint", "1")
+    equal({"a": 1007, "b": 500}, totals(node, "old.out"))
+    assert "build" not in run_json(node, "apply", file("amount", 0))
+    pay(a=1, c=2)
+    equal({"a": 1008, "b": 500, "c": 2}, totals(node, "old.out"))
+    node.run("apply", file("amount", 2), "--force")
+    equal({"a": 7, "c": 2}, totals(node, "old.out"))
+    node.run("apply", file("amount", 100), "--checkpoint", "1")
+    equal({"a": 1000, "b": 500}, totals(node, "old.out"))
+
+
 def main() -> None:
     with Node() as node:
         run_tests([test for name, test in globals().items() if name.startswith("test_")], node)

@@ -1,4 +1,4 @@
-//! Lets a GROUP BY over events keep its states when it gains aggregates.
+//! Lets a GROUP BY over events keep its states when it gains aggregates, or when later rows get other conditions or arguments.
 //!
 //! The stored totals keep their places, and the new ones follow. So a group or a shuffled record of an earlier query only lacks
 //! its last totals. The query gets a new id, because no earlier query could continue its groups.
@@ -13,11 +13,12 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::cut::hash;
+use crate::options::Options;
 use crate::query::{Link, Query};
 use crate::tree::{replace, used};
 
 impl Query {
-    /// Returns the ids of the states that it can continue beside its own, because it has only gained aggregates since.
+    /// Returns the ids of the states that it can continue beside its own, because an edit has kept them.
     pub fn earlier_state_ids(&self) -> Vec<u32> {
         let earlier = last_groups(self).map(|(_, groups)| groups.earlier).unwrap_or_default();
         earlier.iter().map(|earlier| earlier.id).collect()
@@ -42,23 +43,30 @@ impl Query {
 }
 
 /// Returns `query` in a form that continues the states of `applied`. In `query`, only equal calls may share a total.
-pub(crate) fn extend(mut query: Query, applied: &Query, may_add: bool) -> Option<Query> {
-    let (old, new) = (Meaning::of(applied)?, Meaning::of(&query)?);
+pub(crate) fn extend(mut query: Query, applied: &Query, options: &Options) -> Option<Query> {
+    let (mut old, new) = (Meaning::of(applied)?, Meaning::of(&query)?);
     let (mut last, mut groups) = last_groups(&query)?;
+    let mut amends = old.conditions != new.conditions;
+    if options.may_amend_states && old.totals != new.totals && has_same_totals(&query, applied) {
+        amends = true;
+        old.totals.clone_from(&new.totals);
+    }
     let width = last.names.len() - groups.totals.len();
     let calls = last.names.split_off(width);
     groups.earlier = last_groups(applied)?.1.earlier;
     let mut stored = old.totals.clone();
     let places = place_totals(&new.totals, &calls, &groups.earlier, &mut stored);
     let adds = stored.len() > old.totals.len();
-    if old.rest != new.rest || !(if adds { may_add } else { !groups.earlier.is_empty() }) {
+    let is_allowed = (!adds || options.may_extend_states) && (!amends || options.may_amend_states);
+    let is_changed = adds || amends;
+    if old.rest != new.rest || !is_allowed || (!is_changed && groups.earlier.is_empty()) {
         return None;
     }
     // It fails for a stored total that is no longer used.
     let order = (0..stored.len()).map(|place| places.iter().position(|of| *of == place));
     let order: Vec<usize> = order.collect::<Option<_>>()?;
-    groups.earlier.extend(adds.then_some(Earlier { id: applied.state_id, totals: old.totals.len() }));
-    query.state_id = if adds { hash(json!([applied.state_id, stored])) } else { applied.state_id };
+    groups.earlier.extend(is_changed.then_some(Earlier { id: applied.state_id, totals: old.totals.len() }));
+    query.state_id = if is_changed { hash(json!([applied.state_id, stored])) } else { applied.state_id };
 
     let first_id = groups.earlier.first()?.id;
     groups.totals = order.iter().map(|at| groups.totals[*at]).collect();
@@ -84,6 +92,19 @@ pub(crate) fn extend(mut query: Query, applied: &Query, may_add: bool) -> Option
         }
     }
     Some(query)
+}
+
+/// True if two queries make the same columns of the same kinds of totals, so that only the arguments of these can differ.
+fn has_same_totals(query: &Query, applied: &Query) -> bool {
+    let form = |query: &Query| {
+        let (last, groups) = last_groups(query)?;
+        let steps = last.steps.iter().map(|step| match step {
+            Step::Filter(formula) | Step::Append(formula) => json!(formula.expr),
+            Step::Hop(_) => Json::Null,
+        });
+        Some(json!([groups.totals, Vec::from_iter(steps), last.sink]))
+    };
+    form(query) == form(applied)
 }
 
 /// Returns the place of each total in `stored`, and appends those that are missing. A call takes the oldest totals that have
@@ -130,6 +151,8 @@ fn last_groups(query: &Query) -> Option<(Program, Aggregate)> {
 struct Meaning {
     /// A hash of each total, with its argument.
     totals: Vec<u32>,
+    /// A hash of each condition on the rows just before the totals.
+    conditions: Vec<Vec<u32>>,
     rest: u32,
 }
 
@@ -139,7 +162,7 @@ impl Meaning {
         let (last, groups) = last_groups(query)?;
         let Sink::Results(results) = &last.sink else { return None };
         let mut totals = vec![0; groups.totals.len()];
-        let mut rest = vec![json!(results.key)];
+        let (mut conditions, mut rest) = (Vec::new(), vec![json!(results.key)]);
         let reader = query.pieces.len() - 1;
         for piece in &query.pieces[..reader] {
             rest.push(json!([piece.name, piece.reads, piece.writes]));
@@ -154,20 +177,23 @@ impl Meaning {
                         return None;
                     }
                     Sink::Combine(combine) if piece.writes == Some(reader) => {
-                        meaning_of_writer(&program, combine, &mut totals)
+                        let (meaning, own) = meaning_of_writer(&program, combine, &mut totals);
+                        conditions.push(own);
+                        meaning
                     }
                     _ => json!(program),
                 });
             }
         }
-        Some(Self { totals, rest: hash(rest.into()) })
+        Some(Self { totals, conditions, rest: hash(rest.into()) })
     }
 }
 
-/// Returns the meaning of a program's rows and groups, and adds that of each total to its hash in `totals`.
-fn meaning_of_writer(program: &Program, combine: &Combine, totals: &mut [u32]) -> Json {
+/// Returns the meaning of a program's rows and groups, and that of its conditions. Adds that of each total to its hash in
+/// `totals`.
+fn meaning_of_writer(program: &Program, combine: &Combine, totals: &mut [u32]) -> (Json, Vec<u32>) {
     let mut columns = Vec::from_iter((0..program.names.len()).map(|column| hash(json!(column))));
-    let mut meaning = vec![json!(program.source)];
+    let (mut meaning, mut conditions) = (vec![json!(program.source)], Vec::new());
     if let Source::Read(read) = &program.source {
         let field = |(column, field)| hash(json!([field, read.not_null.contains(&column)]));
         columns = read.fields.iter().enumerate().map(field).collect();
@@ -176,7 +202,7 @@ fn meaning_of_writer(program: &Program, combine: &Combine, totals: &mut [u32]) -
     }
     for step in &program.steps {
         match step {
-            Step::Filter(formula) => meaning.push(json!(hash_of(&formula.expr, &columns))),
+            Step::Filter(formula) => conditions.push(hash_of(&formula.expr, &columns)),
             Step::Append(formula) => columns.push(hash_of(&formula.expr, &columns)),
             Step::Hop(hop) => {
                 let windows = json!([columns[hop.time], hop.slide_us, hop.size_us]);
@@ -188,7 +214,7 @@ fn meaning_of_writer(program: &Program, combine: &Combine, totals: &mut [u32]) -
     for (known, (total, column)) in totals.iter_mut().zip(&combine.totals) {
         *known = hash(json!([*known, total, columns[*column]]));
     }
-    json!([meaning, Vec::from_iter(combine.key.iter().map(|column| columns[*column]))])
+    (json!([meaning, Vec::from_iter(combine.key.iter().map(|column| columns[*column]))]), conditions)
 }
 
 /// A computed column has the hash of its formula, so it makes no difference where that is computed.

@@ -49,10 +49,12 @@ pub fn plan(text: &str, catalog: &Catalog, options: &Options) -> Result<(Query, 
         let continues = |query: &Query| options.applied_states.contains(&query.state_id);
         let deferred = planned(true, true)?;
         if let Some(applied) = &options.applied
-            && (options.may_extend_states || !applied.earlier_state_ids().is_empty())
+            && (options.may_extend_states
+                || options.may_amend_states
+                || !applied.earlier_state_ids().is_empty())
             && let Some(extended) = [true, false].into_iter().find_map(|defers| {
                 let (query, warnings) = planned(defers, false).ok()?;
-                Some((extend::extend(query, applied, options.may_extend_states)?, warnings))
+                Some((extend::extend(query, applied, options)?, warnings))
             })
         {
             return Ok(extended);

@@ -21,4 +21,6 @@ pub struct Options {
     pub applied: Option<Query>,
     /// True if the plan may continue the states of `applied` with more aggregates, which then lack the earlier records.
     pub may_extend_states: bool,
+    /// True if it may continue them with other conditions or arguments, which then apply only to later records.
+    pub may_amend_states: bool,
 }

@@ -222,6 +222,32 @@ fn added_aggregates_keep_the_states_only_on_request() {
 }
 
 #[test]
+fn other_conditions_and_arguments_keep_the_totals_only_on_request() {
+    let columns = parse_columns("k int, x bigint, y bigint").unwrap();
+    let input = Input { columns, kind: InputKind::Events, ..Input::default() };
+    let catalog = Catalog { inputs: [("e".to_owned(), input)].into(), ..Catalog::default() };
+    let planned = |text: &str, applied: Option<&Query>, may_amend_states| {
+        let options = Options { applied: applied.cloned(), may_amend_states, ..Options::default() };
+        plan(text, &catalog, &options).unwrap().0
+    };
+    let first = planned("SELECT k, sum(x) s, max(y) m FROM e WHERE x > 9 GROUP BY k", None, false);
+    for (text, keeps) in [
+        ("SELECT k, sum(x) s, max(y) m FROM e WHERE y > 0 GROUP BY k", true),
+        ("SELECT k, max(y) m, sum(x) s FROM e GROUP BY k", true),
+        ("SELECT k, sum(x * 2) s, max(y) m FROM e WHERE x > 9 GROUP BY k", true),
+        ("SELECT k, min(x) s, max(y) m FROM e WHERE x > 9 GROUP BY k", false),
+        ("SELECT k, sum(x * 2) other, max(y) m FROM e WHERE x > 9 GROUP BY k", false),
+        ("SELECT k + 1 k, sum(x) s, max(y) m FROM e WHERE x > 9 GROUP BY 1", false),
+    ] {
+        assert_eq!(planned(text, Some(&first), false), planned(text, None, false), "{text}");
+        let second = planned(text, Some(&first), true);
+        assert_eq!(second.earlier_state_ids() == [first.state_id], keeps, "{text}");
+        assert_ne!(second.state_id, first.state_id, "{text}");
+        assert_eq!(planned(text, Some(&second), false), second, "{text}");
+    }
+}
+
+#[test]
 fn only_running_totals_of_the_same_events_can_gain_aggregates() {
     let extends = |old: &str, new: &str| {
         let (applied, fresh) = (edited(old, None, false), edited(new, None, false));

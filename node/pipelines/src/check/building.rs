@@ -7,11 +7,14 @@ use millstream_api::plan::ApplyParameters;
 use millstream_runtime::pipeline::{Problem, Severity};
 
 use super::{Checked, Checker, OF_CHECKPOINT, add_problems};
+use crate::backend::Snapshot;
 use crate::checkpoints::require_level;
 use crate::error::PipelineError;
 use crate::problems::{error_of, warning_of};
 use crate::proposal::scope::{Change, Seeds};
 use crate::proposal::{Proposal, propose};
+use crate::stored::checkpoints::Checkpoint;
+use crate::stored::parts::Part;
 
 /// The user's wishes about a build.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,6 +36,22 @@ impl Building {
             (_, true) => Self::Never,
             _ => Self::IfNeeded,
         }
+    }
+
+    /// Returns the running queries that continue the state of the wanted checkpoint, and so can pass it on to their edits. For
+    /// any other, only the checkpoint's own query fits.
+    pub(super) fn amendable_queries(self, snapshot: &Snapshot, pipeline: &str) -> Vec<String> {
+        let Self::Always(BuildOptions { since_ms, checkpoint, .. }) = self else { return Vec::new() };
+        let mut wanted = Checkpoint::all_of(snapshot, pipeline);
+        wanted.retain(|of| checkpoint.map_or(Some(of.time_ms) <= since_ms, |id| id == of.id));
+        let saved = wanted.pop().map(|last| last.parts).unwrap_or_default();
+        let continues = |part: &Part| {
+            let then =
+                saved.iter().find(|of| of.stored_as == part.stored_as).and_then(|of| of.query.as_ref());
+            part.pipeline == pipeline
+                && part.query.as_ref().zip(then).is_some_and(|(now, then)| now.continues(then))
+        };
+        Part::applied(snapshot).into_iter().filter(continues).map(|part| part.name).collect()
     }
 }
 

@@ -47,6 +47,7 @@ impl Checker {
         }
         let mut written = spec.unsplit();
         written.may_extend_states = *building == Building::Never && require_level(&self.node).is_ok();
+        written.amendable_queries = building.amendable_queries(snapshot, &spec.name);
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads
             .add_builtins(&written, &mut request.plugins, preview.is_none())

@@ -61,7 +61,7 @@ pub(crate) struct Part {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct QueryPart {
     pub(crate) state_id: u32,
-    /// The ids of the states that it continues, too, because it has only gained aggregates since.
+    /// The ids of the states that it continues, too, because an edit has kept them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) earlier_ids: Vec<u32>,
     /// The names of all pieces but the last.

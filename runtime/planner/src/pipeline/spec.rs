@@ -94,6 +94,8 @@ pub struct PipelineSpec {
     /// Set by the caller of `make_plan` if a query may keep its states when it gains aggregates, which then lack the earlier
     /// records. Such a plan needs cluster level 5.
     pub may_extend_states: bool,
+    /// Set likewise to the queries that may keep their totals when their conditions or the arguments of aggregates change.
+    pub amendable_queries: Vec<String>,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
@@ -121,6 +123,7 @@ impl PipelineSpec {
             columns: BTreeMap::new(),
             found: BTreeMap::new(),
             may_extend_states: false,
+            amendable_queries: Vec::new(),
             functions: Vec::new(),
             schemas: Vec::new(),
             plugins: Vec::new(),

@@ -202,6 +202,7 @@ impl<'a> Queries<'a> {
                 .collect(),
             applied: before.and_then(StageDefinition::query).cloned(),
             may_extend_states: self.spec.may_extend_states,
+            may_amend_states: self.spec.amendable_queries.contains(&part.name),
             ..sql.options.clone()
         }
     }
