@@ -5,7 +5,8 @@ from changing_rows import builtin
 from checks import equal, eventually, not_in_gate, run_tests, until_equal
 from joins import PAST, kept, produce, values
 from node import Node
-from rebuilds import SUM, Payments, build_plugin, edit, expect_totals, expire, run_json, totals
+from rebuilds import SUM, Payments, build_plugin, edit, expect_totals, expire, leftovers, run_json, totals
+from restored_pipelines import back_up, restored
 from servers import Postgres
 from sql_lifecycle import refused
 
@@ -265,6 +266,23 @@ def test_a_query_that_is_older_than_its_input_is_edited_from_a_checkpoint(node: 
     equal({"a": 7, "c": 2}, totals(node, "old.out"))
     node.run("apply", file("amount", 100), "--checkpoint", "1")
     equal({"a": 1000, "b": 500}, totals(node, "old.out"))
+
+
+@not_in_gate
+def test_a_restore_ends_the_build_of_its_backup(_: Node) -> None:
+    with Node() as old:
+        books = Payments(old, dict, "saved")
+        books.pay(a=1)
+        books.expect(a=1)
+        books.apply(".amount *= 10", "--hold")
+        back_up(old)
+        with restored(old) as books.node:
+            until_equal(lambda: leftovers(books.node, "saved"), [], "nothing of the build remains")
+            books.pay(a=1)
+            books.expect(a=2)
+            # Nobody can tell who has written restored records.
+            books.apply(".amount *= 10", "--rebuild", "--force")
+            books.expect(a=20)
 
 
 def main() -> None:
