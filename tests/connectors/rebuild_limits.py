@@ -202,9 +202,10 @@ def test_a_version_that_crashes_does_not_empty_the_table(node: Node) -> None:
     books = Payments(node, dict, "crash")
     books.pay(a=1)
     books.expect(a=1)
-    file = books.file("def forever: forever; forever")
-    file["plugins"]["fix"]["limits"] = {"call_timeout_ms": 100}
-    refused(node, "has failed", "apply", edit(node, file), "--rebuild")
+    refused(node, "has rejected 1 of 1 records", "apply", edit(node, books.file('error("a bug")')), "--rebuild")
+    endless = build_plugin(node, "endless", OWN_SUM.replace("sums.put(", "while (amount > 0) {}\n  sums.put("))
+    file = books.file(".") | {"plugins": {"fix": {"file": endless, "limits": {"call_timeout_ms": 500}}}}
+    refused(node, "also applies to crashes", "apply", edit(node, file), "--rebuild")
     books.pay(a=1)
     books.expect(a=2)
 

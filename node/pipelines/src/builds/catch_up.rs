@@ -18,13 +18,14 @@ use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::TimeNote;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::comparison::Comparison;
+use super::comparison::{Comparison, Report};
 use super::driver::Driver;
 use super::port::Controls;
 use crate::checkpoints::cut::replay_progress;
 use crate::error::TransferError;
 use crate::offsets::partitions_of;
 use crate::stage_topics::key_moves::with_partitioners;
+use crate::stored::checkpoints::Checkpoint;
 use crate::stored::pauses_of;
 use crate::stored::rebuilds::{Layout, NewStage, OldStage, Rebuild, Role};
 
@@ -401,40 +402,53 @@ impl<'a> CatchUp<'a> {
         self.driver.update(|build| build.status.remark = Some(remark.clone())).await
     }
 
+    /// Returns a loss that shows only when the build has run.
+    fn find_loss(&self, report: &Report, start: Option<&Checkpoint>) -> Option<String> {
+        let (layout, logs) = (self.layout, &self.comparison.tables.logs);
+        if layout.has_events() && logs.iter().any(|log| log.follows_clock) {
+            return Some(
+                "its plugins set timers of the node's clock, whose events could be repeated or lost"
+                    .to_owned(),
+            );
+        }
+        let is_new = |topic: &str| layout.hidden_topics().any(|(hidden, _)| hidden == topic);
+        if logs.iter().any(|log| log.has_lifetimes && is_new(&log.partitions[0].topic)) {
+            return Some(
+                "its plugins store entries with a lifetime, which have not expired between the old records"
+                    .to_owned(),
+            );
+        }
+        let lacks_rows =
+            |topic: &&String| start.and_then(|of| of.topics.get(*topic)).is_some_and(|of| of.lacks_rows);
+        if let Some(topic) = report.with_unknown_rows.iter().find(lacks_rows) {
+            return Some(format!(
+                "rows of topic {topic} had expired before the checkpoint, and could be deleted by mistake"
+            ));
+        }
+        // An error that a plugin throws is no crash, but it can empty a table as well.
+        let is_harmed =
+            start.is_none() && report.tables.iter().any(|table| table.deleted + table.changed > 0);
+        let mut stages = self.runtime.status().into_iter().filter(|_| is_harmed);
+        let stage = stages.find(|stage| stage.records_rejected > stage.records_in / 2)?;
+        Some(format!(
+            "its stage {:?} has rejected {} of {} records",
+            stage.stage, stage.records_rejected, stage.records_in
+        ))
+    }
+
     /// Makes the last checks, after which there is no way back.
     async fn begin_switch(self) -> Result<(), TransferError> {
-        let Self { driver, build, layout, controls, comparison, .. } = self;
-        comparison.follow_settled().await?;
-        let (report, start) = (comparison.report(false).await?, driver.checkpoint(build)?);
-        let refused = |reason: String| {
-            Err(TransferError::Failed(format!("{reason}; to accept this, build again with --force")))
-        };
-        if !build.is_forced {
-            controls.require_whole_input().map_err(TransferError::Failed)?;
-            if layout.has_events() && comparison.tables.logs.iter().any(|log| log.follows_clock) {
-                return refused(
-                    "its plugins set timers of the node's clock, whose events could be repeated or lost"
-                        .to_owned(),
-                );
-            }
-            let is_new = |topic: &str| layout.hidden_topics().any(|(hidden, _)| hidden == topic);
-            if comparison.tables.logs.iter().any(|log| log.has_lifetimes && is_new(&log.partitions[0].topic))
-            {
-                return refused(
-                    "its plugins store entries with a lifetime, and these have not expired between the old records as they \
-                     once did"
-                        .to_owned(),
-                );
-            }
-            let lacks_rows = |topic: &&String| {
-                start.as_ref().and_then(|of| of.topics.get(*topic)).is_some_and(|of| of.lacks_rows)
-            };
-            if let Some(topic) = report.with_unknown_rows.iter().find(lacks_rows) {
-                return refused(format!(
-                    "rows of topic {topic} had expired before the checkpoint, and could be deleted by mistake"
-                ));
+        self.comparison.follow_settled().await?;
+        let (report, start) = (self.comparison.report(false).await?, self.driver.checkpoint(self.build)?);
+        if !self.build.is_forced {
+            self.controls.require_whole_input().map_err(TransferError::Failed)?;
+            if let Some(loss) = self.find_loss(&report, start.as_ref()) {
+                return Err(TransferError::Failed(format!(
+                    "{loss}; to accept this, build again with --force"
+                )));
             }
         }
+        let Self { driver, build, layout, .. } = self;
         for (topic, then) in &layout.replays {
             if replay_progress(&driver.node, &driver.reader, topic, start.as_ref()).await? != *then {
                 return Err(TransferError::Failed(format!(
