@@ -184,7 +184,7 @@ def test_a_reset_names_the_loss_of_a_plugin_without_a_description(node: Node) ->
     expect_totals(node, "own.out", {"a": 1007, "b": 500})
     node.run("pipeline", "pause", "own")
     reset = ["pipeline", "reset", "own", "--to", f"@{PAST + 4000}"]
-    refused(node, "will lack the records", *reset)
+    refused(node, "pipeline rebuild own --since", *reset)
     checkpoint = run_json(node, *reset, "--force")["checkpoint"]
     node.run("pipeline", "resume", "own")
     expect_totals(node, "own.out", {"a": 7})
@@ -194,7 +194,7 @@ def test_a_reset_names_the_loss_of_a_plugin_without_a_description(node: Node) ->
     produce(node, "own.in", [("a", {"who": "a", "amount": 1})])
     expect_totals(node, "own.out", {"a": 1008, "b": 500})
     node.run("pipeline", "pause", "own")
-    refused(node, "will lack the records", "pipeline", "reset", "own", "--to", "beginning")
+    refused(node, "pipeline rebuild own --since", "pipeline", "reset", "own", "--to", "beginning")
 
 
 @not_in_gate

@@ -80,7 +80,9 @@ pub(super) async fn find_old_results(
         // If the state is empty already, this may repeat a reset that was interrupted.
         let states = partitions_of(&snapshot, [stage.stored_name(&spec.name).changelog()]);
         let ends = retry(RETRY_TIME_MAX, || high_watermarks(cluster, &states)).await.map_err(failed)?;
-        if !(reset.goes_back() || reset.begins_anew || ends.values().all(|end| *end == 0)) {
+        let is_empty = ends.values().all(|end| *end == 0);
+        // A plugin that only looks rows up has stored nothing.
+        if !(reset.goes_back() || reset.begins_anew || is_empty) || (is_empty && may_keep_totals(stage)) {
             continue;
         }
         // The same plugins give the same groups.
@@ -122,13 +124,14 @@ pub(super) async fn find_old_results(
         }
     }
     found.retain(|old| !old.tombstones.is_empty());
-    // Totals of events may begin at any record.
-    let is_of_table =
-        |old: &&OldResults| spec.stages.iter().any(|stage| stage.name == old.stage && is_exact(stage));
+    // Totals of events may begin at any record. But each row of an unknown plugin may follow from one record.
+    let is_of_table = |old: &&OldResults| {
+        spec.stages.iter().any(|stage| stage.name == old.stage && (is_exact(stage) || may_keep_totals(stage)))
+    };
     if let Some(old) = found.iter().find(is_of_table).filter(|_| !is_complete) {
         replay.refuse(
             format!("all results of stage {:?} are deleted, also in sinks, but not all of its input is read again", old.stage),
-            "reset it to the beginning of an input that has all rows".to_owned(),
+            format!("reset it to the beginning of an input that has all rows, or run `millstream pipeline rebuild {} --since TIME`", spec.name),
         )?;
     }
     Ok(found)
@@ -142,7 +145,8 @@ fn is_exact(stage: &StageDefinition) -> bool {
 fn table_writer<'a>(spec: &'a PipelineSpec, reset: &'a Planned) -> Option<&'a StageDefinition> {
     let stage = reset.reader.as_ref().unwrap_or(&reset.stage);
     let Some(piece) = &stage.piece else {
-        let may_compute_table = may_keep_totals(stage) && keeps_rows(spec, stage);
+        let may_compute_table =
+            (reset.goes_back() || reset.begins_anew) && may_keep_totals(stage) && keeps_rows(spec, stage);
         return (may_compute_table || spec.plan.as_ref()?.computes_table(&stage.name)).then_some(stage);
     };
     let is_computed_again = piece.index == 0 && piece.query.is_table && reset.begins_anew;

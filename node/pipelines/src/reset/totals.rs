@@ -51,19 +51,27 @@ pub(super) fn keeps_rows(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
     spec.plan.as_ref().is_some_and(|plan| stage.to.iter().all(|(topic, _)| plan.keeps_rows(topic)))
 }
 
-/// Returns a stage that loses its totals.
-fn find_totals<'a>(
+/// Returns the stages that lose their totals.
+async fn find_totals<'a>(
     node: &Dependencies,
     spec: &PipelineSpec,
     planned: &'a [Planned],
-) -> Option<&'a StageDefinition> {
-    let is_losing = |reset: &&Planned| reset.goes_back() || reset.begins_anew;
-    let mut stages =
-        planned.iter().filter(is_losing).flat_map(|reset| std::iter::once(&reset.stage).chain(&reset.reader));
-    stages.find(|stage| {
-        (stage.descriptions().any(keeps_totals) || may_keep_totals(stage))
-            && has_changelog(&node.snapshot(), &spec.name, &stage.name)
-    })
+) -> Vec<&'a StageDefinition> {
+    let (snapshot, reader, mut found) = (node.snapshot(), Reader::new(node), Vec::new());
+    for reset in planned {
+        let stages = [Some(&reset.stage), reset.reader.as_ref()];
+        for stage in stages.into_iter().flatten() {
+            let changelog = [stage.stored_name(&spec.name).changelog()];
+            if (reset.goes_back() || reset.begins_anew)
+                && has_changelog(&snapshot, &spec.name, &stage.name)
+                && (stage.descriptions().any(keeps_totals)
+                    || (may_keep_totals(stage) && has_records(&snapshot, &reader.0, &changelog).await))
+            {
+                found.push(stage);
+            }
+        }
+    }
+    found
 }
 
 /// Returns an input of the totals that is not read again from its first record.
@@ -93,9 +101,13 @@ pub(super) async fn check_totals(
     planned: &[Planned],
     replay: &mut Replay,
 ) -> Result<(), PipelineError> {
-    let Some(totals) = find_totals(node, spec, planned) else { return Ok(()) };
-    check_copies(node, spec, totals, planned, replay).await?;
-    let Some(skipping) = find_lack(node, totals, planned, replay) else { return Ok(()) };
+    let mut all = find_totals(node, spec, planned).await;
+    check_copies(node, spec, &all, planned, replay).await?;
+    // The rows of an unknown plugin may each follow from one record, so their loss needs consent. It comes first.
+    let has_unknown_rows = |stage: &StageDefinition| may_keep_totals(stage) && keeps_rows(spec, stage);
+    all.sort_by_key(|stage| !has_unknown_rows(stage));
+    let lack = all.into_iter().find_map(|totals| Some((totals, find_lack(node, totals, planned, replay)?)));
+    let Some((totals, skipping)) = lack else { return Ok(()) };
     let pipeline = &spec.name;
     let (name, topic) = (totals.name_in_file(), &skipping.topic);
     let message = format!(
@@ -106,9 +118,7 @@ pub(super) async fn check_totals(
         "to process records again and keep the older ones, run `millstream pipeline rebuild {pipeline} --since TIME`"
     );
     let of = TopicPartition { topic: topic.as_str().into(), partition: skipping.partition };
-    // The rows of an unknown plugin may each follow from one record, so nobody may expect that they are deleted.
-    let deletes_unknown_rows = may_keep_totals(totals) && keeps_rows(spec, totals);
-    match !deletes_unknown_rows && Reader::new(node).starts(&[of]).await?[0] == 0 {
+    match !has_unknown_rows(totals) && Reader::new(node).starts(&[of]).await?[0] == 0 {
         true => replay.warn(message, remedy),
         false => replay.refuse(message, remedy)?,
     }
@@ -119,11 +129,12 @@ pub(super) async fn check_totals(
 async fn check_copies(
     node: &Dependencies,
     spec: &PipelineSpec,
-    totals: &StageDefinition,
+    totals: &[&StageDefinition],
     planned: &[Planned],
     replay: &mut Replay,
 ) -> Result<(), PipelineError> {
-    let (reader, snapshot, upstream) = (Reader::new(node), node.snapshot(), replay.upstream_of(totals));
+    let (reader, snapshot) = (Reader::new(node), node.snapshot());
+    let upstream = BTreeSet::from_iter(totals.iter().flat_map(|stage| replay.upstream_of(stage)));
     let letters = Vec::from_iter(
         replay
             .parts
