@@ -286,6 +286,23 @@ def test_a_restore_ends_the_build_of_its_backup(_: Node) -> None:
             books.expect(a=20)
 
 
+@not_in_gate
+def test_a_build_does_not_stop_between_a_record_and_its_copy(node: Node) -> None:
+    books = Payments(node, dict, "gap", 'if .amount > 999 then error("a bug") else . end')
+    books.pay(a=1000)
+    books.pay(a=7)
+    books.expect(a=7)
+    books.apply(".")
+    books.command("pause")
+    node.run("dlq", "replay", "gap.dead")
+    refused(node, "would count it twice", "pipeline", "rebuild", "gap")
+    books.command("resume")
+    books.expect(a=1007)
+    books.command("rebuild")
+    books.command("flush")
+    equal({"a": 1007}, totals(node, "gap.out"))
+
+
 def main() -> None:
     with Node() as node:
         run_tests([test for name, test in globals().items() if name.startswith("test_")], node)

@@ -64,8 +64,7 @@ impl FirstArrival {
     }
 }
 
-/// Marks a record that goes back to the topic in which it was rejected, if a pipeline with state reads that. A correction is
-/// a new record.
+/// Marks a record that goes back to the topic in which it was rejected, if a pipeline with state reads that.
 pub(super) fn mark_copy(
     record: &mut RecordBytes,
     error: &Error,
@@ -78,10 +77,10 @@ pub(super) fn mark_copy(
         spec.stages.iter().any(|stage| stage.from.iter().any(|of| of.0 == target))
             && spec.stages.iter().flat_map(StageDefinition::descriptions).any(|plugin| plugin.has_state)
     };
-    let is_copy = !is_corrected && error.topic == target && error.offset >= 0;
+    let is_copy = error.topic == target && error.offset >= 0;
     // A build has shuffles of its own.
     if is_copy && !target.starts_with(REPARTITION_PREFIX) && specs.iter().any(counts) {
-        let mark = copy_mark(target, error.partition, error.offset);
+        let mark = copy_mark(target, error.partition, error.offset, is_corrected);
         record.headers.insert(0, (COPY_HEADER.into(), Some(mark)));
     }
 }

@@ -9,8 +9,8 @@ mod lateness;
 mod letter;
 mod replayed;
 
-pub(crate) use self::copies::is_copy_since;
 pub use self::copies::{COPY_HEADER, copy_mark};
+pub(crate) use self::copies::{CopyKind, copy_since};
 pub use self::lateness::{Deadlines, Lateness};
 pub use self::letter::{Error, Letter};
 pub use self::replayed::{Replayed, replay_group};

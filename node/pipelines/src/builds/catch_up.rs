@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use millstream_api::builds::BuildPhase;
 use millstream_api::stage::StageState;
+use millstream_record::RecordBody;
 use millstream_runtime::pipeline::Pipeline;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::TopicPartition;
@@ -22,6 +23,7 @@ use super::comparison::{Comparison, Report};
 use super::driver::Driver;
 use super::port::Controls;
 use crate::checkpoints::cut::replay_progress;
+use crate::dead_letters::copy_since;
 use crate::error::TransferError;
 use crate::offsets::partitions_of;
 use crate::stage_topics::key_moves::with_partitioners;
@@ -402,6 +404,37 @@ impl<'a> CatchUp<'a> {
         self.driver.update(|build| build.status.remark = Some(remark.clone())).await
     }
 
+    /// Fails if the build has read a record, but not the copy that a replay has made of it. The stage would read that later.
+    async fn require_no_unread_copy(&self) -> Result<(), TransferError> {
+        let (snapshot, reader) = (self.driver.node.snapshot(), &self.driver.reader);
+        let letters = partitions_of(&snapshot, self.layout.parts.values().flatten());
+        if reader.ends(&letters).await?.iter().all(|end| *end == 0) {
+            return Ok(());
+        }
+        for stage in &self.layout.stages {
+            let inputs = partitions_of(
+                &snapshot,
+                stage.from.iter().filter(|of| !self.layout.topics.contains_key(*of)),
+            );
+            let read = reader.last_commits(&stage.hidden_group, &inputs).await?;
+            let (starts, ends) = (reader.starts(&inputs).await?, reader.stable_ends(&inputs).await?);
+            for (at, of) in inputs.iter().enumerate() {
+                let Some((start, (next, _))) = self.controls.start(&stage.name, of).zip(read.get(of)) else {
+                    continue;
+                };
+                let repeats = |_, body: RecordBody<'_>| copy_since(start, of, *next, body).is_some();
+                if reader.has_record(of, starts[at].max(*next)..ends[at], repeats).await? {
+                    return Err(TransferError::Failed(format!(
+                        "stage {:?} has not read a replayed dead letter in topic {}, and would count it twice: let the stage \
+                         catch up, and build again",
+                        stage.name, of.topic
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a loss that shows only when the build has run.
     fn find_loss(&self, report: &Report, start: Option<&Checkpoint>) -> Option<String> {
         let (layout, logs) = (self.layout, &self.comparison.tables.logs);
@@ -442,6 +475,7 @@ impl<'a> CatchUp<'a> {
         let (report, start) = (self.comparison.report(false).await?, self.driver.checkpoint(self.build)?);
         if !self.build.is_forced {
             self.controls.require_whole_input().map_err(TransferError::Failed)?;
+            self.require_no_unread_copy().await?;
             if let Some(loss) = self.find_loss(&report, start.as_ref()) {
                 return Err(TransferError::Failed(format!(
                     "{loss}; to accept this, build again with --force"

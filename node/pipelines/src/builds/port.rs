@@ -2,6 +2,7 @@
 //!
 //! Plugins see the names of topics, so the stages keep the usual ones, and the port translates them.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::batches::{batches_before, has_keyless_row, without};
-use crate::dead_letters::is_copy_since;
+use crate::dead_letters::{CopyKind, copy_since};
 use crate::flows::NodeFlows;
 use crate::stored::rebuilds::{Layout, Rebuild, Role};
 
@@ -77,6 +78,10 @@ impl Controls {
 
     pub(super) fn set_start(&self, stage: &str, of: TopicPartition, offset: i64) {
         self.starts.lock().insert((stage.to_owned(), of), offset);
+    }
+
+    pub(super) fn start(&self, stage: &str, of: &TopicPartition) -> Option<i64> {
+        self.starts.lock().get(&(stage.to_owned(), of.clone())).copied()
     }
 
     pub(super) fn give_time(&self, stage: &str, time: i64) {
@@ -253,14 +258,25 @@ impl BuildPort {
         Ok(())
     }
 
-    /// Removes the copies that replays have made of records which this build reads, too.
-    fn remove_copies(&self, fetched: &mut FetchedPartition) {
+    /// Removes the copies that replays have made of records which this build reads, too. A correction must stay, because its
+    /// original is likely to be rejected again.
+    fn remove_copies(&self, fetched: &mut FetchedPartition) -> Result<(), String> {
         let of = TopicPartition { topic: Arc::clone(&fetched.topic), partition: fetched.partition };
-        let start = self.controls.starts.lock().get(&(self.stage.clone(), of.clone())).copied();
-        if let Some(start) = start {
-            fetched.batches =
-                without(&fetched.batches, &|offset, body| is_copy_since(start, &of, offset, body));
+        let Some(start) = self.controls.start(&self.stage, &of) else { return Ok(()) };
+        let has_correction = Cell::new(false);
+        fetched.batches = without(&fetched.batches, &|offset, body| {
+            let kind = copy_since(start, &of, offset, body);
+            has_correction.set(has_correction.get() || kind == Some(CopyKind::Corrected));
+            kind == Some(CopyKind::Unchanged)
+        });
+        if has_correction.get() && !self.controls.is_forced {
+            return Err(format!(
+                "topic {} has a corrected dead letter, which counts twice if its original is accepted now: start from a \
+                 later checkpoint, or accept this with --force",
+                of.topic
+            ));
         }
+        Ok(())
     }
 
     fn forget(&self, partitions: &mut [TopicPartition]) {
@@ -289,7 +305,7 @@ impl StagePort for BuildPort {
                 self.controls.show(&mut fetched.topic);
                 if self.limit(&mut fetched)? {
                     self.require_keys(&fetched).map_err(PortError::Fatal)?;
-                    self.remove_copies(&mut fetched);
+                    self.remove_copies(&mut fetched).map_err(PortError::Fatal)?;
                     polled.fetched.push(fetched);
                 }
             }

@@ -15,7 +15,7 @@ use super::Planned;
 use super::replay::Replay;
 use crate::backend::DocumentError;
 use crate::checkpoints::require_level;
-use crate::dead_letters::is_copy_since;
+use crate::dead_letters::copy_since;
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, TransferError};
 use crate::offsets::{has_records, partitions_of};
@@ -151,7 +151,7 @@ async fn check_copies(
             let of = [TopicPartition { topic: offset.topic.as_str().into(), partition: offset.partition }];
             let unread = offset.to..reader.stable_ends(&of).await?[0];
             if reader
-                .has_record(&of[0], unread, |at, body| is_copy_since(offset.to, &of[0], at, body))
+                .has_record(&of[0], unread, |at, body| copy_since(offset.to, &of[0], at, body).is_some())
                 .await?
             {
                 return Ok(Some(&offset.topic));
