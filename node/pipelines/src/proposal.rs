@@ -134,15 +134,16 @@ impl Review<'_> {
         if options.since_ms.is_none() || self.reads_whole_tables().await? {
             return Ok(None);
         }
-        // A rollback names the exact time of the last checkpoint with its version, whose state may have been replaced.
-        all.retain(|checkpoint| {
-            options.since_ms.is_some_and(|since| checkpoint.time_ms <= since)
-                && (Some(checkpoint.time_ms) == options.since_ms
-                    || self
-                        .parts
-                        .iter()
-                        .all(|part| !checkpoint.replaced.contains(&part.stored_as.to_string())))
-        });
+        let is_replaced =
+            |of: &Checkpoint| self.parts.iter().any(|part| of.replaced.contains(&part.stored_as.to_string()));
+        // A rollback names the exact time of the last checkpoint with its version. The build of the deploy that it undoes may
+        // have replaced that one, but then no later one.
+        let undone = all
+            .iter()
+            .rfind(|of| is_replaced(of))
+            .filter(|of| Some(of.time_ms) == options.since_ms)
+            .map(|of| of.id);
+        all.retain(|of| Some(of.time_ms) <= options.since_ms && (!is_replaced(of) || Some(of.id) == undone));
         while let Some(checkpoint) = all.pop() {
             match self.problem_with(&checkpoint).await? {
                 None => return Ok(Some(checkpoint)),
