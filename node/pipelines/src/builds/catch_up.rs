@@ -308,7 +308,12 @@ impl<'a> CatchUp<'a> {
 
     async fn show_difference(&mut self) -> Result<(), TransferError> {
         self.comparison.follow_settled().await?;
-        let tables = self.comparison.report(true).await?.tables;
+        let report = self.comparison.report(true).await?;
+        // The counts of its stages don't outlast a restart, so this can't wait for the switch.
+        if let Some(loss) = self.find_rejections(&report).filter(|_| !self.build.is_forced) {
+            return Err(needing_force(&loss));
+        }
+        let tables = report.tables;
         self.driver
             .update(|build| {
                 if build.is_held {
@@ -458,9 +463,13 @@ impl<'a> CatchUp<'a> {
                 "rows of topic {topic} had expired before the checkpoint, and could be deleted by mistake"
             ));
         }
-        // An error that a plugin throws is no crash, but it can empty a table as well.
-        let is_harmed =
-            start.is_none() && report.tables.iter().any(|table| table.deleted + table.changed > 0);
+        self.find_rejections(report)
+    }
+
+    /// An error that a plugin throws is no crash, but it can empty a table as well.
+    fn find_rejections(&self, report: &Report) -> Option<String> {
+        let is_harmed = self.build.status.checkpoint.is_none()
+            && report.tables.iter().any(|table| table.deleted + table.changed > 0);
         let mut stages = self.runtime.status().into_iter().filter(|_| is_harmed);
         let stage = stages.find(|stage| stage.records_rejected > stage.records_in / 2)?;
         Some(format!(
@@ -477,9 +486,7 @@ impl<'a> CatchUp<'a> {
             self.controls.require_whole_input().map_err(TransferError::Failed)?;
             self.require_no_unread_copy().await?;
             if let Some(loss) = self.find_loss(&report, start.as_ref()) {
-                return Err(TransferError::Failed(format!(
-                    "{loss}; to accept this, build again with --force"
-                )));
+                return Err(needing_force(&loss));
             }
         }
         let Self { driver, build, layout, .. } = self;
@@ -510,4 +517,8 @@ impl<'a> CatchUp<'a> {
             })
             .await
     }
+}
+
+fn needing_force(loss: &str) -> TransferError {
+    TransferError::Failed(format!("{loss}; to accept this, build again with --force"))
 }
