@@ -8,6 +8,7 @@
 //!     port         gives them the build's topics under the usual names
 //!     batches      takes records out of their input
 //!   comparison   finds the rows and the entries of state that differ
+//!   last_checks  finds the losses that show only now
 //!   switch       writes these, and moves the offsets
 //!     resend       copies the events of the build, if the user has asked for them
 //! ```
@@ -21,6 +22,7 @@ mod batches;
 mod catch_up;
 mod comparison;
 mod driver;
+mod last_checks;
 mod layout;
 mod port;
 mod resend;

@@ -12,24 +12,20 @@ use std::time::Duration;
 
 use millstream_api::builds::BuildPhase;
 use millstream_api::stage::StageState;
-use millstream_record::RecordBody;
 use millstream_runtime::pipeline::Pipeline;
 use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::TimeNote;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::comparison::{Comparison, Report};
+use super::comparison::Comparison;
 use super::driver::Driver;
 use super::port::Controls;
-use crate::checkpoints::cut::replay_progress;
-use crate::dead_letters::copy_since;
 use crate::error::TransferError;
 use crate::offsets::partitions_of;
 use crate::stage_topics::key_moves::with_partitioners;
-use crate::stored::checkpoints::Checkpoint;
 use crate::stored::pauses_of;
-use crate::stored::rebuilds::{Layout, NewStage, OldStage, Rebuild, Role};
+use crate::stored::rebuilds::{Layout, NewStage, OldStage, Rebuild};
 
 /// After a round of this length the switch begins, and after a longer one that is hardly shorter than the one before.
 const SHORT_ROUND: Duration = Duration::from_secs(1);
@@ -45,12 +41,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 type Limits = Vec<HashMap<TopicPartition, i64>>;
 
 pub(super) struct CatchUp<'a> {
-    driver: &'a Driver,
-    build: &'a Rebuild,
-    layout: &'a Layout,
-    runtime: &'a Runtime,
-    controls: &'a Controls,
-    comparison: &'a mut Comparison,
+    pub(super) driver: &'a Driver,
+    pub(super) build: &'a Rebuild,
+    pub(super) layout: &'a Layout,
+    pub(super) runtime: &'a Runtime,
+    pub(super) controls: &'a Controls,
+    pub(super) comparison: &'a mut Comparison,
     reported: Instant,
     /// The old stages that are stopped for the switch.
     stopped: BTreeSet<String>,
@@ -310,9 +306,7 @@ impl<'a> CatchUp<'a> {
         self.comparison.follow_settled().await?;
         let report = self.comparison.report(true).await?;
         // The counts of its stages don't outlast a restart, so this can't wait for the switch.
-        if let Some(loss) = self.find_rejections(&report).filter(|_| !self.build.is_forced) {
-            return Err(needing_force(&loss));
-        }
+        self.require_few_rejections(&report)?;
         let tables = report.tables;
         self.driver
             .update(|build| {
@@ -408,117 +402,4 @@ impl<'a> CatchUp<'a> {
         self.controls.set_frozen(false).await;
         self.driver.update(|build| build.status.remark = Some(remark.clone())).await
     }
-
-    /// Fails if the build has read a record, but not the copy that a replay has made of it. The stage would read that later.
-    async fn require_no_unread_copy(&self) -> Result<(), TransferError> {
-        let (snapshot, reader) = (self.driver.node.snapshot(), &self.driver.reader);
-        let letters = partitions_of(&snapshot, self.layout.parts.values().flatten());
-        if reader.ends(&letters).await?.iter().all(|end| *end == 0) {
-            return Ok(());
-        }
-        for stage in &self.layout.stages {
-            let inputs = partitions_of(
-                &snapshot,
-                stage.from.iter().filter(|of| !self.layout.topics.contains_key(*of)),
-            );
-            let read = reader.last_commits(&stage.hidden_group, &inputs).await?;
-            let (starts, ends) = (reader.starts(&inputs).await?, reader.stable_ends(&inputs).await?);
-            for (at, of) in inputs.iter().enumerate() {
-                let Some((start, (next, _))) = self.controls.start(&stage.name, of).zip(read.get(of)) else {
-                    continue;
-                };
-                let repeats = |_, body: RecordBody<'_>| copy_since(start, of, *next, body).is_some();
-                if reader.has_record(of, starts[at].max(*next)..ends[at], repeats).await? {
-                    return Err(TransferError::Failed(format!(
-                        "stage {:?} has not read a replayed dead letter in topic {}, and would count it twice: let the stage \
-                         catch up, and build again",
-                        stage.name, of.topic
-                    )));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns a loss that shows only when the build has run.
-    fn find_loss(&self, report: &Report, start: Option<&Checkpoint>) -> Option<String> {
-        let (layout, logs) = (self.layout, &self.comparison.tables.logs);
-        if layout.has_events() && logs.iter().any(|log| log.follows_clock) {
-            return Some(
-                "its plugins set timers of the node's clock, whose events could be repeated or lost"
-                    .to_owned(),
-            );
-        }
-        let is_new = |topic: &str| layout.hidden_topics().any(|(hidden, _)| hidden == topic);
-        if logs.iter().any(|log| log.has_lifetimes && is_new(&log.partitions[0].topic)) {
-            return Some(
-                "its plugins store entries with a lifetime, which have not expired between the old records"
-                    .to_owned(),
-            );
-        }
-        let lacks_rows =
-            |topic: &&String| start.and_then(|of| of.topics.get(*topic)).is_some_and(|of| of.lacks_rows);
-        if let Some(topic) = report.with_unknown_rows.iter().find(lacks_rows) {
-            return Some(format!(
-                "rows of topic {topic} had expired before the checkpoint, and could be deleted by mistake"
-            ));
-        }
-        self.find_rejections(report)
-    }
-
-    /// An error that a plugin throws is no crash, but it can empty a table as well.
-    fn find_rejections(&self, report: &Report) -> Option<String> {
-        let is_harmed = self.build.status.checkpoint.is_none()
-            && report.tables.iter().any(|table| table.deleted + table.changed > 0);
-        let mut stages = self.runtime.status().into_iter().filter(|_| is_harmed);
-        let stage = stages.find(|stage| stage.records_rejected > stage.records_in / 2)?;
-        Some(format!(
-            "its stage {:?} has rejected {} of {} records",
-            stage.stage, stage.records_rejected, stage.records_in
-        ))
-    }
-
-    /// Makes the last checks, after which there is no way back.
-    async fn begin_switch(self) -> Result<(), TransferError> {
-        self.comparison.follow_settled().await?;
-        let (report, start) = (self.comparison.report(false).await?, self.driver.checkpoint(self.build)?);
-        if !self.build.is_forced {
-            self.controls.require_whole_input().map_err(TransferError::Failed)?;
-            self.require_no_unread_copy().await?;
-            if let Some(loss) = self.find_loss(&report, start.as_ref()) {
-                return Err(needing_force(&loss));
-            }
-        }
-        let Self { driver, build, layout, .. } = self;
-        for (topic, then) in &layout.replays {
-            if replay_progress(&driver.node, &driver.reader, topic, start.as_ref()).await? != *then {
-                return Err(TransferError::Failed(format!(
-                    "letters of topic {topic} were replayed or dismissed meanwhile"
-                )));
-            }
-        }
-        // The switch waits for these sinks, and then there is no way back.
-        for (topic, output) in &layout.topics {
-            if matches!(output.role, Role::Rows { has_other_keys: true, .. })
-                && driver.pipelines.wait_for_sinks(topic).await.is_err()
-            {
-                return Err(TransferError::Failed(format!(
-                    "the rows of topic {topic} get other keys, but a sink has not read the old ones: let it catch up first"
-                )));
-            }
-        }
-        driver.require_free_groups(layout).await?;
-        driver.require_basis(build)?;
-        driver
-            .update(|build| {
-                let status = &mut build.status;
-                (status.phase, status.offsets_left, status.remark) = (BuildPhase::Switching, 0, None);
-                status.tables.clone_from(&report.tables);
-            })
-            .await
-    }
-}
-
-fn needing_force(loss: &str) -> TransferError {
-    TransferError::Failed(format!("{loss}; to accept this, build again with --force"))
 }
