@@ -1,8 +1,11 @@
 """Builds at their edges: moved keys, dead letters of an earlier history, and results that a build can't reproduce."""
 
+import shutil
+import subprocess
+
 from captured import Captured, Row
 from changing_rows import builtin
-from checks import equal, eventually, not_in_gate, run_tests, until_equal
+from checks import equal, eventually, not_in_gate, run_tests, skip, until_equal
 from joins import PAST, kept, produce, values
 from node import Node
 from rebuilds import SUM, Payments, build_plugin, edit, expect_totals, expire, leftovers, run_json, totals
@@ -37,7 +40,6 @@ export default transform((record) => {
 """
 
 
-@not_in_gate
 def test_a_key_that_has_moved_to_another_partition_gets_no_tombstone(node: Node) -> None:
     amounts = {f"w{n}": n for n in range(1, 21)}
     books = Payments(node, dict, "moved")
@@ -156,7 +158,6 @@ def test_captured_rows_without_a_key_are_not_mixed_up(node: Node) -> None:
         equal([4], count())
 
 
-@not_in_gate
 def test_a_replayed_record_counts_once_in_each_later_build(node: Node) -> None:
     books = Payments(node, dict, "copy", 'if .amount > 999 then error("a bug") else . end')
     books.pay(a=1000)
@@ -301,6 +302,33 @@ def test_a_build_does_not_stop_between_a_record_and_its_copy(node: Node) -> None
     books.command("rebuild")
     books.command("flush")
     equal({"a": 1007}, totals(node, "gap.out"))
+
+
+@not_in_gate
+def test_a_build_leaves_the_last_room_to_the_running_version(_: Node) -> None:
+    node = Node()
+    disk = node.directory / "data"
+    disk.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "tmpfs", disk], check=False).returncode != 0:
+        shutil.rmtree(node.directory)
+        skip("a build on a full disk", "this user may not mount a small one")
+        return
+    with node:
+        try:
+            books = Payments(node, dict, "room")
+            (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - (90 << 20)))
+            books.pay(a=1)
+            books.expect(a=1)
+            refused(node, "nearly full", "pipeline", "checkpoint", "take", "room")
+            refused(node, "nearly full", "apply", edit(node, books.file(".amount *= 10")), "--rebuild")
+            books.pay(a=1)
+            books.expect(a=2)
+            (disk / "filler").unlink()
+            books.apply(".amount *= 10", "--rebuild")
+            books.expect(a=20)
+        finally:
+            node.kill()
+            subprocess.run(["umount", disk], check=True)
 
 
 def main() -> None:
