@@ -129,7 +129,12 @@ def test_a_tombstone_waits_for_a_paused_pipeline(node: Node, server: Postgres) -
         produce(node, topic, [("1", None)])
     node.kill()
     node.start()
-    eventually(lambda: has_tombstone(node, table.rows) and not has_tombstone(node, "unread"), "the other one expires")
+
+    def has_the_other_expired() -> bool:
+        assert has_tombstone(node, table.rows), f"the held tombstone is gone:\n{node.log()[-3000:]}"
+        return not has_tombstone(node, "unread")
+
+    eventually(has_the_other_expired, "the other one expires")
     produce(node, table.rows, [("3", {"id": 3, "amount": 1})])
     node.run("pipeline", "resume", "held")
     table.expect(6, "2 3")
