@@ -68,6 +68,7 @@ pub(crate) fn recover(shared: &Arc<DirShared>) -> Result<Recovered, OpenError> {
     let mut old_transactions = OldTransactions::default();
     for number in older.iter().filter(|number| !removed.contains(number)) {
         let (segment, ranges) = load_old_segment(shared, *number)?;
+        assert!(segment.is_sealed(), "compaction and reclaiming wait for the seals of all older segments");
         for (log, range) in ranges {
             spans.entry(log).or_default().push(Span::sealed(segment.clone(), &range));
         }

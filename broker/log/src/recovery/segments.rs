@@ -115,6 +115,7 @@ pub(super) fn load_old_segment(shared: &DirShared, number: u32) -> Result<(Arc<S
         segment.write(|database| write_index(database, &segment, indexes, &seal)).map_err(failed)?;
     }
     segment.close_writable().map_err(failed)?;
+    segment.mark_sealed();
     read_sealed(shared, &segment).map_err(failed)?.map(|ranges| (segment, ranges))
 }
 
