@@ -76,7 +76,8 @@ impl Checker {
         } else if is_refused {
             wanted.extend(change.changed_states());
         }
-        if wanted.is_empty() && !is_always {
+        // A pipeline without a plan gets one only from an `apply` like this, and its old totals then stop by themselves.
+        if (wanted.is_empty() || change.old.spec.plan.is_none()) && !is_always {
             return None;
         }
         let seeds = Seeds::These(wanted);
