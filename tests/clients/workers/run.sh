@@ -181,15 +181,21 @@ test_a_wrong_connection_is_explained() {
   matches 'if it asks for a certificate' "$(refusal "$mutual" --client-config "$work/nobody.conf")"
 }
 
-test_the_named_commands_grant_enough_rights() {
-  begin granted
-  local config words
-  config=$(scram_config alice)
-  fails "$millstream" run "$here/pipeline.yaml" --set "NAME=$name" --bootstrap "$scram" --client-config "$config" > "$work/rights"
+# Runs the commands that the refusal in $work/rights names.
+grant_named_rights() {
+  local words
   mv "$(scram_config admin)" "$work/granting.properties"
   while read -ra words; do
     tool org.apache.kafka.tools.AclCommand "${words[@]:1}" > /dev/null
   done < <(grep '^ *kafka-acls.sh' "$work/rights" | sed "s|admin.properties|$work/granting.properties|")
+}
+
+test_the_named_commands_grant_enough_rights() {
+  begin granted
+  local config
+  config=$(scram_config alice)
+  fails "$millstream" run "$here/pipeline.yaml" --set "NAME=$name" --bootstrap "$scram" --client-config "$config" > "$work/rights"
+  grant_named_rights
   start_worker "$scram" --client-config "$config"
   feed
   finish
@@ -338,6 +344,34 @@ YAML
   kill -9 "${workers[0]}"
   seq -f '{"n":%g}' 20 | "$millstream" produce -b "$plain" -t query.in
   eventually has_rows query.out '{"g":'{0,1}',"c":40}'
+}
+
+test_the_named_commands_grant_enough_rights_for_a_build() {
+  begin built built.in built.out built.dead
+  local login admin
+  cat > "$work/built.yaml" << YAML
+pipeline: built
+topics: {built.in: {columns: n int}}
+stages:
+  s: {sql: 'SELECT n % 2 AS g, count(*) AS c FROM "built.in" GROUP BY 1', to: built.out, on_error: {dead_letter: built.dead}}
+YAML
+  login=(--bootstrap "$scram" --client-config "$(scram_config alice)")
+  # The topics of a query's pieces are known only when a worker may plan it.
+  for _ in 1 2; do
+    fails "$millstream" run "$work/built.yaml" "${login[@]}" > "$work/rights"
+    grant_named_rights
+  done
+  { seq -f '{"n":%g}' 60; echo '{"n":"bad"}'; } | "$millstream" produce -b "$plain" -t built.in
+  start_run "$work/built.yaml" "${login[@]}" --admin 127.0.0.1:0
+  eventually has_rows built.out '{"g":'{0,1}',"c":30}'
+  admin=$(admin_of 0)
+  fails "$millstream" pipeline checkpoint take built --admin "$admin" > "$work/rights"
+  grant_named_rights
+  eventually "$millstream" pipeline checkpoint take built --admin "$admin"
+  seq -f '{"n":%g}' 20 | "$millstream" produce -b "$plain" -t built.in
+  matches 'rebuilt s of built from checkpoint' "$("$millstream" pipeline rebuild built --since 0s --admin "$admin")"
+  eventually has_rows built.out '{"g":'{0,1}',"c":40}'
+  equal "" "$("$millstream" topic list -b "$plain" --internal | grep 'built.build-')" "topics of the build"
 }
 
 if ! is_secured; then
