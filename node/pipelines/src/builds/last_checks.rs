@@ -12,6 +12,9 @@ use crate::offsets::partitions_of;
 use crate::stored::checkpoints::Checkpoint;
 use crate::stored::rebuilds::Role;
 
+/// Fewer records say nothing about the share that a version rejects.
+const SAMPLE_MIN: u64 = 1000;
+
 impl CatchUp<'_> {
     /// Fails if the build has read a record, but not the copy that a replay has made of it. The stage would read that later.
     async fn require_no_unread_copy(&self) -> Result<(), TransferError> {
@@ -74,7 +77,10 @@ impl CatchUp<'_> {
         if self.build.is_forced || self.build.status.checkpoint.is_some() || !changes_rows {
             return Ok(());
         }
-        let found = self.runtime.status().into_iter().find(|of| of.records_rejected > of.records_in / 2);
+        // After a restart, the counts cover only the rest of the input.
+        let least = if self.build.status.phase == BuildPhase::Restoring { 0 } else { SAMPLE_MIN };
+        let mut stages = self.runtime.status().into_iter().filter(|of| of.records_in >= least);
+        let found = stages.find(|of| of.records_rejected > of.records_in / 2);
         found.map_or(Ok(()), |of| {
             let (rejected, read) = (of.records_rejected, of.records_in);
             Err(needing_force(&format!("its stage {:?} has rejected {rejected} of {read} records", of.stage)))
