@@ -297,6 +297,11 @@ class Life:
     def lose_input(self) -> None:
         self.steps.append("the input expires")
         self.catch_up()
+        if isinstance(self.node, Workers):
+            # On Kafka, a replay verifies each letter by its record, and stops if that has expired.
+            group, topic = f"millstream-dlq-replay.{self.name}.dead", f"{self.name}.dead"
+            self.node.run("group", "reset", group, "--topic", topic, "--to", "end", "--execute")
+            self.has_replayed = True
         self.node.run("pipeline", "checkpoint", "take", self.name)
         expire(self.node, f"{self.name}.in")
         self.has_expired = True
