@@ -342,7 +342,7 @@ REBUILD_TIME = Benchmark(
     f"""
 The query and the edit [above](#an-edit-under-load), without changes of the table. The first build lasts until all
 results are committed, and the rebuild until `apply` returns, with its checkpoint and its switch. Both may together add
-the [budget](#budget-of-memory-for-state) of {BUDGET_BYTES >> 20} MiB and {ALLOWANCE_BYTES >> 20} MiB more to the node's
+the budget of {BUDGET_BYTES >> 20} MiB and {ALLOWANCE_BYTES >> 20} MiB more to the node's
 peak memory. **Check:** the totals are Python's after each build, and none was deleted.
 """,
     (simple_side(OURS, rebuild),),
