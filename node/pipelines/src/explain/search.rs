@@ -68,7 +68,7 @@ struct Found {
     value: Option<Vec<u8>>,
 }
 
-/// What an output has in common with the wanted one. The search takes the best match, and the last of equal ones.
+/// Ranks how well an output matches the wanted record. The search picks the highest rank, and the last output on a tie.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Likeness {
     KeyAtLaterTime,
