@@ -46,6 +46,7 @@ mod trim;
 pub(crate) use budget::COMMIT_BYTES_MAX;
 pub use budget::StateBudget;
 pub use call::{OTHER_FORMAT, UsedFormats};
+pub use changelog::is_lasting_entry;
 pub use changes::Changes;
 pub use inserts::inserts_begin;
 pub use key::{COMPLETE_FROM, EVENT_TIME};

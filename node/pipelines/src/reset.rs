@@ -168,6 +168,7 @@ impl Pipelines {
         if stage.is_some() {
             check_reader(&spec, stages[0], request, &mut replay)?;
         }
+        replay.lasting = totals::find_lasting_states(&self.node, &spec, &planned).await;
         let results =
             find_old_results(&*self.node.documents, &spec, request.to, &mut replay, &planned).await?;
         note_duplicates(&*self.node.documents, &mut replay, &planned).await?;

@@ -3,11 +3,14 @@
 use bytes::Bytes;
 use millstream_description::{CHANGE_HEADER, Origin, TABLE_HEADER};
 use millstream_port::StateError;
-use millstream_record::{AppendError, BatchBuilder, Compression, Header, RecordBatch, RecordIter};
+use millstream_record::{
+    AppendError, BatchBuilder, Compression, Header, RecordBatch, RecordBody, RecordIter,
+};
 use millstream_value::table_in_envelope;
 
 use super::changes::Changes;
 use super::entry::Entry;
+use super::key::is_of_host;
 use super::table_rows::{MOVED, MOVED_HEADER, TRUNCATE, encode_row, is_truncate, key_of_series};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
 
@@ -71,6 +74,12 @@ fn append(
 fn finish(batch: BatchBuilder) -> (u32, Bytes) {
     let records = batch.records_count().unsigned_abs();
     (records, batch.finish().expect("a batch with records can be finished").into())
+}
+
+/// True for a record in which a plugin stores a value without a lifetime.
+pub fn is_lasting_entry(record: RecordBody<'_>) -> bool {
+    let (key, value, headers) = record.fields();
+    key.is_some_and(|key| !is_of_host(key)) && value.is_some() && headers.last_of(EXPIRES).is_none()
 }
 
 /// Adds the records of a batch to `changes`, from an offset on. Markers have none.

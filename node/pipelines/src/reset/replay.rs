@@ -35,6 +35,8 @@ pub(crate) struct Replay {
     kept: BTreeSet<String>,
     /// The topics whose readers skip what is there.
     pub(crate) rewritten: BTreeSet<String>,
+    /// The stages whose state has no description, and counts as totals.
+    pub(super) lasting: BTreeSet<String>,
     /// The topics that may have records of producers, each with the reason why that is not known.
     unsearched: Vec<(String, &'static str)>,
     pub(crate) warnings: Vec<Problem>,
@@ -218,6 +220,7 @@ pub(crate) async fn plan_replay(
         is_forced,
         kept: BTreeSet::new(),
         rewritten: BTreeSet::new(),
+        lasting: BTreeSet::new(),
         unsearched: Vec::new(),
         warnings: Vec::new(),
     };

@@ -18,7 +18,7 @@ use crate::error::ResetError;
 use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::reset::Planned;
 use crate::reset::replay::Replay;
-use crate::reset::totals::{keeps_rows, may_keep_totals};
+use crate::reset::totals::keeps_rows;
 use crate::stored::applied_specs;
 use crate::stored::history::{History, state_id};
 use crate::stored::parts::{Flow, Part};
@@ -73,7 +73,7 @@ pub(super) async fn find_old_results(
     let is_complete = planned.iter().all(|reset| reads_all(reset, replay));
     let mut room = KEYS_BYTES_MAX;
     for reset in planned {
-        let Some(stage) = table_writer(spec, reset).filter(|_| to != Position::End) else { continue };
+        let Some(stage) = table_writer(spec, reset, replay).filter(|_| to != Position::End) else { continue };
         let cluster = &reset.group.cluster;
         let failed = |error: ClientError| ResetError::of(stage, error.to_port_error());
         let is_exact = is_exact(stage);
@@ -81,8 +81,7 @@ pub(super) async fn find_old_results(
         let states = partitions_of(&snapshot, [stage.stored_name(&spec.name).changelog()]);
         let ends = retry(RETRY_TIME_MAX, || high_watermarks(cluster, &states)).await.map_err(failed)?;
         let is_empty = ends.values().all(|end| *end == 0);
-        // A plugin that only looks rows up has stored nothing.
-        if !(reset.goes_back() || reset.begins_anew || is_empty) || (is_empty && may_keep_totals(stage)) {
+        if !(reset.goes_back() || reset.begins_anew || is_empty) {
             continue;
         }
         // The same plugins give the same groups.
@@ -126,7 +125,8 @@ pub(super) async fn find_old_results(
     found.retain(|old| !old.tombstones.is_empty());
     // Totals of events may begin at any record. But each row of an unknown plugin may follow from one record.
     let is_of_table = |old: &&OldResults| {
-        spec.stages.iter().any(|stage| stage.name == old.stage && (is_exact(stage) || may_keep_totals(stage)))
+        replay.lasting.contains(&old.stage)
+            || spec.stages.iter().any(|stage| stage.name == old.stage && is_exact(stage))
     };
     if let Some(old) = found.iter().find(is_of_table).filter(|_| !is_complete) {
         replay.refuse(
@@ -142,11 +142,14 @@ fn is_exact(stage: &StageDefinition) -> bool {
 }
 
 /// Returns the stage that computes a table from the records of a reset one. A query counts once, for its first piece.
-fn table_writer<'a>(spec: &'a PipelineSpec, reset: &'a Planned) -> Option<&'a StageDefinition> {
+fn table_writer<'a>(
+    spec: &'a PipelineSpec,
+    reset: &'a Planned,
+    replay: &Replay,
+) -> Option<&'a StageDefinition> {
     let stage = reset.reader.as_ref().unwrap_or(&reset.stage);
     let Some(piece) = &stage.piece else {
-        let may_compute_table =
-            (reset.goes_back() || reset.begins_anew) && may_keep_totals(stage) && keeps_rows(spec, stage);
+        let may_compute_table = replay.lasting.contains(&stage.name) && keeps_rows(spec, stage);
         return (may_compute_table || spec.plan.as_ref()?.computes_table(&stage.name)).then_some(stage);
     };
     let is_computed_again = piece.index == 0 && piece.query.is_table && reset.begins_anew;

@@ -8,7 +8,8 @@ use millstream_runtime::pipeline::{
     Description, Growth, OnErrorSpec, PipelineSpec, Problem, StageDefinition, Takes,
 };
 use millstream_runtime::stage::TopicPartition;
-use tokio::time::timeout;
+use millstream_runtime::state::is_lasting_entry;
+use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
 use super::Planned;
@@ -32,8 +33,8 @@ fn keeps_totals(plugin: &Description) -> bool {
     plugin.has_state && plugin.grows_with == Some(Growth::Groups)
 }
 
-/// True if a plugin says nothing about what its state remembers, so that it may be totals.
-pub(super) fn may_keep_totals(stage: &StageDefinition) -> bool {
+/// True if a plugin says nothing about what its state remembers.
+fn has_unknown_state(stage: &StageDefinition) -> bool {
     let is_unknown = |plugin: &Description| {
         plugin.has_state
             && (plugin.grows_with, plugin.window_ms, plugin.takes) == (None, None, Takes::default())
@@ -51,24 +52,33 @@ pub(super) fn keeps_rows(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
     spec.plan.as_ref().is_some_and(|plan| stage.to.iter().all(|(topic, _)| plan.keeps_rows(topic)))
 }
 
-/// Returns the stages that lose their totals.
-async fn find_totals<'a>(
+fn starting_over(planned: &[Planned]) -> impl Iterator<Item = &StageDefinition> {
+    let resets = planned.iter().filter(|reset| reset.goes_back() || reset.begins_anew);
+    resets.flat_map(|reset| [Some(&reset.stage), reset.reader.as_ref()]).flatten()
+}
+
+/// Returns the stages that lose an unknown state which has a value without a lifetime. Such a value may depend on each
+/// earlier record, like a total. A plugin that gives each value a lifetime expects to forget it.
+pub(super) async fn find_lasting_states(
     node: &Dependencies,
     spec: &PipelineSpec,
-    planned: &'a [Planned],
-) -> Vec<&'a StageDefinition> {
-    let (snapshot, reader, mut found) = (node.snapshot(), Reader::new(node), Vec::new());
-    for reset in planned {
-        let stages = [Some(&reset.stage), reset.reader.as_ref()];
-        for stage in stages.into_iter().flatten() {
-            let changelog = [stage.stored_name(&spec.name).changelog()];
-            if (reset.goes_back() || reset.begins_anew)
-                && has_changelog(&snapshot, &spec.name, &stage.name)
-                && (stage.descriptions().any(keeps_totals)
-                    || (may_keep_totals(stage) && has_records(&snapshot, &reader.0, &changelog).await))
-            {
-                found.push(stage);
+    planned: &[Planned],
+) -> BTreeSet<String> {
+    let (reader, mut found) = (Reader::new(node), BTreeSet::new());
+    let deadline = Instant::now() + SEARCH_TIME_MAX;
+    for stage in Vec::from_iter(starting_over(planned).filter(|stage| has_unknown_state(stage))) {
+        let partitions = partitions_of(&node.snapshot(), [stage.stored_name(&spec.name).changelog()]);
+        let search = async {
+            let (starts, ends) = (reader.starts(&partitions).await?, reader.settled_ends(&partitions).await?);
+            for (at, of) in partitions.iter().enumerate() {
+                if reader.has_record(of, starts[at]..ends[at], |_, body| is_lasting_entry(body)).await? {
+                    return Ok(true);
+                }
             }
+            Ok::<_, TransferError>(false)
+        };
+        if !matches!(timeout_at(deadline, search).await, Ok(Ok(false))) {
+            found.insert(stage.name.clone());
         }
     }
     found
@@ -101,10 +111,15 @@ pub(super) async fn check_totals(
     planned: &[Planned],
     replay: &mut Replay,
 ) -> Result<(), PipelineError> {
-    let mut all = find_totals(node, spec, planned).await;
+    let snapshot = node.snapshot();
+    let mut all = Vec::from_iter(starting_over(planned).filter(|stage| {
+        has_changelog(&snapshot, &spec.name, &stage.name)
+            && (stage.descriptions().any(keeps_totals) || replay.lasting.contains(&stage.name))
+    }));
     check_copies(node, spec, &all, planned, replay).await?;
     // The rows of an unknown plugin may each follow from one record, so their loss needs consent. It comes first.
-    let has_unknown_rows = |stage: &StageDefinition| may_keep_totals(stage) && keeps_rows(spec, stage);
+    let has_unknown_rows =
+        |stage: &StageDefinition| replay.lasting.contains(&stage.name) && keeps_rows(spec, stage);
     all.sort_by_key(|stage| !has_unknown_rows(stage));
     let lack = all.into_iter().find_map(|totals| Some((totals, find_lack(node, totals, planned, replay)?)));
     let Some((totals, skipping)) = lack else { return Ok(()) };
