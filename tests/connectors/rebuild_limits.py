@@ -199,6 +199,47 @@ def test_a_reset_names_the_loss_of_a_plugin_without_a_description(node: Node) ->
 
 
 @not_in_gate
+def test_a_plugin_that_forgets_its_values_is_reset_without_consent(node: Node) -> None:
+    plugins = {"once": build_plugin(node, "daily", ONCE_A_MOMENT.replace('"1s"', '"24h"'))}
+    stages = {"s": {"from": "forget.in", "plugin": "once", "to": "forget.out"}}
+    topics = {"forget.in": kept(1), "forget.out": TABLE}
+    node.apply({"pipeline": "forget", "topics": topics, "plugins": plugins, "stages": stages})
+
+    def reset_after(who: str, to: str) -> None:
+        produce(node, "forget.in", [(who, {"who": who, "at": 5000})])
+        node.run("pipeline", "flush", "forget")
+        node.run("pipeline", "pause", "forget")
+        node.run("pipeline", "reset", "forget", "--to", to)
+        node.run("pipeline", "resume", "forget")
+        node.run("pipeline", "flush", "forget")
+
+    produce(node, "forget.in", [("a", {"who": "a", "at": 0})])
+    reset_after("b", f"@{PAST + 4000}")
+    expire(node, "forget.in")
+    reset_after("c", "beginning")
+    equal([(who, True) for who in "abbcc"], [(key, bool(row)) for key, row in node.records("forget.out")])
+
+
+@not_in_gate
+def test_a_table_is_built_without_consent_although_its_plugin_has_lifetimes(node: Node) -> None:
+    plugins = {"once": build_plugin(node, "fresh", ONCE_A_MOMENT.replace('"1s"', '"24h"'))}
+
+    def file(program: str) -> str:
+        stages = {
+            "fix": builtin("jq", program=program) | {"from": "fresh.in", "to": "fresh.fixed"},
+            "once": {"from": "fresh.fixed", "plugin": "once", "to": "fresh.out"},
+        }
+        topics = {"fresh.in": TABLE, "fresh.fixed": TABLE, "fresh.out": TABLE}
+        return edit(node, {"pipeline": "fresh", "topics": topics, "plugins": plugins, "stages": stages})
+
+    node.run("apply", file("."))
+    produce(node, "fresh.in", [("a", {"who": "a", "total": 1})])
+    expect_totals(node, "fresh.out", {"a": 1})
+    node.run("apply", file(".total *= 2"))
+    equal({"a": 2}, totals(node, "fresh.out"))
+
+
+@not_in_gate
 def test_a_version_that_crashes_does_not_empty_the_table(node: Node) -> None:
     books = Payments(node, dict, "crash")
     books.pay(a=1)

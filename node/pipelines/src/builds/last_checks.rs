@@ -57,7 +57,11 @@ impl CatchUp<'_> {
             );
         }
         let is_new = |topic: &str| layout.hidden_topics().any(|(hidden, _)| hidden == topic);
-        if logs.iter().any(|log| log.has_lifetimes && is_new(&log.partitions[0].topic)) {
+        // The results of tables are those of a fresh run, which reads its backlog as quickly.
+        let reads_events = layout.stages.iter().any(|stage| {
+            !stage.reads_rows && stage.from.iter().any(|topic| !layout.topics.contains_key(topic))
+        });
+        if reads_events && logs.iter().any(|log| log.has_lifetimes && is_new(&log.partitions[0].topic)) {
             return Some(
                 "its plugins store entries with a lifetime, which have not expired between the old records"
                     .to_owned(),
