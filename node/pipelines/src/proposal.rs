@@ -1,5 +1,6 @@
 //! Chooses the checkpoint from which a build starts, and finds the losses that need the user's consent.
 
+pub(crate) mod flaws;
 pub(crate) mod scope;
 mod size;
 mod timing;
@@ -13,13 +14,13 @@ use millstream_runtime::pipeline::{Problem, Severity};
 use millstream_runtime::stage::dead_letter_headers;
 use tokio::time::timeout;
 
+use self::flaws::{Reread, loss_of, repeated_rows};
 use self::scope::{Change, Seeds, is_read_by};
 use crate::checkpoints::cut::replay_progress;
 use crate::checkpoints::{problem_of, require_support};
 use crate::dependencies::Dependencies;
 use crate::error::{PipelineError, TransferError};
 use crate::offsets::{group_client, partitions_of, source_of};
-use crate::problems::warning_at;
 use crate::stage_topics::repartition::unprocessed;
 use crate::stored::builds::successions;
 use crate::stored::checkpoints::Checkpoint;
@@ -272,8 +273,7 @@ impl Review<'_> {
         };
         let unread = (0..ends.len()).map(|at| (ends[at] - first(at)).max(0)).sum();
         self.proposal.status.inputs.insert(topic.clone(), unread);
-        let policy = self.node.topics.config(topic, "cleanup.policy").unwrap_or_default();
-        let reads_events = has_state(&new.spec, part)
+        let has_events = has_state(&new.spec, part)
             && stages_of(&new.spec, &part.name).any(|stage| {
                 stage.from.iter().any(|of| of.0 == *topic)
                     && !stage.reads_rows()
@@ -288,24 +288,18 @@ impl Review<'_> {
             !of.replaced.contains(&part.stored_as.to_string())
                 && ids.is_some_and(|(then, now)| then.id != now.1.to_string())
         };
-        let flaw = if is_first && policy != "compact" && starts.iter().any(|start| *start > 0) {
-            "has lost its beginning, so the results will lack those records"
-        } else if is_first
-            && (checkpoints.iter().any(had_other_topic)
-                || successions(snapshot, &new.spec).iter().any(is_lost))
-        {
-            "was deleted, so the results will lack its old records"
-        } else if reads_events && policy.contains("compact") {
-            "is compacted, so the results may lack earlier events"
-        } else if reads_events
-            && snapshot.topic(topic).is_some_and(|of| history.rewritten.contains(&of.id.to_string()))
-        {
-            "has records that were written twice, and both will count"
-        } else {
-            return Ok(());
+        let reread = Reread {
+            topic,
+            starts_late: is_first && starts.iter().any(|start| *start > 0),
+            was_deleted: is_first
+                && (checkpoints.iter().any(had_other_topic)
+                    || successions(snapshot, &new.spec).iter().any(is_lost)),
+            has_events,
         };
-        let remedy = self.other_way(part, &checkpoints).await?;
-        self.name_loss(part, &format!("topic {topic} {flaw}"), &remedy);
+        if let Some(flaw) = reread.find_flaw(self.node, history) {
+            let remedy = self.other_way(part, &checkpoints).await?;
+            self.name_loss(part, &flaw, &remedy);
+        }
         Ok(())
     }
 
@@ -343,8 +337,7 @@ impl Review<'_> {
                 && others().any(|spec| spec.stages.iter().any(|stage| counts_events(spec, stage, topic)))
         };
         if let Some(topic) = part.to.iter().find(is_counted).filter(|_| change.has_other_columns(part)) {
-            let flaw = format!("a stage reads topic {topic} as events, and gets its rows a second time");
-            self.name_loss(part, &flaw, "let it write to an empty topic");
+            self.proposal.status.warnings.push(repeated_rows(&change.new.spec.file, part, topic));
         }
     }
 
@@ -445,8 +438,6 @@ impl Review<'_> {
     }
 
     fn name_loss(&mut self, part: &Part, flaw: &str, remedy: &str) {
-        let message = format!("stage {:?} must read its input again, but {flaw}", part.name);
-        let warning = warning_at(&self.change.new.spec.file, part.place, message, Some(remedy.to_owned()));
-        self.proposal.status.warnings.push(warning);
+        self.proposal.status.warnings.push(loss_of(&self.change.new.spec.file, part, flaw, remedy));
     }
 }

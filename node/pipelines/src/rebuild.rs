@@ -1,5 +1,6 @@
 //! Rebuilds a query in place, if it can't continue its states and can't be built beside its running version: below cluster
-//! level 5, after its stage was removed, or with `--swap`.
+//! level 5, after its stage was removed, or with `--swap`. A build can't replace this: nodes of 0.4 take part in such a
+//! rebuild and may have stored an unfinished one, and workers may lack the ACLs for a build's topics.
 //!
 //! ```text
 //! apply        stores the file with `rebuilding`, so each node keeps these stages paused

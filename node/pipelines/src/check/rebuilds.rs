@@ -1,4 +1,4 @@
-//! Chooses the old results that the rebuilds of a file delete, and warns of rebuilds whose results would be wrong.
+//! Chooses the old results that a file's rebuilds in place delete, and names the losses of these rebuilds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::offsets::{RETRY_TIME_MAX, group_client, has_records, partitions_of};
 use crate::problems::{error_of, warning_at};
+use crate::proposal::flaws::{Reread, loss_of, repeated_rows};
 use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PipelineDocument, Rebuilding};
 use crate::stored::history::History;
@@ -45,19 +46,22 @@ pub(super) async fn check_rebuilds(
     });
     let mut stages = successions(&review.snapshot, spec);
     stages.retain(|stage| !document.built.contains(&stage.new.part.name));
+    let unreadable = |stage: &Succession, error: ClientError| {
+        let message =
+            format!("can't read the topics of stage {:?}: {}", stage.new.part.name, error.to_port_error());
+        error_of(&spec.name, message, Some("try again when the cluster answers".to_owned()))
+    };
     for stage in &stages {
-        review.check(stage, &mut rebuilding).await.map_err(|error| {
-            let message = format!(
-                "can't read the topics of stage {:?}: {}",
-                stage.new.part.name,
-                error.to_port_error()
-            );
-            error_of(&spec.name, message, Some("try again when the cluster answers".to_owned()))
-        })?;
+        review.check(stage, &mut rebuilding).await.map_err(|error| unreadable(stage, error))?;
     }
-    for stage in &stages {
-        if rebuilding.stages.contains_key(&stage.new.part.name) {
-            review.check_neighbours(stage, &rebuilding).await;
+    for stage in stages.iter().filter(|stage| rebuilding.stages.contains_key(&stage.new.part.name)) {
+        let has_results = has_records(&review.snapshot, &review.cluster, &stage.new.part.to).await;
+        review
+            .check_inputs(stage, &rebuilding, has_results)
+            .await
+            .map_err(|error| unreadable(stage, error))?;
+        if has_results {
+            review.check_readers(stage, &rebuilding);
         }
     }
     review.check_new_readers(document);
@@ -74,7 +78,6 @@ impl Review<'_> {
             rebuilding.stages.entry(name.clone()).or_insert_with(|| "its offsets are gone".to_owned());
         }
         if rebuilding.stages.contains_key(name) {
-            self.check_inputs(&new.part).await?;
             for topic in &new.part.to {
                 if self.clears(stage, topic).await? {
                     rebuilding.cleared.insert(topic.clone());
@@ -150,62 +153,58 @@ impl Review<'_> {
         Ok(false)
     }
 
-    async fn check_inputs(&mut self, part: &Part) -> Result<(), ClientError> {
-        let remedy = "keep the applied stage, and add the new one with another name and another output";
-        let History { rewritten, of_old_builds, .. } = History::of_all(&self.snapshot);
-        for topic in &part.from {
+    async fn check_inputs(
+        &mut self,
+        Succession { old, new, .. }: &Succession,
+        rebuilding: &Rebuilding,
+        has_results: bool,
+    ) -> Result<(), ClientError> {
+        let (history, before) = (History::of_all(&self.snapshot), find_spec(&self.snapshot, &self.spec.name));
+        for topic in &new.part.from {
             let partitions = partitions_of(&self.snapshot, [topic]);
             let starts =
                 retry(RETRY_TIME_MAX, || offsets_at(&self.cluster, &partitions, TIMESTAMP_EARLIEST)).await?;
-            let policy = self.node.topics.config(topic, "cleanup.policy").unwrap_or_default();
-            let reads_events = part.query.as_ref().is_some_and(|query| query.events.contains(topic));
-            let id = self.snapshot.topic(topic).map(|topic| topic.id.to_string());
-            let flaw = if policy != "compact" && starts.values().any(|start| *start > 0) {
-                "has lost its beginning, so the results will lack those records"
-            } else if reads_events && policy.contains("compact") {
-                "is compacted, so the results may lack earlier events"
-            } else if id.as_ref().is_some_and(|id| of_old_builds.contains(id)) {
-                "has the events from before a rebuild of its writer"
-            } else if reads_events && id.is_some_and(|id| rewritten.contains(&id)) {
-                "has records that were written twice, and both will count"
-            } else {
-                continue;
+            let is_cleared = rebuilding.cleared.contains(topic);
+            let reread = Reread {
+                topic,
+                starts_late: starts.values().any(|start| *start > 0),
+                was_deleted: has_results && !is_cleared && old.has_lost(topic, &self.snapshot),
+                has_events: new.part.query.as_ref().is_some_and(|query| query.events.contains(topic)),
             };
-            self.harm(part, &format!("topic {topic} {flaw}"), remedy);
+            // A build includes the writer in this case, and in the next.
+            let is_outdated = self
+                .snapshot
+                .topic(topic)
+                .is_some_and(|of| history.of_old_builds.contains(&of.id.to_string()));
+            let outdated = || format!("topic {topic} has the events from before a rebuild of its writer");
+            if let Some(flaw) = reread.find_flaw(self.node, &history).or_else(|| is_outdated.then(outdated)) {
+                let remedy =
+                    "keep the applied stage, and add the new one with another name and another output";
+                self.harm(&new.part, &flaw, remedy);
+            }
+            let columns = known_columns(topic, before.as_ref()).zip(known_columns(topic, [self.spec]));
+            if !is_cleared
+                && columns.is_some_and(|(old, new)| new.columns.iter().any(|of| !old.columns.contains(of)))
+                && has_records(&self.snapshot, &self.cluster, std::slice::from_ref(topic)).await
+            {
+                let remedy = "give that topic a new name, and reset its writer";
+                self.harm(&new.part, &format!("topic {topic} has records with other columns"), remedy);
+            }
         }
         Ok(())
     }
 
-    /// Warns if an input no longer fits the results, or if a reader takes the new rows as more events.
-    async fn check_neighbours(&mut self, Succession { old, new, .. }: &Succession, rebuilding: &Rebuilding) {
-        let before = find_spec(&self.snapshot, &self.spec.name);
-        let has_results = has_records(&self.snapshot, &self.cluster, &new.part.to).await;
-        for topic in &new.part.from {
-            if rebuilding.cleared.contains(topic) {
-                continue;
-            }
-            let columns = known_columns(topic, before.as_ref()).zip(known_columns(topic, [self.spec]));
-            let has_new_column =
-                columns.is_some_and(|(old, new)| new.columns.iter().any(|of| !old.columns.contains(of)));
-            if has_new_column && has_records(&self.snapshot, &self.cluster, std::slice::from_ref(topic)).await
-            {
-                let remedy = "give that topic a new name, and reset its writer";
-                self.harm(&new.part, &format!("topic {topic} has records with other columns"), remedy);
-            } else if has_results && old.has_lost(topic, &self.snapshot) {
-                let flaw = format!("topic {topic} was deleted, so the results will lack its old records");
-                self.harm(&new.part, &flaw, "to keep the old results, let it write to another topic");
-            }
-        }
+    /// Warns if a reader takes the new rows as more events.
+    fn check_readers(&mut self, Succession { new, .. }: &Succession, rebuilding: &Rebuilding) {
         let mut specs = applied_specs(&self.snapshot);
         specs.retain(|spec| spec.name != self.spec.name);
         let mut own = self.spec.clone();
         own.stages.retain(|stage| !rebuilding.stages.contains_key(stage.name_in_file()));
         specs.push(own);
         let parts: Vec<Part> = specs.iter().flat_map(Part::all_of).collect();
-        for topic in Flow::of(&parts).downstream(&new.tables).into_iter().filter(|_| has_results) {
+        for topic in Flow::of(&parts).downstream(&new.tables) {
             if specs.iter().any(|spec| spec.stages.iter().any(|stage| counts_events(spec, stage, topic))) {
-                let flaw = format!("a stage reads topic {topic} as events, and gets its rows a second time");
-                self.harm(&new.part, &flaw, "let it write to an empty topic");
+                self.warnings.push((repeated_rows(&self.spec.file, &new.part, topic), true));
             }
         }
     }
@@ -252,7 +251,6 @@ impl Review<'_> {
     }
 
     fn harm(&mut self, part: &Part, flaw: &str, remedy: &str) {
-        let message = format!("stage {:?} must read its input again, but {flaw}", part.name);
-        self.warnings.push((warning_at(&self.spec.file, part.place, message, Some(remedy.to_owned())), true));
+        self.warnings.push((loss_of(&self.spec.file, part, flaw, remedy), true));
     }
 }
