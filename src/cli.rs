@@ -110,6 +110,9 @@ enum Command {
     Tap(tap::TapArgs),
     /// Show how a stage came to an output: its inputs, the versions of its plugins, and its state before and after
     Explain(explain::ExplainArgs),
+    /// List, retry or reject the records that wait in the queue of a sink
+    #[command(subcommand)]
+    Queue(state::queue::QueueCommand),
     /// Read the state of stages: the values that their plugins store
     #[command(subcommand)]
     State(state::StateCommand),
@@ -207,6 +210,7 @@ fn dispatch(command: Command, output: &mut Output) -> Result<(), Failure> {
         Command::Top(args) => top::run(&args, output),
         Command::Test(args) => test::run(&args, output),
         Command::Tap(args) => tap::run(&args, output),
+        Command::Queue(command) => state::queue::run(&command, output),
         Command::Explain(args) => explain::run(&args, output),
         Command::State(command) => state::run(command, output),
         Command::Pipeline(command) => pipeline::run(command, output),

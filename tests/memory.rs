@@ -46,7 +46,7 @@ fn batch() -> Bytes {
 async fn records_with_many_headers_take_a_bounded_amount_of_memory() {
     let engine = PluginEngine::new(EngineConfig { instances_max: 8, ..EngineConfig::default() });
     let identity = (test_plugins::IDENTITY_TYPED, "null", None);
-    let spec = RunnerSpec { kind: RunnerKind::Sink };
+    let spec = RunnerSpec { kind: RunnerKind::Sink, queue: None };
     let copy = (test_plugins::RUNNER, "{\"mode\": \"copy\"}", Some(spec));
     for (guest, config, runner) in [identity, copy] {
         let cluster = MemoryCluster::default();

@@ -56,6 +56,7 @@ pub(crate) use calls::keys::{
     CallCause, CallKeys, FAILED_CALL_HEADER, NumberedCall, add_idempotency_key, first_place, needs_key,
     whole_digest,
 };
+pub(crate) use calls::response_for_guest;
 pub(crate) use capabilities::{OpenFile, SecretHandle};
 pub(crate) use cpu_share::{CpuAccount, CpuAccounts};
 pub(crate) use description::describe;
@@ -186,6 +187,7 @@ impl Plugin {
     /// Returns the version of the contract that the plugin was built against, or `None` for a Redpanda module.
     pub fn contract(&self) -> Option<Contract> {
         match &self.pre {
+            _ if self.uses_queue() => Some(Contract::V0_8),
             _ if self.makes_calls() => Some(Contract::V0_6),
             Pre::Runner(_) if self.knows_copies() => Some(Contract::V0_6),
             Pre::Runner(_)
@@ -213,6 +215,11 @@ impl Plugin {
     /// True if the plugin imports any of the functions for connectors.
     pub fn imports_connector(&self) -> bool {
         self.runner_imports(|name| name.starts_with("millstream:connector/"))
+    }
+
+    /// True if the plugin is a sink that can let the host schedule its records.
+    pub fn uses_queue(&self) -> bool {
+        self.runner_imports(|name| name.starts_with("millstream:queue/"))
     }
 
     /// True if the plugin is a sink that stores its offsets in another system, under progress keys.

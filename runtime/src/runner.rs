@@ -25,6 +25,7 @@ mod output_queue;
 mod poison;
 mod port_task;
 mod positions;
+mod queue;
 mod round;
 mod session;
 mod shutdown;

@@ -35,6 +35,8 @@ const CONNECTIONS: &str = "sdk/wit/0.5";
 const COPIES: &str = "sdk/wit/0.6/copies";
 /// The package of the contract for sources and sinks that leave things in other systems.
 const CLEANUP: &str = "sdk/wit/0.7/cleanup";
+/// The package of the contract for sinks whose records the host schedules.
+const QUEUE: &str = "sdk/wit/0.8/queue";
 /// The package of the contract with which a plugin describes itself.
 const PLAN: &str = "sdk/wit/0.6/plan";
 /// The files and folders of the other SDKs that a project does not get: their tests, and what tools leave behind.
@@ -139,6 +141,7 @@ fn sdk(root: &Path, out: &Path) -> Result<Files, String> {
     collect(&root.join(CONNECTIONS), &format!("{VENDOR}/wit/0.5"), &mut files)?;
     collect(&root.join(COPIES), &format!("{VENDOR}/wit/0.6/copies"), &mut files)?;
     collect(&root.join(CLEANUP), &format!("{VENDOR}/wit/0.7/cleanup"), &mut files)?;
+    collect(&root.join(QUEUE), &format!("{VENDOR}/wit/0.8/queue"), &mut files)?;
     collect(&root.join(PLAN), &format!("{VENDOR}/wit/0.6/plan"), &mut files)?;
     let workspace = read_toml(&root.join("Cargo.toml"))?;
     for (home, folder) in CRATES {

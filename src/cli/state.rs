@@ -4,6 +4,7 @@ mod export;
 mod get;
 mod list;
 mod pages;
+pub(super) mod queue;
 mod scan;
 
 use std::str::FromStr;

@@ -74,7 +74,7 @@ impl Fixture {
             name: "sink".to_owned(),
             stored_as: None,
             position: Position::Stream,
-            runner: Some(RunnerSpec { kind: RunnerKind::Sink }),
+            runner: Some(RunnerSpec { kind: RunnerKind::Sink, queue: None }),
             from: vec!["in".into(), "other".into()],
             plugins: vec![plugin],
             keys: KeyUse::default(),

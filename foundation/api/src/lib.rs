@@ -28,6 +28,7 @@ pub mod pipelines;
 pub mod plan;
 pub mod plugins;
 pub mod position;
+pub mod queue;
 pub mod record_json;
 pub mod records;
 pub mod request;

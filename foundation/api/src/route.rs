@@ -38,6 +38,7 @@ use crate::plugins::{
     ApproveRequest, DeployOutcome, DeployRequest, InspectedPlugin, ListedPlugins, RejectRequest,
     RollbackRequest, StoredPlugin,
 };
+use crate::queue::{QueueOrder, QueueOrderOutcome};
 use crate::records::{
     ReadParameters, RecordLine, RecordPage, RecordsBody, SendOutcome, SendParameters, TopicRecord,
 };
@@ -175,6 +176,10 @@ routes! {
     "Reads entries of a store, from all brokers"
     ReadStore(pipeline, stage, store): Get "/v1/pipelines/{pipeline}/stages/{stage}/state/{store}",
         StoreParameters, Empty => StorePage, [200];
+
+    "Retries or rejects records that wait in the queue of a sink. Its store `waiting` lists them"
+    OrderQueue(pipeline, stage): Post "/v1/pipelines/{pipeline}/stages/{stage}/queue",
+        Empty, QueueOrder => QueueOrderOutcome, [200];
 
     "Lists the topics with their numbers of partitions"
     ListTopics(): Get "/v1/topics",

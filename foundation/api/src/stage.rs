@@ -48,7 +48,7 @@ pub struct Stage {
     pub records_out: u64,
     pub records_rejected: u64,
     pub records_late: u64,
-    /// The records that are read, and that its plugin holds back.
+    /// The records that are read, and that its plugin holds back, or that are parked in the queue of a sink.
     pub records_waiting: u64,
     /// The records that were deleted before they were read, at most. They count until they are acknowledged or repaired.
     pub records_lost: u64,

@@ -226,7 +226,7 @@ impl Pipelines {
                 topic.update(&snapshot, &*state.node.topics).await?;
                 updated_topics.push(topic.name.clone());
             }
-            let created_topics = stage_topics::create(&state.node, &continuing).await?;
+            let created_topics = stage_topics::create_for(&state.node, &after, &continuing).await?;
             views::check(&state.node, &pipeline)?;
             state.uploads.share(uploaded).await;
             // A script may have deleted the state of a removed stage a moment ago, to let it start over.
@@ -247,6 +247,7 @@ impl Pipelines {
                     .await?;
                 state.pauser.carry_to_new_names(before, &after).await?;
             }
+            let of_starts = state.start_new_sinks(before.as_ref(), &after).await?;
             let version = if is_stored {
                 basis.replaces
             } else {
@@ -256,12 +257,11 @@ impl Pipelines {
             state.runner.update_views().await;
             let (stages, not_running) = state.runner.run(&pipeline, version).await;
             retire::retire_topics_of(&state.node, &state.applying, before);
-            let warnings = [problems, not_running].concat();
+            let warnings = [problems, of_starts, not_running].concat();
             let sources = pipeline.stages.iter().filter(|stage| is_source(stage));
             let elsewhere = not_here(sources.map(|source| source.name.as_str()), &stages);
-            let pipeline = pipeline.name;
             Ok::<_, PipelineError>(ApplyOutcome {
-                pipeline,
+                pipeline: pipeline.name,
                 created_topics,
                 updated_topics,
                 registered_schemas,

@@ -75,7 +75,8 @@ impl Pipelines {
             flows.sort_by_key(|flow| flow.stages.len());
             // The changelog stays when a stage loses its plugin with state.
             let has_state = |stage: &&FlowStage| {
-                has_changelog(&self.node.snapshot(), pipeline, &stage.name)
+                spec.stages.iter().any(|of| of.name == stage.name && of.runner.is_none())
+                    && has_changelog(&self.node.snapshot(), pipeline, &stage.name)
                     && !self.node.runtime.is_stateless(pipeline, &stage.name)
             };
             if let Some(stage) = flows

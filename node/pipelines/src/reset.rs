@@ -11,6 +11,7 @@ mod queries;
 pub(crate) mod replay;
 mod reshuffle;
 pub(crate) mod results;
+mod start;
 mod times;
 mod totals;
 
@@ -235,7 +236,7 @@ impl Pipelines {
             if stages.iter().any(|writer| writer.repartitions_for(stage)) {
                 continue;
             }
-            if let Some(grown) = growth::grown_input(&self.node, pipeline, stage) {
+            if let Some(grown) = growth::grown_input(&self.node, pipeline, stage).filter(|of| !of.is_sink) {
                 return Err(ResetError::Grown(format!("{grown}; {}", grown.remedy())));
             }
             let reader = stages.iter().find(|reader| stage.repartitions_for(reader)).copied();
@@ -381,11 +382,12 @@ impl Pipelines {
         Ok(ResetStage { stage: name, group: Some(group), partitions: Vec::new(), state_deleted })
     }
 
-    /// True if the stage has state, and would process records again or needs state with more partitions.
+    /// True if the stage has state, and would process records again, has a queue, or needs state with more partitions.
     fn loses_state(&self, pipeline: &str, stage: &StageDefinition, offsets: &[ResetOffset]) -> bool {
         let is_outgrown = growth::grown_input(&self.node, pipeline, stage).is_some();
+        // The records that wait in a queue lie before its offsets, and are skipped with them.
         is_outgrown
-            || (offsets.iter().any(ResetOffset::goes_back)
+            || ((stage.queue.is_some() || offsets.iter().any(ResetOffset::goes_back))
                 && has_changelog(&self.node.snapshot(), pipeline, &stage.name))
     }
 

@@ -37,6 +37,16 @@ pub(crate) fn check(node: &Dependencies, spec: &PipelineSpec, pipeline: &Pipelin
     .concat()
 }
 
+/// Prepares the topics of a file that is about to be stored. Returns the created topics that it defines.
+pub(crate) async fn create_for(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    pipeline: &Pipeline,
+) -> Result<Vec<String>, PipelineError> {
+    changelogs::empty_new_queues(node, spec).await?;
+    create(node, pipeline).await
+}
+
 /// Creates the missing topics of a pipeline. Returns the created topics that its file defines.
 pub(crate) async fn create(node: &Dependencies, pipeline: &Pipeline) -> Result<Vec<String>, PipelineError> {
     let mut created = Vec::new();

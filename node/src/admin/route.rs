@@ -120,6 +120,7 @@ fn build_routes() -> Routes {
         // The handler also requires what a tap of the stage does.
         .serve(api::Explain, WATCH, super::explain::explain)
         .serve(api::ListCheckpoints, Needs::Pipeline(Operation::Describe), builds::list_checkpoints)
+        .serve(api::OrderQueue, Needs::PipelineAndTopics, state::order_queue)
         .serve(api::TakeCheckpoint, Needs::PipelineAndTopics, builds::take_checkpoint)
         .serve(api::DeleteCheckpoint, CHANGE, builds::delete_checkpoint)
         .serve(api::Rebuild, Needs::PipelineAndTopics, builds::rebuild)

@@ -1,9 +1,10 @@
-//! Routes that read the state of stages, from all brokers.
+//! Routes that read the state of stages, from all brokers, and the one that changes the queue of a sink.
 
 use axum::Json;
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use millstream_api::queue::{ORDER_RECORDS_MAX, QueueOrder, QueueOrderOutcome, WAITING_STORE};
 use millstream_api::record_json::{RecordKey, RecordValue};
 use millstream_api::state::{
     EntryPosition, StageId, StateParameters, StatePlaces, StoreEntry, StorePage, StoreParameters,
@@ -13,7 +14,7 @@ use millstream_broker::security::acl::Operation;
 use millstream_pipelines::{StateEntries, StateScan, StoreId};
 use millstream_runtime::state::StateEntry;
 
-use super::extract::{Path, Query};
+use super::extract::{JsonBody, Path, Query};
 use super::gate::Caller;
 use super::parts::AdminParts;
 use super::viewer::NOW;
@@ -84,6 +85,20 @@ pub(super) async fn entries(
         }
     };
     Ok(Json(page(read)))
+}
+
+pub(super) async fn order_queue(
+    node: AdminParts,
+    caller: Caller,
+    Path((pipeline, stage)): Path<(String, String)>,
+    JsonBody(order): JsonBody<QueueOrder>,
+) -> Answer<QueueOrderOutcome> {
+    let store = StoreId { of: StageId { pipeline, stage }, store: WAITING_STORE.to_owned() };
+    permit(&node, &caller, &store)?;
+    if order.records.len() > ORDER_RECORDS_MAX {
+        return Err(unprocessable(format!("an order has at most {ORDER_RECORDS_MAX} records")));
+    }
+    Ok(Json(QueueOrderOutcome { accepted: node.queries.order_queue(store.of, order).await }))
 }
 
 /// Returns the refusal if there is no such state, or if the client may not read the topics from which it is made.

@@ -210,6 +210,7 @@ impl Capability {
     pub fn of_import(import: &str) -> Option<Self> {
         const NAMES: &[(&str, Capability)] = &[
             ("millstream:plugin/consumer@", Capability::Consumer),
+            ("millstream:queue/", Capability::Consumer),
             ("millstream:plugin/producer@", Capability::Producer),
             ("millstream:plugin/positions@", Capability::Positions),
             ("millstream:plugin/secrets@", Capability::Secrets),

@@ -9,5 +9,6 @@ pub mod own_plugins;
 pub mod passwords;
 pub mod pipeline;
 pub mod printable;
+pub mod queue;
 pub mod stage;
 pub mod time;

@@ -49,6 +49,9 @@ pub enum Contract {
     /// Has the exports of version 0.2, and calls or the export for copies of tables.
     #[serde(rename = "0.6")]
     V0_6,
+    /// Has the exports of version 0.2, and the queue.
+    #[serde(rename = "0.8")]
+    V0_8,
 }
 
 /// The exported interface that the host calls.
@@ -94,7 +97,7 @@ const GRANTED: [&str; 14] = [
 const STATE: &str = "millstream:state/";
 
 /// Additional imports of producer and consumer plugins. Some of them must be granted.
-const GRANTED_TO_RUN: [&str; 11] = [
+const GRANTED_TO_RUN: [&str; 12] = [
     "millstream:plugin/timers@",
     "millstream:plugin/producer@",
     "millstream:plugin/consumer@",
@@ -103,6 +106,7 @@ const GRANTED_TO_RUN: [&str; 11] = [
     "millstream:plugin/http@",
     "millstream:directories/",
     "millstream:tcp/",
+    "millstream:queue/",
     "millstream:connector/",
     // Only the interfaces for outgoing requests, not those for a server.
     "wasi:http/types@0.2.",

@@ -74,6 +74,39 @@ pub(crate) struct Job {
     pub(crate) proxy: Option<(Origin, Option<HeaderValue>)>,
     /// Counts an attempt by its outcome.
     pub(crate) count: Box<dyn Fn(&'static str) + Send + Sync>,
+    /// True if the `retries` of the settings don't apply.
+    pub(crate) is_tried_once: bool,
+    /// Set if the call ends as unavailable.
+    pub(crate) last_attempt: Mutex<LastAttempt>,
+}
+
+/// The failed attempt after which a call was given up.
+#[derive(Default)]
+pub(crate) struct LastAttempt {
+    pub(crate) response: Option<Answer>,
+    /// True if the failure says nothing about the request: the service can't be reached, or says that it is unavailable.
+    pub(crate) is_refused: bool,
+}
+
+impl LastAttempt {
+    fn of(received: Result<Response<Bytes>, &Error>) -> Self {
+        let is_refused = match &received {
+            Ok(response) => matches!(response.status().as_u16(), 403 | 429 | 502 | 503),
+            // A server may hang or die because of one request.
+            Err(error) => matches!(
+                error,
+                Error::ConnectionRefused
+                    | Error::ConnectionTimeout
+                    | Error::ConnectionLimitReached
+                    | Error::DestinationUnavailable
+                    | Error::DestinationIpUnroutable
+                    | Error::DnsError { .. }
+                    | Error::DnsTimeout
+                    | Error::TlsCertificateError
+            ),
+        };
+        Self { response: received.ok().map(Arc::new), is_refused }
+    }
 }
 
 /// The callers of a node. Clones share them.
@@ -199,7 +232,7 @@ impl Service {
         loop {
             self.pace.wait(&job.origin).await;
             // Boxed, so that calls that wait for a slot stay small.
-            let (reason, asked) = match Box::pin(self.attempt(job)).await {
+            let (reason, asked, last) = match Box::pin(self.attempt(job)).await {
                 // The service is available, so this wait uses up no retry.
                 Ok((response, _))
                     if job
@@ -215,25 +248,30 @@ impl Service {
                     sleep(backoff).await;
                     continue;
                 }
-                Ok((response, _)) if is_temporary(&response) => (
+                Ok((response, permit)) if is_temporary(&response) => (
                     format!("{} answers {}", job.origin, response.status()),
                     self.pace.obey(&job.origin, response.headers()),
+                    (LastAttempt::of(Ok(response)), permit),
                 ),
                 Ok((response, permit)) => {
                     self.health.lock().answered();
                     permits.extend(permit);
                     return Ok(Arc::new(response));
                 }
-                Err(failure) => match explained(failure, job) {
-                    CallError::Unavailable(reason) => (reason, Duration::ZERO),
-                    error => return Err(error),
+                Err(failure) => match (LastAttempt::of(Err(&failure.error)), explained(failure, job)) {
+                    (last, CallError::Unavailable(reason)) => (reason, Duration::ZERO, (last, None)),
+                    (_, error) => return Err(error),
                 },
             };
             let backoff = pace::backoff(retries, job.digest[0]);
             self.health.lock().failed(reason.clone(), backoff.max(asked));
-            if retries == self.retries {
+            if retries == self.retries || job.is_tried_once {
+                *job.last_attempt.lock() = last.0;
+                permits.extend(last.1);
                 return Err(CallError::Unavailable(reason));
             }
+            // A large response holds a permit that other calls need meanwhile.
+            drop(last);
             retries += 1;
             sleep(backoff).await;
         }

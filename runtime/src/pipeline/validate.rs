@@ -222,7 +222,7 @@ pub(super) fn resolve(
         return None;
     }
     check_state(stage, &plugins, problems);
-    let runner = stage.runner.map(|kind| RunnerSpec { kind });
+    let runner = stage.runner.map(|kind| RunnerSpec { kind, queue: stage.queue.clone() });
     if stage.runner.is_some() && canary.is_some() {
         let message = format!("{:?} can't run a canary: it is not a stage", stage.name);
         problems.error(stage.place, message, Some("deploy the version without --partitions".to_owned()));
@@ -353,6 +353,16 @@ fn check_role(
         let message =
             format!("plugin {:?} is a transform, which {what} {:?} can't run", used.name, stage.name);
         problems.error(used.place, message, Some("put it under \"stages\"".to_owned()));
+    }
+    if is_runner && stage.queue.is_some() && (!plugin.uses_queue() || plugin.has_progress_keys()) {
+        let message = format!(
+            "plugin {:?}{} polls and commits by itself, so it can't have a queue",
+            used.name,
+            version.label()
+        );
+        let remedy =
+            "delete \"queue\", or write a function of one record, and build it with the SDK of this release";
+        problems.error(used.place, message, Some(remedy.to_owned()));
     }
     if plugin.has_state() && used.step.is_function {
         let message =

@@ -58,3 +58,13 @@ mod caller {
 }
 
 pub(crate) use caller::millstream::calls::calls;
+
+mod worker {
+    wasmtime::component::bindgen!({
+        path: "../sdk/wit/0.8/queue",
+        world: "worker",
+        imports: { default: async },
+    });
+}
+
+pub(crate) use worker::millstream::queue::queue;

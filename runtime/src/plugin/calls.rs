@@ -4,7 +4,7 @@
 mod kept;
 pub(super) mod keys;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use wasmtime::{Result, bail};
 
 use self::kept::KeptAnswers;
@@ -25,7 +25,9 @@ use crate::batch::{InputBatch, Position};
 use crate::environment::Recorder;
 use crate::grants::Origin;
 use crate::http::HEAD_BYTES_MAX;
-use crate::http::calls::{CallError, Caller, Digest, IDEMPOTENCY_KEY, Job, Outcome, Permits, digest, given};
+use crate::http::calls::{
+    Answer, CallError, Caller, Digest, IDEMPOTENCY_KEY, Job, LastAttempt, Outcome, Permits, digest, given,
+};
 use crate::http::request::{OWN_HEADERS, checked_request};
 use crate::limits::CallSettings;
 use crate::state::timers_of;
@@ -54,8 +56,14 @@ pub(crate) struct InstanceCalls {
     pub(crate) keys: Arc<Mutex<CallKeys>>,
     last_number: u32,
     running: JoinSet<(OpenCall, Outcome, Permits)>,
-    /// The calls that needed no request.
-    ready: VecDeque<(OpenCall, Outcome)>,
+    /// The calls that needed no request, or whose answer a sink has waited for.
+    ready: VecDeque<Result<(OpenCall, Outcome, Permits), JoinError>>,
+    /// True if the `retries` of the settings don't apply.
+    pub(crate) is_tried_once: bool,
+    /// The response because of which the last answer was `unavailable`.
+    pub(crate) failed_response: Option<Answer>,
+    /// The records of a sink for which a service has said that it is unavailable, or could not be reached.
+    refused: BTreeSet<(String, i32, i64)>,
     open_bytes: usize,
     answers: Option<Arc<Semaphore>>,
     batch: Option<BatchCalls>,
@@ -76,6 +84,7 @@ struct OpenCall {
     offset: Option<i64>,
     /// Set if a shadow needs the answer.
     recorded_as: Option<Vec<Digest>>,
+    last_attempt: LastAttempt,
 }
 
 /// The calls of a transform for one batch.
@@ -170,10 +179,34 @@ impl InstanceCalls {
         }
     }
 
+    /// Forgets the calls of a sink's records, unless `is_open` accepts their topic, partition and offset.
+    pub(crate) fn forget_except(&mut self, is_open: impl Fn(&str, i32, i64) -> bool) {
+        self.refused.retain(|(topic, partition, offset)| is_open(topic, *partition, *offset));
+        self.keys.lock().retain(is_open);
+    }
+
+    pub(crate) fn was_refused(&self, topic: &str, partition: i32, offset: i64) -> bool {
+        self.refused.contains(&(topic.to_owned(), partition, offset))
+    }
+
+    /// Resolves when a call has its answer. This future may be dropped.
+    pub(crate) async fn until_answered(&mut self) {
+        if self.ready.is_empty() {
+            let Some(ended) = self.running.join_next().await else { return std::future::pending().await };
+            self.ready.push_back(ended);
+        }
+    }
+
+    /// Returns the number of answers that need no wait.
+    pub(crate) fn answers(&mut self) -> u32 {
+        self.ready.extend(std::iter::from_fn(|| self.running.try_join_next()));
+        self.ready.len().try_into().unwrap_or(u32::MAX)
+    }
+
     /// Waits for the answer of any open call. This future may be dropped.
     pub(crate) async fn next(&mut self) -> Result<Option<calls::Answer>> {
-        let (call, outcome, _permits) = match self.ready.pop_front() {
-            Some((call, outcome)) => (call, outcome, Permits::new()),
+        let (mut call, outcome, _permits) = match self.ready.pop_front() {
+            Some(ended) => ended?,
             None => match self.running.join_next().await {
                 Some(ended) => ended?,
                 None => return Ok(None),
@@ -184,6 +217,11 @@ impl InstanceCalls {
             recorder.record(keys, &outcome);
         }
         self.note_outcome(&call, &outcome);
+        let LastAttempt { response, is_refused } = std::mem::take(&mut call.last_attempt);
+        self.failed_response = response;
+        if is_refused && self.is_tried_once {
+            self.refused.extend(call.numbered.as_ref().map(NumberedCall::read_at));
+        }
         if let (Some(batch), Err(CallError::Unavailable(reason))) = (&mut self.batch, &outcome) {
             batch.outage = Some(reason.clone());
         }
@@ -251,6 +289,7 @@ impl HostState {
                                 () = stopped => Err(CallError::Stopping),
                                 outcome = service.call(&job, &mut permits) => outcome,
                             };
+                            call.last_attempt = job.last_attempt.into_inner();
                             (call, outcome, permits)
                         };
                         self.calls.running.spawn_on(task, &runtime);
@@ -262,7 +301,7 @@ impl HostState {
                 }
             }
         };
-        self.calls.ready.push_back((call, outcome));
+        self.calls.ready.push_back(Ok((call, outcome, Permits::new())));
         Ok(number)
     }
 
@@ -326,6 +365,8 @@ impl HostState {
             answers,
             proxy: self.proxy()?,
             count,
+            is_tried_once: self.calls.is_tried_once,
+            last_attempt: Mutex::default(),
         })
     }
 
@@ -393,13 +434,17 @@ fn for_guest(outcome: Outcome) -> Result<calls::Response, calls::Error> {
         CallError::Invalid(reason) => calls::Error::Invalid(reason),
         CallError::Unavailable(reason) => calls::Error::Unavailable(reason),
     })?;
+    Ok(response_for_guest(&answer))
+}
+
+pub(crate) fn response_for_guest(answer: &Answer) -> calls::Response {
     let headers = answer
         .headers()
         .iter()
         .map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into()));
-    Ok(calls::Response {
+    calls::Response {
         status: answer.status().as_u16(),
         headers: headers.collect(),
         body: answer.body().to_vec(),
-    })
+    }
 }

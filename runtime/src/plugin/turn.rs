@@ -11,7 +11,7 @@ pub(crate) struct Turn {
     pub(crate) clock: SharedClock,
     pub(crate) began: Duration,
     cpu_began: Duration,
-    records_in: usize,
+    pub(crate) records_in: usize,
     pub(crate) records_out: usize,
     /// CPU time up to which the plugin's share has been charged.
     cpu_charged: Duration,

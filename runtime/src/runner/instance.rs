@@ -9,6 +9,7 @@ mod directories;
 mod http;
 mod http_calls;
 mod imports;
+mod queue;
 mod resources;
 mod tcp;
 
@@ -55,6 +56,8 @@ struct RunnerState {
     http: Http,
     /// A permit for each TCP connection that the instance may open.
     connections: Arc<Semaphore>,
+    /// True if its last attempt to open one has failed.
+    is_unreachable: bool,
 }
 
 /// A live instance.
@@ -97,6 +100,7 @@ impl RunnerInstance {
             host,
             session,
             connections: Arc::new(Semaphore::new(tcp::CONNECTIONS_MAX)),
+            is_unreachable: false,
             files_open: 0,
             directories: BTreeMap::new(),
             is_running: false,
@@ -284,6 +288,7 @@ pub(crate) fn link_runner(linker: &mut Linker<StoreData>) -> Result<()> {
     resources::link(linker)?;
     connector::link(linker)?;
     bindings::calls::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
+    bindings::queue::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     tcp::add_to_linker::<_, HasSelf<RunnerState>>(linker, state_mut)?;
     link_schemas(linker)?;
     bindings::log::add_to_linker::<_, HasSelf<HostState>>(linker, StoreData::host_mut)?;

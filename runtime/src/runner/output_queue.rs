@@ -84,6 +84,19 @@ impl OutputQueue {
 
     /// Queues all messages. On an error it queues none.
     pub(super) fn send(&mut self, messages: &[Outgoing<'_>], now_ms: i64) -> Result<(), SessionError> {
+        for (message, (topic, partition, timestamp)) in messages.iter().zip(self.check(messages, now_ms)?) {
+            let partition = partition.unwrap_or_else(|| self.partition(topic, message.body));
+            self.assembler.append(topic, partition, timestamp, message.body);
+        }
+        Ok(())
+    }
+
+    /// Returns the topic, the named partition and the timestamp of each message, if all can be written.
+    pub(super) fn check(
+        &self,
+        messages: &[Outgoing<'_>],
+        now_ms: i64,
+    ) -> Result<Vec<(usize, Option<i32>, i64)>, SessionError> {
         let mut places = Vec::with_capacity(messages.len());
         for (at, message) in messages.iter().enumerate() {
             let topic = match message.topic {
@@ -115,11 +128,7 @@ impl OutputQueue {
             taken.map_err(|refusal| invalid(refusal.to_string()))?;
             places.push((topic, partition, timestamp));
         }
-        for (message, (topic, partition, timestamp)) in messages.iter().zip(places) {
-            let partition = partition.unwrap_or_else(|| self.partition(topic, message.body));
-            self.assembler.append(topic, partition, timestamp, message.body);
-        }
-        Ok(())
+        Ok(places)
     }
 
     fn partition(&self, topic: usize, body: &[u8]) -> i32 {

@@ -1,5 +1,6 @@
 //! The task that owns a runner's port, on the node's runtime. It executes the session's requests, one at a time.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use crate::stage::{
     AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortRequest, SeekTo,
     StageFailure, StageShared, StageState, TopicInfo, TopicPartition,
 };
+use crate::state::{PartitionState, StageStates};
 
 /// The longest wait for a port to close.
 const CLOSE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -32,7 +34,20 @@ pub(super) enum Request {
     },
     Poll {
         max_wait: Duration,
+        /// False waits only for a revocation.
+        wants_records: bool,
         reply: Reply<Polled>,
+    },
+    /// Opens the state of a partition. That needs connections, which must outlive the plugin's thread.
+    OpenState {
+        number: i32,
+        positions: BTreeMap<Arc<str>, i64>,
+        /// None if the partitions are revoked first.
+        reply: Reply<Option<Arc<PartitionState>>>,
+    },
+    /// Closes all states that this task has opened.
+    CloseStates {
+        reply: Reply<()>,
     },
     Seek {
         partition: TopicPartition,
@@ -85,6 +100,8 @@ pub(crate) async fn run_runner(
         request: shared.port_request(task),
         port: None,
         undelivered: None,
+        states: shared.states.clone(),
+        open_states: Vec::new(),
     };
     while let Some(request) = receiver.recv().await {
         port_task.answer(request).await;
@@ -109,6 +126,8 @@ struct PortTask {
     /// The result of a poll whose session had stopped waiting. The next poll returns it, because it may assign
     /// partitions.
     undelivered: Option<Result<Polled, PortError>>,
+    states: Option<Arc<StageStates>>,
+    open_states: Vec<i32>,
 }
 
 impl PortTask {
@@ -120,7 +139,18 @@ impl PortTask {
                 self.close().await;
                 let _ = reply.send(Ok(()));
             }
-            Request::Poll { max_wait, reply } => self.poll(max_wait, reply).await,
+            Request::Poll { max_wait, wants_records, reply } => {
+                self.poll(max_wait, wants_records, reply).await
+            }
+            Request::OpenState { number, positions, reply } => {
+                unless_given_up(reply, Ok(Box::pin(self.open_state(number, positions)))).await;
+            }
+            Request::CloseStates { reply } => {
+                if let Some(states) = &self.states {
+                    states.close(std::mem::take(&mut self.open_states)).await;
+                }
+                let _ = reply.send(Ok(()));
+            }
             Request::Seek { partition, to, reply } => {
                 if let Some(Ok(polled)) = &mut self.undelivered {
                     let is_of = |found: &FetchedPartition| {
@@ -158,7 +188,29 @@ impl PortTask {
         }
     }
 
-    async fn poll(&mut self, max_wait: Duration, mut reply: Reply<Polled>) {
+    async fn open_state(
+        &mut self,
+        number: i32,
+        positions: BTreeMap<Arc<str>, i64>,
+    ) -> Answer<Option<Arc<PartitionState>>> {
+        let states = Arc::clone(self.states.as_ref().expect("the session has seen them"));
+        if self.undelivered.as_ref().is_some_and(|of| !of.as_ref().is_ok_and(|of| of.revoked.is_empty())) {
+            return Ok(None);
+        }
+        let port = self.port().await?;
+        // A restore may take longer than the group waits, and the next owner may have the state already.
+        tokio::select! {
+            opened = states.open(number, positions) => opened?,
+            revoked = port.poll_revoked() => {
+                self.undelivered = Some(Ok(Polled { revoked, ..Polled::default() }));
+                return Ok(None);
+            }
+        }
+        self.open_states.push(number);
+        Ok(Some(states.of(number).expect("only this task closes it")))
+    }
+
+    async fn poll(&mut self, max_wait: Duration, wants_records: bool, mut reply: Reply<Polled>) {
         if let Some(undelivered) = self.undelivered.take() {
             self.undelivered = reply.send(undelivered).err();
             return;
@@ -166,7 +218,10 @@ impl PortTask {
         let polled = match self.port().await {
             Ok(port) => tokio::select! {
                 biased;
-                polled = port.poll(max_wait) => polled,
+                polled = port.poll(max_wait), if wants_records => polled,
+                revoked = tokio::time::timeout(max_wait, port.poll_revoked()), if !wants_records => {
+                    Ok(Polled { revoked: revoked.unwrap_or_default(), ..Polled::default() })
+                }
                 // A session that is told to stop sends a commit next.
                 () = reply.closed() => return,
             },

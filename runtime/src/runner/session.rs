@@ -4,6 +4,8 @@
 mod consuming;
 mod producing;
 mod progress;
+mod queue_commits;
+mod queueing;
 mod rejecting;
 mod repeating;
 
@@ -15,10 +17,12 @@ use millstream_api::stage::PluginReport;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use self::queueing::Queueing;
 use super::input_queue::InputQueue;
 use super::output_queue::OutputQueue;
-use super::poison::PoisonSearch;
+use super::poison::{PoisonSearch, Suspicion};
 use super::port_task::{Answer, Reply, Request};
+use super::queue::Suspects;
 use super::round::Rounds;
 use super::shutdown::Shutdown;
 use crate::batch::InputBatch;
@@ -33,12 +37,17 @@ use crate::stage::{
 const POLL_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The error of a host call. Each interface of the contract has those variants that it can return.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SessionError {
+    #[error("the plugin is stopping")]
     Stopping,
+    #[error("{0}")]
     NotGranted(String),
+    #[error("{0}")]
     Invalid(String),
+    #[error("{0}")]
     Unavailable(String),
+    #[error("{0}")]
     NotOwned(String),
 }
 
@@ -98,6 +107,11 @@ pub(crate) struct Session {
     is_fenced: bool,
     /// The partitions in which the plugin had committed nothing, with the offset of their first stored poll.
     first_polls: BTreeMap<TopicPartition, Option<i64>>,
+    /// Set if the instance lets the host schedule its records.
+    pub(super) queueing: Option<Queueing>,
+    suspects: Suspects,
+    /// The records that may have crashed such an instance, until the thread asks for them.
+    suspicion: Option<Suspicion>,
 }
 
 impl Session {
@@ -135,6 +149,9 @@ impl Session {
             repeats_polls: false,
             is_fenced: false,
             first_polls: BTreeMap::new(),
+            queueing: None,
+            suspects: Suspects::default(),
+            suspicion: None,
         }
     }
 
@@ -155,7 +172,7 @@ impl Session {
     /// Forgets the records that crashed the plugin, because another version may process them.
     pub(super) fn forget_crashing(&mut self) {
         (self.poison, self.crashing, self.rejections_in_a_row) = (PoisonSearch::default(), None, 0);
-        self.poll_size = CallSize::default();
+        (self.poll_size, self.suspects) = (CallSize::default(), Suspects::default());
     }
 
     /// Prepares `run`, which starts at the group's committed offsets. On an error they are not available, and another
@@ -223,6 +240,15 @@ impl Session {
         }
     }
 
+    /// Checks that the plugin commits by itself.
+    fn check_polling(&self) -> Result<()> {
+        if self.queueing.is_none() && self.shared.spec.queue().is_none() {
+            return Ok(());
+        }
+        let reason = "a sink with a queue can't poll, commit or seek by itself: use a function of one record";
+        Err(SessionError::NotGranted(reason.to_owned()))
+    }
+
     /// Checks that the plugin may start more work: it runs, and is not told to stop.
     fn check_running(&self) -> Result<()> {
         if !self.has_begun {
@@ -288,6 +314,9 @@ impl Session {
         outputs.extend(letters);
         let records = queued + held;
         let bytes: usize = outputs.iter().map(|batch| batch.bytes.len()).sum();
+        // A flush has no offsets, with which the group could fence it.
+        let staged = self.queueing.iter().filter(|_| !offsets.is_empty()).flat_map(|of| &of.staged);
+        outputs.extend(staged.flat_map(|(_, batches)| batches).cloned());
         let committed = offsets.iter().map(|(partition, next)| self.offset_to_commit(partition, *next));
         let commit = Commit { outputs, position, offsets: committed.collect() };
         let nothing = commit.outputs.is_empty() && commit.position.is_none() && commit.offsets.is_empty();
@@ -352,6 +381,8 @@ impl Session {
                 self.start_again(text)
             }
             PortError::Fenced(text) => SessionError::NotOwned(text),
+            // Another commit could write its outputs twice.
+            PortError::Undecided(text) if self.shared.spec.queue().is_some() => SessionError::NotOwned(text),
             PortError::Undecided(text) | PortError::Unavailable(text) => SessionError::Unavailable(text),
             PortError::Fatal(text) => self.fail(StageFailure::without_batch("port", &text)),
         }

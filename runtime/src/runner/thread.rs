@@ -173,16 +173,35 @@ impl Runner {
         let mut session = instance.into_session();
         let is_told = token.is_cancelled() || rounds.ending.is_cancelled();
         let is_done = !is_told && matches!(ended, Some(Some(RunEnd::Done)));
-        let is_unwritten = match &ended {
-            Some(Some(RunEnd::Done | RunEnd::Retry(_) | RunEnd::Stop(_))) => tokio::select! {
-                biased;
-                written = session.finish(is_done) => written.is_err(),
-                () = &mut overdue => true,
-            },
-            _ => false,
-        };
+        if let Some(Some(RunEnd::Crashed(error))) = &ended
+            && error.is_plugin_crash()
+        {
+            session.blame_running(&error.to_string());
+        }
+        let is_uncommitted = session.end_queueing().await.is_err();
+        let is_unwritten = is_uncommitted
+            || match &ended {
+                Some(Some(RunEnd::Done | RunEnd::Retry(_) | RunEnd::Stop(_))) => tokio::select! {
+                    biased;
+                    written = session.finish(is_done) => written.is_err(),
+                    () = &mut overdue => true,
+                },
+                _ => false,
+            };
         self.session = Some(session);
         ended.iter().for_each(|ended| self.note_unclean_stop(ended.as_ref(), is_unwritten, &shutdown));
+        self.after_run(deployment, ended, is_told, is_unwritten)
+    }
+
+    /// `ended` is none if the instance has not run, and has none if it was terminated.
+    fn after_run(
+        &mut self,
+        deployment: &Deployment,
+        ended: Option<Option<RunEnd>>,
+        is_told: bool,
+        is_unwritten: bool,
+    ) -> Next {
+        let plugin = &deployment.plugins[0];
         let unavailable = |what: &str| Next::Later { reason: format!("{what} can't be reached") };
         match ended {
             None => unavailable("the topics"),

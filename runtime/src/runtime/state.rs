@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use millstream_api::queue::QueueOrder;
+
 use super::{Runtime, key};
 use crate::state::{
     StageStates, StateEntry, StateError, StatePartition, StateStandby, TableCopy, UsedFormats,
@@ -49,6 +51,12 @@ impl Runtime {
     /// Returns the number of records that the plugin of a stage holds back on this node. Blocks.
     pub fn records_waiting(&self, pipeline: &str, stage: &str) -> u64 {
         self.states(pipeline, stage).map_or(0, |states| states.records_waiting())
+    }
+
+    /// Passes an order to the tasks of a sink. Returns the number of its records whose partitions are open on this node.
+    pub fn order_queue(&self, pipeline: &str, sink: &str, order: &QueueOrder) -> usize {
+        let shared = self.running.lock().get(&key(pipeline, sink)).map(|of| Arc::clone(&of.shared));
+        shared.map_or(0, |shared| shared.add_queue_order(order))
     }
 
     /// Returns this node's copies of a stage's tables. Blocks.

@@ -18,6 +18,7 @@ use crate::partitioner::{Partitioner, fnv1a};
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
 use crate::state::{CopiedRows, InsertCheck, KeyCheck, KeysFrom, Protects, StageTable, StateBackend};
 use crate::time::StageTime;
+use millstream_planner::queue::QueueSpec;
 
 /// Ends the names of the local stores of a build. No stage has a `~` in its name.
 pub const BUILD_STORE_SUFFIX: &str = "~build";
@@ -116,6 +117,7 @@ impl StagePlugin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunnerSpec {
     pub kind: RunnerKind,
+    pub queue: Option<QueueSpec>,
 }
 
 /// The facts about a stage's plugins that decide how its keys are placed and checked, and how its batches are cut.
@@ -282,7 +284,12 @@ impl StageSpec {
 
     /// True if it has a changelog.
     pub fn has_state(&self) -> bool {
-        self.has_plugin_state() || self.keys.only_inserts != 0
+        self.has_plugin_state() || self.keys.only_inserts != 0 || self.queue().is_some()
+    }
+
+    /// Returns the `queue:` of a sink.
+    pub fn queue(&self) -> Option<&QueueSpec> {
+        self.runner.as_ref()?.queue.as_ref()
     }
 
     /// True if one of the plugins keeps state. All inputs then need the same number of partitions.

@@ -15,6 +15,7 @@ use super::deployment::{AfterCrash, Crash, Deployments, RolledBack};
 use super::observe::metrics::{RuntimeMetrics, StageMetrics};
 use super::observe::tap::Taps;
 use super::observe::warnings::Warnings;
+use super::queue_board::QueueBoard;
 use super::shadow::Feeds;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
 use super::task::event_time::EventTime;
@@ -173,6 +174,7 @@ pub(crate) struct StageShared {
     pub(super) backend: Option<StateBackend>,
     status: Mutex<MutableStatus>,
     pub(super) warnings: Warnings,
+    pub(super) queues: Mutex<QueueBoard>,
 }
 
 /// The variable part of the status. Its lock also makes changes of several counters atomic, see `count_commit`.
@@ -236,6 +238,7 @@ impl StageShared {
             backend: None,
             status: Mutex::new(status),
             warnings: Warnings::default(),
+            queues: Mutex::default(),
         }
     }
 
@@ -519,6 +522,7 @@ impl StageShared {
             refuted_warnings,
             ..status.state.clone().into_status()
         };
+        self.add_queues(&mut stage);
         stage.add_reports(status.reports.values().flatten().cloned().collect(), status.last_retry.clone());
         stage
     }

@@ -6,7 +6,7 @@
 //! | jobs and units in the worker's queues | 2 and 1 | the next is fetched while one is mapped |
 //! | commit | 1 | offsets are committed in order |
 
-mod checked_poll;
+pub(super) mod checked_poll;
 pub(super) mod event_time;
 pub(super) mod grown_input;
 mod open_states;

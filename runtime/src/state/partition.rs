@@ -272,8 +272,13 @@ impl PartitionState {
 
     /// Returns a time before which no timer of event time is due; none without such timers.
     pub(crate) fn first_event_timer(&self) -> Option<i64> {
+        Some(self.quiet_until(TimerClock::Event)).filter(|until| *until < i64::MAX)
+    }
+
+    /// Returns a time before which no timer of this clock is due.
+    pub(super) fn quiet_until(&self, clock: TimerClock) -> i64 {
         let mut clocks = TimerClock::ALL.into_iter().zip(self.lock().quiet_until);
-        clocks.find_map(|(clock, until)| (clock == TimerClock::Event && until < i64::MAX).then_some(until))
+        clocks.find_map(|(each, until)| (each == clock).then_some(until)).expect("all clocks are listed")
     }
 
     /// Returns the time of the last timer of event time. Reads all of them.

@@ -145,7 +145,7 @@ impl RunTrial {
     }
 
     fn spec(&self, plugin: Arc<Plugin>) -> StageSpec {
-        let runner = RunnerSpec { kind: self.kind };
+        let runner = RunnerSpec { kind: self.kind, queue: None };
         let plugin = StagePlugin {
             name: NAME.to_owned(),
             plugin,
@@ -272,7 +272,9 @@ impl Observer {
             }
             StageState::Waiting { reason } => Some(RunTrialEnd::Again(reason)),
             StageState::Finished => Some(RunTrialEnd::Finished),
-            StageState::Starting | StageState::Running | StageState::Stopped | StageState::Paused => None,
+            StageState::Starting | StageState::Running | StageState::Stopped | StageState::Paused => {
+                self.shared.last_failed_attempt().map(RunTrialEnd::Again)
+            }
         }
     }
 }

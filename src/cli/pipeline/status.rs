@@ -163,7 +163,8 @@ fn stage_remarks(stage: &Stage) -> Vec<String> {
         remarks.push(format!("{time}; {} late record(s)", stage.records_late));
     }
     if stage.records_waiting > 0 {
-        remarks.push(format!("{} record(s) wait for the event time", stage.records_waiting));
+        let cause = if stage.runner.is_some() { "in the queue" } else { "for the event time" };
+        remarks.push(format!("{} record(s) wait {cause}", stage.records_waiting));
     }
     remarks.extend(stage.last_rollback.clone());
     if let Some(reason) = &stage.last_failure {

@@ -151,6 +151,8 @@ impl Ending {
             (Phase::Open, Kind::Ingest | Kind::View) => Some(Phase::Done),
             (Phase::Open, _) => Some(Phase::Draining(kafka.ends(&part.from)?)),
             (Phase::Draining(ends), _) if kafka.unread(&part.group, ends, stage)? > 0 => None,
+            // The status must be newer than the offsets, which pass a record when it is parked.
+            (Phase::Draining(_), Kind::Sink) if status_of(part, client)?.records_waiting > 0 => None,
             (Phase::Draining(_), _) => {
                 self.finish(part, client)?;
                 Some(Phase::Done)

@@ -7,7 +7,7 @@ use super::*;
 /// Returns a source that sends the lines of a file, and then saves its position.
 fn source(fixture: &Fixture) -> StageSpec {
     let mut source = fixture.sink("", OnError::Stop);
-    source.runner = Some(RunnerSpec { kind: RunnerKind::Source });
+    source.runner = Some(RunnerSpec { kind: RunnerKind::Source, queue: None });
     (source.from, source.group) = (Vec::new(), String::new());
     source.plugins[0].config = r#"{"file": "lines"}"#.to_owned();
     source.plugins[0].grants.files.insert("lines".to_owned(), "lines.txt".to_owned());

@@ -14,6 +14,10 @@ use crate::backend::{ClusterLevel, Peers};
 use crate::problems::{error_at, warning_at};
 use crate::stored::document::PipelineDocument;
 
+/// Brokers below this level lack `millstream:queue`.
+pub(super) const QUEUE_LEVEL: i32 = 5;
+/// The built-in plugins that import it.
+const WITH_QUEUE: [&str; 1] = ["http-sink"];
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
 /// Returns an error for each built-in plugin that older brokers can't run.
@@ -54,6 +58,17 @@ pub(super) fn check_sql(peers: &dyn Peers, spec: &PipelineSpec) -> Result<(), Ve
     Err(vec![error_at(&spec.file, place, message, Some(remedy))])
 }
 
+/// Returns an error if a sink has keys that older brokers refuse.
+pub(super) fn check_queues(peers: &dyn Peers, spec: &PipelineSpec) -> Result<(), Vec<Problem>> {
+    let ClusterLevel { current, remedy } = peers.cluster_level();
+    let sink = spec.stages.iter().find(|sink| sink.queue.is_some() || sink.start.is_some());
+    let Some(sink) = sink.filter(|_| current < QUEUE_LEVEL) else { return Ok(()) };
+    let message = format!(
+        "\"queue\" and \"start\" need cluster level {QUEUE_LEVEL}, and the cluster has level {current}"
+    );
+    Err(vec![error_at(&spec.file, sink.place, message, Some(remedy))])
+}
+
 /// Replaces the built-in plugins in `plugins` that are too new by those that the pipeline has had `before`. Returns a
 /// warning for each.
 pub(crate) fn keep_builtins(
@@ -65,7 +80,11 @@ pub(crate) fn keep_builtins(
     let ClusterLevel { current, remedy } = peers.cluster_level();
     let warnings = spec.plugins.iter().filter_map(|plugin| {
         let name = plugin.file.strip_prefix(BUILTIN)?;
-        let needed = if OF_LEVEL_4.contains(&name) || STATE_OF_LEVEL_4.contains(&name) { 4 } else { 2 };
+        let needed = match name {
+            _ if WITH_QUEUE.contains(&name) => QUEUE_LEVEL,
+            _ if OF_LEVEL_4.contains(&name) || STATE_OF_LEVEL_4.contains(&name) => 4,
+            _ => 2,
+        };
         let stored = before?.plugins.get(&plugin.file).filter(|_| current < needed)?;
         (plugins.insert(plugin.file.clone(), stored.clone())? != *stored).then(|| {
             let message =

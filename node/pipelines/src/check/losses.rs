@@ -4,10 +4,11 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use millstream_api::graph::NodeKind;
 use millstream_client::each_keyed_record;
 use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem, StageDefinition};
 use millstream_runtime::stage::StoredName;
-use millstream_runtime::state::is_event_timer;
+use millstream_runtime::state::{is_event_timer, wall_timer_at};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client_ids::RESET_CLIENT_ID;
@@ -31,7 +32,9 @@ pub(crate) async fn check(
     let new_parts = after.map(|(spec, _)| Part::all_of(spec)).unwrap_or_default();
     let mut warnings = Vec::new();
     let mut warn = |message, remedy| warnings.push(warning_of(pipeline, message, Some(remedy)));
-    for old in &with_state(node, before) {
+    let (sinks, stages): (Vec<Part>, Vec<Part>) =
+        with_state(node, before).into_iter().partition(|part| part.kind == NodeKind::Sink);
+    for old in &stages {
         let name = &old.name;
         let same = new_parts.iter().find(|part| part.stored_as == old.stored_as);
         let change = match same.zip(after) {
@@ -87,7 +90,37 @@ pub(crate) async fn check(
             warn(message, remedy);
         }
     }
+    for old in sinks.iter().filter(|old| stage_of(before, &old.name).is_some_and(|sink| sink.queue.is_some()))
+    {
+        let heir = new_parts.iter().find(|part| part.stored_as == old.stored_as);
+        warnings.extend(lost_queue(node, old, heir.zip(after.map(|(spec, _)| spec)), deadline).await);
+    }
     warnings
+}
+
+/// Returns a warning if a sink may have parked records that its `heir` will not deliver.
+async fn lost_queue(
+    node: &Dependencies,
+    old: &Part,
+    heir: Option<(&Part, &PipelineSpec)>,
+    deadline: Instant,
+) -> Option<Problem> {
+    // A sink without offsets begins with an empty state.
+    let is_kept = heir.is_some_and(|(part, spec)| {
+        part.group == old.group
+            && part.from.iter().any(|topic| old.from.contains(topic))
+            && stage_of(spec, &part.name).is_some_and(|sink| sink.queue.is_some())
+    });
+    if is_kept
+        || timeout_at(deadline, has_timers(node, old, |key| wall_timer_at(key).is_some())).await
+            == Ok(Some(false))
+    {
+        return None;
+    }
+    let Part { pipeline, name, .. } = old;
+    let message = format!("sink {name:?} loses its queue, and its waiting records will not be delivered");
+    let remedy = format!("let them end first: `millstream queue list {pipeline}/{name}` shows them");
+    Some(warning_of(pipeline, message, Some(remedy)))
 }
 
 fn with_state(node: &Dependencies, spec: &PipelineSpec) -> Vec<Part> {
@@ -108,7 +141,7 @@ async fn lost_windows(
     change: &str,
     deadline: Instant,
 ) -> Option<(String, String)> {
-    let has = match timeout_at(deadline, has_event_timers(node, old)).await {
+    let has = match timeout_at(deadline, has_timers(node, old, is_event_timer)).await {
         Ok(Some(false)) => return None,
         Ok(Some(true)) => "has",
         Ok(None) | Err(_) => "may have",
@@ -124,15 +157,15 @@ async fn lost_windows(
     Some((message, remedy))
 }
 
-/// True if a changelog has timers that wait for event time; none if it can't be read. The changelog tells that
+/// True if a changelog has timers with such keys; none if it can't be read. The changelog tells that
 /// also while the stage is paused, or runs on other brokers.
-async fn has_event_timers(node: &Dependencies, part: &Part) -> Option<bool> {
+async fn has_timers(node: &Dependencies, part: &Part, is_timer: fn(&[u8]) -> bool) -> Option<bool> {
     let cluster = node.cluster(RESET_CLIENT_ID);
     let partitions = partitions_of(&node.snapshot(), part.stored_names().iter().map(StoredName::changelog));
     for partition in partitions {
         let mut timers = HashSet::new();
         let mut note = |key: &[u8], value: Option<&[u8]>| match value {
-            _ if !is_event_timer(key) => {}
+            _ if !is_timer(key) => {}
             Some(_) => _ = timers.insert(key.to_vec()),
             None => _ = timers.remove(key),
         };

@@ -1,10 +1,11 @@
-//! Refuses directories, TCP, TLS options, S3, calls, data files and the functions for connectors while
+//! Refuses directories, TCP, TLS options, S3, calls, data files, the queue and the functions for connectors while
 //! the cluster has brokers that lack them.
 
 use millstream_runtime::grants::{Capability, Grants, TcpGrant};
 use millstream_runtime::pipeline::{PipelineSpec, PluginSpec, Validated};
 use millstream_runtime::stage::StagePlugin;
 
+use super::level::QUEUE_LEVEL;
 use crate::backend::{ClusterLevel, Peers};
 use crate::problems::error_at;
 use crate::stored::document::PipelineDocument;
@@ -46,6 +47,9 @@ pub(super) fn check_level(
         let own = links.clone().filter(|link| link.name == plugin.name);
         let calls = |link: &StagePlugin| link.plugin.makes_calls() || !link.limits.calls.is_default();
         let needed = match has_options(&plugin.grants) || has_options(&document.grants(&plugin.name)) {
+            _ if own.clone().any(|link| link.plugin.uses_queue()) => {
+                Some(("imports of millstream:queue", QUEUE_LEVEL))
+            }
             true => Some(("TLS options", LATEST_LEVEL)),
             false if !plugin.grants.s3.is_empty() || !document.grants(&plugin.name).s3.is_empty() => {
                 Some(("folders in S3", LATEST_LEVEL))

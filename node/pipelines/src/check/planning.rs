@@ -41,6 +41,7 @@ impl Checker {
         stop: &CancellationToken,
     ) -> Result<Planned, Vec<Problem>> {
         super::level::check_sql(&*self.node.peers, spec)?;
+        super::level::check_queues(&*self.node.peers, spec)?;
         if spec.checkpoints.is_stated {
             let refused = |error: TransferError| vec![error_of(&spec.name, error.to_string(), None)];
             require_level(&self.node).map_err(refused)?;

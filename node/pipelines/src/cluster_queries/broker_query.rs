@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_api::error::ClusterProblem;
+use millstream_api::queue::QueueOrder;
 use millstream_api::state::StageId;
 use millstream_api::status::NotRunning;
 use millstream_base::ids::BrokerId;
@@ -42,6 +43,8 @@ pub enum BrokerQuery {
     Diff(DiffQuery),
     /// Keeps the stages of a pipeline from committing for a moment, or ends that.
     Hold((String, bool)),
+    /// Passes an order to the queue of a sink.
+    QueueOrder((StageId, QueueOrder)),
 }
 
 impl BrokerQuery {
@@ -60,6 +63,7 @@ impl BrokerQuery {
             Self::StateScan(argument) => ("state-scan", serde_json::to_vec(argument)),
             Self::Diff(argument) => ("diff", serde_json::to_vec(argument)),
             Self::Hold(argument) => ("hold", serde_json::to_vec(argument)),
+            Self::QueueOrder(argument) => ("queue-order", serde_json::to_vec(argument)),
             Self::History(argument) => ("history", serde_json::to_vec(argument)),
         };
         (name, argument.expect("arguments are texts, numbers and lists"))
@@ -79,6 +83,7 @@ impl BrokerQuery {
             "state-scan" => serde_json::from_slice(argument).ok().map(Self::StateScan),
             "diff" => serde_json::from_slice(argument).ok().map(Self::Diff),
             "hold" => serde_json::from_slice(argument).ok().map(Self::Hold),
+            "queue-order" => serde_json::from_slice(argument).ok().map(Self::QueueOrder),
             "history" => serde_json::from_slice(argument).ok().map(Self::History),
             _ => None,
         }
@@ -107,6 +112,9 @@ impl ClusterQueries {
             BrokerQuery::Hold((pipeline, is_held)) => {
                 self.node.inputs.holds.set(pipeline, *is_held);
                 serde_json::to_vec(is_held)
+            }
+            BrokerQuery::QueueOrder((of, order)) => {
+                serde_json::to_vec(&self.node.runtime.order_queue(&of.pipeline, &of.stage, order))
             }
             BrokerQuery::History(argument) => serde_json::to_vec(&self.history.lock().answer(argument)),
         }
@@ -175,6 +183,14 @@ impl ClusterQueries {
     /// Keeps the stages of a pipeline from committing on all brokers that answer soon, or ends that.
     pub(crate) async fn hold_commits(&self, pipeline: &str, is_held: bool) {
         self.query_all::<IgnoredAny>(&BrokerQuery::Hold((pipeline.to_owned(), is_held))).await;
+    }
+
+    /// Passes an order to the tasks of a sink on all brokers. Returns the number of records that they have accepted.
+    pub fn order_queue(&self, of: StageId, order: QueueOrder) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            let (answers, _) = self.query_all::<usize>(&BrokerQuery::QueueOrder((of, order))).await;
+            answers.into_iter().map(|(_, accepted)| accepted).sum()
+        })
     }
 
     /// Returns the brokers of the cluster that don't answer soon. All releases know the query.

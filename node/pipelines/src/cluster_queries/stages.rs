@@ -33,7 +33,7 @@ impl ClusterQueries {
     pub(super) fn stages_with_state(&self) -> Vec<Stage> {
         let mut stages = self.stages();
         for stage in &mut stages {
-            stage.records_waiting = self.node.runtime.records_waiting(&stage.pipeline, &stage.stage);
+            stage.records_waiting += self.node.runtime.records_waiting(&stage.pipeline, &stage.stage);
             stage.state_partitions = self.node.runtime.state_partitions(&stage.pipeline, &stage.stage);
             stage.tables = self.node.runtime.table_copies(&stage.pipeline, &stage.stage);
         }

@@ -67,7 +67,7 @@ pub(super) fn topics_of(spec: &PipelineSpec) -> BTreeSet<String> {
     topics.extend(spec.stdio.iter().flat_map(|part| &part.topics).map(|(topic, _)| topic.clone()));
     for stage in &spec.stages {
         topics.extend(inputs(stage).chain(outputs(stage).map(|(topic, _)| topic)).cloned());
-        topics.insert(match stage.runner {
+        topics.insert(match stage.runner.filter(|_| stage.queue.is_none()) {
             Some(_) => POSITIONS_TOPIC.to_owned(),
             None => stage.stored_name(&spec.name).changelog(),
         });
@@ -80,7 +80,7 @@ pub(super) fn has_state(stage: &StageDefinition, checked: Option<&Pipeline>) -> 
     if let Some(checked) = checked {
         return checked.stages.iter().any(|of| of.name == stage.name && of.has_state());
     }
-    stage.checks_inserts() || stage.descriptions().any(|plugin| plugin.has_state)
+    stage.checks_inserts() || stage.queue.is_some() || stage.descriptions().any(|plugin| plugin.has_state)
 }
 
 /// True if only the compiled plugins of a stage can show whether it has state.

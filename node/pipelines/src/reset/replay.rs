@@ -332,8 +332,10 @@ pub(crate) async fn note_duplicates(
 fn has_own_state(snapshot: &Snapshot, specs: &[PipelineSpec], part: &Part) -> bool {
     let stages = specs.iter().filter(|spec| spec.name == part.pipeline).flat_map(|spec| &spec.stages);
     let mut plugins = stages.filter(|stage| stage.name == part.name).flat_map(StageDefinition::descriptions);
+    // The queue of a sink counts nothing.
     part.is_query_with_state()
-        || (has_changelog(snapshot, &part.pipeline, &part.name)
+        || (part.kind != NodeKind::Sink
+            && has_changelog(snapshot, &part.pipeline, &part.name)
             && plugins.all(|plugin| plugin.looks_up.is_none()))
 }
 

@@ -251,6 +251,22 @@ pub(crate) async fn delete_state(
     node.topics.ensure(&name, Some(partitions), config()).await.map(drop)
 }
 
+/// True for a sink with a queue that the applied pipeline has without one.
+pub(crate) fn gains_queue(applied: Option<&PipelineSpec>, sink: &StageDefinition) -> bool {
+    let mut stages = applied.iter().flat_map(|applied| &applied.stages);
+    sink.queue.is_some() && stages.any(|old| old.group == sink.group && old.queue.is_none())
+}
+
+/// Deletes the records that an earlier queue has left. They would follow the newer records of their keys.
+pub(crate) async fn empty_new_queues(node: &Dependencies, spec: &PipelineSpec) -> Result<(), PipelineError> {
+    let applied = crate::stored::find_spec(&node.snapshot(), &spec.name);
+    for sink in spec.stages.iter().filter(|sink| gains_queue(applied.as_ref(), sink)) {
+        let failed = |source| PipelineError::Topic { name: sink.stored_name(&spec.name).changelog(), source };
+        delete_state(node, &spec.name, sink).await.map_err(failed)?;
+    }
+    Ok(())
+}
+
 /// Returns a stage of another pipeline whose changelog would have this name: stage `c` of `a.b`, and `b.c` of `a`.
 fn other_owner<'a>(
     applied: &'a [PipelineSpec],

@@ -5,6 +5,7 @@
 //! | has `by` | nothing: the topic of `by` keeps its partitions |
 //! | is a query | its shuffles keep their partitions. The changes of a table lose their order |
 //! | only reads whole tables, or checks the inserts of other inputs | its changelog gets the new partitions, too |
+//! | is a sink with a queue | it stops until it is reset, or gets a new queue |
 //! | any other | it stops. `apply` and `reset` refuse it until it has `by`, and its state is computed again |
 //!
 //! A sink that updates rows is affected, too: it can get a key's new record before the old one in another partition.
@@ -18,6 +19,7 @@ use millstream_runtime::pipeline::{
 };
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
 
+use super::changelogs;
 use crate::backend::{Snapshot, TopicError};
 use crate::dependencies::Dependencies;
 use crate::problems::error_of;
@@ -40,8 +42,10 @@ pub(crate) fn check(
     // The topic of a new `by` does not exist yet.
     let mut spec = spec.clone();
     spec.topics = [&pipeline.topics[..], repartition].concat();
+    let applied = find_spec(&snapshot, &spec.name);
     let has_state = |stage: &&StageDefinition| {
         pipeline.stages.iter().any(|ready| ready.name == stage.name && ready.has_state())
+            && !changelogs::gains_queue(applied.as_ref(), stage)
     };
     let grown = spec.stages.iter().filter(has_state).filter_map(|stage| outgrown(&snapshot, &spec, stage));
     let problem = |grown: GrownInput| {
@@ -112,6 +116,7 @@ pub(crate) fn warnings(
         if reads(stage, &grown) {
             let remedy = match stage.takes_only_inserts(topic) {
                 true => GrownInput::REMEDY_FOR_INSERTS.to_owned(),
+                false if stage.runner.is_some() => GrownInput::remedy_for_sink(pipeline, name),
                 false => GrownInput::remedy_for(pipeline, name, false),
             };
             warnings.push(format!(
@@ -273,6 +278,7 @@ fn larger_inputs(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefiniti
         let defined = || spec.topics.iter().find(|defined| defined.name == *topic)?.partitions;
         let partitions = snapshot.partition_count(topic).or_else(defined)?;
         (partitions > state_partitions).then(|| GrownInput {
+            is_sink: stage.runner.is_some(),
             is_piece: stage.piece.is_some(),
             checks_inserts: stage.takes_only_inserts(topic),
             pipeline: spec.name.clone(),

@@ -8,6 +8,7 @@ use super::spec::{
     RETRY_BACKOFF_MS_MAX, STANDBY_MAX, VIEW_BUDGET_MS,
 };
 use crate::limits::{CALL_NUMBERS, CallSettings, HTTP_REQUESTS_CEILING, PARALLELISM_MAX, PluginLimits};
+use crate::queue::{CONCURRENCY_MAX, Order, PARKED_BYTES_MAX};
 use crate::stage::{Delivery, PLUGINS_MAX, RetryPolicy, TOPICS_MAX};
 use crate::time::IDLE;
 
@@ -214,10 +215,31 @@ fn runner(required: &[&str]) -> Value {
         for key in ["from", "read", "group", "parallelism", "on_error"] {
             runner["properties"][key] = stage["properties"][key].clone();
         }
+        runner["properties"]["queue"] = queue(&stage["properties"]["time"]);
+        runner["properties"]["start"] = json!({ "type": "string", "description": "Where a new sink begins: beginning (the default), end, or a time" });
     } else {
         runner["properties"]["delivery"] = delivery();
     }
     runner
+}
+
+fn queue(time_field: &Value) -> Value {
+    let delay = json!({ "type": "string", "pattern": TIME });
+    let mut not_before = time_field.clone();
+    not_before["description"] = json!("The field with the time before which a record is not tried");
+    json!({
+        "description": "Lets a record wait for its time or another attempt, while other keys continue",
+        "type": ["object", "boolean", "null"],
+        "additionalProperties": false,
+        "properties": {
+            "order": { "enum": Order::ALL.map(Order::name), "default": "key", "description": "The records that run one after the other" },
+            "concurrency": { "type": "integer", "minimum": 1, "maximum": CONCURRENCY_MAX, "description": "The most records that a task works on at a time" },
+            "retry": { "anyOf": [delay, { "type": "array", "items": delay, "minItems": 1 }], "description": "The delays between attempts; the last one is repeated" },
+            "attempts": { "type": "integer", "minimum": 1, "description": "After so many failures, a record goes to on_error" },
+            "not_before": not_before,
+            "bytes_max": { "type": ["integer", "string"], "minimum": 1, "default": PARKED_BYTES_MAX, "description": "The size of a partition's waiting records at which it is no longer read" },
+        },
+    })
 }
 
 fn calls() -> Value {

@@ -12,6 +12,7 @@ mod optimize;
 mod pieces;
 mod planning;
 mod plugins;
+mod queue;
 mod renames;
 mod repartition;
 mod runners;
@@ -220,6 +221,10 @@ pub struct StageDefinition {
     pub compression: Compression,
     /// Only set by stages and sources.
     pub delivery: Delivery,
+    /// Only set by sinks.
+    pub queue: Option<crate::queue::QueueSpec>,
+    /// The place where a sink begins if its group has no offsets.
+    pub start: Option<millstream_api::position::Position>,
 }
 
 /// A topic in which the plugins of a stage look values up.

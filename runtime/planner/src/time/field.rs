@@ -64,6 +64,12 @@ impl TimeField {
             })
     }
 
+    /// Does the same for a field that may be missing or null, as in a tombstone.
+    pub fn read_optional(&self, value: Option<&[u8]>) -> Option<Result<i64, String>> {
+        let is_missing = matches!(self.field.one(value?), Ok(None | Some("null")));
+        (!is_missing).then(|| self.read(value))
+    }
+
     fn find<'j>(&self, value: Option<&'j [u8]>) -> Result<&'j str, String> {
         let missing = || format!("the field {} is missing", self.path);
         let value = value.ok_or_else(missing)?;

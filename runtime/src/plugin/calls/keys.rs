@@ -72,6 +72,12 @@ pub(crate) struct NumberedCall {
     content: Option<Digest>,
 }
 
+impl NumberedCall {
+    pub(super) fn read_at(&self) -> ReadAt {
+        self.similar.0.clone()
+    }
+}
+
 /// A record that was replayed from a dead letter.
 struct Replayed {
     /// The timestamp that it has now.

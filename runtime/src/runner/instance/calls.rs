@@ -63,6 +63,9 @@ impl RunnerState {
         if !self.host.calls.is_granted() {
             return None;
         }
+        if self.session.queueing.is_some() {
+            return self.running_cause();
+        }
         let records = &self.session.poison;
         let mut at_offset = records.kept().filter_map(|batch| CallCause::in_batch(batch, offset?));
         if let (Some(only), None) = (at_offset.next(), at_offset.next()) {

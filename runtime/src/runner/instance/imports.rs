@@ -46,6 +46,7 @@ macro_rules! session_error {
 }
 
 session_error!(consumer::Error: NotGranted, Invalid, Unavailable, NotOwned);
+session_error!(crate::plugin::bindings::queue::Error: NotGranted, Invalid, Unavailable);
 session_error!(producer::Error: NotGranted, Invalid, Unavailable);
 session_error!(positions::Error: Invalid, Unavailable);
 session_error!(timers::Error: Unavailable);
@@ -153,7 +154,7 @@ impl positions::Host for RunnerState {
 
 impl RunnerState {
     /// Replaces the instance if it has read a schema whose id now stands for another one.
-    async fn check_schemas(&mut self) -> Result<(), SessionError> {
+    pub(super) async fn check_schemas(&mut self) -> Result<(), SessionError> {
         match self.host.has_replaced_schema().await {
             true => {
                 Err(self.session.replace_instance("an import has given the id of a schema to another one"))

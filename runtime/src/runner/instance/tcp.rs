@@ -67,6 +67,7 @@ impl Host for RunnerState {
         self.begin_wait().await;
         let connected = until(&self.end_of_reading(), connecting).await;
         self.end_wait();
+        self.is_unreachable = matches!(connected, Err(Error::Unavailable(_) | Error::TimedOut(_)));
         let connection = Connection { tcp: connected?, tls_options };
         self.host.table.push(connection).map_err(|error| Error::Invalid(error.to_string()))
     }

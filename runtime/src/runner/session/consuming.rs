@@ -19,6 +19,7 @@ const ASSIGNMENT_INTERVAL: Duration = Duration::from_secs(1);
 impl Session {
     pub(crate) async fn subscribe(&mut self, topics: Vec<String>) -> Result<()> {
         self.check_running()?;
+        self.check_polling()?;
         let from = &self.shared.spec.from;
         let mut chosen: Vec<Arc<str>> = Vec::new();
         for topic in topics.iter().take(from.len() + 1) {
@@ -56,6 +57,7 @@ impl Session {
         timeout: Duration,
         typed_bytes_max: Option<usize>,
     ) -> Result<Vec<InputBatch>> {
+        self.check_polling()?;
         self.end_round();
         let fitting = self.poll_size.records_max();
         let polled = self.next_records(fitting.min(records_max as usize), timeout, typed_bytes_max).await;
@@ -157,7 +159,7 @@ impl Session {
         }
     }
 
-    fn count_poll(&mut self, batches: &[InputBatch], records: u64, bytes: u64) {
+    pub(super) fn count_poll(&mut self, batches: &[InputBatch], records: u64, bytes: u64) {
         self.counts.records_in += records;
         self.counts.batches_in += batches.len() as u64;
         self.counts.bytes_in += bytes;
@@ -168,11 +170,12 @@ impl Session {
         }
     }
 
-    async fn check_order(&mut self, batches: &[InputBatch]) -> Result<()> {
+    pub(super) async fn check_order(&mut self, batches: &[InputBatch]) -> Result<()> {
         let Some(order) = self.shared.row_order.clone() else { return Ok(()) };
         for batch in batches {
             if let Err(reason) = order.check(batch).await {
                 // Their offsets must not be committed.
+                self.queueing.iter_mut().for_each(|queueing| queueing.is_sound = false);
                 self.forget_input();
                 return Err(self.fail(StageFailure::without_batch("input", &reason)));
             }
@@ -181,7 +184,9 @@ impl Session {
     }
 
     async fn ask_polled(&mut self, max_wait: Duration) -> Result<Polled> {
-        let polled = self.unless_stopped(self.ask_once(|reply| Request::Poll { max_wait, reply })).await?;
+        let polled = self
+            .unless_stopped(self.ask_once(|reply| Request::Poll { max_wait, wants_records: true, reply }))
+            .await?;
         polled.map_err(|error| {
             self.forget_input();
             self.poison.forget_all();
@@ -190,7 +195,7 @@ impl Session {
     }
 
     /// Forgets all partitions, because the membership has ended. Other members may get them, and report their lag.
-    fn forget_input(&mut self) {
+    pub(super) fn forget_input(&mut self) {
         self.shared.metrics.forget_lags(&self.input.assignment());
         self.input = Default::default();
     }
@@ -205,7 +210,7 @@ impl Session {
     }
 
     /// Applies the result of a poll. Returns true if partitions with uncommitted offsets are being revoked.
-    fn accept(&mut self, polled: Polled) -> Result<bool> {
+    pub(super) fn accept(&mut self, polled: Polled) -> Result<bool> {
         let Polled { revoked, assigned, fetched } = polled;
         let mut is_revoking = false;
         if !revoked.is_empty() {
@@ -240,6 +245,7 @@ impl Session {
     }
 
     async fn commit_for_plugin(&mut self, offsets: Vec<(TopicPartition, i64)>) -> Result<()> {
+        self.check_polling()?;
         let has_offsets = !offsets.is_empty();
         let written = self.write(None, offsets).await;
         self.is_fenced = matches!(written, Err(SessionError::NotOwned(_)));
@@ -278,6 +284,10 @@ impl Session {
         self.check_owned(&partition)?;
         if self.input.is_revoking {
             return Err(not_owned(&partition));
+        }
+        match self.queueing.as_mut().filter(|_| self.shared.spec.queue().is_none()) {
+            Some(queueing) => queueing.queue.sought(&partition),
+            None => self.check_polling()?,
         }
         let to = match to {
             consumer::SeekTo::Offset(offset) | consumer::SeekTo::Timestamp(offset) if offset < 0 => {

@@ -59,7 +59,7 @@ impl Session {
 
     pub(crate) async fn flush(&mut self) -> Result<()> {
         self.check_begun()?;
-        if self.output.is_empty() {
+        if self.output.is_empty() || (self.holds_effects() && !self.output.is_full()) {
             return Ok(());
         }
         self.write(None, Vec::new()).await

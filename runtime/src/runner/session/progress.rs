@@ -61,6 +61,9 @@ impl Session {
         if let Some(end) = self.input.poll_end(of).filter(|end| *end > next_offset) {
             metadata = format!("{metadata}{POLL_MARK}{end}").into();
         }
+        if let Some(queueing) = self.queueing.as_ref().filter(|queueing| queueing.is_closing) {
+            metadata = format!("{metadata}{}", queueing.queue.mark(of, next_offset)).into();
+        }
         if let Some(ProgressKey { key, .. }) = self.input.progress(of) {
             metadata = format!("{metadata}{MARK}{key}").into();
         }

@@ -12,7 +12,7 @@ use crate::stage::{
 };
 
 /// How many times in a row records may be rejected for crashes, without a commit by the plugin in between.
-const REJECTIONS_MAX: u32 = 20;
+pub(super) const REJECTIONS_MAX: u32 = 20;
 /// The most memory for dead letters that wait for the commit of their records. More are written before it, and a crash
 /// repeats them.
 const HELD_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -62,6 +62,9 @@ impl Session {
 
     /// Handles a crash of the plugin. Returns which records may have caused it.
     pub(in crate::runner) fn crashed(&mut self, reason: &str) -> Suspicion {
+        if let Some(suspicion) = self.suspicion.take() {
+            return suspicion;
+        }
         let suspicion = self.poison.crashed();
         if let (Suspicion::Found(batches), false) = (&suspicion, self.shared.spec.on_error == OnError::Stop) {
             self.crashing = Some((batches.clone(), reason.to_owned()));
@@ -178,7 +181,7 @@ impl Session {
 
     /// Applies the pipeline's `on_error` to rejected records. `by_plugin` is false for a record that was never
     /// delivered.
-    async fn reject_records(
+    pub(super) async fn reject_records(
         &mut self,
         input: &InputBatch,
         reason: &str,
@@ -205,11 +208,15 @@ impl Session {
     /// Queues a dead letter. It is written with the commit of its record at the latest, and only then if the sink
     /// delivers exactly once.
     async fn put_letter(&mut self, original: &Original<'_>, reason: &str, by_plugin: bool) -> Result<()> {
-        self.describe_topics().await?;
+        // A queue writes its letters with their offsets, also after a stop. It describes the topics before that.
+        let is_queued = self.queueing.is_some();
+        if !is_queued {
+            self.describe_topics().await?;
+        }
         if self.input.letter_bytes() >= HELD_BYTES_MAX {
             self.input.take_letters().into_iter().for_each(|letter| self.output.put(letter));
         }
-        if self.output.is_full() {
+        if self.output.is_full() && !is_queued {
             self.write(None, Vec::new()).await?;
         }
         let partition = TopicPartition { topic: original.topic.into(), partition: original.partition };

@@ -83,7 +83,7 @@ async fn start(run: &str, ports: impl PortFactory) -> Runtime {
         name: "source".to_owned(),
         stored_as: None,
         position: Position::Stream,
-        runner: Some(RunnerSpec { kind: RunnerKind::Source }),
+        runner: Some(RunnerSpec { kind: RunnerKind::Source, queue: None }),
         from: Vec::new(),
         plugins: vec![plugin],
         canary: None,

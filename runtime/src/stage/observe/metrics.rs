@@ -31,6 +31,7 @@ pub struct RuntimeMetrics {
     commits: Family<Labels, Counter>,
     errors: Family<Labels, Counter>,
     lag: Family<Labels, Gauge>,
+    parked: Family<Labels, Gauge>,
     swaps: Family<Labels, Histogram, fn() -> Histogram>,
     rollbacks: Family<Labels, Counter>,
     usages: UsageFamilies,
@@ -77,6 +78,7 @@ impl RuntimeMetrics {
             commits: family(registry, "commits", "Commits of outputs and offsets"),
             errors: family(registry, "errors", "Errors that stopped or delayed a stage, by kind"),
             lag: family(registry, "lag", "Records between a stage and the end of its partitions"),
+            parked: family(registry, "parked_records", "Records that wait in the queue of a sink"),
             usages: UsageFamilies::register(registry),
             swaps: register_swaps(registry),
             rollbacks: family(
@@ -131,6 +133,7 @@ impl RuntimeMetrics {
         }
         self.records_late.remove(labels);
         self.lag.remove(labels);
+        self.parked.remove(labels);
         self.swaps.remove(labels);
         for kind in &known.kinds {
             self.errors.remove(&of_kind(labels, kind));
@@ -162,6 +165,7 @@ pub(crate) struct StageMetrics {
     /// Errors of all kinds since the stage started.
     errors_total: AtomicU64,
     pub(in crate::stage) lag: Gauge,
+    pub(in crate::stage) parked: Gauge,
     lags: Mutex<Lags>,
     swaps: Histogram,
     pub(in crate::stage) rollbacks: Counter,
@@ -189,6 +193,7 @@ impl StageMetrics {
             series: Arc::clone(&metrics.series),
             errors_total: AtomicU64::new(0),
             lag: metrics.lag.get_or_create(&labels).clone(),
+            parked: metrics.parked.get_or_create(&labels).clone(),
             lags: Mutex::default(),
             swaps: metrics.swaps.get_or_create(&labels).clone(),
             rollbacks: counter(&metrics.rollbacks),

@@ -60,7 +60,7 @@ async fn until_checked(shared: &StageShared) {
 }
 
 /// Returns an error if an input has more partitions than the state.
-fn check_input(spec: &StageSpec, states: &StageStates) -> Result<(), PortError> {
+pub(crate) fn check_input(spec: &StageSpec, states: &StageStates) -> Result<(), PortError> {
     for (at, topic) in spec.from.iter().enumerate() {
         if let Some((partitions, state_partitions)) = states.outgrown_by(topic) {
             let (pipeline, stage) = (spec.pipeline.clone(), spec.name.clone());
@@ -70,6 +70,7 @@ fn check_input(spec: &StageSpec, states: &StageStates) -> Result<(), PortError> 
                 topic: topic.to_string(),
                 partitions,
                 state_partitions,
+                is_sink: spec.runner.is_some(),
                 is_piece: spec.keys.piece.is_some(),
                 checks_inserts: has_bit(spec.keys.only_inserts, at),
             };

@@ -17,6 +17,8 @@ pub struct GrownInput {
     pub state_partitions: i32,
     /// True for a piece of a query.
     pub is_piece: bool,
+    /// True for a sink, whose state is its queue.
+    pub is_sink: bool,
     /// True if the stage takes only inserts from this input.
     pub checks_inserts: bool,
 }
@@ -37,12 +39,22 @@ impl GrownInput {
         if self.checks_inserts {
             return Self::REMEDY_FOR_INSERTS.to_owned();
         }
+        if self.is_sink {
+            return Self::remedy_for_sink(pipeline, stage);
+        }
         if self.is_piece {
             return format!(
                 "pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`"
             );
         }
         Self::remedy_for(pipeline, stage, self.is_repartitioned())
+    }
+
+    pub fn remedy_for_sink(pipeline: &str, sink: &str) -> String {
+        format!(
+            "a key's new records could overtake its waiting ones: if none waits, apply the file without \"queue\", and then \
+             with it; otherwise pause the sink, and read them again with `millstream pipeline reset {pipeline}/{sink} --to @TIME`"
+        )
     }
 
     /// Returns the remedy for a stage whose input has not grown yet.

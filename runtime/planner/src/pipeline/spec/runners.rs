@@ -70,14 +70,17 @@ pub(super) fn runner(
         (RunnerKind::Sink, false) => Vec::new(),
         _ => topics_of(&mut fields, "to", &what, problems),
     };
-    let on_error = match kind {
-        RunnerKind::Source => None,
-        RunnerKind::Sink => fields.take("on_error"),
-    };
+    let on_error = if kind == RunnerKind::Sink { fields.take("on_error") } else { None };
     let on_error = on_error.map_or(Some(OnErrorSpec::Stop), |node| on_error_of(node, &what, problems));
     let compression = compression(&mut fields, &what, problems);
+    let (queue, start) = match kind {
+        RunnerKind::Source => (None, None),
+        RunnerKind::Sink => super::queue::read(&mut fields, &what, problems),
+    };
     let delivery = match kind {
         RunnerKind::Source => delivery(&mut fields, &what, problems),
+        // Parked records are committed together with the offsets behind them.
+        RunnerKind::Sink if queue.is_some() => Delivery::ExactlyOnce,
         // A sink's effects outside of Kafka can't be part of a transaction.
         RunnerKind::Sink => Delivery::AtLeastOnce,
     };
@@ -86,10 +89,7 @@ pub(super) fn runner(
         let remedy = "name one: \"plugin: NAME\"".to_owned();
         problems.error(place, format!("{what} has {} plugins, not one", plugins.len()), Some(remedy));
     }
-    let group = match kind {
-        RunnerKind::Source => String::new(),
-        RunnerKind::Sink => group.map_or_else(|| format!("{pipeline}.{name}"), |(group, _)| group),
-    };
+    let usual_group = || if kind == RunnerKind::Sink { format!("{pipeline}.{name}") } else { String::new() };
     Some(StageDefinition {
         name: name.to_owned(),
         was,
@@ -99,11 +99,13 @@ pub(super) fn runner(
         from,
         plugins,
         to,
-        group,
+        group: group.map_or_else(usual_group, |(group, _)| group),
         parallelism: parallelism.and_then(|parallelism| u32::try_from(parallelism).ok()).unwrap_or(1),
         on_error: on_error?,
         compression,
         delivery,
+        queue,
+        start,
         ..StageDefinition::default()
     })
 }

@@ -49,7 +49,7 @@ pub(super) fn idle(fields: &mut Fields<'_>, problems: &mut Problems) -> Option<D
     fields.parsed("idle", parse, "write a time like 500ms, 30s, 5m, 12h or 7d, or never", problems)
 }
 
-fn field(node: &Node, what: &str, problems: &mut Problems) -> Option<TimeField> {
+pub(super) fn field(node: &Node, what: &str, problems: &mut Problems) -> Option<TimeField> {
     let (mut path, mut format, mut zone) = (Some(node), None, None);
     if matches!(node.value, Value::Map(_)) {
         let mut fields = Fields::of(node, what, problems)?;
