@@ -48,7 +48,7 @@ fn builtins_are_sorted_by_name_and_match_their_roles() {
         let imports = |capability: &str| plugin.needs().iter().any(|need| need.interface() == capability);
         // The needs of a plugin that can be both leave these out.
         assert_eq!(
-            (imports("positions"), imports("consumer")),
+            (imports("positions"), imports("consumer") || plugin.uses_queue()),
             (*role == "source", *role == "sink"),
             "{name}"
         );

@@ -68,6 +68,11 @@ impl Call {
         Self { started: Started::new(&request, offset), request: request.body([]) }
     }
 
+    /// Returns true if [`Self::wait`] returns at once. [`Sink::take`](crate::Sink::take) waits for that.
+    pub fn is_answered(&self) -> bool {
+        self.started.is_answered()
+    }
+
     /// Waits for the response, and decompresses it as [`Request::send`] does.
     pub fn wait(self) -> Result<Response> {
         let response = self.started.wait()?;
@@ -112,6 +117,11 @@ struct Started(Result<Response>);
 impl Started {
     fn new(request: &Request, _offset: Option<i64>) -> Self {
         Self(crate::run::host::http(request))
+    }
+
+    #[expect(clippy::unused_self, reason = "as in a component")]
+    fn is_answered(&self) -> bool {
+        true
     }
 
     fn wait(self) -> Result<Response> {

@@ -10,6 +10,7 @@ pub mod copies;
 pub mod description;
 pub(crate) mod directories;
 mod http;
+pub(crate) mod queue;
 pub mod run;
 pub(crate) mod schemas;
 pub mod state;

@@ -28,6 +28,7 @@ pub mod copies;
 pub mod directory;
 mod file;
 pub mod http;
+mod job;
 mod outgoing;
 mod sink;
 mod source;
@@ -42,6 +43,7 @@ pub(crate) use crate::guest::run as host;
 pub(crate) use memory as host;
 
 pub use file::File;
+pub use job::Job;
 pub use outgoing::Outgoing;
 pub use sink::{Message, Partition, SeekTo, Sink};
 pub use source::Source;

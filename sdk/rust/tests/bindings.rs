@@ -11,7 +11,7 @@ use wit_bindgen_rust::{Opts, WithOption};
 
 /// The worlds of the contract, each with the version that has it, the macro that exports it, and the module in which
 /// plugins find its bindings. Not all of them have exports.
-const WORLDS: [(&str, &str, &str, &str); 13] = [
+const WORLDS: [(&str, &str, &str, &str); 14] = [
     ("0.2", "batch-transformer", "export_batch_guest", "millstream_sdk::guest::batch_bindings"),
     ("0.2", "transformer", "export_typed_guest", "millstream_sdk::guest::typed_bindings"),
     ("0.2", "runner", "export_run_world", "millstream_sdk::guest::run::bindings"),
@@ -25,6 +25,7 @@ const WORLDS: [(&str, &str, &str, &str); 13] = [
     ("0.6/plan", "compared", "export_compared_world", "millstream_sdk::guest::comparison::bindings"),
     ("0.6/plan", "described", "export_described_world", "millstream_sdk::guest::description::bindings"),
     ("0.7/cleanup", "cleaner", "export_cleaner_world", "millstream_sdk::guest::cleanup::bindings"),
+    ("0.8/queue", "worker", "export_worker_world", "millstream_sdk::guest::bindings::worker"),
 ];
 
 #[test]

@@ -29,3 +29,5 @@ pub mod state;
 pub mod tcp_user;
 #[rustfmt::skip]
 pub mod transformer;
+#[rustfmt::skip]
+pub mod worker;

@@ -31,16 +31,18 @@ impl Started {
         Self(number)
     }
 
+    pub(crate) fn is_answered(&self) -> bool {
+        OPEN.with_borrow(|open| open.get(&self.0).is_some_and(Option::is_some))
+    }
+
     pub(crate) fn wait(self) -> Result<Response> {
         let outcome = loop {
             if let Some(outcome) = OPEN.with_borrow_mut(|open| open.get_mut(&self.0)?.take()) {
                 break outcome;
             }
-            let answer =
-                host::next().ok_or_else(|| Error::stop("the call was cancelled at the end of its batch"))?;
-            OPEN.with_borrow_mut(|open| {
-                open.get_mut(&answer.call).map(|place| place.replace(answer.outcome))
-            });
+            if !receive() {
+                return Err(Error::stop("the call was cancelled at the end of its batch"));
+            }
         };
         let host::Response { status, headers, body } = outcome.map_err(|error| match error {
             host::Error::Stopping => Error::Stopping,
@@ -54,6 +56,13 @@ impl Started {
             body,
         })
     }
+}
+
+/// Waits for the answer of any call. Returns false if none is open.
+pub(super) fn receive() -> bool {
+    let Some(answer) = host::next() else { return false };
+    OPEN.with_borrow_mut(|open| open.get_mut(&answer.call).map(|place| place.replace(answer.outcome)));
+    true
 }
 
 impl Drop for Started {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 pub use super::bindings::runner as bindings;
 pub(crate) use super::http::http;
-pub(crate) use super::{connector, directories, tcp};
+pub(crate) use super::{connector, directories, queue, tcp};
 pub use bindings::export_run_world;
 pub use bindings::exports::millstream::plugin::run::{Guest, RunError};
 pub(crate) use bindings::millstream::plugin::files::File;

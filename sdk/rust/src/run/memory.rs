@@ -4,6 +4,7 @@
 pub(crate) mod connector;
 pub(crate) mod directories;
 mod files;
+pub(crate) mod queue;
 pub(crate) mod state;
 pub(crate) mod tcp;
 
