@@ -1,6 +1,6 @@
 // The event loop: open calls, and the timers of `setTimeout`.
 
-import { isThenable, Stop, tagOf } from "../src/errors.ts";
+import { isThenable, Stop } from "../src/errors.ts";
 import { noteBuffers } from "../src/garbage.ts";
 import { type Attempt, platform } from "../src/platform.ts";
 import { type CallOutcome, type CallRequest, imports } from "./imports.ts";
@@ -131,42 +131,38 @@ export function mayWake(task: Task): boolean {
 }
 
 /** Waits for an event, and runs it. Returns false if none can come. The host's wait for an answer delays timeouts. */
-export function step(isForRecord = false): boolean {
+export function step(): boolean {
   if (runDueTimeouts()) return true;
-  const answer = calls.size > 0 && imports()["millstream:calls/calls@0.6.0"]?.next();
-  if (answer) {
-    const call = calls.get(answer.call);
-    calls.delete(answer.call);
-    if (answer.outcome.tag === "ok") noteBuffers(2 * answer.outcome.val.body.length);
-    if (call) deliver(call.owner, () => call.answer(answer.outcome));
-    return true;
-  }
+  if (calls.size > 0 && receive()) return true;
   findEarliest();
   if (earliest === Infinity) return false;
-  sleep(Math.max(0, Math.ceil(earliest - performance.now())), isForRecord);
+  const timers = isInRun && imports()["millstream:plugin/timers@0.2.0"];
+  if (timers) timers.sleep(timeToWait());
+  else block(timeToWait());
   return true;
 }
 
-let isInRun = false;
-
-/** After a sink was told to stop, its begun records may sleep this long, so that their calls are not repeated. */
-let spareMilliseconds = 2000;
-
-function sleep(milliseconds: number, isForRecord: boolean): void {
-  const timers = isInRun && imports()["millstream:plugin/timers@0.2.0"];
-  if (!timers) block(milliseconds);
-  else if (isForRecord && milliseconds <= spareMilliseconds && timers.stopping()) {
-    spareMilliseconds -= milliseconds;
-    block(milliseconds);
-  } else {
-    const mayGoOn = isForRecord && !timers.stopping();
-    try {
-      timers.sleep(milliseconds);
-    } catch (error) {
-      if (!mayGoOn || tagOf(error) !== "stopping") throw error;
-    }
-  }
+/** Waits for the answer of any call, and passes it on. Returns false if the host has no open call. */
+export function receive(): boolean {
+  const answer = imports()["millstream:calls/calls@0.6.0"]?.next();
+  if (!answer) return false;
+  const call = calls.get(answer.call);
+  calls.delete(answer.call);
+  if (answer.outcome.tag === "ok") noteBuffers(2 * answer.outcome.val.body.length);
+  if (call) deliver(call.owner, () => call.answer(answer.outcome));
+  return true;
 }
+
+/** Returns the milliseconds until a timeout may be due, or Infinity. */
+export function timeToWait(): number {
+  return Math.max(0, Math.ceil(earliest - performance.now()));
+}
+
+export function hasEvents(): boolean {
+  return calls.size > 0 || timeouts.size > 0;
+}
+
+let isInRun = false;
 
 function block(milliseconds: number): void {
   const pollable = imports()["wasi:clocks/monotonic-clock@0.2.12"].subscribeDuration(milliseconds * 1e6);
@@ -213,10 +209,15 @@ export function checkAwaited(): void {
 }
 
 /** Throws the first error that nothing has handled, unless it belongs to a record that has failed anyway. */
-export function throwUnhandled(): void {
-  const errors = [...unhandled.values()].filter(({ owner }) => !(owner as Task | undefined)?.fault);
-  unhandled.clear();
-  if (errors.length > 0) throw unhandledError(errors[0].reason);
+export function throwUnhandled(open?: Set<unknown>): void {
+  for (const [promise, { owner, reason }] of unhandled) {
+    // A record that is still open may handle it yet.
+    if (open?.has(owner)) continue;
+    unhandled.delete(promise);
+    if ((owner as Task | undefined)?.fault) continue;
+    unhandled.clear();
+    throw unhandledError(reason);
+  }
 }
 
 export function unhandledError(cause: unknown): Error {

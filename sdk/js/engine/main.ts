@@ -9,7 +9,7 @@ import { refuseLossyJson } from "../src/json.ts";
 import { type Plugin, platform } from "../src/platform.ts";
 import type { Imports } from "./imports.ts";
 import { checkAwaited, complete } from "./loop.ts";
-import { claimState, run } from "./scheduler.ts";
+import { claimState, run, serve } from "./scheduler.ts";
 import { loadPlugin, locate } from "./script.ts";
 import { startClock } from "./web/globals.ts";
 
@@ -25,6 +25,7 @@ export function connect(host: Imports): void {
     allowsProxies: true,
     locate,
     run,
+    serve,
     claimState,
     checkAwaited,
     hasState: false,

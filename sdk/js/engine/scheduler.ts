@@ -4,23 +4,28 @@
 // calls, and get the answers when they are the head. One that uses state before that is abandoned, and starts again as the head.
 
 import { Retry, Stop, tagOf } from "../src/errors.ts";
-import { type Job, platform } from "../src/platform.ts";
+import { type Job, platform, type Work } from "../src/platform.ts";
 import type { InputRecord } from "../src/record.ts";
 import { keepShapes } from "../src/shapes.ts";
 import {
   CALL_IS_OPEN,
   deliver,
+  hasEvents,
   mayWake,
   NEVER_SETTLES,
+  receive,
   runDueTimeouts,
   step,
   type Task,
   throwUnhandled,
+  timeToWait,
   unhandledError,
 } from "./loop.ts";
 import { drain, unhandled } from "./promise.ts";
 
 const IN_PROGRESS_MAX = 1024;
+const SINK_RECORDS_MAX = 4096;
+const SINK_WAIT_MS_MAX = 1000;
 const PENDING = Symbol();
 
 interface Scheduled extends Task {
@@ -64,6 +69,38 @@ export function run(job: Job): void {
     throwUnhandled();
   } catch (error) {
     for (const task of queue) abandon(task, error);
+    throw error;
+  }
+}
+
+/** Runs the records of a sink. It has no state, so each ends as soon as it can. */
+export function serve(work: Work): void {
+  if (!(work.concurrency >= 1)) throw new Stop("concurrency must be 1 or more");
+  const limit = Math.min(Math.floor(work.concurrency), SINK_RECORDS_MAX);
+  const open = new Set<Scheduled>();
+  try {
+    for (;;) {
+      // Only a further record could settle the promises of the open ones then.
+      let isStuck = open.size > 0 && !hasEvents();
+      const answers = work.take(limit - open.size, isStuck ? 0 : Math.min(timeToWait(), SINK_WAIT_MS_MAX));
+      for (let left = answers; left > 0; left--) receive();
+      runDueTimeouts();
+      for (let record = work.next(); record; record = work.next()) {
+        isStuck = false;
+        const task = start(work, record, true);
+        if (task.result === PENDING) open.add(task);
+        else finish(work, task);
+      }
+      for (const task of open) {
+        if (isStuck) fail(task, new Error(NEVER_SETTLES));
+        if (task.result === PENDING) continue;
+        open.delete(task);
+        finish(work, task);
+      }
+      throwUnhandled(open);
+    }
+  } catch (error) {
+    for (const task of open) abandon(task, error);
     throw error;
   }
 }
@@ -122,7 +159,7 @@ function advance(job: Job, queue: Scheduled[]): void {
   // The head may wait for a promise of a later record, such as a cached response.
   const holder = mayWake(task) ? undefined : queue.find(({ held }) => held?.length);
   if (holder) release(holder);
-  else if (!step(true)) fail(task, new Error(NEVER_SETTLES));
+  else if (!step()) fail(task, new Error(NEVER_SETTLES));
 }
 
 function release(task: Scheduled): void {

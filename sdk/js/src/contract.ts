@@ -14,6 +14,7 @@ export interface BatchInfo extends Partition {
   baseOffset: number;
   baseTimestamp: number;
   appendTime?: number | null;
+  attempt?: number;
 }
 
 export interface Batch extends BatchInfo {
@@ -69,6 +70,14 @@ export interface Contract {
     commit(): void;
     commitOffsets(offsets: PartitionOffset[]): void;
     reject(partition: Partition, offset: number, reason: string): void;
+  };
+  "millstream:queue/queue@0.8.0": {
+    take(maxRecords: number, timeoutMs: number): { batches: (Batch & { firstTicket: number })[]; answers: number };
+    begin(ticket: number, target: string | null): boolean;
+    done(ticket: number, outputs: Uint8Array): void;
+    retry(ticket: number, afterMs: number | null, reason: string): void;
+    reject(ticket: number, reason: string): void;
+    failedResponse(): { status: number; headers: [string, string][]; body: Uint8Array } | null;
   };
   "millstream:state/stores@0.3.0": {
     open(store: string, format: number, older: number[]): void;

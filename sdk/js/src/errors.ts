@@ -8,9 +8,16 @@ export interface Variant {
   val?: string;
 }
 
-/** Makes the host repeat the batch or the run later. Nothing is lost. */
+/** Makes the host repeat the record of a sink later, or else the batch or the run. Nothing is lost. */
 export class Retry extends Error {
   readonly payload: Variant = { tag: "retry" };
+  /** The time until a sink's next attempt, like `"10m"`, or in milliseconds. */
+  readonly after: number | string | undefined;
+
+  constructor(message?: string, options?: ErrorOptions & { after?: number | string }) {
+    super(message, options);
+    this.after = options?.after;
+  }
 }
 
 /** Stops the stage, source or sink until an operator intervenes. */
@@ -45,6 +52,11 @@ export function tagOf(error: unknown): string | undefined {
     if (each.name === "TimeoutError") return "unavailable";
   }
   return undefined;
+}
+
+/** Returns the time that a `Retry` among the error's causes asks for. */
+export function delayOf(error: unknown): number | string | undefined {
+  return chain(error).find((each) => each instanceof Retry)?.after;
 }
 
 /** Returns true if the error concerns more than one record. */

@@ -2,7 +2,14 @@
 
 import type { Batch, Contract, Rejection, StoredEntry, Timer } from "./contract.ts";
 import { platform } from "./platform.ts";
+import { recordsOf } from "./record.ts";
 import { compareKeys, keyId } from "./state.ts";
+
+/** A failed attempt of a sink. */
+export interface Retried extends Rejection {
+  /** The delay that a `Retry` has asked for, in milliseconds. */
+  after: number | null;
+}
 
 function hostError(tag: string, val = tag): Error {
   return Object.assign(new Error(val), { payload: { tag, val } });
@@ -24,8 +31,13 @@ export class MemoryHost {
   /** Each batch has one record. */
   unpolled: Batch[] = [];
   rejected: Rejection[] = [];
+  /** These records are not offered again while they are listed here. */
+  retried: Retried[] = [];
   polled = 0;
   committed = 0;
+  /** By ticket. */
+  readonly #offered: Batch[] = [];
+  readonly #open = new Set<Batch>();
 
   now(): number {
     return Date.now() + this.skipped;
@@ -82,6 +94,28 @@ export class MemoryHost {
       },
       reject: (_, index, reason) => this.rejected.push({ index, reason }),
     },
+    "millstream:queue/queue@0.8.0": {
+      take: (maxRecords) => ({ batches: this.#offers(maxRecords), answers: 0 }),
+      begin: (ticket) => {
+        this.#open.add(this.#offered[ticket]);
+        return true;
+      },
+      done: (ticket, outputs) => {
+        if (outputs.length > 0) this.sent.push(outputs);
+        this.#end(this.#offered[ticket]);
+      },
+      retry: (ticket, after, reason) => {
+        const batch = this.#offered[ticket];
+        this.#open.delete(batch);
+        batch.attempt = (batch.attempt ?? 1) + 1;
+        this.retried.push({ index: batch.baseOffset, after, reason });
+      },
+      reject: (ticket, reason) => {
+        this.rejected.push({ index: this.#offered[ticket].baseOffset, reason });
+        this.#end(this.#offered[ticket]);
+      },
+      failedResponse: () => null,
+    },
     "millstream:state/stores@0.3.0": {
       open: (name, format) => this.formats.set(name, format),
       get: (name, keys) => keys.map((key) => this.store(name).get(keyId(key))?.value ?? null),
@@ -123,6 +157,35 @@ export class MemoryHost {
     for (const store of this.stores.values()) {
       for (const [id, { expires }] of store) if (expires <= this.now()) store.delete(id);
     }
+  }
+
+  /** Forgets the attempts of a run that has ended. */
+  beginRun(): void {
+    this.#open.clear();
+    this.retried = [];
+  }
+
+  /** Offers the first record of each key, unless it is open or waits for a retry. */
+  #offers(maxRecords: number): (Batch & { firstTicket: number })[] {
+    const keys = new Set<string | number>();
+    const offers: Batch[] = [];
+    const limit = this.sent.length < this.sendsMax ? maxRecords : 0;
+    for (const batch of this.unpolled) {
+      if (offers.length >= limit) break;
+      const [{ key, offset }] = recordsOf(batch);
+      const id = key ? keyId(key) : offset;
+      const isFree = !keys.has(id) && !this.#open.has(batch) && !this.retried.some(({ index }) => index === offset);
+      if (isFree) offers.push(batch);
+      keys.add(id);
+    }
+    if (offers.length === 0 && this.#open.size === 0) throw hostError("stopping");
+    return offers.map((batch) => ({ ...batch, firstTicket: this.#offered.push(batch) - 1 }));
+  }
+
+  #end(batch: Batch): void {
+    this.#open.delete(batch);
+    this.unpolled.splice(this.unpolled.indexOf(batch), 1);
+    this.committed++;
   }
 
   #checkStop(): void {

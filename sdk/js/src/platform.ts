@@ -31,6 +31,12 @@ export interface Job {
   reject(attempt: Attempt, error: unknown): void;
 }
 
+/** The records of a sink, which end in any order. `next` begins the next of the offered ones. */
+export interface Work extends Job {
+  /** Waits for offers or answers, and returns the number of the answers. It throws when the sink is told to stop. */
+  take(maxRecords: number, timeoutMs: number): number;
+}
+
 /** The functions of engine/text.wat. */
 export interface Native {
   /** Returns null if the bytes are not UTF-8. */
@@ -61,6 +67,8 @@ export interface Platform extends Native {
   /** Returns the innermost place of a stack trace that is in the author's files, like `plugin.ts:7`. */
   locate(stack: string): string | undefined;
   run(job: Job): void | Promise<void>;
+  /** Runs until one of the functions throws. */
+  serve(work: Work): void | Promise<void>;
   /** Throws unless all records before the current one have ended. */
   claimState(): void;
   /** Throws if code outside of records has an open call. */

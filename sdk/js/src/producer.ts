@@ -4,7 +4,6 @@ import { Stop } from "./errors.ts";
 import { BODY, flagsOf, type Output, writeOutput } from "./output.ts";
 import { Writer } from "./packed.ts";
 import { platform } from "./platform.ts";
-import { outlet } from "./run.ts";
 
 /** Queues a message for the pipeline's `to:`. It is written with the next commit or position at the latest. */
 export function send(message: Output): void {
@@ -12,10 +11,9 @@ export function send(message: Output): void {
   const writer = new Writer();
   writer.byte(flags);
   writeOutput(writer, flags, message);
-  outlet.send ??= (messages) => platform.host["millstream:plugin/producer@0.2.0"].sendPacked(messages);
   const { attempt } = platform;
   if (!attempt) {
-    outlet.send(writer.finish());
+    platform.host["millstream:plugin/producer@0.2.0"].sendPacked(writer.finish());
     return;
   }
   if (attempt.hasEnded) throw new Stop("send was called after its record had ended: is an await missing?");

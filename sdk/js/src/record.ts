@@ -67,6 +67,11 @@ export class InputRecord {
     return this.#batch.info.partition;
   }
 
+  /** In a sink: 1 at first, and one more after each failure that counts towards `attempts` of its queue. */
+  get attempt(): number {
+    return this.#batch.info.attempt ?? 1;
+  }
+
   /** The place where the plugin runs. */
   get position(): "stream" | "ingest" | "view" {
     return this.#batch.info.position ?? "stream";

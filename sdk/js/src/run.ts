@@ -1,10 +1,7 @@
 // The export that sources and sinks share.
 
 import { tagOf, toFailure } from "./errors.ts";
-import { type Plugin, platform } from "./platform.ts";
-
-/** Set by `send`. A sink that does not use `send` must not name the producer, or it would need a `to:`. */
-export const outlet: { send?: (messages: Uint8Array) => void } = {};
+import type { Plugin } from "./platform.ts";
 
 export function runner<Config, Context>(
   definition: { readConfig(json: string): Config; start(json: string): Promise<Context> },
@@ -24,8 +21,4 @@ export function runner<Config, Context>(
     },
   };
   return { exports: { "millstream:plugin/run@0.2.0": functions }, readConfig: definition.readConfig };
-}
-
-export function isStopping(): boolean {
-  return platform.host["millstream:plugin/timers@0.2.0"].stopping();
 }

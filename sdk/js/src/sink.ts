@@ -3,11 +3,11 @@
 import { type ConfigOf, type ConfigSchema, type ContextOf, define, type NoConfig, type Options } from "./config.ts";
 import type { PartitionOffset } from "./contract.ts";
 import { type Duration, milliseconds } from "./duration.ts";
-import { endsBatch, explain, kindOf, natural, Stop, tagOf } from "./errors.ts";
+import { delayOf, endsBatch, explain, kindOf, natural, Stop, tagOf } from "./errors.ts";
 import { Writer } from "./packed.ts";
-import { type Attempt, type Plugin, platform } from "./platform.ts";
+import { type Plugin, platform, type Work } from "./platform.ts";
 import { type InputRecord, recordsOf } from "./record.ts";
-import { isStopping, outlet, runner } from "./run.ts";
+import { runner } from "./run.ts";
 
 export interface Consumer {
   /** Blocks until there are records, or the time has passed. If the sink is told to stop, it throws, which ends the run. */
@@ -24,15 +24,17 @@ export interface Consumer {
 type Handler<Subject, Context> = (subject: Subject, context: Context) => void | Promise<void>;
 
 interface SinkOptions {
-  /** The most records that wait for calls at a time: 1,024, or fewer. With 1, calls are made in the order of the records. */
+  /** The most records that wait for calls at a time, if fewer than the host allows. With 1, they run in their order. */
   concurrency?: number;
 }
 
 const POLL_RECORDS = 1024;
-/** A slow sink must still poll before its group gives up on it. */
-const POLL_RECORDS_PER_LANE = 32;
+const NO_OUTPUTS = new Uint8Array();
 
-/** Defines a sink that the SDK polls and commits for. If the function throws, its record is rejected. */
+/**
+ * Defines a sink with a function of one record. Records with different keys run at the same time. Returning acknowledges the
+ * record, `Retry` and a failed `fetch` repeat it, and any other error rejects it.
+ */
 export function sink(handler: Handler<InputRecord, NoConfig>): Plugin<NoConfig>;
 export function sink<const Schema extends ConfigSchema = NoConfig, Context = void>(
   options: Options<Schema, Context> & SinkOptions,
@@ -41,12 +43,7 @@ export function sink<const Schema extends ConfigSchema = NoConfig, Context = voi
 export function sink(...args: unknown[]): Plugin {
   const definition = define<Handler<InputRecord, unknown>, SinkOptions>(args, ["concurrency"]);
   const { concurrency = Infinity } = definition.options;
-  return runner(definition, async (context) => {
-    for (;;) {
-      const records = poll(Math.min(POLL_RECORDS, concurrency * POLL_RECORDS_PER_LANE));
-      await processPoll(records, concurrency, (record) => definition.handler(record, context));
-    }
-  });
+  return runner(definition, (context) => platform.serve(workOf(definition.handler, context, concurrency)));
 }
 
 /** Defines a sink that polls and commits by itself. */
@@ -60,44 +57,61 @@ export function consumer(...args: unknown[]): Plugin {
   return runner(definition, (context) => definition.handler({ poll, commit, reject }, context));
 }
 
-/** Commits the records that have ended, also if the sink is told to stop or a later record ends the run. */
-async function processPoll(records: InputRecord[], concurrency: number, handle: (record: InputRecord) => unknown) {
-  let started = 0;
-  let ended = 0;
-  try {
-    await platform.run({
-      concurrency,
-      next: () => (isStopping() ? undefined : records[started++]),
-      context: undefined,
-      handle,
-      accept(attempt, result) {
-        if (result != null)
-          throw new Stop(`a sink returned ${kindOf(result)}: return nothing, and write messages with send()`);
-        sendAll(attempt);
-        ended++;
-      },
-      reject({ record }, error) {
-        if (endsBatch(error)) throw error;
-        reject(record, error);
-        ended++;
-      },
-    });
-  } finally {
-    if (ended > 0) commit(ended === records.length ? undefined : offsetsAfter(records.slice(0, ended)));
-  }
+function workOf(handle: Handler<InputRecord, unknown>, context: unknown, concurrency: number): Work {
+  const queue = platform.host["millstream:queue/queue@0.8.0"];
+  const tickets = new Map<InputRecord, number>();
+  let offers: InputRecord[] = [];
+  let next = 0;
+  let firstTicket = 0;
+  const ticketOf = (record: InputRecord) => tickets.get(record) as number;
+  return {
+    concurrency,
+    context,
+    handle,
+    take(maxRecords, timeoutMs) {
+      const { batches, answers } = queue.take(maxRecords, timeoutMs);
+      offers = batches.flatMap(recordsOf);
+      next = 0;
+      firstTicket = batches[0]?.firstTicket ?? 0;
+      return answers;
+    },
+    next() {
+      while (next < offers.length) {
+        const ticket = firstTicket + next;
+        const record = offers[next++];
+        if (!queue.begin(ticket, null)) continue;
+        tickets.set(record, ticket);
+        return record;
+      }
+      return undefined;
+    },
+    accept({ record, sent }, result) {
+      if (result != null)
+        throw new Stop(`a sink returned ${kindOf(result)}: return nothing, and write messages with send()`);
+      queue.done(ticketOf(record), sent ? joined(sent) : NO_OUTPUTS);
+      tickets.delete(record);
+    },
+    reject({ record }, error) {
+      const tag = tagOf(error);
+      if (tag === "retry" || tag === "unavailable") {
+        queue.retry(ticketOf(record), delayMs(delayOf(error)), explain(error));
+      } else if (endsBatch(error)) throw error;
+      else queue.reject(ticketOf(record), explain(error));
+      tickets.delete(record);
+    },
+  };
 }
 
-/** The host queues all messages of one call, or none. */
-function sendAll({ sent }: Attempt): void {
-  if (!sent) return;
+function delayMs(after: number | string | undefined): number | null {
+  if (after === undefined) return null;
+  // A computed delay may have a fraction, or end in the past.
+  return milliseconds("after", typeof after === "number" ? Math.max(0, Math.ceil(after)) : after);
+}
+
+function joined(messages: Uint8Array[]): Uint8Array {
   const writer = new Writer();
-  for (const message of sent) writer.append(message);
-  outlet.send?.(writer.finish());
-}
-
-function offsetsAfter(records: InputRecord[]): PartitionOffset[] {
-  const last = new Map(records.map((record) => [`${record.partition} ${record.topic}`, record]));
-  return Array.from(last.values(), ({ topic, partition, offset }) => ({ topic, partition, offset: offset + 1 }));
+  for (const message of messages) writer.append(message);
+  return writer.finish();
 }
 
 function host() {

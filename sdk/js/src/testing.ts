@@ -5,7 +5,7 @@ import type { Batch, BatchOutput, Rejection } from "./contract.ts";
 import { type Duration, milliseconds } from "./duration.ts";
 import { Retry, Stop, type Variant } from "./errors.ts";
 import { parseJson, refuseLossyJson, stringifyJson } from "./json.ts";
-import { MemoryHost } from "./memory-host.ts";
+import { MemoryHost, type Retried } from "./memory-host.ts";
 import { native } from "./node-native.ts";
 import { BODY, type Output, PARTITION, TIMESTAMP, TOPIC, writeOutput } from "./output.ts";
 import { Reader, Writer } from "./packed.ts";
@@ -21,6 +21,8 @@ export interface Outcome {
   /** The values of the outputs, as text. */
   values: (string | null)[];
   rejected: Rejection[];
+  /** These records of a sink wait for the next `run`, and so do the later records of their keys. */
+  retried: Retried[];
 }
 
 export interface HarnessOptions {
@@ -67,12 +69,18 @@ platform.run = async (job) => {
     }
   }
 };
+platform.serve = async (work) => {
+  for (;;) {
+    work.take(1, 0);
+    await platform.run(work);
+  }
+};
 
 /** A process has one platform, so harnesses take turns. */
 let turn: Promise<unknown> = Promise.resolve();
 let initialised: Harness | undefined;
 
-/** A plugin with one input partition. A refused configuration, a `Retry` and a `Stop` are thrown by `run`. */
+/** A plugin with one input partition. `run` throws a refused configuration, a `Stop`, and a `Retry` of a batch or a run. */
 export class Harness {
   readonly #host = new MemoryHost();
   readonly #topic: string;
@@ -107,9 +115,11 @@ export class Harness {
       this.#offset += messages.length;
       if (this.#exports.run) {
         host.unpolled.push(...messages.map((message, index) => pack(this.#topic, offset + index, [message])));
+        host.beginRun();
         await this.#exports.run();
         outcome.outputs = host.sent.splice(0).flatMap((sent) => unpack(sent));
         outcome.rejected = host.rejected.splice(0).map(({ index, reason }) => ({ index: index - offset, reason }));
+        outcome.retried = host.retried.map((each) => ({ ...each, index: each.index - offset }));
         return;
       }
       await this.#transform(pack(this.#topic, offset, messages), outcome);
@@ -149,14 +159,14 @@ export class Harness {
     return this.#host.position ? parseJson(decodeText("the position", this.#host.position)) : undefined;
   }
 
-  /** The number of records that a sink has committed. */
+  /** The number of records that a sink has acknowledged or rejected, or that a consumer has committed. */
   get committed(): number {
     return this.#host.committed;
   }
 
   #call(work: (outcome: Outcome) => Promise<void>): Promise<Outcome> {
     const result = turn.then(async () => {
-      const outcome: Outcome = { outputs: [], values: [], rejected: [] };
+      const outcome: Outcome = { outputs: [], values: [], rejected: [], retried: [] };
       const before = structuredClone({ stores: this.#host.stores, timers: this.#host.timers });
       platform.host = this.#host.contract;
       try {

@@ -16,7 +16,7 @@ import { Retry, Stop } from "../src/errors.ts";
 import { native } from "../src/node-native.ts";
 import { platform } from "../src/platform.ts";
 import { InputRecord } from "../src/record.ts";
-import { Harness } from "../src/testing.ts";
+import { Harness, type Input } from "../src/testing.ts";
 import { bundle, FOR_ENGINE } from "../tool/bundle.js";
 import { SDK } from "../tool/install.js";
 import { worldOf } from "../tool/world.js";
@@ -27,7 +27,7 @@ const engine = buildSync({ ...FOR_ENGINE, entryPoints: [join(SDK, "engine/main.t
   .outputFiles[0].text;
 
 function bundled(source: string) {
-  const prelude = `import { consumer, send, sink, state, timeZone, transform, windows } from ${JSON.stringify(join(SDK, "src/index.ts"))};
+  const prelude = `import { consumer, Retry, send, sink, state, timeZone, transform, windows } from ${JSON.stringify(join(SDK, "src/index.ts"))};
     const get = async (path, init) => (await fetch("http://service.test/" + path, init)).text();`;
   writeFileSync(join(directory, "plugin.js"), prelude + source);
   return bundle(join(directory, "plugin.js"));
@@ -42,9 +42,10 @@ function answer({ url }: CallRequest) {
   return { tag: "ok", val: { status: path === "moved" ? 302 : 200, headers, body: platform.encode(path) } };
 }
 
+const QUEUE = "millstream:queue/queue@0.8.0";
 const pause = (milliseconds: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
 
-async function run(source: string, inputs: string[], options = {}) {
+async function run(source: string, inputs: Input[], options = {}) {
   const { script, lines } = await bundled(source);
   const context = createContext({ performance, atob, btoa, DOMException, Uint8Array, ArrayBuffer });
   runInContext('Symbol.dispose ??= Symbol.for("nodejs.dispose");', context);
@@ -80,12 +81,29 @@ async function run(source: string, inputs: string[], options = {}) {
   for (const each in host) if (!imports.includes(each)) Reflect.deleteProperty(host, each);
   const exported = context.engine.exported(name);
   const main = name.includes("run") ? "run" : "transform";
+  // The engine knows only the errors of its own context.
+  const inContext = <T>(call: () => T): T => {
+    try {
+      return call();
+    } catch (error) {
+      throw Object.assign(runInContext("new Error()", context), error);
+    }
+  };
   const init = (config: string) => {
-    // The engine knows only the errors of its own context.
     const timers = platform.host["millstream:plugin/timers@0.2.0"];
-    timers.sleep = () =>
-      timers.stopping() && runInContext('throw Object.assign(new Error(), { payload: { tag: "stopping" } })', context);
-    context.engine.connect({ ...platform.host, ...host });
+    timers.sleep = pause;
+    const queue = platform.host[QUEUE];
+    const take = (maxRecords: number, timeoutMs: number) => {
+      const { batches } = inContext(() => queue.take(maxRecords, timeoutMs));
+      if (batches.length + open.length === 0) pause(timeoutMs);
+      return { batches, answers: batches.length === 0 ? Math.min(open.length, 1) : 0 };
+    };
+    const failedResponse = () => ({ status: 503, headers: [["retry-after", "7"]], body: platform.encode("busy") });
+    context.engine.connect({
+      ...platform.host,
+      ...host,
+      [QUEUE]: imports.includes(QUEUE) ? { ...queue, take, failedResponse } : undefined,
+    });
     exported.init(config);
   };
   const harness = new Harness({ exports: { [name]: { init, [main]: exported[main] } }, readConfig() {} }, options);
@@ -170,19 +188,43 @@ test("a redirect to another origin drops secret headers", async () => {
   assert.deepEqual([values, requests.map(({ headers }) => headers.length)], [["target"], [1, 0]]);
 });
 
-test("a stopping sink commits no record whose call was cut off", async () => {
+test("a stopping sink acknowledges no record whose call was cut off", async () => {
   const source =
     'export default sink(async (record) => send({ value: await get(record.text()).catch(() => "none") }));';
-  const { values, harness } = await run(source, ["a", "b", "stopping", "c"]);
-  assert.deepEqual([values, harness.committed], [["a", "b"], 2]);
+  const { values, harness } = await run(source, ["a", "stopping", "b", "c"]);
+  assert.deepEqual([values, harness.committed], [["c", "b"], 2]);
 });
 
-test("a stopping sink lets its begun records sleep for a short time", async () => {
+test("a sink runs different keys at the same time, and each key in order", async () => {
   const source = `export default sink(async (record) => {
-    if (record.offset === 0) return send({ value: await get("a") });
-    await new Promise((resolve) => setTimeout(resolve, record.json()));
+    if (record.offset % 7 === 0) await new Promise((resolve) => setTimeout(resolve, 2));
+    send({ key: record.key, value: await get(record.text()) });
   });`;
-  assert.equal((await run(source, ["0", "50", "5000"], { stopAfter: 1 })).harness.committed, 2);
+  const inputs = Array.from({ length: 60 }, (_, index) => ({ key: `k${index % 20}`, value: String(index) }));
+  const { outputs, openMax } = await run(source, inputs);
+  const found = outputs.map((output) => ({ key: output.keyText(), value: output.text() }));
+  const byKey = (a: { key: string }, b: { key: string }) => a.key.localeCompare(b.key);
+  assert.deepEqual(found.toSorted(byKey), inputs.toSorted(byKey));
+  assert.ok(openMax >= 17, `${openMax} calls were open`);
+});
+
+test("a failed call repeats only its record, and its error has the response", async () => {
+  const source = `export default sink(async (record) => {
+    if (record.offset < 2) return send({ value: await get(record.text()) });
+    const { response } = await get(record.text()).catch((error) => error);
+    throw new Retry(response.status + " " + (await response.text()), { after: response.headers.get("retry-after") + "s" });
+  });`;
+  const { values, retried } = await run(source, ["unavailable", "a", "unavailable"]);
+  const [own, uncaught] = retried;
+  assert.deepEqual([values, own.index, own.after, uncaught.index, uncaught.after], [["a"], 2, 7000, 0, null]);
+  assert.match(own.reason, /503 busy/);
+});
+
+test("a sink rejects a record that nothing can wake", async () => {
+  const source = "export default sink((record) => (record.offset === 0 ? new Promise(() => {}) : undefined));";
+  const { rejected, harness } = await run(source, ["a", "b"]);
+  assert.match(rejected[0].reason, /nothing will settle/);
+  assert.deepEqual([rejected.length, harness.committed], [1, 2]);
 });
 
 test("a record that starts again gets its bytes unchanged", async () => {
@@ -217,10 +259,10 @@ test("a plugin imports only the interfaces that it uses", async () => {
   const needs = async (source: string) =>
     worldOf((await bundled(source)).script)
       .imports.join()
-      .match(/state\/\w+|secrets|producer|consumer|positions|calls@/g);
+      .match(/state\/\w+|secrets|producer|consumer|queue@|positions|calls@/g);
   assert.deepEqual(await needs(ECHO), ["calls@"]);
   assert.deepEqual(await needs(`state("s"); ${ECHO}`), ["calls@", "state/stores"]);
-  assert.deepEqual(await needs("export default sink(() => {});"), ["consumer"]);
+  assert.deepEqual(await needs("export default sink(() => {});"), ["queue@"]);
   await assert.rejects(needs("export default transform(send);"), /can't use send/);
   await assert.rejects(needs('require("./addon.node");'), /has native code/);
 });

@@ -366,3 +366,28 @@ test("a sink that returns an output stops", async () => {
   await assert.rejects(harness.run(["a"]), /write messages with send/);
   assert.equal(harness.committed, 0);
 });
+
+test("a Retry delays only the later records of its key, and counts the attempts", async () => {
+  const plugin = sdk.sink((record) => {
+    sdk.send({ value: `${record.text()}#${record.attempt}` });
+    if (record.text() === "a1" && record.attempt < 3) throw new sdk.Retry("busy", { after: `${record.attempt}m` });
+  });
+  const harness = new Harness(plugin);
+  const first = await harness.run(["a1", "b1", "a2", "b2"].map((value) => ({ key: value[0], value })));
+  assert.deepEqual([first.values, first.retried[0].index, first.retried[0].after], [["b1#1", "b2#1"], 0, 60_000]);
+  assert.match(first.retried[0].reason, /sdk.test.ts:\d+: busy/);
+  assert.equal((await harness.run()).retried[0].after, 120_000);
+  assert.deepEqual([(await harness.run()).values, harness.committed], [["a1#3", "a2#1"], 4]);
+});
+
+test("the delay of a Retry may be computed, missing, or wrapped in another error", async () => {
+  const plugin = sdk.sink((record) => {
+    throw new Error("wrapped", { cause: new sdk.Retry("later", record.json()) });
+  });
+  const { retried } = await new Harness(plugin).run(['{"after": 1.5}', '{"after": -7}', "{}"]);
+  assert.deepEqual(
+    retried.map(({ after }) => after),
+    [2, 0, null],
+  );
+  await assert.rejects(new Harness(plugin).run(['{"after": "soon"}']), /after is "soon": write a time/);
+});

@@ -1,7 +1,7 @@
 // fetch, as an adapter onto the host's calls.
 
 import { platform } from "../../src/platform.ts";
-import type { CallRequest, CallResponse } from "../imports.ts";
+import { type CallRequest, type CallResponse, imports } from "../imports.ts";
 import { startCall, type Task } from "../loop.ts";
 import { Body, Request, type RequestInit, Response, readAll } from "./messages.ts";
 
@@ -32,6 +32,8 @@ export function fetch(input: unknown, init?: RequestInit): Promise<Response> {
             message: `fetch failed: ${outcome.val.val ?? "the plugin is stopping"}`,
             payload: outcome.val,
           });
+          const failed = imports()["millstream:queue/queue@0.8.0"]?.failedResponse();
+          if (failed) Object.assign(failure, { response: new Response(failed.body, failed) });
           // A record that catches this error must not be committed with its fallback.
           const task: Task | undefined = platform.attempt;
           if (task && outcome.val.tag === "stopping") task.fault ??= { error: failure };
