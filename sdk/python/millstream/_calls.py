@@ -5,7 +5,7 @@ import math
 from collections.abc import Callable
 from typing import Any
 
-from ._errors import Stop, Stopping, translate
+from ._errors import Stop, Stopping, Unavailable, translate
 from ._host import host, natural, text
 from ._scope import current
 
@@ -34,7 +34,15 @@ def receive() -> None:
     if answer is None:
         raise Stop("the plugin waits for a call that the host no longer has")
     if receiver := waiting.pop(answer.call, None):
-        receiver(answer.outcome)
+        receiver(_with_response(answer.outcome) if isinstance(answer.outcome, BaseException) else answer.outcome)
+
+
+def _with_response(failure: BaseException) -> BaseException:
+    error = translate(failure)
+    if isinstance(error, Unavailable) and "queue" in vars(host) and (failed := host.queue.failed_response()):
+        error.status_code = failed.status
+        error.content = failed.body
+    return error
 
 
 def response(outcome: Any) -> Any:

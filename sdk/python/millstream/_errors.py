@@ -6,8 +6,12 @@ from collections.abc import Iterator
 from types import CodeType
 from typing import Any
 
+from ._types import Duration, milliseconds
+
 # The host cuts a reason at 1,024 bytes, and the line must still fit.
 MESSAGE_BYTES_MAX = 800
+# In milliseconds, this fits the contract's numbers.
+_AFTER_SECONDS_MAX = 10**15
 _LIBRARIES = (os.path.dirname(__file__), os.path.dirname(traceback.__file__))
 
 
@@ -16,7 +20,17 @@ class Reject(Exception):
 
 
 class Retry(Exception):
-    """Makes the host repeat the batch later, or run the source or sink again."""
+    """Makes the host repeat the record of a sink, or else the batch or the run.
+
+    `after` is the delay for the record of a sink: seconds, a timedelta, or a text like "5m".
+    """
+
+    def __init__(self, *reason: object, after: float | Duration | None = None) -> None:
+        super().__init__(*reason)
+        if after is not None and not isinstance(after, int | float):
+            after = milliseconds(after) / 1000
+        # The delay is often computed from a time, which may have passed.
+        self.after: float | None = None if after is None else min(max(0, after), _AFTER_SECONDS_MAX)
 
 
 class Stop(Exception):
@@ -33,6 +47,10 @@ class HostError(OSError):
 
 class Unavailable(HostError):
     """The call may succeed later. If it is not caught, it acts like `Retry`."""
+
+    # In a function with `@sink`: the response, if that is why an HTTP call has failed.
+    status_code: int | None = None
+    content: bytes = b""
 
 
 class NotGranted(HostError):
@@ -87,7 +105,7 @@ def verdict(error: BaseException, function: CodeType) -> Reject | Retry | Stop |
         if isinstance(cause, Stopping):
             return cause
         if isinstance(cause, Retry | Unavailable | NotOwned):
-            return Retry(reason(error, function, cause))
+            return Retry(reason(error, function, cause), after=getattr(cause, "after", None))
         if isinstance(cause, Stop | NotGranted | SystemExit):
             return Stop(reason(error, function, cause))
         if isinstance(cause, Reject | Invalid):

@@ -22,11 +22,15 @@ class Loop(asyncio.BaseEventLoop):
     def __init__(self) -> None:
         super().__init__()
         self._selector = self
+        # A sink waits for records and answers together.
+        self.wait: Callable[[float | None], None] | None = None
 
     def select(self, timeout: float | None) -> None:
         if timeout == 0:
             return
-        if _calls.waiting:
+        if self.wait:
+            self.wait(timeout)
+        elif _calls.waiting:
             # The host's wait has no timeout, so a timer can be late until the next answer.
             _calls.receive()
         elif timeout is None:
@@ -51,17 +55,38 @@ class Loop(asyncio.BaseEventLoop):
 _loop = Loop()
 
 
-def run(main: Coroutine[Any, Any, Any]) -> Any:
-    """Runs a coroutine, and cancels the tasks that it leaves."""
+def run(main: Coroutine[Any, Any, Any], wait: Callable[[float | None], None] | None = None) -> Any:
+    """Runs a coroutine, and cancels the tasks that it leaves. `wait` is called whenever all tasks wait."""
+    _loop.wait = wait
     try:
         return _loop.run_until_complete(main)
     finally:
+        _loop.wait = None
         if left := asyncio.all_tasks(_loop):
             for task in left:
                 task.cancel()
             with contextlib.suppress(Stop):
                 _loop.run_until_complete(asyncio.gather(*left, return_exceptions=True))
         _calls.waiting.clear()
+
+
+async def attempt(
+    record: Record, scope: Scope, function: Callable[[Record, Scope], Awaitable[Any]], code: CodeType
+) -> tuple[Any, BaseException | None]:
+    """Returns the result or the failure of a record, when all its tasks have ended."""
+    current.set(scope)
+    try:
+        result = await function(record, scope)
+        scope.copies.clear()
+        await _join(scope.tasks)
+        scope.check()
+    except BaseException as error:
+        failure = scope.fail(error, code)
+        for task in scope.tasks:
+            task.cancel()
+        await asyncio.gather(*scope.tasks, return_exceptions=True)
+        return None, failure
+    return result, None
 
 
 async def for_each(
@@ -71,21 +96,6 @@ async def for_each(
     finish: Callable[[Record, Scope, Any, BaseException | None], None],
 ) -> None:
     """Calls `finish` with the result or failure of each record, in their order, before the next one has its turn."""
-
-    async def work(scope: Scope, record: Record) -> tuple[Any, BaseException | None]:
-        current.set(scope)
-        try:
-            result = await function(record, scope)
-            scope.copies.clear()
-            await _join(scope.tasks)
-            scope.check()
-        except BaseException as error:
-            failure = scope.fail(error, code)
-            for task in scope.tasks:
-                task.cancel()
-            await asyncio.gather(*scope.tasks, return_exceptions=True)
-            return None, failure
-        return result, None
 
     started: deque[tuple[Record, Scope, asyncio.Event, asyncio.Task[Any]]] = deque()
 
@@ -99,7 +109,7 @@ async def for_each(
         scope.turn = asyncio.Event()
         scope.is_in_order = False
         scope.record = record
-        started.append((record, scope, scope.turn, asyncio.Task(work(scope, record))))
+        started.append((record, scope, scope.turn, asyncio.Task(attempt(record, scope, function, code))))
         if len(started) == IN_PROGRESS_MAX:
             await finish_first()
     while started:

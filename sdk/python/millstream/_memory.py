@@ -1,12 +1,13 @@
 """The host's interfaces in memory, for `millstream.testing`. They have the shape of the engine's bindings."""
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, ClassVar
 
-from . import _packed
-from ._errors import HostError, Invalid, NotGranted, Stopping, Unavailable
+from . import _calls, _packed
+from ._errors import HostError, Invalid, NotGranted, Retry, Stopping, Unavailable
 from ._json import loads
 from ._record import Record
 from .http import Response
@@ -107,6 +108,7 @@ class Calls:
         self._open: list[tuple[int, Any]] = []
         self._count = 0
         self.Request = _as_tuple
+        self.failed_response: SimpleNamespace | None = None
 
     def start(self, request: Any) -> int:
         self._count += 1
@@ -115,12 +117,14 @@ class Calls:
 
     def next(self) -> SimpleNamespace:
         number, (method, url, headers, body, *_) = self._open.pop()
+        self.failed_response = None
         try:
             if self._service is None:
                 raise NotGranted("the test has no service: pass http= to Harness")
             sent = {name: value for name, value in headers if name != "millstream-record"}
             response = self._service(Request(method, url, sent, body or b""))
             if response.status_code in (408, 429, 500, 502, 503, 504, *range(506, 600)):
+                self.failed_response = SimpleNamespace(status=response.status_code, body=response.content)
                 raise Unavailable(f"the service answers {response.status_code}")
         except HostError as error:
             return SimpleNamespace(call=number, outcome=error)
@@ -195,6 +199,49 @@ class Topics:
 
     def flush(self) -> None:
         """Messages are written at once."""
+
+
+class Queue:
+    """Offers one record at a time, whose ticket is its offset. A retry stops the run."""
+
+    def __init__(self, topics: Topics, calls: Calls, attempt: int) -> None:
+        self.retried: Retry | None = None
+        self._topics = topics
+        self._calls = calls
+        self._attempt = attempt
+        self._is_open = False
+
+    def take(self, _max_records: int, timeout_ms: int) -> SimpleNamespace:
+        if self.retried:
+            raise Stopping
+        batches = [] if self._is_open else self._topics.poll_batch(1, timeout_ms)
+        for batch in batches:
+            del batch.append_time
+            batch.first_ticket = batch.base_offset
+            batch.attempt = self._attempt
+        if self._is_open and not _calls.waiting:
+            time.sleep(timeout_ms / 1000)
+        return SimpleNamespace(batches=batches, answers=min(len(_calls.waiting), 1))
+
+    def begin(self, _ticket: int, _target: str | None) -> bool:
+        self._is_open = True
+        return True
+
+    def done(self, _ticket: int, outputs: bytes) -> None:
+        if outputs:
+            self._topics.send_packed(outputs)
+        self._topics.commit()
+        self._is_open = False
+
+    def retry(self, _ticket: int, after_ms: int | None, reason: str) -> None:
+        self.retried = Retry(reason, after=None if after_ms is None else after_ms / 1000)
+
+    def reject(self, ticket: int, reason: str) -> None:
+        self._topics.reject(None, ticket, reason)
+        self.done(ticket, b"")
+
+    def failed_response(self) -> SimpleNamespace | None:
+        return self._calls.failed_response
 
 
 def pack_batch(records: Sequence[Record]) -> SimpleNamespace:

@@ -21,9 +21,11 @@ class Scope:
 
     def __init__(self) -> None:
         self.record: Record | None = None
+        self.attempt = 1
         # In an async function: is set when all earlier records are finished.
         self.turn: asyncio.Event | None = None
         self.is_in_order = True
+        self.asks_for_order = False
         self.tasks: list[asyncio.Task[Any]] = []
         # The packed messages that a sink has sent for the record, and their values.
         self.sent: list[bytes] = []
@@ -70,6 +72,7 @@ async def in_order() -> None:
     """Waits until all earlier records are finished. An async transform must do so before it uses state."""
     scope = current.get()
     if scope and scope.turn:
+        scope.asks_for_order = True
         await scope.turn.wait()
         scope.is_in_order = True
 

@@ -72,6 +72,12 @@ def resume(partition: Partition) -> bool:
     return _if_owned(host.consumer.resume, [_raw(partition)])
 
 
+def attempt() -> int:
+    """In a function with `@sink`: 1 at first, and one more after each failure that counts towards `attempts`."""
+    scope = current.get()
+    return scope.attempt if scope else 1
+
+
 def assignment() -> list[Partition]:
     return [(owned.topic, owned.partition) for owned in host.consumer.assignment()]
 

@@ -66,16 +66,16 @@ class Harness:
             self._function = marked.start(loads(dumps(config)))
         self._plugin = marked
 
-    def run(self, *inputs: Record | Data, stop_after: int | None = None) -> Outcome:
+    def run(self, *inputs: Record | Data, stop_after: int | None = None, attempt: int = 1) -> Outcome:
         """Runs a transform for one batch, or a source or sink until it ends or has written `stop_after` records.
 
         The event time is the latest timestamp so far. Its timers fire after the batch, and the index of a rejected
-        timer is negative.
+        timer is negative. A function with `@sink` gets each record in this `attempt`, and its first Retry is raised.
         """
         records = _numbered([record if isinstance(record, Record) else Record(record) for record in inputs])
         self.outcome = Outcome()
         if self._plugin.role != "transform":
-            with self._hosted(_memory.Topics(records, self.outcome, stop_after)):
+            with self._hosted(_memory.Topics(records, self.outcome, stop_after), attempt):
                 _run.run(self._plugin, self._function)
         elif records:
             self.outcome.rejected.update(self._transform(records))
@@ -138,22 +138,25 @@ class Harness:
         self.metrics[name] = self.metrics.get(name, 0) + value
 
     @contextlib.contextmanager
-    def _hosted(self, topics: _memory.Topics | None = None) -> Iterator[None]:
+    def _hosted(self, topics: _memory.Topics | None = None, attempt: int = 1) -> Iterator[None]:
         def sleep(seconds: float) -> None:
             if topics and topics.stopping():
                 raise Stopping
             self._slept += seconds
 
+        calls = _memory.Calls(self._service)
+        queue = _memory.Queue(topics, calls, attempt) if topics else None
         interfaces: dict[str, object] = {
             "stores": self._stores,
             "timers": self._timers,
-            "calls": _memory.Calls(self._service),
+            "calls": calls,
             "secrets": SimpleNamespace(get=self._secret),
             "metrics": SimpleNamespace(counter=self._add, histogram=self._add, gauge=self.metrics.__setitem__),
             "positions": SimpleNamespace(load=lambda: self.position, save=lambda to: setattr(self, "position", to)),
         }
         if topics:
             interfaces |= dict.fromkeys(("consumer", "producer", "timers"), topics)
+            interfaces["queue"] = queue
         patches: list[Any] = [
             warnings.catch_warnings(),
             mock.patch.dict(vars(host), interfaces),
@@ -175,6 +178,8 @@ class Harness:
                 stack.enter_context(patch)
             _scope.catch_forgotten_awaits()
             yield
+        if queue and queue.retried:
+            raise queue.retried
 
 
 def _numbered(records: list[Record]) -> list[Record]:

@@ -21,6 +21,7 @@ INTERFACES = {
         ("plan", "0.6.0", "description comparison"),
         ("copies", "0.6.0", "tables"),
         ("cleanup", "0.7.0", "cleanup"),
+        ("queue", "0.8.0", "queue"),
     ]
     for name in names.split()
 }
@@ -28,12 +29,13 @@ STATE_TIMERS = "millstream:state/timers@0.3.0"
 EXPORTS = {"run", "transform-batch", "diagnostics", "description", "comparison", "tables", "cleanup"}
 ALWAYS = {"log", "config", "metrics", "calls"}
 # Interfaces that need no grant come with the role, so that more plugins share an engine.
-SINK = "run timers consumer identity progress status shutdown"
+SINK = "run timers consumer identity status shutdown"
 NEEDS = {
     "transform": "transform-batch",
     "source": "run timers producer identity status shutdown",
-    "sink": SINK,
-    "sink_loop": SINK,
+    "sink": SINK + " queue",
+    # The host refuses `queue:` for a sink that imports progress.
+    "sink_loop": SINK + " progress",
     "producer": "producer",
     "positions": "positions",
     "secrets": "secrets",

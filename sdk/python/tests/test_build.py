@@ -25,8 +25,8 @@ def test_a_world_has_what_the_plugin_reaches(tmp_path):
     assert found == {"transform-batch", "stores", "schemas"}
 
 
-def test_a_sink_needs_no_output_topic(tmp_path):
-    assert "producer" not in interfaces(tmp_path, plugin="from millstream import sink")
+def test_a_sink_needs_no_output_topic_and_can_have_a_queue(tmp_path):
+    assert interfaces(tmp_path, plugin="from millstream import sink") & {"producer", "progress", "queue"} == {"queue"}
 
 
 @pytest.mark.parametrize(

@@ -57,9 +57,13 @@ def test_a_sink_goes_on_after_a_rebalance(monkeypatch):
     def lost(_):
         raise NotOwned("another member has it")
 
+    @sink_loop
+    def copy():
+        for records in consumer.batches(8):
+            producer.send(*records)
+
     monkeypatch.setattr(_memory.Topics, "commit", lost)
-    monkeypatch.setattr("millstream._run._POLL_RECORDS_MAX", 8)
-    assert len(Harness(forward).run(*"a" * 30).outputs) == 30
+    assert len(Harness(copy).run(*"a" * 30).outputs) == 30
 
 
 def test_a_returned_record_is_a_mistake():
