@@ -22,6 +22,7 @@ import (
 	"millstream/contract"
 	"millstream/internal/codec"
 	"millstream/internal/guest"
+	"millstream/internal/task"
 )
 
 // Config returns the pipeline's `config:`, read as JSON over these defaults. Call it in main.
@@ -58,7 +59,16 @@ func Reject(format string, arguments ...any) error {
 	return guest.As(guest.Rejected, guest.Errorf(format, arguments...))
 }
 
-// Retry returns an error after which the host repeats the batch, or runs the source or sink again.
+// CallError is in the error of a call for the record of a sink, if a response is why the call has failed. Find it with
+// [errors.As].
+type CallError = task.CallError
+
+// RetryAfter is [Retry] for the record of a sink, with the time until its next attempt.
+func RetryAfter(delay time.Duration, format string, arguments ...any) error {
+	return &task.Later{Err: Retry(format, arguments...), AfterMs: uint64(max(delay.Milliseconds(), 0))}
+}
+
+// Retry returns an error after which the host repeats the record of a sink, or else the batch or the run.
 func Retry(format string, arguments ...any) error {
 	return guest.As(contract.Retry, fmt.Errorf(format, arguments...))
 }

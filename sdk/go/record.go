@@ -146,6 +146,9 @@ func (r *Record) WithJSON(value any) ([]Message, error) {
 	return r.WithValue(output.Value)
 }
 
+// Attempt is 1 at first. In a sink, it is one more after each failure that counts towards `attempts` of its queue.
+func (r *Record) Attempt() int { return max(int(r.Task.Attempt), 1) }
+
 // AwaitSameKey waits until the earlier records with this key are processed. Call it before a request that must not
 // overtake theirs, and return its error.
 func (r *Record) AwaitSameKey() error { return r.Task.Await(task.AfterSameKey) }

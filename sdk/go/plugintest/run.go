@@ -3,11 +3,15 @@
 package plugintest
 
 import (
+	"errors"
+	"time"
+
 	"millstream"
 	"millstream/contract"
 	"millstream/contract/consumer"
 	"millstream/contract/positions"
 	"millstream/contract/producer"
+	"millstream/contract/queue"
 	"millstream/contract/run"
 	"millstream/contract/shutdown"
 	"millstream/contract/timers"
@@ -71,8 +75,51 @@ func (h *Host) Consume(records ...millstream.Message) Result {
 		s.Rejected[int(offset-first)] = reason
 		return nil
 	}
+	s.fakeQueue()
 	s.run()
 	return s.Result
+}
+
+// fakeQueue offers one record at a time, whose ticket is its offset. A retry ends the run with its error.
+func (s *session) fakeQueue() {
+	// It has a value while no record is open.
+	ended := make(chan error, 1)
+	ended <- nil
+	queue.Fake.Take = func(recordsMax, timeoutMs uint32) (taken queue.Taken, err error) {
+		if recordsMax == 0 {
+			return taken, nil
+		}
+		select {
+		case err = <-ended:
+		case <-time.After(time.Millisecond):
+			return taken, nil
+		}
+		var polled []consumer.Batch
+		if err == nil {
+			polled, err = consumer.PollBatch(1, timeoutMs)
+		}
+		if len(polled) == 0 {
+			ended <- nil
+			return taken, err
+		}
+		one := polled[0]
+		taken.Batches = []queue.Batch{{
+			Topic: one.Topic, BaseOffset: one.BaseOffset, RecordCount: 1, Records: one.Records,
+			FirstTicket: uint32(one.BaseOffset), Attempt: 1,
+		}}
+		return taken, nil
+	}
+	queue.Fake.Begin = func(uint32, *string) bool { return true }
+	queue.Fake.Done = func(_ uint32, outputs []byte) {
+		s.queued = append(s.queued, decodeOutputs(outputs, nil)...)
+		ended <- consumer.Commit()
+	}
+	queue.Fake.Retry = func(_ uint32, _ *uint64, reason string) {
+		ended <- &contract.Error{Kind: contract.Unavailable, Message: reason}
+	}
+	queue.Fake.Reject = func(ticket uint32, reason string) {
+		ended <- errors.Join(consumer.Reject(consumer.TopicPartition{}, int64(ticket), reason), consumer.Commit())
+	}
 }
 
 func (s *session) run() {

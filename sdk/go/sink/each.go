@@ -1,104 +1,161 @@
-// Sinks that are a function of one record.
+// Sinks that are a function of one record. The host decides which records run.
 
 package sink
 
 import (
-	"cmp"
+	"errors"
+	"sync"
 
 	"millstream"
 	"millstream/contract"
 	"millstream/contract/consumer"
-	"millstream/contract/producer"
-	"millstream/contract/timers"
+	"millstream/contract/queue"
+	"millstream/internal/abi"
 	"millstream/internal/guest"
 	"millstream/internal/packed"
 	"millstream/internal/task"
 )
 
-const pollRecords = 1024
+const (
+	// The host offers at most its concurrency.
+	takenMax = 4096
+	// The host's wait blocks all goroutines, and a record may wait for one of their timers.
+	busyWaitMs = 2
+	idleWaitMs = 1000
+)
 
-// Each sets a function that gets each record. The SDK polls and commits.
+// Each sets a function that gets each record. Its result acknowledges, retries or rejects only that record.
 //
-// While a record waits for an HTTP response, the next ones begin: see [millstream.Record.AwaitSameKey].
+// While a record waits for an HTTP response, records with other keys begin.
 func Each(function func(r *millstream.Record) error) {
-	process := func(t *task.Task) error { return function(t.Record.(*millstream.Record)) }
-	repeat(func() error { return consume(process, nil) })
+	serve(func(t *task.Task) error { return function(t.Record.(*millstream.Record)) })
 }
 
-// Forward is [Each] for a sink with `to:`. The outputs are written in the order of their records, before the commit.
+// Forward is [Each] for a sink with `to:`. The outputs are written with the commit of their records.
 func Forward(function millstream.Transform) {
-	process := func(t *task.Task) error {
+	serve(func(t *task.Task) error {
 		outputs, err := packed.Apply(function, t)
 		if err == nil {
 			t.Outputs, err = packed.Messages(outputs)
 		}
 		return err
-	}
-	repeat(func() error { return consume(process, producer.SendPacked) })
+	})
 }
 
-// consume processes one poll. It takes send as an argument, so that a sink without `to:` does not import the producer.
-func consume(process func(*task.Task) error, send func([]byte) error) error {
-	batches, err := consumer.PollBatch(pollRecords, uint32(pollTimeout.Milliseconds()))
-	if len(batches) == 0 {
-		return err
+// A worker runs the records that the host offers.
+type worker struct {
+	process func(*task.Task) error
+
+	lock sync.Mutex
+	open int
+	// True until all records of the last offer have begun. Only a record that waits for a response lets the next one begin.
+	isStarting bool
+	failure    error
+}
+
+func serve(process func(*task.Task) error) {
+	Run(func() error {
+		// A test answers its calls by itself.
+		if abi.IsWasm {
+			task.IsPumped = true
+		}
+		w := &worker{process: process}
+		for {
+			task.AwaitIdle()
+			recordsMax, timeoutMs, err := w.wish()
+			if err != nil {
+				return err
+			}
+			taken, err := queue.Take(recordsMax, timeoutMs)
+			if err != nil {
+				return err
+			}
+			for range taken.Answers {
+				task.Receive(failedCall)
+			}
+			if len(taken.Batches) > 0 {
+				w.start(taken.Batches)
+			}
+		}
+	})
+}
+
+// wish returns the arguments for the next wait, or the error that ends the run.
+func (w *worker) wish() (recordsMax, timeoutMs uint32, err error) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	switch {
+	case w.isStarting:
+		return 0, busyWaitMs, w.failure
+	case w.open > 0:
+		return takenMax, busyWaitMs, w.failure
 	}
-	p := progress{send: send, done: map[consumer.TopicPartition]int64{}, isStuck: map[consumer.TopicPartition]bool{}}
-	next := packed.Tasks(batches...)
-	batch := task.Batch{Process: process, Retire: p.settle, Next: func() *task.Task {
-		// The rest of the poll may take longer than the time to stop.
-		if timers.Stopping() {
-			p.failure = cmp.Or(p.failure, error(contract.Stopping))
+	return takenMax, idleWaitMs, w.failure
+}
+
+func (w *worker) start(offers []queue.Batch) {
+	var tasks []*task.Task
+	for _, offer := range offers {
+		next := packed.Tasks(consumer.Batch{
+			Topic: offer.Topic, Partition: offer.Partition, BaseOffset: offer.BaseOffset, BaseTimestamp: offer.BaseTimestamp,
+			RecordCount: offer.RecordCount, Records: offer.Records,
+		})
+		for ticket := range offer.RecordCount {
+			t := next()
+			t.Ticket = offer.FirstTicket + ticket
+			t.Attempt = offer.Attempt
+			tasks = append(tasks, t)
 		}
-		if p.failure != nil {
-			return nil
+	}
+	batch := &task.Batch{Process: w.attempt, Ended: w.settle, Retire: func(*task.Task) {}, Next: func() *task.Task {
+		w.lock.Lock()
+		defer w.lock.Unlock()
+		for len(tasks) > 0 && w.failure == nil {
+			t := tasks[0]
+			if tasks = tasks[1:]; queue.Begin(t.Ticket, nil) {
+				w.open++
+				return t
+			}
 		}
-		return next()
+		w.isStarting = false
+		return nil
 	}}
-	failure := batch.Run()
-	if failure = cmp.Or(failure, p.failure); failure == nil {
-		return Commit()
-	}
-	// Also after a failure or a stop, the records before it are not repeated.
-	var offsets []consumer.PartitionOffset
-	for partition, offset := range p.done {
-		offsets = append(offsets, consumer.PartitionOffset{Topic: partition.Topic, Partition: partition.Partition, Offset: offset})
-	}
-	if len(offsets) > 0 {
-		if err := unlessRebalanced(consumer.CommitOffsets(offsets)); err != nil {
-			millstream.Warnf("the last records will be repeated, because their commit failed: %v", err)
-		}
-	}
-	return failure
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	w.isStarting = true
+	// The errors of the batch are those of its records.
+	go func() { _ = batch.Run() }()
 }
 
-// progress tracks the records of a poll that can be committed.
-type progress struct {
-	send func([]byte) error
-	// The offset after the last record that is settled.
-	done map[consumer.TopicPartition]int64
-	// True if a record will be repeated, and so all after it.
-	isStuck map[consumer.TopicPartition]bool
-	failure error
+func (w *worker) attempt(t *task.Task) error {
+	err := w.process(t)
+	var later *task.Later
+	if errors.As(err, &later) {
+		t.AfterMs = &later.AfterMs
+	}
+	return err
 }
 
-// settle sends the outputs of a record, or rejects it.
-func (p *progress) settle(t *task.Task) {
-	r := t.Record.(*millstream.Record)
-	if p.isStuck[partitionOf(r)] {
-		return
+func (w *worker) settle(t *task.Task) {
+	w.lock.Lock()
+	defer w.lock.Unlock()
+	w.open--
+	switch {
+	case t.Err == nil:
+		queue.Done(t.Ticket, t.Outputs)
+	case guest.Effect(t.Err) == contract.Retry:
+		queue.Retry(t.Ticket, t.AfterMs, t.Err.Error())
+	case guest.Effect(t.Err) == guest.Rejected:
+		queue.Reject(t.Ticket, t.Err.Error())
+	case w.failure == nil:
+		w.failure = t.Err
 	}
-	err := t.Err
-	if t.Outputs != nil {
-		err = p.send(t.Outputs)
+}
+
+// failedCall adds the response to the error of the call that was answered last, if that is why it has failed.
+func failedCall(err error) error {
+	if response := queue.FailedResponse(); response != nil {
+		return &task.CallError{Err: err, StatusCode: int(response.Status), Body: response.Body}
 	}
-	if err != nil && guest.Effect(err) == guest.Rejected {
-		err = Reject(r, err)
-	}
-	if err != nil {
-		p.isStuck[partitionOf(r)] = true
-		p.failure = cmp.Or(p.failure, err)
-		return
-	}
-	p.done[partitionOf(r)] = r.Offset() + 1
+	return err
 }

@@ -21,6 +21,8 @@ type Batch struct {
 	Process func(*Task) error
 	// Retire gets the ended tasks, one at a time and in order.
 	Retire func(*Task)
+	// Ended gets each task as soon as it has ended. With it, the error of a task does not affect the others.
+	Ended func(*Task)
 	// Abandoned is closed at a failure, to cancel the open calls. A sink has none, since it commits what it can.
 	Abandoned chan struct{}
 
@@ -92,7 +94,10 @@ func (b *Batch) end(t *Task) (isLeader bool) {
 		t.Err = t.failedCall
 		t.Outputs = nil
 	}
-	if t.Err != nil {
+	if b.Ended != nil {
+		t.Err = Blame(t.Err, t.failedCall)
+		b.Ended(t)
+	} else if t.Err != nil {
 		b.noteError(t)
 	}
 	retired := 0

@@ -49,6 +49,11 @@ type Task struct {
 	// Next is the following task, if its record is decoded already.
 	Next *Task
 
+	// A sink names its record by the ticket. AfterMs is the delay that its error asks for.
+	Ticket  uint32
+	Attempt uint32
+	AfterMs *uint64
+
 	Batch *Batch
 	Index int
 	// Outputs are packed.

@@ -3,17 +3,12 @@
 package transport
 
 import (
-	"runtime"
 	"sync"
 
 	"millstream/contract"
 	"millstream/contract/calls"
 	"millstream/internal/task"
 )
-
-// After this many turns of the scheduler without progress, all other goroutines are taken to be waiting. A wrong guess
-// only delays them until the next answer.
-const idleTurns = 3
 
 type outcome = contract.Result[calls.Response]
 
@@ -29,10 +24,11 @@ func start(request calls.Request) (uint32, <-chan outcome) {
 	task.Progress.Add(1)
 	call := calls.Start(request)
 	waiting[call] = make(chan outcome, 1)
-	if !isReceiving {
+	task.Receive = receiveReady
+	if !isReceiving && !task.IsPumped {
 		isReceiving = true
 		go func() {
-			for awaitIdle(); receive(); awaitIdle() {
+			for task.AwaitIdle(); receive(); task.AwaitIdle() {
 			}
 		}()
 	}
@@ -46,17 +42,6 @@ func forget(call uint32) {
 	delete(waiting, call)
 }
 
-// awaitIdle lets the other goroutines start their calls, because calls.Next blocks the whole instance.
-func awaitIdle() {
-	for turns := 0; turns < idleTurns; {
-		before := task.Progress.Load()
-		runtime.Gosched()
-		if turns++; task.Progress.Load() != before {
-			turns = 0
-		}
-	}
-}
-
 // receive passes on one answer. It returns false if no goroutine waits.
 func receive() bool {
 	lock.Lock()
@@ -64,7 +49,23 @@ func receive() bool {
 	if isReceiving = len(waiting) > 0; !isReceiving {
 		return false
 	}
-	if answer := calls.Next(); answer == nil {
+	deliver(calls.Next())
+	return true
+}
+
+// receiveReady passes on an answer that the host has.
+func receiveReady(explain func(error) error) {
+	lock.Lock()
+	defer lock.Unlock()
+	answer := calls.Next()
+	if answer != nil && answer.Outcome.Err != nil {
+		answer.Outcome.Err = explain(answer.Outcome.Err)
+	}
+	deliver(answer)
+}
+
+func deliver(answer *calls.Answer) {
+	if answer == nil {
 		for _, receiver := range waiting {
 			receiver <- outcome{Err: &contract.Error{Kind: contract.Unavailable, Message: "the call was cancelled at the end of its batch"}}
 		}
@@ -73,5 +74,4 @@ func receive() bool {
 		receiver <- answer.Outcome
 		delete(waiting, answer.Call)
 	}
-	return true
 }

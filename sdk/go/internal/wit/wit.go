@@ -12,7 +12,7 @@ import (
 // Folders are the packages of the contract that the SDK binds. The first is millstream:plugin.
 var Folders = []string{
 	"0.2", "0.3", "0.4", "0.5/connector", "0.5/schemas", "0.5/tcp", "0.6/calls", "0.6/copies", "0.6/plan",
-	"0.7/cleanup",
+	"0.7/cleanup", "0.8/queue",
 }
 
 // The SDK uses transform-batch instead of transform. Each interface has a copy of the types that it uses.
