@@ -22,7 +22,7 @@ from node import Node
 from platforms import Cluster, Workers
 
 LANGUAGES = os.environ.get("LANGUAGES", "rust js python go").split()
-ROLES = {"window": "count", "consumer": "sink", "posts": "sink", "unnamed": "sink"}
+ROLES = {"window": "count", "consumer": "sink", "posts": "sink", "queue": "sink", "unnamed": "sink"}
 
 
 def project(node, language, job):
