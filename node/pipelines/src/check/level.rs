@@ -17,7 +17,7 @@ use crate::stored::document::PipelineDocument;
 /// Brokers below this level lack `millstream:queue`.
 pub(super) const QUEUE_LEVEL: i32 = 5;
 /// The built-in plugins that import it.
-const WITH_QUEUE: [&str; 1] = ["http-sink"];
+const WITH_QUEUE: [&str; 2] = ["http-sink", "webhook"];
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
 /// Returns an error for each built-in plugin that older brokers can't run.

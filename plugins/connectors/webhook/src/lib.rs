@@ -1,8 +1,9 @@
 //! Posts the records of its topics to a URL, in batches, and commits the batches that the server has accepted. If the
 //! server can't be reached or is overloaded, the plugin retries. If it refuses a batch, the plugin halves the batch until
-//! it has found the bad records.
+//! it has found the bad records. A sink with a `queue` sends each record [alone](queued) instead.
 
 mod event;
+mod queued;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,6 +15,8 @@ use serde::Deserialize;
 
 /// The largest body that the node sends.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The statuses that blame the records of a request.
+const BAD_RECORD: [u16; 4] = [400, 409, 413, 422];
 
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
@@ -93,6 +96,9 @@ enum Outcome {
 
 #[sink]
 fn webhook(sink: &mut Sink, config: &Config) -> Result<()> {
+    if sink.has_queue() {
+        return queued::deliver(sink, config);
+    }
     let max_records = if config.format == Format::Value { 1 } else { config.max_records };
     loop {
         let messages = sink.poll(max_records, Duration::from_secs(1))?;
@@ -138,18 +144,10 @@ fn offsets_after(messages: &[Message]) -> Vec<(Partition, i64)> {
 /// Sends a batch, and retries after temporary failures. A request that the node does not send, as to a host that is not
 /// granted, is an error.
 fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcome> {
-    let (body, content_type) = match (config.format, messages) {
-        (Format::Json, _) => (event::body(messages, false).into_bytes(), "application/json"),
-        (Format::Ndjson, _) => (event::body(messages, true).into_bytes(), "application/x-ndjson"),
-        (Format::Value, [message]) if message.is_tombstone() => {
-            return Ok(Outcome::Refused("it is a tombstone, and `format: value` needs a value".to_owned()));
-        }
-        (Format::Value, [message]) => (message.value().to_vec(), event::content_type(message.value())),
-        (Format::Value, _) => return Ok(Outcome::Refused("a request has only one value".to_owned())),
+    let (body, content_type) = match body_of(config.format, messages) {
+        Ok(body) => body,
+        Err(reason) => return Ok(Outcome::Refused(reason)),
     };
-    if body.len() > BODY_BYTES_MAX {
-        return Ok(Outcome::Refused(format!("the request would have more than {BODY_BYTES_MAX} bytes")));
-    }
     let request = |url| post(config, url, &body, content_type).for_message(&messages[0]);
     let mut backoff = Backoff::default();
     let mut attempt = 0_u32;
@@ -157,7 +155,7 @@ fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcom
         let (reason, response) = match config.endpoint().send(&config.url, request) {
             Ok(answer) if answer.response.is_success() => return Ok(Outcome::Accepted),
             Ok(answer) if answer.response.is_retriable() => (answer.failure(), Some(answer.response)),
-            Ok(answer) if matches!(answer.response.status(), 400 | 409 | 413 | 422) => {
+            Ok(answer) if BAD_RECORD.contains(&answer.response.status()) => {
                 return Ok(Outcome::Refused(answer.failure()));
             }
             Ok(answer) => return Ok(Outcome::Failed(answer.failure())),
@@ -179,6 +177,23 @@ fn send(sink: &mut Sink, config: &Config, messages: &[Message]) -> Result<Outcom
         log::warn(format!("{reason}: retrying in {wait:?}"));
         sink.sleep(wait)?;
     }
+}
+
+/// Returns a body and its content type, or the reason why the records can't be sent together.
+fn body_of(format: Format, messages: &[Message]) -> Result<(Vec<u8>, &'static str), String> {
+    let (body, content_type) = match (format, messages) {
+        (Format::Json, _) => (event::body(messages, false).into_bytes(), "application/json"),
+        (Format::Ndjson, _) => (event::body(messages, true).into_bytes(), "application/x-ndjson"),
+        (Format::Value, [message]) if message.is_tombstone() => {
+            return Err("it is a tombstone, and `format: value` needs a value".to_owned());
+        }
+        (Format::Value, [message]) => (message.value().to_vec(), event::content_type(message.value())),
+        (Format::Value, _) => return Err("a request has only one value".to_owned()),
+    };
+    if body.len() > BODY_BYTES_MAX {
+        return Err(format!("the request would have more than {BODY_BYTES_MAX} bytes"));
+    }
+    Ok((body, content_type))
 }
 
 fn post(config: &Config, url: String, body: &[u8], content_type: &str) -> http::Request {
