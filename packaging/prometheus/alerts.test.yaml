@@ -210,6 +210,18 @@ tests:
         exp_samples: []
       - {expr: *StageStalled, eval_time: 12m, exp_samples: [{value: 1, labels: '{pipeline="p",stage="s",severity="critical"}'}]}
 
+  # The records of sink t only wait for their time.
+  - interval: 1m
+    input_series:
+      - {series: 'millstream_stage_parked_records{job="millstream",instance="a",pipeline="p",stage="s"}', values: 7x40}
+      - {series: 'millstream_stage_errors_total{job="millstream",instance="a",pipeline="p",stage="s"}', values: 3+1x40}
+      - {series: 'millstream_stage_parked_records{job="millstream",instance="a",pipeline="p",stage="t"}', values: 7x40}
+    promql_expr_test:
+      - expr: &QueueFailing sum without (alertname, alertstate, job) (ALERTS{alertname="MillstreamQueueFailing",alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+      - {expr: *QueueFailing, eval_time: 33m, exp_samples: [{value: 1, labels: '{pipeline="p",stage="s",severity="warning"}'}]}
+
   # The first error begins the series. The second one comes two hours later.
   - interval: 1m
     input_series:

@@ -81,6 +81,7 @@ const WITHOUT_SERIES: [(&str, &[&str]); 3] = [
             "millstream_stage_expiring_records",
             "millstream_stage_lag",
             "millstream_stage_lost_records",
+            "millstream_stage_parked_records",
             "millstream_stage_plugin_instances",
             "millstream_stage_plugin_memory_bytes",
             "millstream_stage_state_bytes",

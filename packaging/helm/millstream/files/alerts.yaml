@@ -247,6 +247,18 @@ groups:
             `millstream status` says if it has stopped, waits or is paused, and why. No record is lost while its input
             topic keeps them.
 
+      # The offsets pass parked records, so no lag shows them. Records that only wait for their time cause no errors.
+      - alert: MillstreamQueueFailing
+        expr: >-
+          sum by (job, namespace, pipeline, stage) (millstream_stage_parked_records{job="millstream"}) > 0
+          and sum by (job, namespace, pipeline, stage) (increase(millstream_stage_errors_total{job="millstream"}[15m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Sink {{ $labels.pipeline }}/{{ $labels.stage }} keeps failing, and {{ $value }} records wait in its queue.
+          description: >-
+            `millstream queue list` shows them with their last errors. No record is lost.
+
       - alert: MillstreamInputExpiring
         expr: sum by (job, namespace, pipeline, stage) (millstream_stage_expiring_records{job="millstream"}) > 0
         for: 1m
