@@ -1,4 +1,4 @@
-// The panel of a stage, with a tab for each of its records, its log, its state, its usage and its plugin.
+// The panel of a stage, with a tab for each of its records, its log, its state or queue, its usage and its plugin.
 import { ago, bytes, duration, number, sentence } from '../../lib/format.js';
 import { href, navigate, setQuery, withQuery } from '../../lib/router.js';
 import { Button, Empty, Icon, Notice, Prose, Segmented, Tabs } from '../../ui.js';
@@ -9,11 +9,19 @@ import { Flow } from './flow.js';
 import { StateBadge } from './health.js';
 import { Logs } from './logs.js';
 import { ICONS } from './nodes.js';
+import { Queue } from './queue.js';
 import { State } from './state.js';
 import { Usage } from './usage.js';
 
-const VIEWS = { records: Flow, log: Logs, state: State, usage: Usage, deploy: StageDeploy };
-const LABELS = { records: 'Records', log: 'Log', state: 'State', usage: 'CPU and memory', deploy: 'Deploy' };
+const VIEWS = { records: Flow, log: Logs, queue: Queue, state: State, usage: Usage, deploy: StageDeploy };
+const LABELS = {
+  records: 'Records',
+  log: 'Log',
+  queue: 'Queue',
+  state: 'State',
+  usage: 'CPU and memory',
+  deploy: 'Deploy',
+};
 
 /** Describes the status that a plugin has set. @param {Api<'PluginReport'>} report */
 function reportText({ text, figures }) {
@@ -33,7 +41,10 @@ export function StagePanel({ pipeline, name, part, tab, onChanged }) {
   const heading = useRef(/** @type {HTMLElement | null} */ (null));
   useEffect(() => heading.current?.scrollIntoView({ block: 'nearest' }), []);
   const ids = /** @type {(keyof typeof VIEWS)[]} */ (Object.keys(VIEWS));
-  const shown = ids.filter((id) => id !== 'deploy' || stage?.plugins.length);
+  // The only state of a sink is its queue.
+  const hasQueue = stage?.runner === 'sink' && Boolean(stage.state_partitions?.length);
+  const hidden = [hasQueue ? 'state' : 'queue', !stage?.plugins.length && 'deploy'];
+  const shown = ids.filter((id) => !hidden.includes(id));
   const current = shown.find((id) => id === tab) ?? 'records';
   const steps =
     part.stages.length > 1 &&
