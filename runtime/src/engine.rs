@@ -63,7 +63,7 @@ use ticker::Ticker;
 const SHARED_FILES_MAX: usize = 256;
 
 /// Interval at which the epoch advances. It is the resolution of every time limit.
-const EPOCH_TICK: Duration = Duration::from_millis(5);
+pub(crate) const EPOCH_TICK: Duration = Duration::from_millis(5);
 
 /// Configuration of the engine.
 pub struct EngineConfig {

@@ -23,6 +23,7 @@ use self::directories::Directories;
 use crate::grants::{Access, Grants, TlsOptions};
 use crate::http::calls::Unanswered;
 use crate::http::{GivenAnswer, HttpClient, TlsSetupError};
+use crate::profile::Profile;
 use crate::schemas::{SchemaSource, Schemas};
 
 /// See the module's documentation. Clones share their content.
@@ -44,6 +45,7 @@ pub struct Environment {
     pub(crate) unanswered: Arc<Unanswered>,
     /// Set in a shadow, together with empty `given_answers`.
     pub(crate) replay: Option<Arc<Replay>>,
+    pub(crate) profile: Option<Arc<Profile>>,
 }
 
 /// Asked each time, because a cluster is restored while its nodes run.
@@ -83,6 +85,7 @@ impl Environment {
             recorder: None,
             unanswered: Arc::default(),
             replay: None,
+            profile: None,
         }
     }
 
@@ -133,6 +136,12 @@ impl Environment {
     #[must_use]
     pub fn with_answers(self, answers: &[GivenAnswer]) -> Self {
         Self { given_answers: Some(answers.into()), ..self }
+    }
+
+    /// Sets the profile that collects the stacks of plugins. By default, there is none.
+    #[must_use]
+    pub fn with_profile(self, profile: Option<Arc<Profile>>) -> Self {
+        Self { profile, ..self }
     }
 
     /// Sets the schema registry that plugins read. By default, it is empty.

@@ -41,6 +41,7 @@ pub mod outputs;
 pub mod partitioner;
 pub mod pipeline;
 pub mod plugin;
+pub mod profile;
 pub mod runner;
 pub mod runtime;
 pub mod schemas;

@@ -23,6 +23,8 @@ const WARM_SLOTS_MAX: u32 = 8;
 pub(super) fn engine(instances_max: u32) -> wasmtime::Result<Engine> {
     let mut config = base();
     config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool(instances_max)));
+    // A profile needs whole stacks.
+    config.wasm_backtrace_max_frames(std::num::NonZeroUsize::new(200));
     match Engine::new(&config) {
         Ok(engine) => Ok(engine),
         Err(error) => {

@@ -56,7 +56,8 @@ impl HostState {
         let schemas = InstanceSchemas::new(&clock, outputs);
         let limiter = Limiter::new(&limits, memory, capabilities.prefixes.clone());
         let wall_clock = WallClock(Arc::clone(&clock));
-        let log = GuardedLog::new(log, clock, limits.log_lines_per_second_max);
+        let mut log = GuardedLog::new(log, clock, limits.log_lines_per_second_max);
+        log.profile.clone_from(&capabilities.environment.profile);
         let log = Arc::new(Mutex::new(log.with_passwords_of(&config)));
         let stdout = PluginStdio::new(Arc::clone(&log), LogLevel::Info);
         let stderr = PluginStdio::new(Arc::clone(&log), LogLevel::Warn);

@@ -278,7 +278,13 @@ pub(crate) fn limited_store(plugin: &Plugin, mut data: StoreData, limits: &Plugi
     data.host_mut().data_files = Arc::clone(&plugin.data_files);
     let mut store = Store::new(&plugin.engine.engine, data);
     store.limiter(|data| &mut data.host_mut().limiter);
-    store.epoch_deadline_callback(|context| context.data().host().ticks.tick());
+    store.epoch_deadline_callback(|context| {
+        let host = context.data().host();
+        if let Some(profile) = &host.capabilities.environment.profile {
+            profile.sample(&context, crate::engine::EPOCH_TICK);
+        }
+        host.ticks.tick()
+    });
     store.set_epoch_deadline(1);
     store.set_hostcall_fuel((limits.output_bytes_max as usize).saturating_add(HOSTCALL_BYTES_BASE));
     store.set_max_component_handles(limits.handles_max as usize);

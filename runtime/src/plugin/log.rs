@@ -11,6 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::clock::SharedClock;
 use crate::passwords::{AUTHORITY_ENDS, HIDDEN, Login, has_password, hide_passwords, logins};
 use crate::printable::printable;
+use crate::profile::Profile;
 
 /// Maximum length of a line. The rest is dropped.
 const LINE_BYTES_MAX: usize = 4096;
@@ -72,13 +73,24 @@ pub(crate) struct GuardedLog {
     /// The values that are masked, by secret. The newest value of a secret is the last. The number of secrets is
     /// limited by the instance's grants.
     hidden: BTreeMap<String, Vec<String>>,
+    /// Takes the lines in which the plugin reports its stacks.
+    pub(super) profile: Option<Arc<Profile>>,
 }
 
 impl GuardedLog {
     pub(super) fn new(log: Arc<dyn PluginLog>, clock: SharedClock, lines_per_second: u32) -> Self {
         let refilled = clock.monotonic();
         let tokens = lines_per_second.saturating_mul(BURST);
-        Self { log, clock, lines_per_second, tokens, refilled, dropped: 0, hidden: BTreeMap::new() }
+        Self {
+            log,
+            clock,
+            lines_per_second,
+            tokens,
+            refilled,
+            dropped: 0,
+            hidden: BTreeMap::new(),
+            profile: None,
+        }
     }
 
     /// Masks this value of a granted secret in all later lines. Ignores values shorter than `HIDDEN_BYTES_MIN`.
@@ -137,6 +149,9 @@ impl GuardedLog {
     }
 
     pub(crate) fn line(&mut self, level: LogLevel, line: &str) {
+        if self.profile.as_ref().is_some_and(|profile| profile.accept(line)) {
+            return;
+        }
         self.refill();
         if self.tokens == 0 {
             self.dropped += 1;
