@@ -42,7 +42,8 @@ pub use millstream_planner::pipeline::schema_files::{SchemaFile, schema_files};
 pub use millstream_planner::pipeline::spec::{
     BUILTIN, Checkpoints, FunctionSpec, InlineOptions, OnErrorSpec, Optimize, PipelineSpec, PluginSpec,
     PluginUse, QueryPiece, ReferenceSpec, Repartition, SchemaSpec, SqlStage, StageDefinition, StdioConfig,
-    StdioPart, TopicSpec, builtin_of, parse, parse_level_1, parse_planned, parse_yaml_1_1, unknown_builtin,
+    StdioPart, TopicSpec, builtin_of, parse, parse_level_1, parse_planned, parse_queue, parse_yaml_1_1,
+    unknown_builtin,
 };
 pub use millstream_planner::pipeline::topics::TopicCatalogue;
 pub use millstream_planner::pipeline::yaml::{yaml_error, yaml_options};

@@ -1,5 +1,6 @@
 //! Runs a plugin without a stage and a broker, so that its author can test it as it will run.
 
+mod queue;
 mod run;
 mod stage;
 mod state;
@@ -24,6 +25,7 @@ use crate::outputs::{RejectedRecord, Transformed};
 use crate::plugin::{Instance, InstanceConfig, Plugin, PluginError, StartError};
 use crate::state::{PartitionState, TimerClock, timers_of};
 
+pub use queue::QueueTrial;
 pub use run::{RunTrial, RunTrialEnd, RunTrialMessage, RunTrialOutcome};
 pub use stage::{NotPassed, StageTrial};
 pub use state::TrialEntry;
@@ -90,6 +92,8 @@ pub enum TrialError {
     Inline(&'static str),
     #[error("the plugin keeps state, which is possible only in a stage")]
     StateInline,
+    #[error("the plugin polls and commits by itself, so it can't have a queue")]
+    Polls,
     #[error("the plugin rejected the timer with key {key:?}: {reason}")]
     RejectedTimer { key: String, reason: String },
 }

@@ -274,7 +274,7 @@ impl HostState {
             (Err(error), ..) => Err(error),
             (Ok(job), Some(answers), _) => match &self.capabilities.environment.replay {
                 Some(replay) => replay.answer(&job, call.identity),
-                None => given::answer(answers, &job.request),
+                None => given::answer(answers, &job.request, &mut call.last_attempt),
             },
             (Ok(_), None, Some(answer)) => Ok(Arc::clone(answer)),
             (Ok(job), None, None) => {

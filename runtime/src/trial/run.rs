@@ -9,12 +9,14 @@ use futures_util::future::BoxFuture;
 use millstream_record::{BatchBuilder, Compression, RecordBatch, RecordIter};
 use tokio_util::sync::CancellationToken;
 
+use super::queue::{LETTERS_TOPIC, QueueTrial, rejection};
 use super::{TrialBatch, TrialError, TrialRecord, check_grants, encoded, record};
 use crate::batch::Position;
-use crate::clock::SharedClock;
+use crate::clock::{SharedClock, TrialClock};
 use crate::environment::Environment;
 use crate::grants::{Grants, RunnerKind};
 use crate::limits::PluginLimits;
+use crate::outputs::RejectedRecord;
 use crate::plugin::{ANSWER_LINES_MAX, LineFilter, Plugin};
 use crate::runner::{POSITIONS_TOPIC, position_key, run_runner};
 use crate::stage::memory::{MemoryCluster, PortObserver};
@@ -50,6 +52,8 @@ pub struct RunTrial {
     pub is_told_to_stop: bool,
     /// The time after which the plugin is stopped, even if it has not done the expected work.
     pub time_max: Duration,
+    /// With this, a sink is stopped when no record can be tried any more.
+    pub queue: Option<QueueTrial>,
 }
 
 /// The result of a trial run.
@@ -61,6 +65,12 @@ pub struct RunTrialOutcome {
     pub position: Option<Vec<u8>>,
     /// The next offset that a sink reads.
     pub committed: Option<i64>,
+    /// The inputs that a sink with a queue has rejected or given up.
+    pub rejected: Vec<RejectedRecord>,
+    /// The inputs that it has not finished.
+    pub waiting: u64,
+    /// The reason of its last failed attempt.
+    pub last_error: Option<String>,
     pub end: RunTrialEnd,
     pub time: Duration,
     /// The largest linear memory that was observed; 0 if the run ended before the first observation.
@@ -101,19 +111,28 @@ impl RunTrial {
 
     async fn run_once(self, plugin: Arc<Plugin>, clock: SharedClock) -> Result<RunTrialOutcome, TrialError> {
         check_grants(&plugin, Some(self.kind), !self.to.is_empty(), &self.grants)?;
+        let standing = self.queue.as_ref().map(|queue| (queue, Arc::new(TrialClock::standing(queue.now_ms))));
+        let clock = standing.as_ref().map_or(clock, |(_, clock)| clock.clone() as SharedClock);
         let mut cluster = self.cluster(&clock)?;
         let expected = match self.kind {
+            _ if self.queue.is_some() => Expected::Idle,
             _ if !self.is_told_to_stop => Expected::End,
             RunnerKind::Source => Expected::Messages(self.messages),
             RunnerKind::Sink => Expected::Offset(self.input.base_offset + self.input.records.len() as i64),
         };
-        let shared = Arc::new(StageShared::for_trial(self.spec(plugin), &clock, self.environment.clone()));
+        let (spec, stop) = (self.spec(plugin), CancellationToken::new());
+        let shared = Arc::new(match standing {
+            Some((queue, clock)) => {
+                queue.stage(spec, &cluster, clock, self.environment.clone(), stop.clone())?
+            }
+            None => StageShared::for_trial(spec, &clock, self.environment.clone()),
+        });
         let observer = Arc::new(Observer {
             shared: Arc::clone(&shared),
             expected,
             written: AtomicU64::new(0),
             memory_bytes: AtomicU64::new(0),
-            stop: CancellationToken::new(),
+            stop,
         });
         let began = clock.monotonic();
         cluster.observer = Some(observer.clone());
@@ -130,8 +149,13 @@ impl RunTrial {
                 }
             }
         }
+        let letters = records(&cluster, LETTERS_TOPIC, 0);
+        let finished = observer.shared.status().records_in;
         Ok(RunTrialOutcome {
             messages,
+            rejected: letters.iter().filter_map(|letter| rejection(letter, self.input.base_offset)).collect(),
+            waiting: (self.input.records.len() as u64).saturating_sub(finished),
+            last_error: observer.shared.last_failed_attempt(),
             position: records(&cluster, POSITIONS_TOPIC, 0).pop().and_then(|record| record.value),
             committed: group_offset.map(|committed| committed.next_offset),
             end,
@@ -184,11 +208,12 @@ impl RunTrial {
 
     /// Creates the cluster with the plugin's topics and their records.
     fn cluster(&self, clock: &SharedClock) -> Result<MemoryCluster, TrialError> {
-        let cluster = MemoryCluster::default();
+        let cluster = MemoryCluster::new(Arc::clone(clock));
         for topic in &self.to {
             cluster.create_topic(topic, self.partitions);
         }
         cluster.create_topic(POSITIONS_TOPIC, 1);
+        cluster.create_topic(LETTERS_TOPIC, 1);
         if let Some(position) = &self.position {
             let mut batch = BatchBuilder::new(usize::MAX);
             let key = position_key(NAME, NAME, 0);
@@ -229,6 +254,8 @@ fn records(cluster: &MemoryCluster, topic: &str, partition: i32) -> Vec<TrialRec
 enum Expected {
     /// The plugin must return by itself.
     End,
+    /// No record of a queue can be tried any more.
+    Idle,
     Messages(u64),
     Offset(i64),
 }
@@ -273,7 +300,8 @@ impl Observer {
             StageState::Waiting { reason } => Some(RunTrialEnd::Again(reason)),
             StageState::Finished => Some(RunTrialEnd::Finished),
             StageState::Starting | StageState::Running | StageState::Stopped | StageState::Paused => {
-                self.shared.last_failed_attempt().map(RunTrialEnd::Again)
+                let has_queue = matches!(self.expected, Expected::Idle);
+                self.shared.last_failed_attempt().filter(|_| !has_queue).map(RunTrialEnd::Again)
             }
         }
     }
@@ -289,7 +317,7 @@ impl PortObserver for Observer {
         let written: u64 = commit.outputs.iter().map(|batch| u64::from(batch.records)).sum();
         let written = self.written.fetch_add(written, Ordering::Relaxed) + written;
         let is_done = match self.expected {
-            Expected::End => false,
+            Expected::End | Expected::Idle => false,
             Expected::Messages(expected) => written >= expected,
             Expected::Offset(expected) => commit.offsets.iter().any(|offset| offset.next_offset >= expected),
         };

@@ -5,6 +5,9 @@ use millstream_units::Unit;
 use serde::Deserialize;
 use serde_json::Value;
 
+/// The wall clock at the beginning of a case: 2035-01-01T00:00:00Z. It is fixed, so that outputs are the same each day, and
+/// later than the times that records usually have, because topics refuse those of the future.
+pub(in crate::cli) const NOW_MS: i64 = 2_051_222_400_000;
 /// The last millisecond of the year 9999.
 pub(super) const TIME_MS_MAX: i64 = 253_402_300_799_999;
 /// The longest time that a step lets pass: ten years.

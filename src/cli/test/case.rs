@@ -9,11 +9,8 @@ use crate::cli::cases::parse_cases;
 use crate::cli::cases::records::Record;
 use crate::cli::cases::schemas::CaseSchema;
 use crate::cli::cases::state::Stores;
-use crate::cli::cases::times::{Time, Wait, check_after};
+use crate::cli::cases::times::{NOW_MS, Time, Wait, check_after};
 
-/// The wall clock at the beginning of a case: 2035-01-01T00:00:00Z. It is fixed, so that outputs are the same each day, and
-/// later than the times that records usually have, because topics refuse those of the future.
-const NOW_MS: i64 = 2_051_222_400_000;
 const PARTITIONS_MAX: i32 = 1000;
 
 /// A case is its first step, with the settings and the other steps.

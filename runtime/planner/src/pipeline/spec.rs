@@ -43,6 +43,7 @@ pub use self::optimize::Optimize;
 pub use self::pieces::QueryPiece;
 use self::planning::Planning;
 pub use self::planning::parse_planned;
+pub use self::queue::parse_queue;
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
 pub(super) use self::schemas::{COMPATIBILITY_LEVELS, SCHEMA_KEYS};

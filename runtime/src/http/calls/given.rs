@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, header};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{CallError, Outcome, is_temporary};
+use super::{CallError, LastAttempt, Outcome, is_temporary};
 
 /// An entry in `calls` of a case.
 #[derive(Debug, Clone, Deserialize)]
@@ -26,6 +27,20 @@ pub struct GivenAnswer {
     /// A text, or JSON.
     #[serde(default)]
     body: Value,
+    /// It fits only so many requests.
+    times: Option<u64>,
+    #[serde(skip)]
+    uses: Uses,
+}
+
+/// The requests that an answer has fitted. Each run of a case has a clone, which begins at 0.
+#[derive(Debug, Default)]
+struct Uses(AtomicU64);
+
+impl Clone for Uses {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 impl GivenAnswer {
@@ -38,11 +53,12 @@ impl GivenAnswer {
                 .as_ref()
                 .is_none_or(|method| method.eq_ignore_ascii_case(request.method().as_str()))
             && memchr::memmem::find(request.body(), self.request_contains.as_bytes()).is_some()
+            && self.times.is_none_or(|times| self.uses.0.fetch_add(1, Ordering::Relaxed) < times)
     }
 }
 
-/// Returns the first answer that fits.
-pub(crate) fn answer(answers: &[GivenAnswer], request: &Request<Bytes>) -> Outcome {
+/// Returns the first answer that fits. If that is a temporary failure, it is noted in `last`.
+pub(crate) fn answer(answers: &[GivenAnswer], request: &Request<Bytes>, last: &mut LastAttempt) -> Outcome {
     let Some(given) = answers.iter().find(|given| given.fits(request)) else {
         return Err(CallError::NotGranted(format!(
             "the case has no answer for {} {}: add one to its `calls`",
@@ -64,8 +80,10 @@ pub(crate) fn answer(answers: &[GivenAnswer], request: &Request<Bytes>) -> Outco
     let mut response = response
         .map_err(|error| CallError::NotGranted(format!("the case's answer for {}: {error}", given.url)))?;
     response.headers_mut().entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static(kind));
-    match is_temporary(&response) {
-        true => Err(CallError::Unavailable(format!("the service answers {}", response.status()))),
-        false => Ok(Arc::new(response)),
+    if !is_temporary(&response) {
+        return Ok(Arc::new(response));
     }
+    let reason = format!("the service answers {}", response.status());
+    *last = LastAttempt::of(Ok(response));
+    Err(CallError::Unavailable(reason))
 }

@@ -221,7 +221,12 @@ impl Session {
 
     fn skips_time(&mut self) -> bool {
         let shared = self.shared.clone();
-        shared.skips_time(|| self.queue().next_time_after(shared.clock.wall_ms()))
+        shared.skips_time(|| {
+            let now_ms = shared.clock.wall_ms();
+            // The time of records that were just parked is known only after that.
+            self.in_queue(|queue| queue.wake(now_ms)).ok()?;
+            self.queue().next_time_after(now_ms)
+        })
     }
 
     fn next_event(&mut self, is_idle: bool) -> Instant {

@@ -10,19 +10,23 @@ use millstream_runtime::batch::Position;
 use millstream_runtime::clock::SystemClock;
 use millstream_runtime::grants::{Access, Grants, HostGrant, RunnerKind, TcpGrant};
 use millstream_runtime::limits::PluginLimits;
+use millstream_runtime::pipeline::parse_queue;
 use millstream_runtime::plugin::Plugin;
-use millstream_runtime::trial::{RunTrial, RunTrialEnd, RunTrialOutcome, TrialBatch, TrialRecord};
+use millstream_runtime::profile::Profile;
+use millstream_runtime::trial::{
+    QueueTrial, RunTrial, RunTrialEnd, RunTrialOutcome, TrialBatch, TrialRecord,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::CaseResult;
 use super::checks::{check_input, check_partitions};
 use super::records::{compare_outputs, expected, inputs, output_line};
-use super::transforms::{input_topic, output_topics};
+use super::transforms::{ExpectedRejection, compare_rejections, input_topic, output_topics};
 use crate::cli::cases::grants::{Contents, GrantsDir};
 use crate::cli::cases::records::{Actual, Record};
 use crate::cli::cases::schemas::{CaseSchema, registry_of};
-use crate::cli::cases::times::Wait;
+use crate::cli::cases::times::{NOW_MS, Time, Wait, check_after};
 use crate::cli::cases::values::{bytes, is_same, present, text};
 
 /// Largest `wait` of a case.
@@ -36,6 +40,8 @@ pub(super) struct RunCase {
     /// Records that replace `input`. Any outputs are then correct.
     #[serde(skip)]
     sample: Option<Vec<TrialRecord>>,
+    #[serde(skip)]
+    pub(super) profile: Option<Arc<Profile>>,
     #[serde(default)]
     config: Value,
     #[serde(default)]
@@ -90,6 +96,16 @@ pub(super) struct RunCase {
     position: Option<Value>,
     /// For a sink: the number of committed input records. By default all, unless `end` is set.
     committed: Option<usize>,
+    /// For a sink: the settings of its queue, as in a pipeline.
+    #[serde(default, deserialize_with = "present")]
+    queue: Option<Value>,
+    /// With a queue: the wall clock at first, and the time that passes while records wait.
+    now: Option<Time>,
+    after: Option<Wait>,
+    /// With a queue: the inputs that are rejected or given up, and the number of those that wait in the end.
+    #[serde(default)]
+    rejected: Vec<ExpectedRejection>,
+    waiting: Option<u64>,
     /// How the plugin ends by itself. Without this, it is told to stop after the expected output.
     end: Option<End>,
     /// Longest time that the case may take.
@@ -119,6 +135,24 @@ fn five_seconds() -> Wait {
 impl RunCase {
     pub(super) fn with_sample(self, records: Vec<TrialRecord>) -> Self {
         Self { sample: Some(records), input: Some(Vec::new()), ..self }
+    }
+
+    fn queue(&self) -> Result<Option<QueueTrial>, String> {
+        let parsed = self.queue.as_ref().map(|queue| parse_queue(&queue.to_string())).transpose();
+        let Some(spec) = parsed.map_err(|problems| problems[0].message.clone())?.flatten() else {
+            let needs_queue = self.now.is_some() || self.after.is_some() || self.waiting.is_some();
+            return match needs_queue || !self.rejected.is_empty() {
+                true => Err("`now`, `after`, `rejected` and `waiting` need a `queue`".to_owned()),
+                false => Ok(None),
+            };
+        };
+        if self.input.as_ref().is_none_or(Vec::is_empty) && self.sample.is_none() {
+            return Err("a case with a `queue` needs `input`".to_owned());
+        }
+        check_after(self.after)?;
+        self.now.map(Time::check_range).transpose()?;
+        let now_ms = self.now.map_or(NOW_MS, |now| now.ms);
+        Ok(Some(QueueTrial { spec, now_ms, after_ms: self.after.map_or(0, |after| after.0) }))
     }
 
     /// Returns the case with each expected record listed, and its inputs.
@@ -183,7 +217,8 @@ async fn outcome(
             .calls
             .as_ref()
             .map_or(dir.environment(), |calls| dir.environment().with_answers(calls))
-            .with_schemas(Arc::new(registry_of(&case.schemas)?.0)),
+            .with_schemas(Arc::new(registry_of(&case.schemas)?.0))
+            .with_profile(case.profile.clone()),
         to: case.to.clone(),
         partitions: case.partitions,
         input: TrialBatch {
@@ -197,6 +232,7 @@ async fn outcome(
         messages: case.output.len() as u64,
         is_told_to_stop: case.end.is_none(),
         time_max: Duration::from_millis(case.wait.0.min(WAIT_MS_MAX)),
+        queue: case.queue()?,
     };
     let outcome = trial.run(Arc::clone(plugin), SystemClock::shared()).await;
     Ok((outcome.map_err(|error| error.to_string())?, dir))
@@ -232,7 +268,20 @@ fn compare(case: &RunCase, records: usize, outcome: &RunTrialOutcome) -> Vec<Str
         let (found, expected) = (text(outcome.position.as_deref()), text(bytes(expected).as_deref()));
         problems.push(format!("the position is {found}, not {expected}"));
     }
-    let all = (case.input.is_some() && case.end.is_none()).then_some(records);
+    let has_queue = matches!(case.queue(), Ok(Some(_)));
+    if has_queue && case.sample.is_none() {
+        problems.extend(compare_rejections(&case.rejected, &outcome.rejected));
+        let expected = case.waiting.or(case.end.is_none().then_some(0));
+        if let Some(expected) = expected.filter(|expected| *expected != outcome.waiting) {
+            let why = outcome.last_error.as_ref().map(|error| format!("; the last error is: {error}"));
+            problems.push(format!(
+                "{} records wait, not {expected}{}",
+                outcome.waiting,
+                why.unwrap_or_default()
+            ));
+        }
+    }
+    let all = (case.input.is_some() && case.end.is_none() && !has_queue).then_some(records);
     if let Some(expected) = case.committed.or(all) {
         let committed = outcome.committed.map_or(0, |offset| offset - case.offset);
         if i64::try_from(expected) != Ok(committed) {

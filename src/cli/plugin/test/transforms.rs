@@ -14,6 +14,7 @@ use millstream_runtime::http::GivenAnswer;
 use millstream_runtime::limits::PluginLimits;
 use millstream_runtime::outputs::RejectedRecord;
 use millstream_runtime::plugin::{Capabilities, InstanceConfig, LogLevel, Plugin, PluginLog, StageNames};
+use millstream_runtime::profile::Profile;
 use millstream_runtime::trial::{Trial, TrialBatch, TrialError, TrialOutcome, TrialRecord};
 use serde::Deserialize;
 use serde_json::Value;
@@ -27,6 +28,10 @@ use crate::cli::cases::schemas::{CaseSchema, registry_of};
 use crate::cli::cases::state::{Stores, compare_stores};
 use crate::cli::cases::step_prefix;
 use crate::cli::cases::times::{Wait, check_after};
+use crate::terminal::clock::Stopwatch;
+use crate::terminal::output::{remark, safe};
+
+const PROFILED_BATCH_RECORDS: usize = 100;
 
 /// A test case of a transform.
 #[derive(Debug, Clone, Deserialize)]
@@ -114,7 +119,7 @@ pub(super) fn output_topics() -> Vec<String> {
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ExpectedRejection {
+pub(super) struct ExpectedRejection {
     /// Index of the record in the input, from 0.
     index: u32,
     /// Text that the reason contains.
@@ -170,14 +175,7 @@ async fn run_steps(
         let output = expected(&step.output, cases_dir)?;
         steps.push((Step { output, any_order: step.any_order.or(any_order), ..step.clone() }, records));
     }
-    check_input(&case.limits, case.partition, case.offset)?;
-    if case.to.is_empty() {
-        return Err("`to` names no topic: add one, or leave `to` out".to_owned());
-    }
-    let dir = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
-    let config =
-        instance_config(case, log, dir.environment().with_schemas(Arc::new(registry_of(&case.schemas)?.0)));
-    let mut trial = Trial::start(plugin, config).await.map_err(|error| error.to_string())?;
+    let (mut trial, _dir) = start(plugin, case, log, None).await?;
     let (mut time, mut memory_bytes, mut offset) = (Duration::ZERO, 0, case.offset);
     let CaseResult { outputs, problems, .. } = result;
     for (at, (step, records)) in steps.into_iter().enumerate() {
@@ -196,6 +194,58 @@ async fn run_steps(
         memory_bytes = outcome.memory_bytes;
     }
     Ok((time, memory_bytes))
+}
+
+async fn start(
+    plugin: &Plugin,
+    case: &TransformCase,
+    log: Arc<Lines>,
+    profile: Option<Arc<Profile>>,
+) -> Result<(Trial, GrantsDir), String> {
+    check_input(&case.limits, case.partition, case.offset)?;
+    if case.to.is_empty() {
+        return Err("`to` names no topic: add one, or leave `to` out".to_owned());
+    }
+    let dir = GrantsDir::new(&case.secrets, &BTreeMap::new())?;
+    let environment = dir.environment().with_schemas(Arc::new(registry_of(&case.schemas)?.0));
+    let config = instance_config(case, log, environment.with_profile(profile));
+    Ok((Trial::start(plugin, config).await.map_err(|error| error.to_string())?, dir))
+}
+
+/// Passes the records to one instance again and again. Returns the number of those that the profile has seen.
+pub(super) async fn repeat(
+    plugin: &Plugin,
+    case: &TransformCase,
+    records: &[TrialRecord],
+    seconds: f64,
+    profile: &Arc<Profile>,
+) -> Result<usize, String> {
+    let (mut trial, _dir) = start(plugin, case, Arc::default(), Some(Arc::clone(profile))).await?;
+    let (mut began, mut offset, mut count, mut first_rejection) = (None, case.offset, 0, None);
+    let mut rejected = 0;
+    for batch in records.chunks(PROFILED_BATCH_RECORDS).cycle() {
+        let outcome = run_step(&mut trial, case, None, batch.to_vec(), offset).await;
+        let outcome = outcome.map_err(|error| error.to_string())?;
+        offset = offset.saturating_add(batch.len() as i64);
+        let Some(began): Option<&Stopwatch> = began.as_ref() else {
+            // The start of an instance would hide what each record costs.
+            profile.take();
+            began = Some(Stopwatch::start());
+            continue;
+        };
+        (count, rejected) = (count + batch.len(), rejected + outcome.rejected.len());
+        first_rejection = first_rejection.or(outcome.rejected.into_iter().next());
+        if began.seconds() >= seconds {
+            break;
+        }
+    }
+    if let Some(RejectedRecord { reason, .. }) = first_rejection {
+        remark(format_args!(
+            "warning: the plugin has rejected {rejected} of {count} records: {}",
+            safe(reason)
+        ));
+    }
+    Ok(count)
 }
 
 fn instance_config(case: &TransformCase, log: Arc<Lines>, environment: Environment) -> InstanceConfig {
@@ -243,19 +293,14 @@ async fn run_step(
     Ok(TrialOutcome { outputs, time: timers.time + ran.time, ..ran })
 }
 
-/// Returns the differences between the outcome and what the step expects.
-fn compare(step: &Step, outcome: &TrialOutcome, trial: &Trial) -> Vec<String> {
+pub(super) fn compare_rejections(expected: &[ExpectedRejection], rejected: &[RejectedRecord]) -> Vec<String> {
     let mut problems = Vec::new();
-    let TrialOutcome { outputs, rejected, .. } = outcome;
-    let actual: Vec<Actual> =
-        outputs.iter().map(|of| Actual::returned(&of.topic, of.partition, &of.record)).collect();
-    problems.extend(compare_outputs(&step.output, &actual, step.any_order == Some(true)));
     for RejectedRecord { index, reason } in rejected {
-        if !step.rejected.iter().any(|expected| expected.index == *index) {
+        if !expected.iter().any(|expected| expected.index == *index) {
             problems.push(format!("input {index} is rejected: {reason}"));
         }
     }
-    for ExpectedRejection { index, reason } in &step.rejected {
+    for ExpectedRejection { index, reason } in expected {
         match rejected.iter().find(|rejected| rejected.index == *index) {
             None => problems.push(format!("input {index} is not rejected")),
             Some(rejected) if !rejected.reason.contains(reason.as_str()) => {
@@ -264,6 +309,17 @@ fn compare(step: &Step, outcome: &TrialOutcome, trial: &Trial) -> Vec<String> {
             Some(_) => {}
         }
     }
+    problems
+}
+
+/// Returns the differences between the outcome and what the step expects.
+fn compare(step: &Step, outcome: &TrialOutcome, trial: &Trial) -> Vec<String> {
+    let mut problems = Vec::new();
+    let TrialOutcome { outputs, rejected, .. } = outcome;
+    let actual: Vec<Actual> =
+        outputs.iter().map(|of| Actual::returned(&of.topic, of.partition, &of.record)).collect();
+    problems.extend(compare_outputs(&step.output, &actual, step.any_order == Some(true)));
+    problems.extend(compare_rejections(&step.rejected, rejected));
     compare_stores(&step.state, |store| trial.entries(store), &mut problems);
     problems
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use millstream_api::position::Position;
 
 use super::super::fields::{Fields, strings};
-use super::super::node::{Node, Value};
-use super::super::problem::Problems;
+use super::super::node::{self, Node, Value};
+use super::super::problem::{Problem, Problems};
+use super::yaml_options;
 use crate::queue::{CONCURRENCY_MAX, Order, QueueSpec};
 
 const DELAYS_MAX: usize = 100;
@@ -17,6 +18,14 @@ pub(super) fn read(
     problems: &mut Problems,
 ) -> (Option<QueueSpec>, Option<Position>) {
     (fields.take("queue").and_then(|node| queue(node, what, problems)), start(fields, problems))
+}
+
+/// Parses the value of `queue` alone, as a test case has it.
+pub fn parse_queue(text: &str) -> Result<Option<QueueSpec>, Vec<Problem>> {
+    let mut problems = Problems::new("queue");
+    let root = node::parse(text, yaml_options(), &mut problems);
+    let spec = root.and_then(|root| queue(&root, "the case", &mut problems));
+    if problems.error_count() == 0 { Ok(spec) } else { Err(problems.into_sorted()) }
 }
 
 fn queue(node: &Node, what: &str, problems: &mut Problems) -> Option<QueueSpec> {
