@@ -11,6 +11,7 @@ mod keys;
 mod limits;
 mod logs;
 mod new;
+mod profile;
 mod project;
 mod registry;
 mod templates;
@@ -35,6 +36,8 @@ pub(crate) enum PluginCommand {
     Test(test::PluginTestArgs),
     /// Watch a project: after each save, build its plugin and show the outputs for its cases, a file or a topic
     Dev(dev::PluginDevArgs),
+    /// Find out why a plugin is slow: run it on sample records, and draw a flame graph of its functions
+    Profile(profile::PluginProfileArgs),
     /// List the plugins of all pipelines with their active versions, or the plugins that ship with this binary
     List(versions::PluginListArgs),
     /// List the deployed versions of a plugin
@@ -79,6 +82,7 @@ pub(super) fn run(command: PluginCommand, output: &mut Output) -> Result<(), Fai
         PluginCommand::Inspect(args) => inspect::run(&args, output),
         PluginCommand::Test(args) => test::run(&args, output),
         PluginCommand::Dev(args) => dev::run(&args, output),
+        PluginCommand::Profile(args) => profile::run(&args, output),
         PluginCommand::List(args) if args.builtin => builtin::list(output),
         PluginCommand::List(args) => versions::list(&args, output),
         PluginCommand::Versions(args) => versions::versions(&args, output),

@@ -37,15 +37,7 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
         project.choose_release();
     }
     output.flush()?;
-    for command in &project.build {
-        run_command(&project, command)?;
-    }
-    let mut component = component(&project)?;
-    for path in &project.data {
-        data_files::add(&mut component, project.dir(), path)
-            .map_err(|error| Failure::plugin(&project.component, error))?;
-    }
-    add_schema(&project, &mut component)?;
+    let component = component_of(&project)?;
     let findings = Findings::of(&project.component, &component)?;
     write(&project.component, &component)?;
     findings.show(&format!("built {}", project.name), output)?;
@@ -59,6 +51,20 @@ pub(super) fn run(args: &PluginBuildArgs, output: &mut Output) -> Result<(), Fai
         );
     }
     Ok(())
+}
+
+/// Builds the project, and returns its component without writing that.
+pub(super) fn component_of(project: &Project) -> Result<Vec<u8>, Failure> {
+    for command in &project.build {
+        run_command(project, command)?;
+    }
+    let mut component = component(project)?;
+    for path in &project.data {
+        data_files::add(&mut component, project.dir(), path)
+            .map_err(|error| Failure::plugin(&project.component, error))?;
+    }
+    add_schema(project, &mut component)?;
+    Ok(component)
 }
 
 /// Runs one of the project's commands in its directory, without a shell. The command's output goes to stderr, because

@@ -89,7 +89,7 @@ fn show(args: &PluginDevArgs, output: &mut Output) -> Result<(), Failure> {
     sample::run(&project.component, &settings, records, output)
 }
 
-fn lines(path: &Path, records_max: usize) -> Result<Vec<TrialRecord>, Failure> {
+pub(super) fn lines(path: &Path, records_max: usize) -> Result<Vec<TrialRecord>, Failure> {
     let text = read_text(path).map_err(Failure::reading(path))?;
     let timestamp = SystemClock::shared().wall_ms();
     let record = |line: &str| TrialRecord { timestamp, value: Some(line.into()), ..TrialRecord::default() };
@@ -97,7 +97,7 @@ fn lines(path: &Path, records_max: usize) -> Result<Vec<TrialRecord>, Failure> {
 }
 
 /// Returns the fields of a case that the project's pipeline defines, in the first part that uses the plugin.
-fn settings(project: &Project, variables: &VariableArgs) -> Result<Value, Failure> {
+pub(super) fn settings(project: &Project, variables: &VariableArgs) -> Result<Value, Failure> {
     let Ok(path) = project.pipeline() else { return Ok(json!({})) };
     let file = PipelineFile::load(&path, variables)?;
     let spec = file.spec.unsplit();

@@ -154,6 +154,10 @@ fn case_files(named: &[PathBuf]) -> Result<Vec<PathBuf>, Failure> {
             "there is no directory {CASES_DIR:?} here: name the files of the cases"
         )));
     }
+    case_files_in(dir)
+}
+
+fn case_files_in(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
     let unreadable = |source| Failure::Input { path: dir.to_owned(), source };
     let mut files = Vec::new();
     for entry in fs::read_dir(dir).map_err(unreadable)? {

@@ -47,8 +47,13 @@ func build(tags string) error {
 	if err != nil {
 		return err
 	}
+	linker := "-ldflags=-s -w -checklinkname=0"
+	// A profile needs the names of functions.
+	if os.Getenv("MILLSTREAM_PROFILE") != "" {
+		linker = "-ldflags=-w -checklinkname=0"
+	}
 	_, err = runGo("CGO_ENABLED=0", "build", "-buildmode=c-shared", "-trimpath", "-buildvcs=false", "-tags="+tags,
-		"-overlay="+overlay, "-ldflags=-s -w -checklinkname=0", "-o", module, ".")
+		"-overlay="+overlay, linker, "-o", module, ".")
 	if err != nil {
 		return errors.Join(err, explainCgo(tags))
 	}
