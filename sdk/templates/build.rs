@@ -72,6 +72,7 @@ fn embed(root: &Path, out: &Path) -> Result<(), String> {
             folders.push((format!("{}/{}", name(&group), name(&folder)), files));
         }
     }
+    share_roles(&mut folders);
     let mut wit = Files::new();
     collect(&root.join(CONTRACT), "wit", &mut wit)?;
     collect(&root.join(CONNECTIONS).join("schemas"), "wit/deps/schemas", &mut wit)?;
@@ -95,6 +96,26 @@ fn embed(root: &Path, out: &Path) -> Result<(), String> {
         folders.push((format!("{language}/sdk"), files));
     }
     write(folders, out)
+}
+
+/// Moves the files of each role into its templates. A template's own file replaces the role's file with that path.
+fn share_roles(folders: &mut [(String, Files)]) {
+    let mut roles: Vec<(String, Files)> = Vec::new();
+    for (folder, files) in folders.iter_mut() {
+        if let Some(role) = folder.strip_prefix("roles/") {
+            roles.push((role.to_owned(), std::mem::take(files)));
+        }
+    }
+    for (folder, files) in folders {
+        let Some((group, role)) = folder.split_once('/') else { continue };
+        let is_language = !["roles", "worlds"].contains(&group);
+        let shared = roles.iter().filter(|(of, _)| is_language && of == role).flat_map(|(_, shared)| shared);
+        for file in shared {
+            if files.iter().all(|(path, _)| *path != file.0) {
+                files.push(file.clone());
+            }
+        }
+    }
 }
 
 fn write(folders: Vec<(String, Files)>, out: &Path) -> Result<(), String> {

@@ -131,7 +131,7 @@ does_source() {
   seq -f 'tick %g' 40 | cmp - "$work/$name.out"
 }
 
-# The summaries of all polls say together what is in the input.
+# The summaries of all polls or records say together what is in the input.
 does_sink() {
   sed -i 's/at_most: 500 .*/at_most: 5000/' pipeline.yaml
   "$MILLSTREAM" plugin deploy
@@ -145,9 +145,9 @@ import json, sys
 polls = [json.loads(line) for line in sys.stdin]
 lines = open(sys.argv[1], "rb").read().splitlines()
 lengths = [len(line) for line in lines]
-found = [sum(poll["records"] for poll in polls), sum(poll["bytes"] for poll in polls)]
+found = [sum(poll.get("records", 1) for poll in polls), sum(poll["bytes"] for poll in polls)]
 assert found == [len(lines), sum(lengths)], found
-assert max(poll["longest"] for poll in polls) == max(lengths)' "$input"
+assert max(poll.get("longest", poll["bytes"]) for poll in polls) == max(lengths)' "$input"
 }
 
 # Two instances of one component share no random number.
@@ -228,6 +228,8 @@ goes_live() {
   fi
   if [ "$role" = webhook ]; then
     cp "$here/webhook/cases.yaml" cases/summary.yaml
+    # These plugins poll by themselves.
+    sed -i '/^    queue:/d' pipeline.yaml
   elif [ "$1" = js-values ]; then
     npm pkg set 'millstream.locales[]=de-DE'
     TZ=UTC LC_ALL=en_US.UTF-8 node cases.js > cases/filter.yaml

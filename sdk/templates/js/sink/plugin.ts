@@ -1,16 +1,13 @@
-// my-plugin: polls records, writes a summary of each poll, and commits.
+// my-plugin: writes a summary of each record.
 
-import { consumer, counter, send } from "millstream-sdk";
+import { counter, send, sink } from "millstream-sdk";
 
-// To handle one record at a time, write `sink((record) => { … })`: the SDK then polls and commits.
-export default consumer({ config: { at_most: "integer" } }, ({ poll, commit }, config) => {
-  // When the plugin is told to stop, `poll` ends the loop.
-  for (;;) {
-    const lengths = poll(config.at_most).map((record) => record.value?.length ?? 0);
-    if (lengths.length === 0) continue;
-    counter("records", lengths.length);
-    const bytes = lengths.reduce((sum, length) => sum + length);
-    send({ json: { records: lengths.length, bytes, longest: Math.max(...lengths) } });
-    commit();
-  }
+// The function may be async. Records with different keys then run at the same time, and those of one key in their order.
+// Returning acknowledges the record. A failed `fetch`, or `throw new Retry("why", { after: "1m" })`, repeats only this record.
+export default sink({ config: { at_most: "integer" } }, (record, config) => {
+  const bytes = record.value?.length ?? 0;
+  // Any other error rejects the record, and the pipeline's `on_error` applies.
+  if (bytes > config.at_most) throw new Error(`the value has ${bytes} bytes, and the limit is ${config.at_most}`);
+  counter("records");
+  send({ key: record.key, json: { bytes, attempt: record.attempt } });
 });
