@@ -26,6 +26,12 @@ export interface Descriptor extends Disposable {
   stat(): { size: number };
 }
 
+export interface TcpConnection extends Disposable {
+  read(maxBytes: number, timeoutMs: number): Uint8Array;
+  write(bytes: Uint8Array, timeoutMs: number): void;
+  startTls(timeoutMs: number): void;
+}
+
 export interface Imports extends Partial<Contract> {
   "millstream:js/text": Native;
   "millstream:plugin/log@0.2.0": { log(level: string, message: string): void };
@@ -33,6 +39,7 @@ export interface Imports extends Partial<Contract> {
     start(request: CallRequest): number;
     next(): { call: number; outcome: CallOutcome } | null;
   };
+  "millstream:tcp/tcp@0.5.0"?: { connect(host: string, port: number, timeoutMs: number): TcpConnection };
   "wasi:random/random@0.2.12": { getRandomBytes(length: number): Uint8Array };
   "wasi:clocks/monotonic-clock@0.2.12": { subscribeDuration(nanoseconds: number): Disposable & { block(): void } };
   "wasi:filesystem/preopens@0.2.12": { getDirectories(): [Descriptor, string][] };

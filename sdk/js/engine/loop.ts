@@ -1,4 +1,4 @@
-// The event loop: open calls, and the timers of `setTimeout`.
+// The event loop: open calls, sockets, and the timers of `setTimeout`.
 
 import { isThenable, Stop } from "../src/errors.ts";
 import { noteBuffers } from "../src/garbage.ts";
@@ -130,12 +130,14 @@ export function mayWake(task: Task): boolean {
   return calls.size > 0 || [...timeouts.values()].some(({ owner }) => owner === task);
 }
 
-/** Waits for an event, and runs it. Returns false if none can come. The host's wait for an answer delays timeouts. */
+/** Waits for an event, and runs it. Returns false if none can come. The host's wait for an answer delays all others. */
 export function step(): boolean {
-  if (runDueTimeouts()) return true;
+  const hasRunTimeouts = runDueTimeouts();
+  if ((isInRun && platform.sockets?.poll(0)) || hasRunTimeouts) return true;
   if (calls.size > 0 && receive()) return true;
   findEarliest();
-  if (earliest === Infinity) return false;
+  if (isInRun ? platform.sockets?.poll(timeToTimeout()) : platform.sockets?.leaveInit()) return true;
+  if (timeToWait() === Infinity) return false;
   const timers = isInRun && imports()["millstream:plugin/timers@0.2.0"];
   if (timers) timers.sleep(timeToWait());
   else block(timeToWait());
@@ -153,13 +155,21 @@ export function receive(): boolean {
   return true;
 }
 
-/** Returns the milliseconds until a timeout may be due, or Infinity. */
+/** Returns the milliseconds until a timeout or a socket may be due, or Infinity. */
 export function timeToWait(): number {
+  return Math.min(timeToTimeout(), timeToPoll());
+}
+
+function timeToTimeout(): number {
   return Math.max(0, Math.ceil(earliest - performance.now()));
 }
 
+function timeToPoll(): number {
+  return isInRun && platform.sockets ? platform.sockets.timeToPoll() : Infinity;
+}
+
 export function hasEvents(): boolean {
-  return calls.size > 0 || timeouts.size > 0;
+  return calls.size > 0 || timeouts.size > 0 || timeToPoll() < Infinity;
 }
 
 let isInRun = false;

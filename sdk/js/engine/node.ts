@@ -31,7 +31,7 @@ function encoded(bytes: Uint8Array, options: Encoding): string | Uint8Array {
   return encoding ? buffer.toString(encoding) : buffer;
 }
 
-function bytesOf(data: unknown, encoding?: BufferEncoding): Uint8Array {
+export function bytesOf(data: unknown, encoding?: BufferEncoding): Uint8Array {
   return typeof data === "string" ? Buffer.from(data, encoding) : viewOf(data);
 }
 
@@ -110,8 +110,10 @@ const process = {
 Object.assign(globalThis, { Buffer, process, global: globalThis, __dirname: "/" });
 
 const FILES_ADVICE = "data files are read with readFileSync, or with openSync and readSync";
+const SOCKETS_ADVICE =
+  'only sources and sinks have sockets; if this is one, add "millstream": { "sockets": true } to package.json';
 
-const MODULES: Record<string, [members: object, advice: string]> = {
+export const MODULES: Record<string, [members: object, advice: string]> = {
   buffer: [{ Buffer, INSPECT_MAX_BYTES, kMaxLength, SlowBuffer, atob, btoa }, "there is only Buffer"],
   crypto: [
     {
@@ -126,12 +128,15 @@ const MODULES: Record<string, [members: object, advice: string]> = {
   ],
   fs: [fs, FILES_ADVICE],
   "fs/promises": [promises, FILES_ADVICE],
+  net: [{}, SOCKETS_ADVICE],
   process: [process, "it runs in a sandbox"],
+  tls: [{}, SOCKETS_ADVICE],
 };
 
 /** Returns a module of Node.js. Each function that it lacks throws when it is called. */
 export function nodeModule(name: string): object {
   const [members, advice] = MODULES[name] ?? [{}, "it runs in a sandbox without Node.js; for HTTP, use fetch"];
+  if (typeof members === "function") return members;
   const isMember = (key: string | symbol) =>
     typeof key === "string" && !["then", "default", "__esModule"].includes(key);
   // It is the prototype, because the bundler copies the own properties of a module.

@@ -13,3 +13,14 @@ declare module "event-target-shim" {
 declare module "unenv/node/internal/buffer/buffer" {
   export { Buffer, INSPECT_MAX_BYTES, kMaxLength, SlowBuffer } from "node:buffer";
 }
+declare module "readable-stream" {
+  import stream from "node:stream";
+  export = stream;
+}
+declare module "string_decoder/" {
+  export { StringDecoder } from "node:string_decoder";
+}
+declare module "unenv/node/diagnostics_channel" {
+  import diagnosticsChannel from "node:diagnostics_channel";
+  export default diagnosticsChannel;
+}

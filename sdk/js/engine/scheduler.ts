@@ -4,7 +4,7 @@
 // calls, and get the answers when they are the head. One that uses state before that is abandoned, and starts again as the head.
 
 import { Retry, Stop, tagOf } from "../src/errors.ts";
-import { type Job, platform, type Work } from "../src/platform.ts";
+import { type Job, platform, type Sockets, type Work } from "../src/platform.ts";
 import type { InputRecord } from "../src/record.ts";
 import { keepShapes } from "../src/shapes.ts";
 import {
@@ -85,6 +85,7 @@ export function serve(work: Work): void {
       const answers = work.take(limit - open.size, isStuck ? 0 : Math.min(timeToWait(), SINK_WAIT_MS_MAX));
       for (let left = answers; left > 0; left--) receive();
       runDueTimeouts();
+      if (platform.sockets) pollSockets(platform.sockets, open);
       for (let record = work.next(); record; record = work.next()) {
         isStuck = false;
         const task = start(work, record, true);
@@ -103,6 +104,14 @@ export function serve(work: Work): void {
     for (const task of open) abandon(task, error);
     throw error;
   }
+}
+
+function pollSockets(sockets: Sockets, open: Set<Scheduled>): void {
+  const before = sockets.outage;
+  sockets.poll(0);
+  const { outage } = sockets;
+  // Nothing says which of the records have used the connection that has failed.
+  if (outage && outage !== before) for (const task of open) task.outage = outage;
 }
 
 function start(job: Job, record: InputRecord, isHead: boolean): Scheduled {
@@ -189,6 +198,6 @@ function finish(job: Job, task: Scheduled): void {
     job.accept(task, task.result);
   } catch (error) {
     fail(task, error);
-    job.reject(task, tagOf(error) ? error : (task.outage ?? error));
+    job.reject(task, tagOf(error) ? error : (task.outage ?? platform.sockets?.outage ?? error));
   }
 }

@@ -23,7 +23,7 @@ export function loadPlugin(): Plugin {
   const module: { exports: { default?: Plugin } } = { exports: {} };
   // biome-ignore lint/security/noGlobalEval: the script is the plugin
   globalThis.eval(source)(module, (name: string) => {
-    if (name.startsWith("node:")) return nodeModule(name.slice("node:".length));
+    if (name.startsWith("node:")) return nodeModule(name.slice("node:".length).split("?")[0]);
     if (!Object.hasOwn(platform.host, name))
       throw new Error(`the module "${name}" is not part of the plugin: import it by a literal name`);
     return { ...Reflect.get(platform.host, name) };

@@ -37,6 +37,20 @@ export interface Work extends Job {
   take(maxRecords: number, timeoutMs: number): number;
 }
 
+/** The connections of `node:net`. */
+export interface Sockets {
+  /** The failure of a connection, until any connection works again. Drivers hide it in errors of their own. */
+  outage: Error | undefined;
+  /** Returns the milliseconds until a connection is due, or Infinity. */
+  timeToPoll(): number;
+  /** Serves one connection, for which it may wait this long. Returns false if it has done nothing. */
+  poll(waitMs: number): boolean;
+  /** Resolves when `init` can't go on without a connection. The host opens them only in `run`. */
+  untilNeeded(): Promise<void>;
+  /** Resolves that promise, and returns true, if a connection waits. */
+  leaveInit(): boolean;
+}
+
 /** The functions of engine/text.wat. */
 export interface Native {
   /** Returns null if the bytes are not UTF-8. */
@@ -69,6 +83,8 @@ export interface Platform extends Native {
   run(job: Job): void | Promise<void>;
   /** Runs until one of the functions throws. */
   serve(work: Work): void | Promise<void>;
+  /** Only the engine of a plugin with sockets has them. */
+  sockets?: Sockets;
   /** Throws unless all records before the current one have ended. */
   claimState(): void;
   /** Throws if code outside of records has an open call. */

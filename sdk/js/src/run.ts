@@ -1,22 +1,25 @@
 // The export that sources and sinks share.
 
 import { tagOf, toFailure } from "./errors.ts";
-import type { Plugin } from "./platform.ts";
+import { type Plugin, platform } from "./platform.ts";
 
 export function runner<Config, Context>(
   definition: { readConfig(json: string): Config; start(json: string): Promise<Context> },
   main: (context: Context) => unknown,
 ): Plugin<Config> {
-  let context: Context;
+  let context: Promise<Context>;
   const functions = {
     async init(json: string) {
-      context = await definition.start(json);
+      context = definition.start(json);
+      // A `setup` that waits for a connection continues in `run`.
+      await Promise.race([context, platform.sockets?.untilNeeded() ?? context]);
     },
     async run() {
       try {
-        await main(context);
+        await main(await context);
       } catch (error) {
-        if (tagOf(error) !== "stopping") throw toFailure(error);
+        if (tagOf(error) === "stopping") return;
+        throw toFailure(tagOf(error) ? error : (platform.sockets?.outage ?? error));
       }
     },
   };

@@ -1,114 +1,15 @@
-// Runs the engine's script and bundled plugins in a bare context of V8, with a host that answers the newest call first.
+// Tests the engine's script with bundled plugins.
 
 import assert from "node:assert/strict";
 import { isUtf8 } from "node:buffer";
-import { randomBytes } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { after, test } from "node:test";
-import { createContext, runInContext } from "node:vm";
-import { buildSync } from "esbuild";
-import type { CallRequest } from "../engine/imports.ts";
+import { test } from "node:test";
 import { inspect } from "../engine/web/console.ts";
 import { TextDecoder as EngineDecoder } from "../engine/web/encoding.ts";
 import { Retry, Stop } from "../src/errors.ts";
 import { native } from "../src/node-native.ts";
-import { platform } from "../src/platform.ts";
 import { InputRecord } from "../src/record.ts";
-import { Harness, type Input } from "../src/testing.ts";
-import { bundle, FOR_ENGINE } from "../tool/bundle.js";
-import { SDK } from "../tool/install.js";
 import { worldOf } from "../tool/world.js";
-
-const directory = mkdtempSync(join(tmpdir(), "millstream-js-"));
-after(() => rmSync(directory, { recursive: true }));
-const engine = buildSync({ ...FOR_ENGINE, entryPoints: [join(SDK, "engine/main.ts")], globalName: "engine" })
-  .outputFiles[0].text;
-
-function bundled(source: string) {
-  const prelude = `import { consumer, Retry, send, sink, state, timeZone, transform, windows } from ${JSON.stringify(join(SDK, "src/index.ts"))};
-    const get = async (path, init) => (await fetch("http://service.test/" + path, init)).text();`;
-  writeFileSync(join(directory, "plugin.js"), prelude + source);
-  return bundle(join(directory, "plugin.js"));
-}
-
-/** The service answers with the path, unless that names an error or a redirect. */
-function answer({ url }: CallRequest) {
-  const path = new URL(url).pathname.slice(1);
-  if (["invalid", "unavailable", "not-granted", "stopping"].includes(path))
-    return { tag: "err", val: { tag: path, val: path } };
-  const headers = [["location", "http://other.test/target"]];
-  return { tag: "ok", val: { status: path === "moved" ? 302 : 200, headers, body: platform.encode(path) } };
-}
-
-const QUEUE = "millstream:queue/queue@0.8.0";
-const pause = (milliseconds: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
-
-async function run(source: string, inputs: Input[], options = {}) {
-  const { script, lines } = await bundled(source);
-  const context = createContext({ performance, atob, btoa, DOMException, Uint8Array, ArrayBuffer });
-  runInContext('Symbol.dispose ??= Symbol.for("nodejs.dispose");', context);
-  runInContext(engine, context);
-  const dispose = runInContext("Symbol.dispose", context);
-  const requests: CallRequest[] = [];
-  const open: number[] = [];
-  let openMax = 0;
-  const openAt = (_: object, path: string) => {
-    const bytes = platform.encode(path.endsWith(".js") ? script : lines);
-    return { stat: () => ({ size: bytes.length }), read: () => [bytes], [dispose]() {} };
-  };
-  const host = {
-    "millstream:js/text": native,
-    "wasi:random/random@0.2.12": { getRandomBytes: randomBytes },
-    "wasi:filesystem/preopens@0.2.12": { getDirectories: () => [[{ openAt }]] },
-    "wasi:clocks/monotonic-clock@0.2.12": {
-      subscribeDuration: (nanoseconds: number) => ({ block: () => pause(nanoseconds / 1e6), [dispose]() {} }),
-    },
-    "millstream:calls/calls@0.6.0": {
-      start(request: CallRequest) {
-        openMax = Math.max(openMax, open.push(requests.length));
-        return requests.push(request) - 1;
-      },
-      next() {
-        const call = open.pop();
-        return call === undefined ? null : { call, outcome: answer(requests[call]) };
-      },
-    },
-  };
-  const { imports, exports } = worldOf(script);
-  const [name] = exports;
-  for (const each in host) if (!imports.includes(each)) Reflect.deleteProperty(host, each);
-  const exported = context.engine.exported(name);
-  const main = name.includes("run") ? "run" : "transform";
-  // The engine knows only the errors of its own context.
-  const inContext = <T>(call: () => T): T => {
-    try {
-      return call();
-    } catch (error) {
-      throw Object.assign(runInContext("new Error()", context), error);
-    }
-  };
-  const init = (config: string) => {
-    const timers = platform.host["millstream:plugin/timers@0.2.0"];
-    timers.sleep = pause;
-    const queue = platform.host[QUEUE];
-    const take = (maxRecords: number, timeoutMs: number) => {
-      const { batches } = inContext(() => queue.take(maxRecords, timeoutMs));
-      if (batches.length + open.length === 0) pause(timeoutMs);
-      return { batches, answers: batches.length === 0 ? Math.min(open.length, 1) : 0 };
-    };
-    const failedResponse = () => ({ status: 503, headers: [["retry-after", "7"]], body: platform.encode("busy") });
-    context.engine.connect({
-      ...platform.host,
-      ...host,
-      [QUEUE]: imports.includes(QUEUE) ? { ...queue, take, failedResponse } : undefined,
-    });
-    exported.init(config);
-  };
-  const harness = new Harness({ exports: { [name]: { init, [main]: exported[main] } }, readConfig() {} }, options);
-  return { ...(await harness.run(inputs)), requests, openMax, harness };
-}
+import { bundled, run } from "./engine-host.ts";
 
 const ECHO = "export default transform(async (record) => ({ value: await get(record.text()) }));";
 

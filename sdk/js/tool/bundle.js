@@ -5,7 +5,7 @@ import { builtinModules } from "node:module";
 import { join, resolve } from "node:path";
 import { decode } from "@jridgewell/sourcemap-codec";
 import { build } from "esbuild";
-import { SDK } from "./install.js";
+import { readIfThere, SDK } from "./install.js";
 
 /** The settings for all code that runs in the engine. engine/promise.ts says why async functions are converted. */
 export const FOR_ENGINE = /** @satisfies {import("esbuild").BuildOptions} */ ({
@@ -33,14 +33,19 @@ const PURE_MODULES = [
   "util/types",
 ];
 
+const CONNECTS = /\b(connect|createConnection|Socket)\b/;
+
 /** @type {import("esbuild").Plugin} */
 const nodeModules = {
   name: "node",
   setup(bundler) {
-    bundler.onResolve({ filter: new RegExp(`^(node:.*|${builtinModules.join("|")})$`) }, ({ path, kind }) => {
+    bundler.onResolve({ filter: new RegExp(`^(node:.*|${builtinModules.join("|")})$`) }, ({ path, kind, importer }) => {
       const name = path.replace("node:", "");
       // The one of unenv needs native async generators.
       if (name === "events") return bundler.resolve("events/events.js", { kind, resolveDir: SDK });
+      // world.js looks for this mark. Some packages import `net` only for `isIP`, and must not need a grant for that.
+      if ((name === "net" || name === "tls") && CONNECTS.test(readIfThere(importer)))
+        return { path: `node:${name}?connects`, external: true };
       if (!PURE_MODULES.includes(name)) return { path: `node:${name}`, external: true };
       if (kind === "require-call") return { path: name, namespace: "node_modules" };
       return bundler.resolve(`unenv/node/${name}`, { kind, resolveDir: SDK });

@@ -45,6 +45,20 @@ const NO_TRAILING_ZEROS = {
     })),
 };
 
+/**
+ * readable-stream depends on polyfills of these two. It must have the engine's `Buffer`, and a `nextTick` without a timer.
+ * @type {import("esbuild").Plugin}
+ */
+export const ENGINE_GLOBALS = {
+  name: "engine-globals",
+  setup(bundler) {
+    bundler.onResolve({ filter: /^(buffer|process\/)$/ }, ({ path }) => ({ path, namespace: "global" }));
+    bundler.onLoad({ filter: /^/, namespace: "global" }, ({ path }) => ({
+      contents: `module.exports = ${path === "buffer" ? "{ Buffer, Blob }" : "process"};`,
+    }));
+  },
+};
+
 /** @param {World} world */
 export async function engineFor(world) {
   const sources = [join(SDK, "package.json"), ...["engine", "src", "tool", "wit"].flatMap(sourcesIn)];
@@ -114,11 +128,12 @@ function writeWit(directory, { imports, exports }) {
 }
 
 /** @param {World} world */
-async function engineScript({ imports, exports, locales, collates }) {
+async function engineScript({ imports, exports, locales, collates, hasSockets }) {
   /** @type {(name: string) => string} */
   const identifier = (name) => name.replace(/.*\/|@.*/g, "").replace(/-(.)/g, (_, letter) => letter.toUpperCase());
   const contents = [
     'import { connect, exported } from "./engine/main.ts";',
+    ...(hasSockets ? ['import "./engine/sockets/install.ts";'] : []),
     ...(locales.length > 0 ? await intlFiles(locales) : []).map((path) => `import ${JSON.stringify(path)};`),
     ...imports.map((name, index) => `import import${index} from "${name}";`),
     `connect({ ${imports.map((name, index) => `"${name}": import${index}`)} });`,
@@ -132,7 +147,7 @@ async function engineScript({ imports, exports, locales, collates }) {
       LOCALES: JSON.stringify(locales),
       ALPHABET: collates ? JSON.stringify(alphabet()) : "undefined",
     },
-    plugins: [NO_TRAILING_ZEROS],
+    plugins: [NO_TRAILING_ZEROS, ENGINE_GLOBALS],
     tsconfigRaw: {},
     format: "esm",
     minifyWhitespace: true,

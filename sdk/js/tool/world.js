@@ -2,10 +2,11 @@
 
 import { readIfThere } from "./install.js";
 
-/** @typedef {{ imports: string[], exports: string[], locales: string[], collates: boolean }} World */
+/** @typedef {{ imports: string[], exports: string[], locales: string[], collates: boolean, hasSockets: boolean }} World */
 
 const TRANSFORM = "millstream:plugin/transform-batch@0.2.0";
 const RUN = "millstream:plugin/run@0.2.0";
+const TCP = "millstream:tcp/tcp@0.5.0";
 const EXPORT = /\/(transform-batch|run|description|comparison|diagnostics|tables|cleanup)@/;
 
 /** They need no grant. With them in each engine, fewer edits need another one. */
@@ -35,13 +36,16 @@ export function worldOf(script) {
   if (names.has(RUN)) names.add("millstream:plugin/timers@0.2.0");
   // Without this import, the host can report an idle `http` grant. engine/loop.ts explains a use that hides the name.
   if (/\bfetch\b/.test(script)) names.add("millstream:calls/calls@0.6.0");
+  const settings = JSON.parse(readIfThere("package.json") || "{}").millstream ?? {};
+  const hasSockets = names.has(RUN) && (settings.sockets ?? /"node:(net|tls)\?connects"/.test(script));
+  if (hasSockets) names.add(TCP);
   const sorted = [...names].sort();
   const usesIntl = /\bIntl\b|\.toLocale(Date|Time)?String\(/.test(script);
-  const locales = JSON.parse(readIfThere("package.json") || "{}").millstream?.locales ?? [];
   return {
     imports: sorted.filter((name) => !EXPORT.test(name)),
     exports: sorted.filter((name) => EXPORT.test(name)),
-    locales: usesIntl ? ["en", "en-US", ...locales] : [],
+    locales: usesIntl ? ["en", "en-US", ...(settings.locales ?? [])] : [],
     collates: script.includes("localeCompare"),
+    hasSockets,
   };
 }

@@ -8,13 +8,13 @@ import { imports } from "../imports.ts";
 import { unsupported } from "../unsupported.ts";
 import { viewOf } from "./encoding.ts";
 
-type Algorithm = string | { name: string; hash?: Algorithm };
+export type Algorithm = string | { name: string; hash?: Algorithm };
 
 const HASHES: Record<string, CHash> = { md5, sha1, sha224, sha256, sha384, sha512 };
 export const CRYPTO_ADVICE = "there are random numbers, hashes and HMAC; for more, use a package in pure JavaScript";
 const POOL_WORDS = 512;
 
-function nameOf(algorithm: Algorithm): string {
+export function nameOf(algorithm: Algorithm): string {
   return typeof algorithm === "string" ? algorithm : algorithm.name;
 }
 
