@@ -26,7 +26,7 @@ const (
 
 // Each sets a function that gets each record. Its result acknowledges, retries or rejects only that record.
 //
-// While a record waits for an HTTP response, records with other keys begin.
+// While a record waits for an HTTP response or reads from a socket, records with other keys begin.
 func Each(function func(r *millstream.Record) error) {
 	serve(func(t *task.Task) error { return function(t.Record.(*millstream.Record)) })
 }
@@ -84,11 +84,15 @@ func serve(process func(*task.Task) error) {
 func (w *worker) wish() (recordsMax, timeoutMs uint32, err error) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
+	// Bytes for a socket don't end the host's wait, and more are likely to follow.
+	if !task.HasRead.Swap(false) {
+		timeoutMs = busyWaitMs
+	}
 	switch {
 	case w.isStarting:
-		return 0, busyWaitMs, w.failure
+		return 0, timeoutMs, w.failure
 	case w.open > 0:
-		return takenMax, busyWaitMs, w.failure
+		return takenMax, timeoutMs, w.failure
 	}
 	return takenMax, idleWaitMs, w.failure
 }

@@ -12,6 +12,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
 )
 
 const module = "build/module.core.wasm"
@@ -20,20 +22,27 @@ const module = "build/module.core.wasm"
 type goPackage struct {
 	ImportPath, Dir string
 	// CgoFiles are listed only while cgo is enabled.
-	CgoFiles []string
-	Standard bool
+	CgoFiles         []string
+	GoFiles, Imports []string
+	Standard         bool
 }
 
 func main() {
 	log.SetFlags(0)
 	tags := flag.String("tags", "", "more build tags, separated by commas")
+	var sockets *bool
+	flag.BoolFunc("sockets", "whether the plugin opens sockets, if the build guesses wrong", func(text string) error {
+		value, err := strconv.ParseBool(text)
+		sockets = &value
+		return err
+	})
 	flag.Parse()
-	if err := build(*tags); err != nil {
+	if err := build(*tags, sockets); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func build(tags string) error {
+func build(tags string, sockets *bool) error {
 	packages, err := dependencies(tags, "CGO_ENABLED=0")
 	if err != nil {
 		return err
@@ -43,7 +52,12 @@ func build(tags string) error {
 	if packages["net/http"] != nil {
 		tags += ",millstream_http"
 	}
-	overlay, err := writeOverlay(packages)
+	wanted := patches
+	if hasSockets(packages, sockets) {
+		tags += ",millstream_sockets"
+		wanted = slices.Concat(patches, socketPatches)
+	}
+	overlay, err := writeOverlay(packages, wanted)
 	if err != nil {
 		return err
 	}
@@ -62,7 +76,7 @@ func build(tags string) error {
 
 // dependencies returns all packages of the plugin by their paths. It leaves their errors to the compiler.
 func dependencies(tags, cgo string) (map[string]*goPackage, error) {
-	listed, err := runGo(cgo, "list", "-e", "-deps", "-tags="+tags, "-json=ImportPath,Dir,CgoFiles,Standard", ".")
+	listed, err := runGo(cgo, "list", "-e", "-deps", "-tags="+tags, "-json=ImportPath,Dir,CgoFiles,GoFiles,Imports,Standard", ".")
 	packages := map[string]*goPackage{}
 	for decoder := json.NewDecoder(bytes.NewReader(listed)); err == nil && decoder.More(); {
 		var next goPackage

@@ -7,11 +7,12 @@ import (
 	"go/format"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
 func TestThePatchesFit(t *testing.T) {
-	for _, p := range patches {
+	for _, p := range slices.Concat(patches, socketPatches) {
 		source, err := os.ReadFile(filepath.Join(gobuild.Default.GOROOT, "src", p.path, p.file))
 		if err != nil {
 			t.Fatal(err)

@@ -168,6 +168,15 @@ func (t *Task) NoteFailedCall(err error) {
 	}
 }
 
+// ForgetFailedCall undoes [Task.NoteFailedCall] for this error.
+func (t *Task) ForgetFailedCall(err error) {
+	t.Batch.lock.Lock()
+	defer t.Batch.lock.Unlock()
+	if t.failedCall == err {
+		t.failedCall = nil
+	}
+}
+
 // Blame gives an error the kind of a call that has failed before it. Many libraries keep only the text of an error,
 // and an outage must not reject records.
 func Blame(err, failedCall error) error {

@@ -2,7 +2,10 @@
 
 package task
 
-import "runtime"
+import (
+	"runtime"
+	"sync/atomic"
+)
 
 // After this many turns of the scheduler without progress, all other goroutines are taken to be waiting. A wrong guess
 // only delays them until the next answer.
@@ -10,6 +13,9 @@ const idleTurns = 3
 
 // IsPumped is true if the loop of a sink takes the answers of all calls.
 var IsPumped bool
+
+// HasRead is true if a read of a socket has ended since the last wait of the sink's loop.
+var HasRead atomic.Bool
 
 // Receive passes one answer on to its goroutine, and lets explain add to its error. The transport replaces it.
 var Receive = func(explain func(error) error) {}
