@@ -2,11 +2,12 @@
 
 import asyncio
 import contextlib
+import math
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from types import CodeType
-from typing import Any
+from typing import Any, Protocol
 
 from . import _calls
 from ._errors import Stop
@@ -14,6 +15,16 @@ from ._record import Record
 from ._scope import Scope, current
 
 IN_PROGRESS_MAX = 1024
+# A round of reads on all connections takes at most this long, and delays new records by as much.
+_ROUND_SECONDS_MAX = 0.02
+
+
+class Stream(Protocol):
+    """A connection of asyncio."""
+
+    def is_awaited(self) -> bool: ...
+
+    def read_within(self, timeout_ms: int) -> bool: ...
 
 
 class Loop(asyncio.BaseEventLoop):
@@ -24,11 +35,15 @@ class Loop(asyncio.BaseEventLoop):
         self._selector = self
         # A sink waits for records and answers together.
         self.wait: Callable[[float | None], None] | None = None
+        self.streams: list[Stream] = []
+        self._last_busy = 0.0
 
     def select(self, timeout: float | None) -> None:
         if timeout == 0:
-            return
-        if self.wait:
+            self._last_busy = time.monotonic()
+        elif awaited := [stream for stream in self.streams if stream.is_awaited()]:
+            self._read(awaited, timeout)
+        elif self.wait:
             self.wait(timeout)
         elif _calls.waiting:
             # The host's wait has no timeout, so a timer can be late until the next answer.
@@ -37,6 +52,16 @@ class Loop(asyncio.BaseEventLoop):
             raise Stop("deadlock: all tasks wait for each other. Does one hold a lock while it awaits in_order()?")
         else:
             time.sleep(timeout)
+
+    def _read(self, awaited: list[Stream], timeout: float | None) -> None:
+        """The host can wait for only one connection, so they take turns. Turns grow while nothing happens."""
+        seconds = min((time.monotonic() - self._last_busy) / 4, _ROUND_SECONDS_MAX, timeout or math.inf)
+        turn_ms = math.ceil(1000 * seconds / len(awaited))
+        has_news = sum(stream.read_within(turn_ms) for stream in awaited) > 0
+        if self.wait:
+            self.wait(0 if has_news else 0.001)
+        elif _calls.waiting and not has_news:
+            _calls.receive()
 
     def _process_events(self, _: None) -> None:
         """`select` has done that."""

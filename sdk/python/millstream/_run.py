@@ -83,6 +83,7 @@ class _Worker:
         scope.sent.clear()
         scope.sent_values.clear()
         scope.copies.clear()
+        scope.socket_failure = None
         try:
             _expect_none(self._function(scope.record))
             _copies.check(scope.copies, scope.sent_values)

@@ -22,9 +22,14 @@ from . import _http_client, _loop, _scope, _strftime
 from ._host import call, host, natural, text
 
 PROJECT = "/.millstream/plugin"
-_NO_SOCKETS = "a plugin has no sockets: use requests, urllib or millstream.http, or the contract's interface tcp"
+_NO_SOCKETS = (
+    'a plugin has no sockets, except for the TCP connections of a source or sink: if this is one, add "--sockets" to '
+    "the command in plugin.toml. For HTTP, use requests, urllib or millstream.http"
+)
+# With a module ssl, these packages would do TLS by themselves. Their requests go to the host, which does it.
+_HTTP_CLIENTS = ("urllib3", "requests", "botocore")
 _MISSING = {
-    "_ssl": "a plugin has no module ssl: the host speaks TLS for requests, urllib and millstream.http",
+    "_ssl": "a plugin without sockets has no ssl: the host speaks TLS for requests, urllib and millstream.http",
     "_ctypes": "a plugin has no module ctypes: it can't load native code",
     "_multiprocessing": "a plugin has no processes: raise parallelism in the pipeline",
 }
@@ -61,6 +66,16 @@ def install() -> None:
         replacements.append((time, "sleep", _sleep))
     for owner, name, replacement in replacements:
         setattr(owner, name, replacement)
+    if "tcp" in vars(host):
+        _install_sockets()
+
+
+def _install_sockets() -> None:
+    from . import _sockets, _streams, _tls
+
+    sys.modules["ssl"] = _tls
+    vars(socket).update(socket=_sockets.Socket, getaddrinfo=_sockets.getaddrinfo, gethostbyname=str)
+    _loop.Loop.create_connection = _streams.create_connection  # type: ignore[assignment]
 
 
 _plain_sleep = time.sleep
@@ -112,9 +127,17 @@ def _watch_imports() -> None:
     def exec_module(self: Any, module: ModuleType) -> None:
         # The project's data files are below /, and its code looks for them beside itself.
         module.__file__ = self.path.removeprefix(PROJECT)
-        execute(self, module)
+        is_hidden = module.__name__.partition(".")[0] in _HTTP_CLIENTS
+        ssl = sys.modules.pop("ssl", None) if is_hidden else None
+        try:
+            execute(self, module)
+        finally:
+            if ssl:
+                sys.modules["ssl"] = ssl
         if module.__name__ == "urllib3.connection":
             _http_client.adapt(module)
+        elif module.__name__ == "scramp.core":
+            sys.modules["ssl"].adapt_scramp(module)
 
     loader.exec_module = exec_module
     sys.meta_path.append(_MissingModules())

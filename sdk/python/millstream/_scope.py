@@ -10,7 +10,8 @@ from types import CodeType
 from typing import TYPE_CHECKING, Any
 
 from ._copies import Copy
-from ._errors import Reject, Stopping, verdict
+from ._errors import Reject, Stopping, Unavailable, causes, verdict
+from ._host import host
 
 if TYPE_CHECKING:
     from ._record import Record
@@ -34,6 +35,7 @@ class Scope:
         self.mistake: str | None = None
         # A stop has cut a call off, so the record is not finished, whatever its code does about that.
         self.is_cut_off = False
+        self.socket_failure: OSError | None = None
 
     def check(self) -> None:
         if self.is_cut_off and self.record:
@@ -48,11 +50,21 @@ class Scope:
         if isinstance(error, AttributeError):
             error.obj = None
         effect = verdict(Stopping() if self.is_cut_off else error, function)
+        if isinstance(effect, Reject) and (outage := self._outage(error)):
+            effect = type(verdict(outage, function))(f"{outage}: {effect}")
         if self.mistake and isinstance(effect, Reject) and self.mistake not in str(effect):
             effect = Reject(f"{self.mistake}: {effect}")
         self.mistake = None
         self.copies.clear()
         return effect
+
+    def _outage(self, error: BaseException) -> OSError | None:
+        """Drivers have errors of their own for a closed or silent connection, and those must not reject records."""
+        found = list(causes(error))
+        if "tcp" not in vars(host) or any(isinstance(cause, Reject) for cause in found):
+            return None
+        is_late = any(isinstance(cause, TimeoutError) for cause in found)
+        return self.socket_failure or (Unavailable("the server did not answer in time") if is_late else None)
 
 
 current: ContextVar[Scope | None] = ContextVar("scope", default=None)

@@ -1,5 +1,6 @@
 """`python3 -m millstream_build`: builds the project in this directory into build/python/plugin.wasm."""
 
+import argparse
 import json
 import shutil
 import sys
@@ -14,12 +15,13 @@ NOT_SOURCES = {"build", "tests", "millstream-sdk", "conftest.py"}
 UNUSED_SUFFIXES = {".pyc", ".pyi", ".pyx", ".pxd", ".c", ".h"}
 
 
-def build(project: Path) -> None:
-    wit = world.derive(project)
+def build(project: Path, sockets: bool | None) -> None:
+    # This finds mistakes in the imports before the slow steps.
+    world.derive(project, sockets=False)
     work = project / "build/python"
     venv = tools.install()
     installed = packages.install(venv, project / "requirements.txt", work / "packages")
-    engine_dir = engine.provide(venv, wit)
+    engine_dir = engine.provide(venv, world.derive(project, installed, sockets))
     write_tree(work / "bindings", read_tree(engine_dir / "bindings"))
 
     own = {str(file.relative_to(project)): file.read_bytes() for file in sources(project, NOT_SOURCES)}
@@ -97,7 +99,13 @@ def with_length(content: bytes) -> bytes:
 
 
 if __name__ == "__main__":
+    parser = argparse.ArgumentParser("millstream_build")
+    parser.add_argument(
+        "--sockets",
+        action=argparse.BooleanOptionalAction,
+        help="whether the plugin opens any, if the build guesses wrong",
+    )
     try:
-        build(Path.cwd())
+        build(Path.cwd(), parser.parse_args().sockets)
     except tools.BuildError as error:
         sys.exit(f"error: {error}")

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from .tools import BuildError
+from .tools import BuildError, say
 
 INTERFACES = {
     name: f"millstream:{package}/{name}@{version}"
@@ -64,6 +64,7 @@ CLIENTS = (
     b"xmlrpc",
     b"HTTPHandler",
 )
+DIALS = re.compile(rb"\b(socket\.socket|create_connection|open_connection)\(")
 
 
 def may_call(source: bytes) -> bool:
@@ -75,10 +76,33 @@ def may_call(source: bytes) -> bool:
     )
 
 
-def derive(project: Path) -> str:
-    """Returns the WIT text of the project's world."""
+def find_dialer(packages: Path) -> str | None:
+    """Returns an installed package that opens sockets. Those of an HTTPConnection are replaced by the host's calls."""
+    for package in sorted(packages.glob("*")):
+        files = [package] if package.suffix == ".py" else package.rglob("*.py")
+        source = b"\n".join(file.read_bytes() for file in files)
+        if DIALS.search(source) and not re.search(rb"(?m)^class \w+\(.*HTTPConnection\b", source):
+            return package.stem
+    return None
+
+
+def has_sockets(names: set[str], packages: Path | None) -> bool:
+    if any(DIALS.search(f"{name}(".encode()) for name in names):
+        return True
+    dialer = packages and find_dialer(packages)
+    if dialer:
+        say(
+            f"note: the plugin needs a tcp grant, because {dialer} opens sockets. If that code never runs, "
+            'add "--no-sockets" to the command in plugin.toml'
+        )
+    return bool(dialer)
+
+
+def derive(project: Path, packages: Path | None = None, sockets: bool | None = None) -> str:
+    """Returns the WIT text of the project's world. `sockets` is the author's choice, if there is one."""
     needed = set(ALWAYS)
-    for name in reachable_names(project):
+    names = reachable_names(project)
+    for name in names:
         match name.split("."):
             case ["millstream", "*"] | ["wit_world", "imports", "*"]:
                 raise BuildError(f"replace the import of {name} by names: they decide what the plugin may use")
@@ -90,6 +114,8 @@ def derive(project: Path) -> str:
         raise BuildError("plugin.py must import one of transform, sink, sink_loop and source from millstream")
     if {"run", "stores"} <= needed:
         raise BuildError("only a transform can use State, Table, Windows and timers")
+    if "run" in needed and (has_sockets(names, packages) if sockets is None else sockets):
+        needed.add("tcp")
     interfaces = INTERFACES if "run" in needed else INTERFACES | {"timers": STATE_TIMERS}
     lines = [f"    {'export' if name in EXPORTS else 'import'} {interfaces[name]};\n" for name in sorted(needed)]
     return "package millstream:python;\n\nworld engine {\n" + "".join(lines) + "}\n"

@@ -30,6 +30,25 @@ def test_a_sink_needs_no_output_topic_and_can_have_a_queue(tmp_path):
 
 
 @pytest.mark.parametrize(
+    ("plugin", "package", "choice", "has_tcp"),
+    [
+        ("sink", "socket.create_connection(address)", None, True),
+        ("sink", "socket.create_connection(address)", False, False),
+        ("transform", "socket.create_connection(address)", True, False),
+        ("sink", "class Own(_HTTPConnection): socket.socket()", None, False),
+        ("sink; import socket; socket.gethostname()", "socket.inet_aton(text)", None, False),
+        ("sink", "", True, True),
+        ("source; from asyncio import open_connection", "", None, True),
+    ],
+)
+def test_only_code_that_connects_needs_a_tcp_grant(tmp_path, plugin, package, choice, has_tcp):
+    (tmp_path / "plugin.py").write_text(f"from millstream import {plugin}")
+    (tmp_path / "packages/driver").mkdir(parents=True)
+    (tmp_path / "packages/driver/net.py").write_text(package)
+    assert ("millstream:tcp" in world.derive(tmp_path, tmp_path / "packages", choice)) == has_tcp
+
+
+@pytest.mark.parametrize(
     ("names", "reason"), [("*", "by names"), ("Record", "one of"), ("sink, State", "only a transform"), ("(", "py:1")]
 )
 def test_mistakes_are_named(tmp_path, names, reason):
