@@ -23,6 +23,7 @@ from platforms import Cluster, Workers
 
 LANGUAGES = os.environ.get("LANGUAGES", "rust js python go").split()
 ROLES = {"window": "count", "consumer": "sink", "posts": "sink", "queue": "sink", "unnamed": "sink"}
+ROLES |= {"drivers": "sink", "lines": "source"}
 
 
 def project(node, language, job):

@@ -18,7 +18,7 @@ project=$(mktemp -d)
 trap 'rm -rf "$project"' EXIT
 cp -r sdk/templates/go/{any/go.mod,transform,count,source,sink} tests/languages/go/* "$project"
 cd "$project"
-rm -r libraries # It needs downloads.
+rm -r libraries drivers # They need downloads.
 go mod edit -replace "millstream=$root/sdk/go"
 
 # The host can report an idle grant only if the component does not import the calls.
