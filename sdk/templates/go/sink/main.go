@@ -1,8 +1,9 @@
-// The plugin my-plugin writes a summary of each poll.
+// The plugin my-plugin writes a summary of each record.
 package main
 
 import (
 	"errors"
+	"fmt"
 
 	"millstream"
 	"millstream/sink"
@@ -21,28 +22,23 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Summary describes the values of a poll.
+// Summary describes a record.
 type Summary struct {
-	Records int `json:"records"`
 	Bytes   int `json:"bytes"`
-	Longest int `json:"longest"`
+	Attempt int `json:"attempt"`
 }
 
 func main() {
 	config := millstream.Config(Config{})
 
-	// The SDK polls, and commits after each call. sink.Each takes a function of one record instead.
-	sink.Batches(config.AtMost, func(records []*millstream.Record) error {
-		summary := Summary{Records: len(records)}
-		for _, r := range records {
-			summary.Bytes += len(r.Value)
-			summary.Longest = max(summary.Longest, len(r.Value))
+	// Returning no error acknowledges the record. A failed call, or millstream.RetryAfter, repeats only this record.
+	// While a record waits for a server, those with other keys run. A sink without `to:` calls sink.Each instead.
+	sink.Forward(func(r *millstream.Record) ([]millstream.Message, error) {
+		if len(r.Value) > config.AtMost {
+			// Any other error rejects the record, and the pipeline's `on_error` applies.
+			return nil, fmt.Errorf("the value has %d bytes, and the limit is %d", len(r.Value), config.AtMost)
 		}
-		millstream.Count("records", len(records))
-		var message millstream.Message
-		if err := message.SetJSON(summary); err != nil {
-			return err
-		}
-		return sink.Send(message)
+		millstream.Count("records", 1)
+		return r.WithJSON(Summary{Bytes: len(r.Value), Attempt: r.Attempt()})
 	})
 }

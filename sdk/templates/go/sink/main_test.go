@@ -9,10 +9,10 @@ import (
 	"millstream/plugintest"
 )
 
-func TestSumsUpAPoll(t *testing.T) {
-	host := plugintest.New(t, main, `{"at_most": 10}`)
-	result := host.Consume(plugintest.Text("a", "x"), plugintest.Text("b", "xyz"))
-	if want := []string{`{"records":2,"bytes":4,"longest":3}`}; !slices.Equal(result.Values(), want) {
+func TestSumsUpEachRecordAndRejectsOneThatIsTooLong(t *testing.T) {
+	host := plugintest.New(t, main, `{"at_most": 3}`)
+	result := host.Consume(plugintest.Text("a", "too long"), plugintest.Text("b", "xyz"))
+	if want := []string{`{"bytes":3,"attempt":1}`}; !slices.Equal(result.Values(), want) || len(result.Rejected) != 1 {
 		t.Errorf("got %q, want %q (rejected: %v, error: %v)", result.Values(), want, result.Rejected, result.Err)
 	}
 }
