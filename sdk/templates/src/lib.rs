@@ -1,7 +1,7 @@
 //! The files that `millstream plugin new` writes: the templates in the folders beside this crate's sources, the
 //! contract, and the Rust SDK.
 //!
-//! All templates of a role do the same, and pass the same cases.
+//! All templates of a role do the same, and pass the same cases. Only the sink in C polls, and has its own files.
 
 use std::ops::Range;
 use std::sync::LazyLock;

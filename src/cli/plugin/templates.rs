@@ -35,7 +35,7 @@ pub(crate) enum Role {
     /// Produces records, and stores its position
     #[display("source")]
     Source,
-    /// Polls records as a member of a consumer group, and commits their offsets
+    /// Works on records as a member of a consumer group
     #[display("sink")]
     Sink,
 }

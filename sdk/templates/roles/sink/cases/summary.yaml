@@ -1,17 +1,12 @@
 # Run by `millstream plugin test`. A sink is told to stop when it has committed all of the input.
-- name: sums up what it polls, and commits it
-  config: {at_most: 2}
-  input: [{value: a}, {value: bcd}, {value: ef}]
-  output:
-    - {value: {records: 2, bytes: 4, longest: 3}}
-    - {value: {records: 1, bytes: 2, longest: 2}}
-  committed: 3
-
-- name: takes a null for nothing
+- name: sums up each record, and acknowledges it
   config: {at_most: 10}
-  input: [{value: null}, {value: Größe}]
+  input: [{key: k, value: a}, {key: k, value: null}, {key: k, value: Größe}]
   output:
-    - {value: {records: 2, bytes: 7, longest: 7}}
+    - {key: k, value: {bytes: 1, attempt: 1}}
+    - {key: k, value: {bytes: 0, attempt: 1}}
+    - {key: k, value: {bytes: 7, attempt: 1}}
+  committed: 3
 
 - name: refuses a configuration that says too little
   config: {}
