@@ -3,7 +3,7 @@
 // Only the head, the first record that has not ended, may use state. In a plugin with state, the other records start their
 // calls, and get the answers when they are the head. One that uses state before that is abandoned, and starts again as the head.
 
-import { Retry, Stop, tagOf } from "../src/errors.ts";
+import { duringOutage, Retry, Stop } from "../src/errors.ts";
 import { type Job, platform, type Sockets, type Work } from "../src/platform.ts";
 import type { InputRecord } from "../src/record.ts";
 import { keepShapes } from "../src/shapes.ts";
@@ -198,6 +198,6 @@ function finish(job: Job, task: Scheduled): void {
     job.accept(task, task.result);
   } catch (error) {
     fail(task, error);
-    job.reject(task, tagOf(error) ? error : (task.outage ?? platform.sockets?.outage ?? error));
+    job.reject(task, duringOutage(error, task.outage ?? platform.sockets?.outage));
   }
 }

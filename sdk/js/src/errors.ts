@@ -59,6 +59,13 @@ export function delayOf(error: unknown): number | string | undefined {
   return chain(error).find((each) => each instanceof Retry)?.after;
 }
 
+/** Gives an error that has no effect of its own the effect of the outage that has probably caused it. */
+export function duringOutage(error: unknown, outage: Error | undefined): unknown {
+  if (!outage || tagOf(error)) return error;
+  const { message, stack } = error instanceof Error ? error : { message: textOf(error), stack: "" };
+  return Object.assign(new Error(message, { cause: outage }), { stack });
+}
+
 /** Returns true if the error concerns more than one record. */
 export function endsBatch(error: unknown): boolean {
   return ENDING_TAGS.includes(tagOf(error) ?? "");

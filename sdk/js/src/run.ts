@@ -1,6 +1,6 @@
 // The export that sources and sinks share.
 
-import { tagOf, toFailure } from "./errors.ts";
+import { duringOutage, tagOf, toFailure } from "./errors.ts";
 import { type Plugin, platform } from "./platform.ts";
 
 export function runner<Config, Context>(
@@ -18,8 +18,7 @@ export function runner<Config, Context>(
       try {
         await main(await context);
       } catch (error) {
-        if (tagOf(error) === "stopping") return;
-        throw toFailure(tagOf(error) ? error : (platform.sockets?.outage ?? error));
+        if (tagOf(error) !== "stopping") throw toFailure(duringOutage(error, platform.sockets?.outage));
       }
     },
   };

@@ -24,7 +24,7 @@ test("the errors of calls reject, retry and stop", async () => {
   await assert.rejects(run(ECHO, ["a", "unavailable"]), Retry);
   await assert.rejects(run(ECHO, ["a", "not-granted"]), Stop);
   const hiding = 'export default transform(() => get("unavailable").catch(() => { throw new Error("mine"); }));';
-  await assert.rejects(run(hiding, ["a"]), Retry);
+  await assert.rejects(run(hiding, ["a"]), { payload: { tag: "retry" }, message: /mine: unavailable/ });
 });
 
 test("state gives the results of one record after the other", async () => {
