@@ -19,10 +19,12 @@ try {
   const { dataFile } = await import("./component.js");
   const { dateFiles, engineFor } = await import("./engine.js");
   const { worldOf } = await import("./world.js");
-  const { script, lines } = await bundle(entry);
+  const bundled = await bundle(entry);
+  const isProfile = process.env.MILLSTREAM_PROFILE === "1";
+  const { script, lines } = isProfile ? await (await import("./profile.js")).withProfiler(bundled) : bundled;
   const files = [dataFile(".millstream/plugin.js", script), dataFile(".millstream/lines.json", lines)];
-  const world = worldOf(script);
-  files.push(...(await dateFiles(world.locales, script)));
+  const world = worldOf(bundled.script);
+  files.push(...(await dateFiles(world.locales, bundled.script)));
   writeFileSync("plugin.wasm", Buffer.concat([await engineFor(world), ...files]));
 } catch (error) {
   // esbuild has shown its errors.

@@ -85,7 +85,7 @@ export async function bundle(entry) {
     plugins: [nodeModules],
   });
   const [map, script] = outputFiles.map((file) => file.text);
-  return { script, lines: authorsLines(JSON.parse(map)) };
+  return { script, map, lines: authorsLines(JSON.parse(map)) };
 }
 
 /**
