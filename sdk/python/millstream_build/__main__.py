@@ -2,12 +2,13 @@
 
 import argparse
 import json
+import os
 import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from . import engine, leak, packages, tools, word_size, world
+from . import engine, leak, packages, profiler, tools, word_size, world
 
 SDK = engine.HERE.parent / "millstream"
 NOT_SOURCES = {"build", "tests", "millstream-sdk", "conftest.py"}
@@ -29,7 +30,8 @@ def build(project: Path, sockets: bool | None) -> None:
         for warning in word_size.warnings(path, content):
             tools.say(f"warning: {warning}")
     write_tree(work / "plugin", own)
-    write_tree(work / "sdk/millstream", read_tree(SDK))
+    sdk = read_tree(SDK)
+    write_tree(work / "sdk/millstream", profiler.add_to(sdk) if os.environ.get("MILLSTREAM_PROFILE") == "1" else sdk)
     (work / "bytecode").mkdir(exist_ok=True)
     mounts = {name: work / name for name in ("sdk", "plugin", "packages", "bytecode")}
     mounts["zoneinfo"] = tools.site_packages(venv) / "tzdata/zoneinfo"
