@@ -59,6 +59,25 @@ export const ENGINE_GLOBALS = {
   },
 };
 
+/**
+ * Gives engine/web/zone.ts the lookup of offsets. FormatJS offers them only in a formatted date, which is far slower.
+ * @type {import("esbuild").Plugin}
+ */
+const ZONE_OFFSETS = {
+  name: "zone-offsets",
+  setup: (bundler) =>
+    bundler.onLoad({ filter: /intl-datetimeformat.polyfill-force\.js$/ }, ({ path }) => ({
+      contents: `${readIfThere(path)}
+        DateTimeFormat.offsetsOf = (format) => {
+          const { dataTimeZone, timeZone } = getInternalSlots(format);
+          const rows = DateTimeFormat.tzData[dataTimeZone ?? timeZone];
+          if (rows) return (time) => TimeZoneOffset(time, rows)[0];
+          const seconds = getApplicableZoneData(0, dataTimeZone ?? timeZone, {})[0] / 1e9;
+          return () => seconds;
+        };`,
+    })),
+};
+
 /** @param {World} world */
 export async function engineFor(world) {
   const sources = [join(SDK, "package.json"), ...["engine", "src", "tool", "wit"].flatMap(sourcesIn)];
@@ -147,7 +166,7 @@ async function engineScript({ imports, exports, locales, collates, hasSockets })
       LOCALES: JSON.stringify(locales),
       ALPHABET: collates ? JSON.stringify(alphabet()) : "undefined",
     },
-    plugins: [NO_TRAILING_ZEROS, ENGINE_GLOBALS],
+    plugins: [NO_TRAILING_ZEROS, ENGINE_GLOBALS, ZONE_OFFSETS],
     tsconfigRaw: {},
     format: "esm",
     minifyWhitespace: true,

@@ -3,7 +3,7 @@
 
 import { readText } from "../script.ts";
 import { unsupported } from "../unsupported.ts";
-import { millisecondsOf, Zone, type Zones } from "./zone.ts";
+import { Zone, type Zones } from "./zone.ts";
 
 /** The result of tool/date-patterns.js for a locale. Strings keep it small, and quick to parse. */
 export interface Patterns {
@@ -152,11 +152,12 @@ export class DateTimeFormat {
     const calendar = given.calendar ?? parsed.calendar ?? USUAL_CALENDARS[parsed.region ?? ""] ?? "gregory";
     const patterns = load<Patterns>(wanted, calendar);
     const ofHour = { ...given, dateStyle: undefined, timeStyle: undefined, hour: given.hour ?? "numeric" };
-    const { locale, numberingSystem, timeZone, hourCycle, hour12 } = new FormatJs(wanted, ofHour).resolvedOptions();
+    const resolver = new FormatJs(wanted, ofHour);
+    const { locale, numberingSystem, timeZone, hourCycle, hour12 } = resolver.resolvedOptions();
     const statesCycle = (given.hour12 ?? given.hourCycle ?? parsed.hourCycle) !== undefined;
 
     this.#tag = `${locale.split("-u-")[0]}-u-nu-${numberingSystem}`;
-    this.#zone = new Zone(timeZone, load<Zones>(wanted, "zones"));
+    this.#zone = new Zone(timeZone, resolver, load<Zones>(wanted, "zones"));
     this.#fractionDigits = given.fractionalSecondDigits && Math.floor(given.fractionalSecondDigits);
     this.#pattern = patternOf(patterns, {
       ...given,
@@ -188,15 +189,14 @@ export class DateTimeFormat {
   formatToParts(date: unknown = Date.now()): { type: string; value: string }[] {
     const time = new Date(+(date as number)).getTime();
     if (Number.isNaN(time)) throw new RangeError("Invalid time value");
-    const offset = this.#zone.offsetAt(time);
     // With its offset, a time could leave the range of Date.
     const cycles = Math.trunc(time / CYCLE_MS);
-    const local = new Date(time - cycles * CYCLE_MS + millisecondsOf(offset));
+    const local = new Date(time - cycles * CYCLE_MS + this.#zone.offsetAt(time) * 1000);
     const year = local.getUTCFullYear() + cycles * 400;
     const digits = this.#digits;
     return this.#pattern.map((field) => {
       const { type, width = "" } = field;
-      let value = type === "timeZoneName" ? this.#zoneName(time, offset, width) : write(field, local, year);
+      let value = type === "timeZoneName" ? this.#zoneName(time, width) : write(field, local, year);
       if (type === "fractionalSecond") value = value.slice(0, this.#fractionDigits);
       if (digits && width !== "narrow" && /^\d+$/.test(value)) value = value.replace(/./g, (digit) => digits[+digit]);
       return { type, value };
@@ -207,8 +207,8 @@ export class DateTimeFormat {
     return Object.fromEntries(Object.entries(this.#resolved).filter(([, value]) => value !== undefined));
   }
 
-  #zoneName(time: number, offset: string, style: string): string {
-    const name = this.#zone.nameAt(time, offset, style);
+  #zoneName(time: number, style: string): string {
+    const name = this.#zone.nameAt(time, style);
     return name || this.#zone.writeOffset(time, this.#tag, style.startsWith("long") ? "longOffset" : "shortOffset");
   }
 

@@ -17,42 +17,41 @@ export interface Period {
 }
 
 const STYLES = ["short", "long", "shortGeneric", "longGeneric"];
-const FormatJs = Intl.DateTimeFormat;
+/** tool/engine.js adds `offsetsOf`. Its result takes a time, and returns the offset in seconds. */
+const FormatJs = Intl.DateTimeFormat as typeof Intl.DateTimeFormat & {
+  offsetsOf(format: Intl.DateTimeFormat): (time: number) => number;
+};
 
 export class Zone {
+  /** Returns the seconds by which the zone is ahead of UTC. */
+  readonly offsetAt: (time: number) => number;
   #id: string;
   #names: string[];
   #periods: Period[];
-  #formats: Record<string, Intl.DateTimeFormat> = {};
+  #offsetTexts: Record<string, string> = {};
 
-  constructor(id: string, zones: Zones) {
+  /** The format is one of FormatJS in this zone. */
+  constructor(id: string, format: Intl.DateTimeFormat, zones: Zones) {
+    this.offsetAt = FormatJs.offsetsOf(format);
     this.#id = id;
     this.#names = zones.names;
     this.#periods = JSON.parse(zones.periods[zones.ids[id.toLowerCase()]] ?? "[]");
   }
 
-  /** Returns a text like `+01:00`. Old offsets also have seconds. */
-  offsetAt(time: number): string {
-    return this.#id === "UTC" ? "+00:00" : this.writeOffset(time, "en", "longOffset").slice("GMT".length);
-  }
-
+  /** The text depends only on the offset at that time, so FormatJS writes it once. */
   writeOffset(time: number, locale: string, timeZoneName: "shortOffset" | "longOffset"): string {
-    this.#formats[locale + timeZoneName] ??= new FormatJs(locale, {
-      timeZone: this.#id,
-      hour: "numeric",
-      timeZoneName,
-    });
-    return this.#formats[locale + timeZoneName].formatToParts(time).at(-1)?.value ?? "";
+    const key = `${locale} ${timeZoneName} ${this.offsetAt(time)}`;
+    this.#offsetTexts[key] ??=
+      new FormatJs(locale, { timeZone: this.#id, hour: "numeric", timeZoneName }).formatToParts(time).at(-1)?.value ??
+      "";
+    return this.#offsetTexts[key];
   }
 
   /** Returns nothing if the offset serves as the name. */
-  nameAt(time: number, offset: string, style: string): string | undefined {
+  nameAt(time: number, style: string): string | undefined {
+    // A text like `+01:00`. Old offsets also have seconds.
+    const offset = this.#id === "UTC" ? "+00:00" : this.writeOffset(time, "en", "longOffset").slice("GMT".length);
     const place = this.#periods.find(({ start = time, names }) => start <= time && offset in names)?.names[offset];
     return place === undefined ? undefined : JSON.parse(this.#names[place])[STYLES.indexOf(style)];
   }
-}
-
-export function millisecondsOf(offset: string): number {
-  const [hours, minutes, seconds = 0] = offset.slice(1).split(":").map(Number);
-  return ((hours * 60 + minutes) * 60 + seconds) * (offset[0] === "-" ? -1000 : 1000);
 }

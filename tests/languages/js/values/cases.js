@@ -59,6 +59,33 @@ const zones = product(
   ['"short" })', '"long" })', '"shortGeneric" })', '"longGeneric" })'],
 );
 
+// Each offset is checked at both sides of its end, in years that FormatJS lists and in those that it computes.
+const changes =
+  "Europe/Berlin US/Eastern Australia/Lord_Howe Asia/Kathmandu Pacific/Apia America/Sao_Paulo Europe/Dublin"
+    .split(" ")
+    .flatMap((timeZone) => {
+      const format = new Intl.DateTimeFormat("en", { timeZone, timeZoneName: "longOffset" });
+      const offsetAt = (time) => format.formatToParts(time).at(-1).value;
+      let seed = timeZone.length;
+      return Array.from({ length: 30 }, () => {
+        seed = (seed * 48_271) % 2_147_483_647;
+        let [before, after] = [seed * 1200, seed * 1200 + 2 ** 34];
+        while (after - before > 1) {
+          const middle = (before + after) / 2;
+          if (offsetAt(middle) === offsetAt(before)) before = middle;
+          else after = middle;
+        }
+        const options = `{ timeZone: "${timeZone}", timeZoneName: "${seed % 2 ? "short" : "shortOffset"}" }`;
+        return `[${before}, ${after}].map((time) => new Date(time).toLocaleString("en", ${options}))`;
+      });
+    });
+
+const urls = product(
+  ["https://a.example", "http://A:80", "http://127.1:81"],
+  ["", "/a/b.c/", "/a/../b c"],
+  ["", "?a=1&b=c+%41&d#e"],
+).map((text) => `[new URL("${text}")].map((url) => [url, url.host, url.pathname, [...url.searchParams]])`);
+
 const numbers = product(
   ["(0)", "(-0.0001)", "(1.005)", "(2.5)", "(-1234567.891)", "(999999)", "(1e21)", "(2n ** 64n)", "(NaN)"],
   [".toLocaleString("],
@@ -108,7 +135,7 @@ const refused = lines(`
   new Date(0).toLocaleDateString("en-u-ca-japanese")
 `);
 
-const compared = [...dates, ...times, ...mixes, ...zones, ...numbers, ...others];
+const compared = [...dates, ...times, ...mixes, ...zones, ...changes, ...urls, ...numbers, ...others];
 const input = [
   ...compared.map((key) => ({ key, value: evaluate(key) })),
   ...refused.map((key) => ({ key, value: "error" })),
