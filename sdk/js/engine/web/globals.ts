@@ -2,8 +2,6 @@
 
 import { deserialize, serialize } from "@ungap/structured-clone";
 import fromAsync from "core-js-pure/stable/array/from-async.js";
-import URL from "core-js-pure/stable/url/index.js";
-import URLSearchParams from "core-js-pure/stable/url-search-params/index.js";
 import { Event, EventTarget } from "event-target-shim";
 import { ReadableStream, TransformStream, WritableStream } from "web-streams-polyfill";
 import { addTimeout, removeTimeout } from "../loop.ts";
@@ -15,6 +13,7 @@ import { TextDecoder, TextEncoder } from "./encoding.ts";
 import { fetch } from "./fetch.ts";
 import { Headers } from "./headers.ts";
 import { Request, Response } from "./messages.ts";
+import { URL, URLSearchParams } from "./url.ts";
 
 type Callback = (...args: unknown[]) => void;
 
