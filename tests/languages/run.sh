@@ -21,7 +21,7 @@ export MILLSTREAM_BOOTSTRAP=${BOOTSTRAP:-127.0.0.1:9092} MILLSTREAM_ADMIN=${MILL
 unset CARGO_TARGET_DIR RUSTC_WORKSPACE_WRAPPER RUSTFLAGS "${!CARGO_PROFILE_@}"
 
 roles=(transform count source sink)
-all=({rust,js}-{transform,count,source,sink} js-{webhook,schemas,faults,libraries,values}
+all=({rust,js}-{transform,count,source,sink} js-{webhook,schemas,faults,libraries,values,visits}
   python-{transform,count,source,sink,webhook,redis,faults,libraries,values}
   {c,go}-{transform,count,source,sink} go-{faults,libraries})
 is_gate=
@@ -220,7 +220,7 @@ goes_live() {
   local language=${1%-*} role=${1#*-} name=$1-$run_id
   "tools_$language"
   cd "$work"
-  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "$(sed -E 's/webhook|redis/sink/; s/schemas|faults|libraries|values/transform/' <<< "$role")"
+  "$MILLSTREAM" plugin new "$name" --lang "$language" --role "$(sed -E 's/webhook|redis/sink/; s/schemas|faults|libraries|values|visits/transform/' <<< "$role")"
   cd "$name"
   if [ -d "$here/$language/$role" ]; then
     rm -f plugin.ts
@@ -243,7 +243,7 @@ goes_live() {
   if [ "$language" = rust ]; then mkdir -p "$work/target" && ln -s "$work/target" .; fi
   time "$MILLSTREAM" plugin build
   [[ $role == redis || $role == schemas ]] || "$MILLSTREAM" plugin test
-  if [[ $role == libraries || $role == values ]]; then return; fi
+  if [[ $role == libraries || $role == values || $role == visits ]]; then return; fi
   "does_$role"
   "$MILLSTREAM" pipeline delete "$name"
 }
