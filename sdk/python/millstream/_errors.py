@@ -33,6 +33,10 @@ class Retry(Exception):
         self.after: float | None = None if after is None else min(max(0, after), _AFTER_SECONDS_MAX)
 
 
+class Restart(Retry):
+    """Makes the host repeat the run in a new instance, also for the record of a sink."""
+
+
 class Stop(Exception):
     """Stops the stage, source or sink until an operator intervenes."""
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from . import _calls, _copies, _loop
-from ._errors import Reject, Retry, Stop, Stopping
+from ._errors import Reject, Restart, Retry, Stop, Stopping
 from ._host import call, host, text
 from ._packed import unpack
 from ._plugin import Marked
@@ -146,7 +146,7 @@ class _Worker:
         """Tells the host how a record has ended. Returns a failure that concerns more than the record."""
         if failure is None:
             host.queue.done(ticket, b"".join(scope.sent))
-        elif isinstance(failure, Retry):
+        elif isinstance(failure, Retry) and not isinstance(failure, Restart):
             after_ms = None if failure.after is None else math.ceil(failure.after * 1000)
             host.queue.retry(ticket, after_ms, text(failure))
         elif isinstance(failure, Reject):

@@ -7,10 +7,10 @@ import warnings
 from collections.abc import Iterator
 from contextvars import ContextVar
 from types import CodeType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from ._copies import Copy
-from ._errors import Reject, Stopping, Unavailable, causes, verdict
+from ._errors import Reject, Restart, Stopping, Unavailable, causes, verdict
 from ._host import host
 
 if TYPE_CHECKING:
@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
 class Scope:
     """The work on one record."""
+
+    # The failure of a connection, until any connection works again.
+    last_socket_failure: ClassVar[str | None] = None
 
     def __init__(self) -> None:
         self.record: Record | None = None
@@ -50,21 +53,26 @@ class Scope:
         if isinstance(error, AttributeError):
             error.obj = None
         effect = verdict(Stopping() if self.is_cut_off else error, function)
-        if isinstance(effect, Reject) and (outage := self._outage(error)):
-            effect = type(verdict(outage, function))(f"{outage}: {effect}")
+        if isinstance(effect, Reject) and "tcp" in vars(host):
+            effect = self._during_outage(error, effect, function)
         if self.mistake and isinstance(effect, Reject) and self.mistake not in str(effect):
             effect = Reject(f"{self.mistake}: {effect}")
         self.mistake = None
         self.copies.clear()
         return effect
 
-    def _outage(self, error: BaseException) -> OSError | None:
+    def _during_outage(self, error: BaseException, effect: Reject, function: CodeType) -> Any:
         """Drivers have errors of their own for a closed or silent connection, and those must not reject records."""
         found = list(causes(error))
-        if "tcp" not in vars(host) or any(isinstance(cause, Reject) for cause in found):
-            return None
+        if any(isinstance(cause, Reject) for cause in found):
+            return effect
         is_late = any(isinstance(cause, TimeoutError) for cause in found)
-        return self.socket_failure or (Unavailable("the server did not answer in time") if is_late else None)
+        if outage := self.socket_failure or (Unavailable("the server did not answer in time") if is_late else None):
+            return type(verdict(outage, function))(f"{outage}: {effect}")
+        # The record is bad, or the plugin has kept the broken connection. A new instance tells these apart.
+        if self.record and self.last_socket_failure:
+            return Restart(f"{self.last_socket_failure}: {effect}")
+        return effect
 
 
 current: ContextVar[Scope | None] = ContextVar("scope", default=None)

@@ -9,7 +9,7 @@ from typing import Any
 
 from ._errors import NotGranted, Stopping, Unavailable, translate
 from ._host import host, natural, text
-from ._scope import current
+from ._scope import Scope, current
 
 CONNECTIONS_MAX = 16
 # These calls block the whole instance, so they end even without a timeout.
@@ -75,6 +75,7 @@ class Socket(_Base):  # type: ignore[misc]
         self._address = (text(address[0]), natural("the port", address[1], 16))
         self._connection = self._call(host.tcp.connect, *self._address, self._timeout_ms(CONNECT_SECONDS_MAX))
         _open.add(self)
+        Scope.last_socket_failure = None
 
     def start_tls(self) -> None:
         self._call(self._connected().start_tls, self._timeout_ms(CONNECT_SECONDS_MAX))
@@ -87,9 +88,12 @@ class Socket(_Base):  # type: ignore[misc]
     def read_within(self, size: int, timeout_ms: int) -> bytes | None:
         """Returns None if nothing has arrived, and no bytes if the server has closed the connection."""
         try:
-            return bytes(self._call(self._connected().read, min(size, _READ_BYTES_MAX), timeout_ms)) or None
+            data = bytes(self._call(self._connected().read, min(size, _READ_BYTES_MAX), timeout_ms))
         except Closed:
             return b""
+        if data:
+            Scope.last_socket_failure = None
+        return data or None
 
     def recv(self, size: int, flags: int = 0) -> bytes:
         if flags:
@@ -100,7 +104,8 @@ class Socket(_Base):  # type: ignore[misc]
             return data
         if self._timeout == 0:
             raise BlockingIOError(errno.EAGAIN, "no bytes have arrived")
-        raise TimedOut(f"{self._address[0]}:{self._address[1]} did not answer within {timeout_ms} ms")
+        Scope.last_socket_failure = f"{self._address[0]}:{self._address[1]} did not answer within {timeout_ms} ms"
+        raise TimedOut(Scope.last_socket_failure)
 
     def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
         view = memoryview(buffer).cast("B")
@@ -176,6 +181,8 @@ class Socket(_Base):  # type: ignore[misc]
                 error = kind(str(error))
         if isinstance(error, Stopping) and (scope := current.get()):
             scope.is_cut_off = True
+        if isinstance(error, Unavailable):
+            Scope.last_socket_failure = str(error)
         if isinstance(error, Unavailable | NotGranted) and self._asker:
             self._asker.socket_failure = type(error)(str(error))
         raise error

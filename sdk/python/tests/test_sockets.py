@@ -5,7 +5,9 @@ import socket
 
 import pytest
 from millstream import NotGranted, Record, Reject, Retry, _loop, _sockets, _streams, _tls, producer, sink
+from millstream._errors import Restart
 from millstream._host import host
+from millstream._scope import Scope
 from millstream.testing import Harness
 
 
@@ -38,6 +40,7 @@ class Echo:
 @pytest.fixture(autouse=True)
 def sockets(monkeypatch):
     monkeypatch.setitem(vars(host), "tcp", Echo)
+    monkeypatch.setattr(Scope, "last_socket_failure", None)
     monkeypatch.setattr(socket, "socket", _sockets.Socket)
     monkeypatch.setattr(socket, "getaddrinfo", _sockets.getaddrinfo)
     monkeypatch.setattr(_loop.Loop, "create_connection", _streams.create_connection)
@@ -85,6 +88,21 @@ def test_only_a_failed_connection_turns_a_rejection_into_a_retry():
     assert list(Harness(ask).run(Record("bye", key="on purpose"), "no").rejected) == [0, 1]
     with pytest.raises(Retry, match="has closed the connection: ValueError"):
         Harness(ask).run("bye")
+
+
+def test_a_connection_that_stays_broken_rejects_no_record():
+    @sink
+    def use_closed(record):
+        raise (Reject if record.key else ValueError)("the driver is closed")
+
+    with pytest.raises(Retry):
+        Harness(ask).run("bye")
+    harness = Harness(use_closed)
+    with pytest.raises(Restart, match="has closed the connection: ValueError: the driver is closed"):
+        harness.run(Record("a", key="on purpose"), "b")
+    assert list(harness.outcome.rejected) == [0]
+    connect().close()
+    assert list(Harness(use_closed).run("b").rejected) == [0]
 
 
 def test_too_many_connections_are_a_retry():
