@@ -134,6 +134,9 @@ class _Worker:
                 self._end_with(ending)
         except BaseException as error:
             self._end_with(error)
+        # A function that waits for nothing else has ended before the next `take`.
+        if scope.asks_for_order:
+            self._records_max = 1
         del self._open[ticket]
         self._pass_turn()
 

@@ -5,7 +5,20 @@ from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
-from millstream import Record, Retry, Stop, Stopping, Unavailable, _calls, _memory, consumer, http, producer, sink
+from millstream import (
+    Record,
+    Retry,
+    Stop,
+    Stopping,
+    Unavailable,
+    _calls,
+    _memory,
+    consumer,
+    http,
+    in_order,
+    producer,
+    sink,
+)
 from millstream.testing import Harness, Response
 
 
@@ -96,3 +109,15 @@ def test_a_record_that_waits_for_nothing_is_a_deadlock():
 
     with pytest.raises(Stop, match="deadlock"):
         Harness(hang).run("a")
+
+
+def test_a_function_that_never_waits_for_its_turn_still_gets_single_records(monkeypatch):
+    @sink
+    async def ordered(record):
+        await in_order()
+
+    limits = []
+    take = _memory.Queue.take
+    monkeypatch.setattr(_memory.Queue, "take", lambda queue, limit, ms: limits.append(limit) or take(queue, limit, ms))
+    Harness(ordered).run("a", "b")
+    assert set(limits[1:]) == {1}
