@@ -136,7 +136,7 @@ def _watch_imports() -> None:
                 sys.modules["ssl"] = ssl
         if module.__name__ == "urllib3.connection":
             _http_client.adapt(module)
-        elif module.__name__ == "scramp.core":
+        elif module.__name__ == "scramp.core" and "tcp" in vars(host):
             sys.modules["ssl"].adapt_scramp(module)
 
     loader.exec_module = exec_module

@@ -1,10 +1,13 @@
 """The stand-ins for socket, ssl and the connections of asyncio, with a host that echoes."""
 
 import asyncio
+import importlib.machinery
+import importlib.util
 import socket
+import sys
 
 import pytest
-from millstream import NotGranted, Record, Reject, Retry, _loop, _sockets, _streams, _tls, producer, sink
+from millstream import NotGranted, Record, Reject, Retry, _loop, _sandbox, _sockets, _streams, _tls, producer, sink
 from millstream._errors import Restart
 from millstream._host import host
 from millstream._scope import Scope
@@ -125,3 +128,14 @@ def test_a_stream_waits_beside_other_tasks():
     with pytest.raises(Retry, match="has closed the connection"):
         harness.run("ok", "bye")
     assert [output.text() for output in harness.outcome.outputs] == ["ok"]
+
+
+def test_a_plugin_without_sockets_can_import_scramp(monkeypatch, tmp_path):
+    loader = importlib.machinery.SourceFileLoader
+    monkeypatch.setattr(loader, "exec_module", loader.exec_module)
+    monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
+    monkeypatch.delitem(vars(host), "tcp")
+    (tmp_path / "core.py").write_text("")
+    spec = importlib.util.spec_from_file_location("scramp.core", tmp_path / "core.py")
+    _sandbox._watch_imports()
+    spec.loader.exec_module(importlib.util.module_from_spec(spec))
