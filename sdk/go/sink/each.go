@@ -3,6 +3,7 @@
 package sink
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 
@@ -137,7 +138,7 @@ func (w *worker) attempt(t *task.Task) error {
 	if errors.As(err, &later) {
 		t.AfterMs = &later.AfterMs
 	}
-	return err
+	return cmp.Or(err, t.Rejection)
 }
 
 func (w *worker) settle(t *task.Task) {

@@ -68,6 +68,11 @@ func Commit() error { return unlessRebalanced(consumer.Commit()) }
 
 // Reject passes a record that is not committed to the sink's `on_error`.
 func Reject(r *millstream.Record, reason error) error {
+	// The host has not polled the record of [Each] or [Forward], and takes only its result.
+	if r.Task.Attempt > 0 {
+		r.Task.Rejection = guest.As(guest.Rejected, reason)
+		return nil
+	}
 	return unlessRebalanced(consumer.Reject(partitionOf(r), r.Offset(), reason.Error()))
 }
 

@@ -113,3 +113,13 @@ func TestAFailedCallHasItsResponse(t *testing.T) {
 	contains(t, ends, "reject 10")
 	contains(t, ends, "503 busy")
 }
+
+func TestTheConsumerRejectsTheRecordOfAFunction(t *testing.T) {
+	ends, _ := offerTogether(t, func(r record) error {
+		if string(r.Value) == "bad" {
+			return sink.Reject(r, errors.New("why"))
+		}
+		return nil
+	}, "bad", "refused", "good")
+	prints(t, ends, "[[reject 10 why] [done 12]]")
+}

@@ -48,6 +48,13 @@ def commit(offsets: Mapping[Partition, int] | None = None) -> bool:
 
 def reject(record: Record, reason: str) -> bool:
     """Leaves a polled record to the sink's `on_error`. The next commit covers it."""
+    scope = current.get()
+    if scope and scope.record:
+        # The host has not polled the record of a function with `@sink`, and takes only its result.
+        if _place(record) != _place(scope.record):
+            raise Stop("a function with @sink can reject only its own record: use @sink_loop for batches")
+        scope.mistake = text(reason) or "the plugin has rejected it"
+        return True
     return _if_owned(host.consumer.reject, _raw((record.topic, record.partition)), record.offset, text(reason))
 
 
@@ -85,6 +92,10 @@ def assignment() -> list[Partition]:
 def _require_loop() -> None:
     if (scope := current.get()) and scope.record:
         raise Stop("the SDK polls and commits for a function with @sink: use @sink_loop to do that yourself")
+
+
+def _place(record: Record) -> tuple[str, int, int]:
+    return record.topic, record.partition, record.offset
 
 
 def _raw(partition: Partition) -> Any:

@@ -121,3 +121,14 @@ def test_a_function_that_never_waits_for_its_turn_still_gets_single_records(monk
     monkeypatch.setattr(_memory.Queue, "take", lambda queue, limit, ms: limits.append(limit) or take(queue, limit, ms))
     Harness(ordered).run("a", "b")
     assert set(limits[1:]) == {1}
+
+
+def test_the_consumer_rejects_the_record_of_a_function(monkeypatch):
+    @sink
+    def check(record):
+        if record.text() == "bad":
+            consumer.reject(record, "why")
+
+    log = offer_together(monkeypatch, ["bad", "a"])
+    Harness(check).run()
+    assert log == [10, ("reject", 10), 11, ("done", 11)]

@@ -53,6 +53,8 @@ type Task struct {
 	Ticket  uint32
 	Attempt uint32
 	AfterMs *uint64
+	// Rejection is the result of a sink's function that returns no error.
+	Rejection error
 
 	Batch *Batch
 	Index int
