@@ -107,11 +107,18 @@ export function serve(work: Work): void {
 }
 
 function pollSockets(sockets: Sockets, open: Set<Scheduled>): void {
-  const before = sockets.outage;
+  // A timer or a write may have ended a connection, and the poll forgets that if another one works.
+  noteOutage(sockets, open);
   sockets.poll(0);
-  const { outage } = sockets;
+  noteOutage(sockets, open);
+}
+
+let notedOutage: Error | undefined;
+
+function noteOutage({ outage }: Sockets, open: Set<Scheduled>): void {
   // Nothing says which of the records have used the connection that has failed.
-  if (outage && outage !== before) for (const task of open) task.outage = outage;
+  if (outage && outage !== notedOutage) for (const task of open) task.outage = outage;
+  notedOutage = outage;
 }
 
 function start(job: Job, record: InputRecord, isHead: boolean): Scheduled {

@@ -153,6 +153,18 @@ test("a driver's timeout repeats the record", async () => {
   assert.match((await withEcho(source, ["a"])).retried[0].reason, /echo:7 has not answered in time/);
 });
 
+test("a driver's timeout repeats the record, although its pool has connected again", async () => {
+  const source = `export default sink(() => {
+    const socket = net.connect(7, "echo").setTimeout(1200, () => {
+      socket.destroy();
+      net.connect(7, "echo");
+    });
+    return ask(socket, "60000");
+  });`;
+  const { retried, rejected } = await withEcho(source, ["a"]);
+  assert.deepEqual([retried.length, rejected], [1, []]);
+});
+
 test("PBKDF2 agrees with Node.js", async () => {
   const source = `import { pbkdf2Sync } from "node:crypto";
     export default sink(async (record) => {
