@@ -103,9 +103,10 @@ function workOf(handle: Handler<InputRecord, unknown>, context: unknown, concurr
 }
 
 function delayMs(after: number | string | undefined): number | null {
-  if (after === undefined) return null;
-  // A computed delay may have a fraction, or end in the past.
-  return milliseconds("after", typeof after === "number" ? Math.max(0, Math.ceil(after)) : after);
+  // A delay is often computed from a response. It may be no number, have a fraction, or end in the past.
+  if (after == null || Number.isNaN(after)) return null;
+  if (typeof after !== "number") return milliseconds("after", after);
+  return Math.min(Math.max(0, Math.ceil(after)), Number.MAX_SAFE_INTEGER);
 }
 
 function joined(messages: Uint8Array[]): Uint8Array {

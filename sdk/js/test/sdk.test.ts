@@ -391,3 +391,14 @@ test("the delay of a Retry may be computed, missing, or wrapped in another error
   );
   await assert.rejects(new Harness(plugin).run(['{"after": "soon"}']), /after is "soon": write a time/);
 });
+
+test("a delay that a response has spoiled does not stop the sink", async () => {
+  const plugin = sdk.sink((record) => {
+    throw new sdk.Retry("later", { after: Number(record.text()) * 1000 });
+  });
+  const { retried } = await new Harness(plugin).run(["Wed, 21 Oct 2026 07:28:00 GMT", "1e99"]);
+  assert.deepEqual(
+    retried.map(({ after }) => after),
+    [null, Number.MAX_SAFE_INTEGER],
+  );
+});
