@@ -179,7 +179,8 @@ test("PBKDF2 agrees with Node.js", async () => {
   assert.deepEqual((await withEcho(source, ["a", "b"])).values, expected);
 });
 
-test("only a source or sink that may connect imports TCP", async () => {
+test("only a source or sink that may connect imports TCP", async (context) => {
+  const warn = context.mock.method(console, "warn", () => {});
   const importsTcp = async (source: string) =>
     worldOf((await bundled(source)).script)
       .imports.join()
@@ -188,5 +189,7 @@ test("only a source or sink that may connect imports TCP", async () => {
   assert.equal(await importsTcp('export default sink(() => require("net").isIP);'), false);
   const transform = 'export default transform(() => require("net").connect(1));';
   assert.equal(await importsTcp(transform), false);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(warn.mock.calls[0].arguments[0], /needs a tcp grant.*"sockets": false/);
   assert.match((await run(transform, ["a"])).rejected[0].reason, /only sources and sinks have sockets/);
 });

@@ -7,6 +7,8 @@ import { readIfThere } from "./install.js";
 const TRANSFORM = "millstream:plugin/transform-batch@0.2.0";
 const RUN = "millstream:plugin/run@0.2.0";
 const TCP = "millstream:tcp/tcp@0.5.0";
+const SOCKETS_NOTE =
+  'note: the plugin needs a tcp grant, because it or a package opens sockets. If that code never runs, add "millstream": { "sockets": false } to package.json';
 const EXPORT = /\/(transform-batch|run|description|comparison|diagnostics|tables|cleanup)@/;
 
 /** They need no grant. With them in each engine, fewer edits need another one. */
@@ -39,6 +41,7 @@ export function worldOf(script) {
   const settings = JSON.parse(readIfThere("package.json") || "{}").millstream ?? {};
   const hasSockets = names.has(RUN) && (settings.sockets ?? /"node:(net|tls)\?connects"/.test(script));
   if (hasSockets) names.add(TCP);
+  if (hasSockets && !settings.sockets) console.warn(SOCKETS_NOTE);
   const sorted = [...names].sort();
   const usesIntl = /\bIntl\b|\.toLocale(Date|Time)?String\(/.test(script);
   return {
