@@ -156,7 +156,7 @@ def test_a_sink_starts_at_the_end_and_waits_for_the_time_of_a_record(node):
     send(node, "due", range(10), 10)
     node.apply(pipeline("due", judge, start="end", queue={"not_before": "send_at"}))
     soon = time.time() + 3
-    times = {10: int(soon * 1000), 11: "9999-01-01T00:00:00Z", 12: None, 13: "never"}
+    times = {10: int(soon * 1000), 11: "9999-12-31T23:59:59Z", 12: None, 13: "never"}
     produce(node, "due.in", ((n, {"n": n, "send_at": at}) for n, at in times.items()))
     judge.expect([10, 12])
     assert time.time() >= soon - 0.01

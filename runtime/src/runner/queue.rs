@@ -126,6 +126,8 @@ impl Queue {
     pub(super) fn close(&mut self) -> Vec<i32> {
         self.withdraw();
         self.marks.clear();
+        // Other records may get the places of its witnesses.
+        self.outage = Outage::default();
         self.running.clear();
         self.running_bytes = 0;
         std::mem::take(&mut self.lines).into_keys().collect()
@@ -269,8 +271,8 @@ impl Queue {
             line.admit(&self.spec, target, is_done, now_ms)?;
             self.outage.probed(now_ms);
             if line.slots[&turn].phase == Phase::Blocked {
-                let refunded = self.outage.blocked(now_ms);
-                return self.refund(refunded, now_ms).map(|()| false);
+                self.outage.blocked();
+                return self.judge_outage(now_ms).map(|()| false);
             }
         }
         let Some(slot) = line.slots.get(&turn).filter(|slot| slot.phase == Phase::Ready) else {
@@ -324,8 +326,7 @@ impl Queue {
         let mut history = line.slots[&turn].history.clone();
         // A plugin that names a time has not met an outage. Without parking, there is nothing to protect.
         let may_be_outage = after.is_none() && line.parked.is_some();
-        let counts = !may_be_outage || self.outage.counts(is_refused, history.since_ms);
-        let first = (counts && history.failures == 0).then_some((number, turn));
+        let counts = !may_be_outage || self.outage.failed((number, turn), &history, is_refused);
         let usual = self.spec.retry[(history.attempts as usize).min(self.spec.retry.len() - 1)];
         let doublings = if counts { 0 } else { (history.failures - history.attempts).min(16) };
         history.attempts = history.attempts.saturating_add(counts.into());
@@ -338,15 +339,14 @@ impl Queue {
         (history.since_ms, history.error) = (now_ms, Some(reason.clone()));
         line.change(turn, true, now_ms, |of| of.clone_from(&history))?;
         self.last_error = Some(reason);
-        let refunded = if may_be_outage { self.outage.failed(first, is_refused, now_ms) } else { Vec::new() };
-        self.refund(refunded, now_ms)
+        self.judge_outage(now_ms)
     }
 
-    /// Gives records back the attempt that has failed at the beginning of an outage.
-    fn refund(&mut self, places: Vec<Place>, now_ms: i64) -> Result {
-        for (number, turn) in places {
+    /// Gives records the attempts back that they have used at the beginning of an outage.
+    fn judge_outage(&mut self, now_ms: i64) -> Result {
+        for ((number, turn), used) in self.outage.judge(now_ms) {
             let Some(line) = self.lines.get_mut(&number) else { continue };
-            line.change(turn, false, now_ms, |of| of.attempts = of.attempts.saturating_sub(1))?;
+            line.change(turn, false, now_ms, |of| of.attempts = of.attempts.saturating_sub(used))?;
         }
         Ok(())
     }
@@ -455,9 +455,10 @@ impl Queue {
                 "its handler has not returned for over a minute, for the record at offset {offset} of {topic}-{number}"
             ));
         }
-        if let Some(error) = self.last_error.as_ref().filter(|_| self.outage.since_ms.is_some()) {
+        if let Some(error) = self.last_error.as_ref().filter(|_| self.outage.is_in_doubt()) {
+            let probes = if self.outage.since_ms.is_some() { ", and new records only probe" } else { "" };
             return Some(format!(
-                "all records fail, so new ones only probe, and no attempts are used up: {error}"
+                "all records fail, so no attempts are used up until one succeeds{probes}: {error}"
             ));
         }
         let (number, line) = self.lines.iter().find(|(_, line)| !self.admits(line))?;

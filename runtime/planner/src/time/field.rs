@@ -64,10 +64,16 @@ impl TimeField {
             })
     }
 
-    /// Does the same for a field that may be missing or null, as in a tombstone.
-    pub fn read_optional(&self, value: Option<&[u8]>) -> Option<Result<i64, String>> {
-        let is_missing = matches!(self.field.one(value?), Ok(None | Some("null")));
-        (!is_missing).then(|| self.read(value))
+    /// Does the same for the `not_before` of a queue, which may be missing or null, as in a tombstone.
+    pub fn read_due(&self, value: Option<&[u8]>) -> Option<Result<i64, String>> {
+        match self.field.one(value?) {
+            Ok(None | Some("null")) => None,
+            // People write this for "never". It lies beyond the range of times, which ends a day earlier.
+            Ok(Some(text)) if text.starts_with("\"9999-12-3") => {
+                Some(Ok(Timestamp::MAX.as_millisecond()))
+            }
+            _ => Some(self.read(value).map_err(|reason| reason.replace("\"time: {", "\"not_before: {"))),
+        }
     }
 
     fn find<'j>(&self, value: Option<&'j [u8]>) -> Result<&'j str, String> {

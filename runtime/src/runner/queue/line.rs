@@ -116,7 +116,7 @@ impl Line {
         lanes.sort_unstable();
         lanes.dedup();
         let mut history = Attempts { due_ms: now_ms, since_ms: now_ms, ..Attempts::default() };
-        match spec.not_before.as_ref().and_then(|field| field.read_optional(record.fields().fields().1)) {
+        match spec.not_before.as_ref().and_then(|field| field.read_due(record.fields().fields().1)) {
             Some(Ok(due_ms)) => history.due_ms = due_ms,
             Some(Err(reason)) => (history.error, history.is_rejected) = (Some(reason), true),
             None => {}

@@ -1,25 +1,30 @@
-//! Tells a service that is down from records that fail. In an outage, failures use up no attempts, and new records begin only
-//! as probes, so that the topic is not copied.
+//! Tells a service that is down from records that fail. While that is in doubt, failures use up no attempts. In an outage, new
+//! records also begin only as probes, so that the topic is not copied.
+
+use std::collections::BTreeMap;
 
 use super::Place;
+use super::job::Attempts;
 
-/// So many records in a row that fail their first attempt, or wait for another one, are an outage. Retries say nothing: they
-/// may all be of bad records.
+/// So many witnesses are a doubt. Fewer are taken for bad records, which must be given up even if no other record comes.
+const WITNESSES_MIN: usize = 3;
+/// A doubt is an outage if so many records are witnesses, or wait for an earlier record.
 const HELD_UP_MIN: usize = 16;
-/// So many of them must have failed, so that a bad record of a busy key is given up.
-const FIRST_FAILURES_MIN: usize = 3;
 /// So many failures in a row are one if the service itself says that it is unavailable, or can't be reached.
 const REFUSALS_MIN: u32 = 3;
 /// The time between probes is this share of the outage so far, within these limits.
-const PROBE_SHARE: i64 = 30;
+const PROBE_SHARE: i64 = 200;
 const PROBE_MS_MIN: i64 = 100;
 const PROBE_MS_MAX: i64 = 10_000;
+
+/// Records, and the attempts that they get back.
+pub(super) type Refunds = Vec<(Place, u32)>;
 
 #[derive(Default)]
 pub(super) struct Outage {
     last_success_ms: i64,
-    /// The records whose first attempt has failed since then, and has counted.
-    streak: Vec<Place>,
+    /// The records that have failed since then, and were not known as bad, with the attempts that they have used.
+    witnesses: BTreeMap<Place, u32>,
     /// The records that have had to wait for an earlier one since then.
     blocked: usize,
     refusals: u32,
@@ -30,37 +35,44 @@ pub(super) struct Outage {
 
 impl Outage {
     pub(super) fn succeeded(&mut self, now_ms: i64) {
-        self.streak.clear();
-        (self.last_success_ms, self.blocked, self.refusals, self.since_ms) = (now_ms, 0, 0, None);
+        *self = Self { last_success_ms: now_ms, ..Self::default() };
     }
 
-    /// True if a failure uses up an attempt. A refusal does so only if another record has succeeded since `since_ms`.
-    pub(super) fn counts(&self, is_refused: bool, since_ms: i64) -> bool {
-        self.since_ms.is_none() && (!is_refused || self.last_success_ms > since_ms)
+    /// True if failures use up no attempts.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.since_ms.is_some() || self.witnesses.len() >= WITNESSES_MIN
     }
 
-    /// Notes a failure, with its record if it was a first attempt that has counted. If an outage begins with it, returns the
-    /// records that get their attempt back.
-    pub(super) fn failed(&mut self, first: Option<Place>, is_refused: bool, now_ms: i64) -> Vec<Place> {
-        self.streak.extend(first);
-        self.refusals = self.refusals.saturating_add(is_refused.into());
-        self.judge(now_ms)
-    }
-
-    /// Does the same for a record that waits for an earlier one. With few keys, few first attempts can fail.
-    pub(super) fn blocked(&mut self, now_ms: i64) -> Vec<Place> {
-        self.blocked = self.blocked.saturating_add(1);
-        self.judge(now_ms)
-    }
-
-    fn judge(&mut self, now_ms: i64) -> Vec<Place> {
-        let failed = self.streak.len();
-        let are_many = failed >= FIRST_FAILURES_MIN && failed.saturating_add(self.blocked) >= HELD_UP_MIN;
-        if !are_many && self.refusals < REFUSALS_MIN {
-            return Vec::new();
+    /// Notes a failure of a record with this history. Returns true if it uses up an attempt.
+    pub(super) fn failed(&mut self, place: Place, history: &Attempts, is_refused: bool) -> bool {
+        let others_succeed = self.last_success_ms > history.since_ms;
+        let counts = !self.is_in_doubt() && (!is_refused || others_succeed);
+        // The records of an outage have used no attempt, so they are witnesses again after a restart.
+        let is_known = history.attempts > 0 || (history.failures > 0 && others_succeed);
+        if self.witnesses.contains_key(&place) || (!is_known && self.witnesses.len() < HELD_UP_MIN) {
+            let used = self.witnesses.entry(place).or_default();
+            *used = used.saturating_add(counts.into());
         }
-        self.since_ms.get_or_insert(now_ms);
-        std::mem::take(&mut self.streak)
+        self.refusals = self.refusals.saturating_add(is_refused.into());
+        counts
+    }
+
+    /// Notes a record that waits for an earlier one. With few keys, there are few witnesses.
+    pub(super) fn blocked(&mut self) {
+        self.blocked = self.blocked.saturating_add(1);
+    }
+
+    /// Decides after one of these notes.
+    pub(super) fn judge(&mut self, now_ms: i64) -> Refunds {
+        let are_many = self.is_in_doubt() && self.witnesses.len().saturating_add(self.blocked) >= HELD_UP_MIN;
+        if are_many || self.refusals >= REFUSALS_MIN {
+            self.since_ms.get_or_insert(now_ms);
+        }
+        if !self.is_in_doubt() {
+            return Refunds::new();
+        }
+        let charged = self.witnesses.iter_mut().filter(|(_, used)| **used > 0);
+        charged.map(|(place, used)| (*place, std::mem::take(used))).collect()
     }
 
     /// Returns how many records may begin for the first time now.

@@ -189,13 +189,26 @@ fn without_a_queue_one_record_at_a_time_keeps_the_order_of_the_partition() {
 
 #[test]
 fn an_hour_of_outage_uses_no_attempt_and_copies_few_records() {
-    for (status, records, keys) in [(500, 1000, 1000), (500, 5000, 6), (503, 1000, 2), (503, 1, 1)] {
+    for (status, records, keys) in
+        [(500, 3000, 3000), (500, 3000, 6), (500, 4, 4), (503, 3000, 2), (503, 1, 1)]
+    {
         let mut sink = Sink::new(QueueSpec { attempts: Some(1), ..three_attempts() }, true, records, keys);
         sink.work(3600, |_| status);
-        assert!(sink.queue.parked_records() < 600, "{status}: {}", sink.queue.parked_records());
+        // An operator pauses the sink, and resumes it.
+        sink.commit(Parking::Last);
+        sink.restart();
+        sink.work(60, |_| status);
+        assert!(sink.queue.parked_records() < 2000, "{status}: {}", sink.queue.parked_records());
         sink.work(120, |_| 200);
         assert_eq!((sink.rejected(), sink.written.len() as i64), (vec![], records), "{status}");
     }
+}
+
+#[test]
+fn a_run_of_bad_records_is_given_up_after_the_next_success() {
+    let mut sink = Sink::new(three_attempts(), true, 301, 301);
+    sink.work(120, |offset| if offset < 300 { 500 } else { 200 });
+    assert_eq!((sink.rejected().len(), sink.written.len()), (300, 301));
 }
 
 #[test]
