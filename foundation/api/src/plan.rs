@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::builds::Build;
 use crate::error::FileProblem;
+use crate::position::Position;
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -167,6 +168,9 @@ pub struct InputPlan {
     pub topic: String,
     /// Empty if the topic does not exist yet.
     pub partitions: Vec<PartitionPlan>,
+    /// The `start` of a new sink, if it does not begin with the oldest record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start: Option<Position>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -177,7 +181,7 @@ pub struct PartitionPlan {
     pub offset: i64,
     /// The offset behind the last record.
     pub end: i64,
-    /// False if the group has no offset, so that the part begins with the oldest record.
+    /// False if the group has no offset, so that the part begins with the oldest record, or at its `start`.
     pub is_committed: bool,
 }
 

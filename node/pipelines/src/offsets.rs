@@ -9,6 +9,7 @@ use millstream_client::{
     ClientError, Cluster, GroupClient, Offsets, PortConfig, TIMESTAMP_EARLIEST, TIMESTAMP_LATEST,
     high_watermarks, offsets_at, retry,
 };
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::stage::{CommittedOffset, TopicPartition};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -67,6 +68,12 @@ pub async fn reset_targets(
         Position::Timestamp(_) => found.get(of).copied().filter(|offset| *offset >= 0).unwrap_or(ends[of]),
     };
     Ok(partitions.iter().map(target).collect())
+}
+
+/// Returns the `start` of a sink that the pipeline has not had `before`, unless that is the beginning.
+pub(crate) fn start_of_new(sink: &StageDefinition, before: Option<&PipelineSpec>) -> Option<Position> {
+    let is_new = before.iter().flat_map(|before| &before.stages).all(|old| old.group != sink.group);
+    sink.start.filter(|to| is_new && *to != Position::Beginning)
 }
 
 /// Returns the name and the id of the topic that stores the records of a topic or a view.

@@ -6,18 +6,19 @@
 use std::sync::Arc;
 
 use millstream_api::graph::NodeKind;
+use millstream_api::position::Position;
 use millstream_client::{Cluster, Offsets};
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
-use crate::offsets::{group_client, has_records, partitions_of};
+use crate::offsets::{group_client, has_records, partitions_of, start_of_new};
 use crate::problems::warning_at;
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part, SINK_OUTPUT, SOURCE_INPUT};
-use crate::stored::{pauses_of, unit_of};
+use crate::stored::{find_spec, pauses_of, unit_of};
 
 /// A part of the new file that would repeat the work of another one.
 struct Repeat<'a> {
@@ -49,7 +50,12 @@ pub(crate) async fn check_duplicates(
     let cluster = node.cluster(RESET_CLIENT_ID);
     let (pauses, _) = pauses_of(snapshot, &spec.name);
     let mut warnings = Vec::new();
-    for part in &parts {
+    let before = find_spec(snapshot, &spec.name);
+    let starts_at_end = |part: &Part| {
+        let mut own = spec.stages.iter().filter(|sink| sink.name == part.name);
+        own.any(|sink| start_of_new(sink, before.as_ref()) == Some(Position::End))
+    };
+    for part in parts.iter().filter(|part| !starts_at_end(part)) {
         for repeat in repeats(part, &parts, &applied, &history.parts) {
             let earlier = repeat.earlier;
             // A rebuild has its own check.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use millstream_api::pipelines::ApplyRequest;
+use millstream_api::position::Position;
 use millstream_base::gather::Gather as _;
 use millstream_runtime::pipeline::{
     PipelineSpec, Planned, Problem, Repartition, Severity, Shuffle, StageDefinition, TopicSpec, World,
@@ -29,8 +30,30 @@ use crate::uploads::Uploaded;
 const LEVEL: i32 = 4;
 /// The same for a plan with a stage that takes only inserts.
 const INSERTS_LEVEL: i32 = 5;
+/// The clock of a client may be so far ahead.
+const CLOCK_SKEW_MS: i64 = 60_000;
+
+/// Refuses a `start` in the future. It would stand for the end, and the sink would get the records before that time.
+fn check_starts(spec: &PipelineSpec, now_ms: i64) -> Result<(), Vec<Problem>> {
+    let is_future = |start| matches!(start, Some(Position::Timestamp(ms)) if ms > now_ms + CLOCK_SKEW_MS);
+    let Some(sink) = spec.stages.iter().find(|sink| is_future(sink.start)) else { return Ok(()) };
+    let message = format!("the \"start\" of sink {:?} is in the future", sink.name);
+    let remedy = "write a past time, or \"start: end\"".to_owned();
+    Err(vec![error_at(&spec.file, sink.place, message, Some(remedy))])
+}
 
 impl Checker {
+    /// Refuses the keys of a file that can't be used now.
+    fn check_keys(&self, spec: &PipelineSpec) -> Result<(), Vec<Problem>> {
+        super::level::check_sql(&*self.node.peers, spec)?;
+        super::level::check_queues(&*self.node.peers, spec)?;
+        if spec.checkpoints.is_stated {
+            let refused = |error: TransferError| vec![error_of(&spec.name, error.to_string(), None)];
+            require_level(&self.node).map_err(refused)?;
+        }
+        check_starts(spec, self.node.clock.wall_ms())
+    }
+
     /// Replaces `spec` by the planned pipeline, if all nodes can run that.
     pub(super) fn plan_file(
         &self,
@@ -40,12 +63,7 @@ impl Checker {
         FileOptions { update_topics, preview, found, building, .. }: &FileOptions,
         stop: &CancellationToken,
     ) -> Result<Planned, Vec<Problem>> {
-        super::level::check_sql(&*self.node.peers, spec)?;
-        super::level::check_queues(&*self.node.peers, spec)?;
-        if spec.checkpoints.is_stated {
-            let refused = |error: TransferError| vec![error_of(&spec.name, error.to_string(), None)];
-            require_level(&self.node).map_err(refused)?;
-        }
+        self.check_keys(spec)?;
         let mut written = spec.unsplit();
         written.may_extend_states = *building == Building::Never && require_level(&self.node).is_ok();
         written.amendable_queries = building.amendable_queries(snapshot, &spec.name);

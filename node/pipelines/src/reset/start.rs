@@ -8,7 +8,7 @@ use super::replay::plan_replay;
 use super::times;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::error::ResetError;
-use crate::offsets::commit;
+use crate::offsets::{commit, start_of_new};
 use crate::pipelines::Pipelines;
 
 impl Pipelines {
@@ -21,8 +21,7 @@ impl Pipelines {
     ) -> Result<Vec<Problem>, ResetError> {
         let mut warnings = Vec::new();
         for sink in &spec.stages {
-            let is_new = before.iter().flat_map(|before| &before.stages).all(|old| old.group != sink.group);
-            let Some(to) = sink.start.filter(|to| is_new && *to != Position::Beginning) else { continue };
+            let Some(to) = start_of_new(sink, before) else { continue };
             let request = ResetRequest { to, topics: Vec::new(), partitions: Vec::new(), force: false };
             let mut planned = self.plan_stages(spec, &[sink], &request, false).await?;
             if planned[0].offsets.iter().any(|offset| offset.from.is_some()) {

@@ -69,9 +69,7 @@ impl TimeField {
         match self.field.one(value?) {
             Ok(None | Some("null")) => None,
             // People write this for "never". It lies beyond the range of times, which ends a day earlier.
-            Ok(Some(text)) if text.starts_with("\"9999-12-3") => {
-                Some(Ok(Timestamp::MAX.as_millisecond()))
-            }
+            Ok(Some(text)) if text.starts_with("\"9999-12-3") => Some(Ok(Timestamp::MAX.as_millisecond())),
             _ => Some(self.read(value).map_err(|reason| reason.replace("\"time: {", "\"not_before: {"))),
         }
     }

@@ -116,13 +116,13 @@ fn shown(path: &str, value: &Value) -> String {
     }
 }
 
-fn reading(InputPlan { topic, partitions }: &InputPlan, group: &str) -> String {
+fn reading(InputPlan { topic, partitions, start }: &InputPlan, group: &str) -> String {
     if partitions.is_empty() {
         return format!("reads the new topic {topic} from its beginning");
     }
     let start = match partitions.iter().any(|partition| partition.is_committed) {
         true => format!("from the offsets of group {group}"),
-        false => "from its beginning".to_owned(),
+        false => start.map_or("from its beginning".to_owned(), |start| format!("from `start: {start}`")),
     };
     let behind: i64 = partitions.iter().map(|of| (of.end - of.offset).max(0)).sum();
     let listed = partitions.iter().take(PARTITIONS_MAX);

@@ -38,11 +38,12 @@ export function lossesOf({ parts, plugins, drift, problems }) {
 }
 
 /** @param {Api<'InputPlan'>} input */
-function inputText({ topic, partitions }) {
+function inputText({ topic, partitions, start }) {
   if (partitions.length === 0) return `It reads ${topic} from its beginning`;
-  const start = partitions.some((partition) => partition.is_committed) ? 'its committed offsets' : 'the beginning';
+  const first = start ? `"start: ${start}"` : 'the beginning';
+  const from = partitions.some((partition) => partition.is_committed) ? 'its committed offsets' : first;
   const lag = partitions.reduce((sum, { offset, end }) => sum + end - offset, 0);
-  return `It reads ${topic} from ${start}, with a lag of ${number(lag)}`;
+  return `It reads ${topic} from ${from}, with a lag of ${number(lag)}`;
 }
 
 /** @param {unknown} value */
