@@ -21,7 +21,7 @@ export interface Outcome {
   /** The values of the outputs, as text. */
   values: (string | null)[];
   rejected: Rejection[];
-  /** These records of a sink wait for the next `run`, and so do the later records of their keys. */
+  /** With `queue`, these records of a sink wait for the next `run`, and so do the later records of their keys. */
   retried: Retried[];
 }
 
@@ -36,6 +36,8 @@ export interface HarnessOptions {
   position?: unknown;
   /** A source or sink is told to stop when it has sent so often. */
   stopAfter?: number;
+  /** A sink's `Retry` of one record is listed in `retried`, and is not thrown. */
+  queue?: boolean;
 }
 
 interface Exports {
@@ -80,10 +82,11 @@ platform.serve = async (work) => {
 let turn: Promise<unknown> = Promise.resolve();
 let initialised: Harness | undefined;
 
-/** A plugin with one input partition. `run` throws a refused configuration, a `Stop`, and a `Retry` of a batch or a run. */
+/** A plugin with one input partition. A refused configuration, a `Retry` and a `Stop` are thrown by `run`. */
 export class Harness {
   readonly #host = new MemoryHost();
   readonly #topic: string;
+  readonly #hasQueue: boolean;
   #exports: Exports;
   #config: unknown;
   #offset = 0;
@@ -93,6 +96,7 @@ export class Harness {
     this.#exports = Object.values(plugin.exports)[0] as Exports;
     this.#config = options.config;
     this.#topic = options.topic ?? "input";
+    this.#hasQueue = options.queue ?? false;
     this.#host.secrets = options.secrets ?? {};
     this.#host.sendsMax = options.stopAfter ?? Infinity;
     if (options.position !== undefined) this.#host.position = json(options.position);
@@ -117,6 +121,10 @@ export class Harness {
         host.unpolled.push(...messages.map((message, index) => pack(this.#topic, offset + index, [message])));
         host.beginRun();
         await this.#exports.run();
+        if (!this.#hasQueue && host.retried.length > 0) {
+          host.unpolled = [];
+          throw new Retry(host.retried[0].reason);
+        }
         outcome.outputs = host.sent.splice(0).flatMap((sent) => unpack(sent));
         outcome.rejected = host.rejected.splice(0).map(({ index, reason }) => ({ index: index - offset, reason }));
         outcome.retried = host.retried.map((each) => ({ ...each, index: each.index - offset }));

@@ -118,6 +118,9 @@ export async function run(source: string, inputs: Input[], options: HarnessOptio
     });
     exported.init(config);
   };
-  const harness = new Harness({ exports: { [name]: { init, [main]: exported[main] } }, readConfig() {} }, options);
+  const harness = new Harness(
+    { exports: { [name]: { init, [main]: exported[main] } }, readConfig() {} },
+    { queue: true, ...options },
+  );
   return { ...(await harness.run(inputs)), requests, openMax, harness };
 }

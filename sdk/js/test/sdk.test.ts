@@ -372,7 +372,8 @@ test("a Retry delays only the later records of its key, and counts the attempts"
     sdk.send({ value: `${record.text()}#${record.attempt}` });
     if (record.text() === "a1" && record.attempt < 3) throw new sdk.Retry("busy", { after: `${record.attempt}m` });
   });
-  const harness = new Harness(plugin);
+  await assert.rejects(new Harness(plugin).run(["a1"]), sdk.Retry);
+  const harness = new Harness(plugin, { queue: true });
   const first = await harness.run(["a1", "b1", "a2", "b2"].map((value) => ({ key: value[0], value })));
   assert.deepEqual([first.values, first.retried[0].index, first.retried[0].after], [["b1#1", "b2#1"], 0, 60_000]);
   assert.match(first.retried[0].reason, /sdk.test.ts:\d+: busy/);
@@ -384,7 +385,7 @@ test("the delay of a Retry may be computed, missing, or wrapped in another error
   const plugin = sdk.sink((record) => {
     throw new Error("wrapped", { cause: new sdk.Retry("later", record.json()) });
   });
-  const { retried } = await new Harness(plugin).run(['{"after": 1.5}', '{"after": -7}', "{}"]);
+  const { retried } = await new Harness(plugin, { queue: true }).run(['{"after": 1.5}', '{"after": -7}', "{}"]);
   assert.deepEqual(
     retried.map(({ after }) => after),
     [2, 0, null],
@@ -396,7 +397,7 @@ test("a delay that a response has spoiled does not stop the sink", async () => {
   const plugin = sdk.sink((record) => {
     throw new sdk.Retry("later", { after: Number(record.text()) * 1000 });
   });
-  const { retried } = await new Harness(plugin).run(["Wed, 21 Oct 2026 07:28:00 GMT", "1e99"]);
+  const { retried } = await new Harness(plugin, { queue: true }).run(["Wed, 21 Oct 2026 07:28:00 GMT", "1e99"]);
   assert.deepEqual(
     retried.map(({ after }) => after),
     [null, Number.MAX_SAFE_INTEGER],
