@@ -205,6 +205,9 @@ function finish(job: Job, task: Scheduled): void {
     job.accept(task, task.result);
   } catch (error) {
     fail(task, error);
-    job.reject(task, duringOutage(error, task.outage ?? platform.sockets?.outage));
+    const blamed = duringOutage(error, task.outage ?? platform.sockets?.outage);
+    // After an older failure, the record is bad, or the plugin has kept the broken connection. A new instance tells which.
+    if (blamed !== error && !task.outage) throw blamed;
+    job.reject(task, blamed);
   }
 }

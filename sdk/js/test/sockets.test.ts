@@ -165,6 +165,15 @@ test("a driver's timeout repeats the record, although its pool has connected aga
   assert.deepEqual([retried.length, rejected], [1, []]);
 });
 
+test("an error after an earlier outage ends the run, so that a new instance can reject a bad record", async () => {
+  const source = `export default sink({ concurrency: 1 }, async (record) => {
+    if (record.text() === "bad") throw new Error("bad");
+    await once(net.connect(7, "echo").resume().on("connect", function () { this.write("bye"); }), "close");
+  });`;
+  await assert.rejects(withEcho(source, ["good", "bad"]), { payload: { tag: "retry" }, message: /bad.*says closed/ });
+  assert.equal((await withEcho(source, ["bad"])).rejected.length, 1);
+});
+
 test("PBKDF2 agrees with Node.js", async () => {
   const source = `import { pbkdf2Sync } from "node:crypto";
     export default sink(async (record) => {
