@@ -9,7 +9,7 @@ import { drain, unhandled } from "./promise.ts";
 /** An attempt, with the fields of the loop and the scheduler. */
 export interface Task extends Attempt {
   /** The error of a call to a service that is unavailable. A library may hide it in one of its own. */
-  outage?: Error;
+  outage?: Error | undefined;
   /** True after a call that may have changed something. */
   hasWritten?: boolean;
   /** Present while its events must wait for the records before it. */
@@ -22,6 +22,7 @@ export interface Task extends Attempt {
 interface Timeout {
   id: number;
   at: number;
+  delay: number;
   owner: Task | undefined;
   run(): void;
 }
@@ -31,6 +32,8 @@ const timeouts = new Map<number, Timeout>();
 /** No timeout is due before this time. */
 let earliest = Infinity;
 let lastId = 0;
+/** The delay of the timeout whose callback, or the code that it has woken, is running. */
+export let expiredMs = 0;
 
 /** Starts a call. The returned function abandons it. */
 export function startCall(request: CallRequest, answer: (outcome: CallOutcome) => void): () => void {
@@ -72,7 +75,7 @@ function withRecord(request: CallRequest, { record }: Task): CallRequest {
 export function addTimeout(callback: () => void, delay: unknown, repeats: boolean): number {
   const id = ++lastId;
   const schedule = () => {
-    timeout.at = performance.now() + (Number(delay) || 0);
+    timeout.at = performance.now() + timeout.delay;
     earliest = Math.min(earliest, timeout.at);
   };
   const run = () => {
@@ -81,7 +84,7 @@ export function addTimeout(callback: () => void, delay: unknown, repeats: boolea
     else timeouts.delete(id);
     callback();
   };
-  const timeout = { id, at: 0, owner: platform.attempt, run };
+  const timeout = { id, at: 0, delay: Number(delay) || 0, owner: platform.attempt, run };
   timeouts.set(id, timeout);
   schedule();
   return id;
@@ -116,7 +119,11 @@ export function runDueTimeouts(): boolean {
   const due = [...timeouts.values()].filter(({ at }) => at <= now).sort((a, b) => a.at - b.at);
   for (const timeout of due) timeout.at = Infinity;
   findEarliest();
-  for (const { owner, run } of due) deliver(owner, run);
+  for (const { owner, run, delay } of due) {
+    expiredMs = delay;
+    deliver(owner, run);
+  }
+  expiredMs = 0;
   return due.length > 0;
 }
 

@@ -150,6 +150,8 @@ function follow(task: Scheduled, promise: PromiseLike<unknown>): void {
 }
 
 function fail(task: Scheduled, error: unknown): void {
+  // A driver's timeout may leave the connection open, and have an error of any class.
+  task.outage ??= platform.sockets?.timedOut();
   task.fault ??= { error };
   task.result = undefined;
 }

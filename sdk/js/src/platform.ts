@@ -41,6 +41,8 @@ export interface Work extends Job {
 export interface Sockets {
   /** The failure of a connection, until any connection works again. Drivers hide it in errors of their own. */
   outage: Error | undefined;
+  /** Returns an error if a timer has woken the running code while a connection waits for an answer. */
+  timedOut(): Error | undefined;
   /** Returns the milliseconds until a connection is due, or Infinity. */
   timeToPoll(): number;
   /** Serves one connection, for which it may wait this long. Returns false if it has done nothing. */

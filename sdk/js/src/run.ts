@@ -18,7 +18,8 @@ export function runner<Config, Context>(
       try {
         await main(await context);
       } catch (error) {
-        if (tagOf(error) !== "stopping") throw toFailure(duringOutage(error, platform.sockets?.outage));
+        const outage = platform.sockets?.outage ?? platform.sockets?.timedOut();
+        if (tagOf(error) !== "stopping") throw toFailure(duringOutage(error, outage));
       }
     },
   };

@@ -174,6 +174,35 @@ test("an error after an earlier outage ends the run, so that a new instance can 
   assert.equal((await withEcho(source, ["bad"])).rejected.length, 1);
 });
 
+const WITHIN = `const within = (ms, answer) =>
+  Promise.race([answer, new Promise((_, reject) => setTimeout(reject, ms, new Error("too late")))]);`;
+
+test("a driver's timeout repeats the record, although the socket stays open", async () => {
+  const source = `${WITHIN} export default sink({ concurrency: 1, setup: () => net.connect(7, "echo") }, async (record, socket) => {
+    if (record.text() !== "bad") return within(200, ask(socket, record.text()));
+    await new Promise((resolve) => setTimeout(resolve, 5));
+    throw new Error("bad");
+  });`;
+  const { retried, rejected } = await withEcho(source, ["60000", "bad"]);
+  assert.match(retried[0].reason, /too late: echo:7 has not answered in time/);
+  assert.deepEqual([retried.length, rejected.map(({ index }) => index)], [1, [1]]);
+  const polling = `${WITHIN} export default source(() => within(200, ask(net.connect(7, "echo"), "60000")));`;
+  await assert.rejects(withEcho(polling), Retry);
+});
+
+test("a driver's short timeout that closes the socket repeats the record", async () => {
+  const source = `${WITHIN} export default sink(() => {
+    const socket = net.connect(7, "echo");
+    return within(200, ask(socket, "60000")).finally(() => socket.destroy());
+  });`;
+  assert.equal((await withEcho(source, ["a"])).retried.length, 1);
+});
+
+test("an error that the server answers slowly rejects the record, while another one waits", async () => {
+  const source = 'export default sink(async (r) => void JSON.parse(await ask(net.connect(7, "echo"), r.text())));';
+  assert.equal((await withEcho(source, ["01200", "1600"])).rejected.length, 1);
+});
+
 test("PBKDF2 agrees with Node.js", async () => {
   const source = `import { pbkdf2Sync } from "node:crypto";
     export default sink(async (record) => {

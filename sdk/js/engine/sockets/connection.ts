@@ -7,7 +7,7 @@ import type { Variant } from "../../src/errors.ts";
 import { noteBuffers } from "../../src/garbage.ts";
 import type { Sockets } from "../../src/platform.ts";
 import { imports, type TcpConnection } from "../imports.ts";
-import { deliver } from "../loop.ts";
+import { deliver, expiredMs } from "../loop.ts";
 
 /** The host's limit. Further connections wait until one is closed. */
 const CONNECTIONS_MAX = 16;
@@ -21,6 +21,8 @@ const READ_GAP_MS_MAX = 250;
 const LINGER_MS = 1000;
 /** A driver that closes a connection after so long a wait for an answer has timed out. */
 const TIMED_OUT_MS_MIN = 1000;
+/** A shorter timer only defers work, and is not a driver's timeout. */
+const TIMER_MS_MIN = 100;
 
 const CODES: Record<string, string> = { "timed-out": "ETIMEDOUT", closed: "ECONNRESET", invalid: "EINVAL" };
 
@@ -89,10 +91,16 @@ export class Connection {
     this.#touch(true);
   }
 
+  /** Returns an error if it is the server's turn to speak. */
+  unanswered(): Error | undefined {
+    if (!this.#expectsAnswer) return undefined;
+    return unavailable(`${this.#host}:${this.#port} has not answered in time`, "ETIMEDOUT");
+  }
+
   /** Closes the connection at the plugin's wish. */
   abandon(): void {
-    const hasTimedOut = this.#expectsAnswer && performance.now() - this.#activeAt >= TIMED_OUT_MS_MIN;
-    if (hasTimedOut) sockets.outage = unavailable(`${this.#host}:${this.#port} has not answered in time`, "ETIMEDOUT");
+    const isLate = expiredMs >= TIMER_MS_MIN || performance.now() - this.#activeAt >= TIMED_OUT_MS_MIN;
+    if (isLate) sockets.outage = this.unanswered() ?? sockets.outage;
     this.#close();
   }
 
@@ -218,6 +226,7 @@ function timeUntil(connection: Connection | undefined): number {
 
 export const sockets: Sockets = {
   outage: undefined,
+  timedOut: () => (expiredMs < TIMER_MS_MIN ? undefined : [...connections].map((c) => c.unanswered()).find(Boolean)),
   timeToPoll: () => (fatal ? 0 : timeUntil(byTurn()[0])),
   poll(waitMs) {
     if (fatal) throw fatal;
