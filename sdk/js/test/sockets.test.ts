@@ -203,6 +203,16 @@ test("an error that the server answers slowly rejects the record, while another 
   assert.equal((await withEcho(source, ["01200", "1600"])).rejected.length, 1);
 });
 
+test("a checkServerIdentity that needs the certificate, or fails, stops the plugin", async () => {
+  const checking = (check: string) =>
+    withEcho(`export default source(async () => {
+      await ask(tls.connect({ host: "echo", port: 7, checkServerIdentity: ${check} }), "a");
+    });`);
+  for (const check of ["() => undefined", "tls.checkServerIdentity"]) await checking(check);
+  for (const check of ['() => new Error("no")', "(_, certificate) => void certificate.fingerprint256"])
+    await assert.rejects(checking(check), { payload: { tag: "stop" }, message: /checkServerIdentity.*sslrootcert/ });
+});
+
 test("PBKDF2 agrees with Node.js", async () => {
   const source = `import { pbkdf2Sync } from "node:crypto";
     export default sink(async (record) => {

@@ -16,6 +16,8 @@ interface Options extends Partial<Record<keyof typeof GRANT_OPTIONS, unknown>> {
   signal?: AbortSignal;
   /** The socket that TLS takes over. */
   socket?: Socket;
+  servername?: string;
+  checkServerIdentity?(name: string, certificate: object): unknown;
 }
 
 /** The host does TLS, so the grant has these settings. */
@@ -171,6 +173,15 @@ function checkTlsOptions(options: Options = {}): object {
   return {};
 }
 
+/** Only the host sees the certificate. Drivers pass functions that accept any, so not every function can be refused. */
+function checkIdentity({ checkServerIdentity, servername, host, socket }: Options): void {
+  const refuse = () => {
+    throw new Stop(`a plugin can't use "checkServerIdentity": grant "tls://HOST:PORT?sslrootcert=SECRET" instead`);
+  };
+  const name = servername || host || socket?.remoteAddress || "localhost";
+  if (checkServerIdentity?.(name, new Proxy({}, { get: refuse }))) refuse();
+}
+
 const connect = (...args: unknown[]) => new Socket(readArguments(args)[0]).connect(...args);
 const isIPv4 = (text: string) => /^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(\.(?!$)|$)){4}$/.test(text);
 const isIPv6 = (text: string) => /^[\da-f:.]+$/i.test(text) && URL.canParse(`http://[${text}]`);
@@ -192,6 +203,7 @@ export const tls = {
   connect(...args: unknown[]) {
     const [options] = readArguments(args);
     checkTlsOptions(options);
+    checkIdentity(options);
     return new TLSSocket(options).connect(...args);
   },
 };
