@@ -133,7 +133,13 @@ func (w *worker) start(offers []queue.Batch) {
 }
 
 func (w *worker) attempt(t *task.Task) error {
-	err := w.process(t)
+	before := task.LastOutage.Load()
+	err := guest.Guard(func() error { return w.process(t) })
+	if last := task.LastOutage.Load(); err != nil && last != before {
+		// Nothing says which of the records have used the connection that has failed.
+		t.NoteFailedCall(*last)
+	}
+	t.IsUnexplained = err != nil && !errors.As(err, new(contract.Kind))
 	var later *task.Later
 	if errors.As(err, &later) {
 		t.AfterMs = &later.AfterMs
@@ -145,11 +151,15 @@ func (w *worker) settle(t *task.Task) {
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	w.open--
+	outage := task.Outage.Load()
 	switch {
 	case t.Err == nil:
 		queue.Done(t.Ticket, t.Outputs)
 	case guest.Effect(t.Err) == contract.Retry:
 		queue.Retry(t.Ticket, t.AfterMs, t.Err.Error())
+	case guest.Effect(t.Err) == guest.Rejected && t.IsUnexplained && outage != nil:
+		// After an older failure, the record is bad, or the plugin has kept the broken connection. A new instance tells which.
+		w.failure = cmp.Or(w.failure, task.Blame(errors.New(t.Err.Error()), *outage))
 	case guest.Effect(t.Err) == guest.Rejected:
 		queue.Reject(t.Ticket, t.Err.Error())
 	case w.failure == nil:

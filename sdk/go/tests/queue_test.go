@@ -5,6 +5,7 @@ package tests
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"sync"
 	"testing"
@@ -15,6 +16,8 @@ import (
 	"millstream/contract/consumer"
 	"millstream/contract/queue"
 	"millstream/contract/run"
+	"millstream/contract/tcp"
+	"millstream/internal/socket"
 	"millstream/internal/task"
 	"millstream/internal/transport"
 	"millstream/plugintest"
@@ -122,4 +125,83 @@ func TestTheConsumerRejectsTheRecordOfAFunction(t *testing.T) {
 		return nil
 	}, "bad", "refused", "good")
 	prints(t, ends, "[[reject 10 why] [done 12]]")
+}
+
+// dial returns a connection whose reads end with this error, or else have a byte.
+func dial(t *testing.T, end error) net.Conn {
+	tcp.Fake.Connect = func(string, uint16, uint32) (tcp.Connection, error) { return 1, nil }
+	tcp.Fake.ConnectionDrop = func(tcp.Connection) {}
+	tcp.Fake.ConnectionRead = func(tcp.Connection, uint32, uint32) ([]byte, error) { return []byte("a"), end }
+	connection, err := socket.Dial(t.Context(), "tcp", "db.invalid:1", time.Time{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = connection.Close()
+		task.Outage.Store(nil)
+		task.LastCall.Store(nil)
+	})
+	return connection
+}
+
+func read(connection net.Conn) { _, _ = connection.Read(make([]byte, 1)) }
+
+func TestAFailureInTheBackgroundRepeatsTheOpenRecords(t *testing.T) {
+	broken, renewed := dial(t, nil), dial(t, nil)
+	work := tcp.Fake.ConnectionRead
+	done := make(chan struct{})
+	asked := make(chan struct{})
+	// This goroutine belongs to no record, and has a connection that works before the record ends.
+	go func() {
+		<-asked
+		tcp.Fake.ConnectionRead = func(tcp.Connection, uint32, uint32) ([]byte, error) { return nil, contract.Closed }
+		read(broken)
+		tcp.Fake.ConnectionRead = work
+		read(renewed)
+		close(done)
+	}()
+	ends, _ := offerTogether(t, func(r record) error {
+		if string(r.Value) == "asks" {
+			close(asked)
+			<-done
+		}
+		panic("why")
+	}, "asks", "refused", "bad")
+	contains(t, ends, "[[retry 10] [reject 12")
+}
+
+func TestAWatcherThatClosesASilentConnectionRepeatsTheRecord(t *testing.T) {
+	connection := dial(t, nil)
+	tcp.Fake.ConnectionWrite = func(tcp.Connection, []byte, uint32) error { return nil }
+	tcp.Fake.ConnectionRead = func(tcp.Connection, uint32, uint32) ([]byte, error) { return nil, nil }
+	ends, _ := offerTogether(t, func(r record) error {
+		_, _ = connection.Write(r.Value)
+		time.AfterFunc(200*time.Millisecond, func() { _ = connection.Close() })
+		read(connection)
+		return errors.New("invalid connection")
+	}, "a", "refused")
+	prints(t, ends, "[[retry 10]]")
+}
+
+func TestAFailureInTheBackgroundEndsTheRunUntilAConnectionWorks(t *testing.T) {
+	timeOut := func() net.Conn {
+		connection := dial(t, nil)
+		_ = connection.SetDeadline(time.Now())
+		read(connection)
+		return connection
+	}
+	for _, c := range []struct {
+		background func()
+		want       string
+	}{
+		{func() { read(dial(t, contract.Closed)) }, "[] true"},
+		{func() { read(dial(t, contract.Closed)); read(dial(t, nil)) }, "[[reject 10 why]] false"},
+		{func() { _ = timeOut().Close() }, "[] true"},
+		{func() { timeOut() }, "[[reject 10 why]] false"},
+	} {
+		task.Outage.Store(nil)
+		c.background()
+		ends, err := offerTogether(t, choose, "bad", "refused")
+		prints(t, fmt.Sprint(ends, errors.Is(err, contract.Retry)), c.want)
+	}
 }

@@ -20,6 +20,8 @@ const (
 	readBytesMax = 1 << 20
 	// A round of all readers takes at most this long, and delays timers and new records by as much.
 	roundTimeMax = 20 * time.Millisecond
+	// A driver that closes a connection while it has waited this long for an answer has timed out.
+	timedOutMin = 100 * time.Millisecond
 )
 
 var readers atomic.Int64
@@ -35,6 +37,8 @@ type conn struct {
 	writeDeadline time.Time
 	// The error of the last read, if it has timed out.
 	lastTimeout error
+	// The time of the last write, until bytes arrive.
+	askedAt time.Time
 }
 
 func (c *conn) Read(buffer []byte) (int, error) {
@@ -72,6 +76,9 @@ func (c *conn) readWithin(buffer []byte, turn time.Duration) (int, error) {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	if c.isClosed {
+		if !c.askedAt.IsZero() && time.Since(c.askedAt) >= timedOutMin {
+			noteOutage(&contract.Error{Kind: contract.TimedOut, Message: string(c.address) + " has not answered in time"})
+		}
 		return 0, c.fail("read", net.ErrClosed)
 	}
 	if !c.readDeadline.IsZero() {
@@ -81,12 +88,12 @@ func (c *conn) readWithin(buffer []byte, turn time.Duration) (int, error) {
 	switch {
 	case errors.Is(err, contract.Closed):
 		noteFailure(err)
+		noteOutage(err)
 		return 0, io.EOF
 	case err != nil:
 		return 0, c.fail("read", err)
 	case len(bytes) == 0:
-		c.lastTimeout = c.check("read", c.readDeadline)
-		return 0, c.lastTimeout
+		return 0, c.check("read", c.readDeadline)
 	}
 	// Drivers test an idle connection with a short deadline. That must not turn a later rejection into a retry.
 	if current := task.Current(); current == nil {
@@ -95,6 +102,8 @@ func (c *conn) readWithin(buffer []byte, turn time.Duration) (int, error) {
 		current.ForgetFailedCall(c.lastTimeout)
 	}
 	c.lastTimeout = nil
+	c.askedAt = time.Time{}
+	task.Outage.Store(nil)
 	return copy(buffer, bytes), nil
 }
 
@@ -108,6 +117,7 @@ func (c *conn) Write(bytes []byte) (int, error) {
 	if err := c.handle.Write(bytes, timeoutMs(c.writeDeadline, writeTimeMax)); err != nil {
 		return 0, c.fail("write", err)
 	}
+	c.askedAt = time.Now()
 	return len(bytes), nil
 }
 
@@ -140,6 +150,9 @@ func (c *conn) Close() error {
 	defer c.lock.Unlock()
 	if c.isClosed {
 		return c.fail("close", net.ErrClosed)
+	}
+	if c.lastTimeout != nil {
+		noteOutage(c.lastTimeout)
 	}
 	c.isClosed = true
 	c.handle.Drop()
@@ -182,6 +195,12 @@ func (c *conn) fail(operation string, err error) error {
 	failure := &net.OpError{Op: operation, Net: "tcp", Addr: c.address, Err: err}
 	if errors.As(err, new(contract.Kind)) {
 		noteFailure(failure)
+	}
+	// A read may only have tested an idle connection. Its timeout is an outage if the driver closes the connection.
+	if operation == "read" && failure.Timeout() {
+		c.lastTimeout = failure
+	} else {
+		noteOutage(failure)
 	}
 	return failure
 }

@@ -12,6 +12,7 @@ import (
 
 	"millstream/contract"
 	"millstream/contract/tcp"
+	"millstream/internal/guest"
 	"millstream/internal/task"
 )
 
@@ -86,6 +87,14 @@ func noteFailure(err error) {
 		current.NoteFailedCall(err)
 	} else {
 		task.LastCall.Store(&err)
+	}
+}
+
+// noteOutage tells all records of a sink. A driver may read or dial in a goroutine that works for several of them.
+func noteOutage(err error) {
+	if guest.Effect(err) != guest.Rejected {
+		task.LastOutage.Store(&err)
+		task.Outage.Store(&err)
 	}
 }
 

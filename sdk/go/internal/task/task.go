@@ -55,6 +55,8 @@ type Task struct {
 	AfterMs *uint64
 	// Rejection is the result of a sink's function that returns no error.
 	Rejection error
+	// IsUnexplained is true if a sink's function has returned an error that has no kind, as those of drivers.
+	IsUnexplained bool
 
 	Batch *Batch
 	Index int

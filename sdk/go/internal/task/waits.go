@@ -17,6 +17,9 @@ var IsPumped bool
 // HasRead is true if a read of a socket has ended since the last wait of the sink's loop.
 var HasRead atomic.Bool
 
+// LastOutage is the last failure of any connection. Outage is the same, until any connection works again.
+var LastOutage, Outage atomic.Pointer[error]
+
 // Receive passes one answer on to its goroutine, and lets explain add to its error. The transport replaces it.
 var Receive = func(explain func(error) error) {}
 
