@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,7 +36,7 @@ func offerTogether(t *testing.T, function func(record) error, values ...string) 
 	}
 	plugintest.New(t, func() {
 		sink.Run(func() (err error) {
-			polled, err = consumer.PollBatch(100, 0)
+			polled, err = consumer.PollBatch(uint32(len(values)), 0)
 			return err
 		})
 	}, "null").Consume(records...)
@@ -204,4 +206,27 @@ func TestAFailureInTheBackgroundEndsTheRunUntilAConnectionWorks(t *testing.T) {
 		ends, err := offerTogether(t, choose, "bad", "refused")
 		prints(t, fmt.Sprint(ends, errors.Is(err, contract.Retry)), c.want)
 	}
+}
+
+func TestAHangingRecordLetsAllOthersBegin(t *testing.T) {
+	const count = 1100
+	var others atomic.Int32
+	allEnded := make(chan struct{})
+	values := append([]string{"hangs"}, make([]string, count+1)...)
+	ends, _ := offerTogether(t, func(r record) error {
+		if len(r.Value) == 0 {
+			if others.Add(1) == count {
+				close(allEnded)
+			}
+			return nil
+		}
+		r.Task.Yield()
+		select {
+		case <-allEnded:
+			return nil
+		case <-time.After(10 * time.Second):
+			return errors.New("blocked")
+		}
+	}, values...)
+	prints(t, slices.Contains(ends, "[done 10]"), "true")
 }

@@ -10,7 +10,7 @@ import (
 	"millstream/internal/guest"
 )
 
-// The most tasks that have begun and are not retired.
+// The most tasks that have begun and are not retired. With Ended, the host sets the limit, and no task waits for the oldest.
 const openMax = 1024
 
 // Batch is the work on a batch or a poll.
@@ -62,7 +62,7 @@ func (b *Batch) lead() {
 func (b *Batch) begin() *Task {
 	b.lock.Lock()
 	defer b.lock.Unlock()
-	for len(b.open) == openMax {
+	for len(b.open) == openMax && b.Ended == nil {
 		oldest := b.open[0]
 		b.lock.Unlock()
 		<-oldest.ended
