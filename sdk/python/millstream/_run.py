@@ -64,7 +64,8 @@ class _Worker:
         self._function = function
         # The records of an async function, in the order in which they have begun. The loop refers to tasks only weakly.
         self._open: dict[int, tuple[Scope, asyncio.Task[None]]] = {}
-        self._records_max = _TAKEN_MAX
+        # Other keys could overtake a record in the first take already. A helper's in_order() is noticed when it runs.
+        self._records_max = 1 if "in_order" in plugin.code.co_names else _TAKEN_MAX
         self._end: asyncio.Future[BaseException] | None = None
 
     def serve(self) -> BaseException:

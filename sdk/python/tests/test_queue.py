@@ -111,16 +111,23 @@ def test_a_record_that_waits_for_nothing_is_a_deadlock():
         Harness(hang).run("a")
 
 
-def test_a_function_that_never_waits_for_its_turn_still_gets_single_records(monkeypatch):
-    @sink
-    async def ordered(record):
-        await in_order()
+@sink
+async def ordered(record):
+    await in_order()
 
+
+@sink
+async def ordered_by_helper(record):
+    await ordered(record)
+
+
+@pytest.mark.parametrize(("function", "first"), [(ordered, 1), (ordered_by_helper, 4096)])
+def test_a_function_that_never_waits_for_its_turn_still_gets_single_records(monkeypatch, function, first):
     limits = []
     take = _memory.Queue.take
     monkeypatch.setattr(_memory.Queue, "take", lambda queue, limit, ms: limits.append(limit) or take(queue, limit, ms))
-    Harness(ordered).run("a", "b")
-    assert set(limits[1:]) == {1}
+    Harness(function).run("a", "b")
+    assert (limits[0], set(limits[1:])) == (first, {1})
 
 
 def test_the_consumer_rejects_the_record_of_a_function(monkeypatch):
