@@ -28,6 +28,13 @@ if grep -xE 'net/http|millstream/contract/(calls|http)' <<< "$linked"; then
   exit 1
 fi
 
+# The host refuses a sink without `to:` only if it imports the producer.
+GOOS=wasip1 GOARCH=wasm go build -ldflags=-checklinkname=0 -o forward.wasm ./consumer
+if ! grep -qa 'millstream:plugin/producer@' forward.wasm; then
+  echo "a plugin that calls sink.Forward must import the producer"
+  exit 1
+fi
+
 go vet millstream/... ./...
 go test -vet=off millstream/... ./... | grep -v 'no test files'
 [ "${1:-}" != --gate ] || { echo "skipped: staticcheck: --gate leaves it out"; exit 0; }

@@ -14,6 +14,7 @@ import (
 	"millstream/internal/abi"
 	"millstream/internal/guest"
 	"millstream/internal/packed"
+	"millstream/internal/runner"
 	"millstream/internal/task"
 )
 
@@ -34,6 +35,8 @@ func Each(function func(r *millstream.Record) error) {
 
 // Forward is [Each] for a sink with `to:`. The outputs are written with the commit of their records.
 func Forward(function millstream.Transform) {
+	// This sends nothing. It links the producer, without whose import the host would not demand `to:`.
+	_ = runner.Send(nil)
 	serve(func(t *task.Task) error {
 		outputs, err := packed.Apply(function, t)
 		if err == nil {
