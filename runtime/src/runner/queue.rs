@@ -117,7 +117,10 @@ impl Queue {
         shelf: Option<Box<dyn Shelf>>,
         marks: Vec<(TopicPartition, Marks)>,
     ) -> Result {
-        self.lines.insert(number, Line::new(shelf.map(Parked::open).transpose()?));
+        let parked = shelf.map(Parked::open).transpose()?;
+        self.outage.since_ms =
+            self.outage.since_ms.or(parked.as_ref().and_then(|of| of.totals.outage_since_ms));
+        self.lines.insert(number, Line::new(parked));
         self.marks.extend(marks);
         Ok(())
     }
@@ -398,6 +401,7 @@ impl Queue {
         let mut finished = Vec::new();
         for (number, line) in &mut self.lines {
             line.advance(&self.spec, parking, now_ms)?;
+            line.parked.iter_mut().for_each(|parked| parked.note_outage(self.outage.since_ms));
             finished.extend(line.finished.drain(..).map(|(record, effect)| (*number, record, effect)));
         }
         Ok(finished)

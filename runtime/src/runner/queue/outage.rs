@@ -46,9 +46,10 @@ impl Outage {
     /// Notes a failure of a record with this history. Returns true if it uses up an attempt.
     pub(super) fn failed(&mut self, place: Place, history: &Attempts, is_refused: bool) -> bool {
         let others_succeed = self.last_success_ms > history.since_ms;
-        let counts = !self.is_in_doubt() && (!is_refused || others_succeed);
-        // The records of an outage have used no attempt, so they are witnesses again after a restart.
-        let is_known = history.attempts > 0 || (history.failures > 0 && others_succeed);
+        // The records of an outage have used no attempt. So they are spared after a restart, and are witnesses again.
+        let was_spared = history.attempts == 0 && history.failures > 0;
+        let counts = !self.is_in_doubt() && (others_succeed || !(is_refused || was_spared));
+        let is_known = history.attempts > 0 || (was_spared && others_succeed);
         if self.witnesses.contains_key(&place) || (!is_known && self.witnesses.len() < HELD_UP_MIN) {
             let used = self.witnesses.entry(place).or_default();
             *used = used.saturating_add(counts.into());

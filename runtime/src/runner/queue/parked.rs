@@ -48,6 +48,8 @@ pub(super) struct Totals {
     pub(super) next_turn: Turn,
     /// The names of the orders in which the records were parked. New records keep these too, so that none overtakes.
     orders: Vec<String>,
+    /// The start of an outage that has not ended. The next owner would copy the records of waiting keys until it noticed that.
+    pub(super) outage_since_ms: Option<i64>,
 }
 
 pub(super) struct Parked {
@@ -67,6 +69,13 @@ impl Parked {
     pub(super) fn send(&mut self, now_ms: i64) -> Result<Option<(SentChanges, Vec<OutputBatch>)>> {
         self.lack_of_room = if self.totals.records > 0 { self.shelf.lack_of_room()? } else { None };
         self.shelf.send(now_ms)
+    }
+
+    pub(super) fn note_outage(&mut self, since_ms: Option<i64>) {
+        let since_ms = since_ms.filter(|_| self.totals.records > 0);
+        if std::mem::replace(&mut self.totals.outage_since_ms, since_ms) != since_ms {
+            self.save_totals();
+        }
     }
 
     pub(super) fn keeps(&self, order: Order) -> bool {

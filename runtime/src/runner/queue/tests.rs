@@ -98,15 +98,21 @@ impl Sink {
         }
     }
 
+    /// Does the part of a commit that needs no copy of the shelf.
+    fn advance(&mut self, parking: Parking) {
+        let finished = self.queue.advance(parking, self.now_ms).unwrap();
+        self.written.extend(finished.into_iter().map(|(_, record, effect)| (record.offset, effect)));
+    }
+
     fn commit(&mut self, parking: Parking) {
-        let mut finished = self.queue.advance(parking, self.now_ms).unwrap();
+        self.advance(parking);
         let offset = self.queue.first_open(&partition()).unwrap_or(self.records);
         let mut metadata = String::new();
         if parking == Parking::Last {
-            finished.extend(self.queue.mark_finished());
+            let finished = self.queue.mark_finished();
+            self.written.extend(finished.into_iter().map(|(_, record, effect)| (record.offset, effect)));
             metadata = self.queue.mark(&partition(), offset);
         }
-        self.written.extend(finished.into_iter().map(|(_, record, effect)| (record.offset, effect)));
         let stored = self.shelf.as_ref().map(|shelf| shelf.0.lock().clone());
         self.committed = (offset, metadata, stored.unwrap_or_default());
     }
@@ -145,8 +151,9 @@ impl Sink {
                 }
             }
             self.now_ms += 100;
-            self.commit(if self.queue.is_full() { Parking::Early } else { Parking::Usual });
+            self.advance(if self.queue.is_full() { Parking::Early } else { Parking::Usual });
         }
+        self.commit(Parking::Usual);
         attempts
     }
 
@@ -199,7 +206,8 @@ fn an_hour_of_outage_uses_no_attempt_and_copies_few_records() {
         sink.restart();
         sink.work(60, |_| status);
         assert!(sink.queue.parked_records() < 2000, "{status}: {}", sink.queue.parked_records());
-        sink.work(120, |_| 200);
+        // A round of `work` takes only one parked record of each key.
+        sink.work(200, |_| 200);
         assert_eq!((sink.rejected(), sink.written.len() as i64), (vec![], records), "{status}");
     }
 }
