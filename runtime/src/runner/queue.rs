@@ -15,6 +15,7 @@ mod line;
 mod marks;
 mod outage;
 mod parked;
+mod slots;
 mod suspects;
 #[cfg(test)]
 mod tests;
@@ -28,11 +29,12 @@ use millstream_port::{OutputBatch, StateError, TopicPartition};
 
 use self::job::{Attempts, Turn};
 pub(super) use self::job::{Effect, Record};
+use self::line::Line;
 pub(super) use self::line::Parking;
-use self::line::{Line, Phase};
 pub(super) use self::marks::Marks;
 use self::outage::Outage;
 use self::parked::Parked;
+use self::slots::Phase;
 pub(super) use self::suspects::Suspects;
 use crate::batch::InputBatch;
 use crate::outputs::cut;
@@ -200,7 +202,7 @@ impl Queue {
 
     /// Returns the first such time that has not passed; none before the first record.
     pub(super) fn next_time_after(&mut self, now_ms: i64) -> Option<i64> {
-        let has_records = self.lines.values().any(|line| line.next_turn > 0);
+        let has_records = self.lines.values().any(|line| line.slots.next_turn() > 0);
         has_records.then(|| self.next_times().filter(|at_ms| *at_ms > now_ms).min().unwrap_or(i64::MAX))
     }
 
@@ -223,10 +225,11 @@ impl Queue {
             (self.outage.room(now_ms), self.running_bytes, self.is_full());
         let (mut made, mut places) = (Vec::new(), Vec::new());
         for (number, line) in self.lines.range(self.next_line..).chain(self.lines.range(..self.next_line)) {
-            let slot =
-                |(_, turn): &(bool, Turn)| (*turn, &line.slots[turn].record, Some(&line.slots[turn].history));
+            let slot = |(_, turn): &(bool, Turn)| {
+                (*turn, &line.slots[*turn].record, Some(&line.slots[*turn].history))
+            };
             let unseen = line.unseen.iter().take_while(|_| !is_full && self.admits(line));
-            let unseen = (line.next_turn..).zip(unseen).map(|(turn, record)| (turn, record, None));
+            let unseen = (line.slots.next_turn()..).zip(unseen).map(|(turn, record)| (turn, record, None));
             let new = line.ready.range((true, 0)..).map(slot).chain(unseen).take(new_room);
             // Retries and new records take turns, or else many bad records would starve all others.
             let retries_first = self.retries_first || line.parked.is_none();
@@ -265,7 +268,7 @@ impl Queue {
         let Some(&(number, turn)) = offer else { return Ok(false) };
         let may_be_new = self.outage.room(now_ms) > 0;
         let is_admitted =
-            turn == self.lines[&number].next_turn && may_be_new && self.admits(&self.lines[&number]);
+            turn == self.lines[&number].slots.next_turn() && may_be_new && self.admits(&self.lines[&number]);
         let line = self.lines.get_mut(&number).expect("offers are withdrawn with their lines");
         if is_admitted {
             let Record { topic, offset, .. } = &line.unseen[0];
@@ -273,12 +276,12 @@ impl Queue {
             let is_done = self.marks.get_mut(&of).is_some_and(|marks| marks.pass(*offset));
             line.admit(&self.spec, target, is_done, now_ms)?;
             self.outage.probed(now_ms);
-            if line.slots[&turn].phase == Phase::Blocked {
+            if line.slots[turn].phase == Phase::Blocked {
                 self.outage.blocked();
                 return self.judge_outage(now_ms).map(|()| false);
             }
         }
-        let Some(slot) = line.slots.get(&turn).filter(|slot| slot.phase == Phase::Ready) else {
+        let Some(slot) = line.slots.get(turn).filter(|slot| slot.phase == Phase::Ready) else {
             return Ok(false);
         };
         let is_new = slot.history.failures == 0;
@@ -297,13 +300,13 @@ impl Queue {
     /// Returns the partition's number and the record of a ticket that runs.
     pub(super) fn record(&self, ticket: u32) -> Option<(i32, &Record)> {
         let (number, turn) = self.running.get(&ticket)?;
-        Some((*number, &self.lines[number].slots[turn].record))
+        Some((*number, &self.lines[number].slots[*turn].record))
     }
 
     pub(super) fn running(&self) -> impl ExactSizeIterator<Item = (u32, i32, &Record)> {
         self.running
             .iter()
-            .map(|(ticket, (number, turn))| (*ticket, *number, &self.lines[number].slots[turn].record))
+            .map(|(ticket, (number, turn))| (*ticket, *number, &self.lines[number].slots[*turn].record))
     }
 
     fn end(&mut self, ticket: u32) -> Option<Place> {
@@ -326,7 +329,7 @@ impl Queue {
     ) -> Result {
         let Some((number, turn)) = self.end(ticket) else { return Ok(()) };
         let line = self.lines.get_mut(&number).expect("running records are dropped with their lines");
-        let mut history = line.slots[&turn].history.clone();
+        let mut history = line.slots[turn].history.clone();
         // A plugin that names a time has not met an outage. Without parking, there is nothing to protect.
         let may_be_outage = after.is_none() && line.parked.is_some();
         let counts = !may_be_outage || self.outage.failed((number, turn), &history, is_refused);
@@ -360,11 +363,11 @@ impl Queue {
             let verdicts = line
                 .ready
                 .iter()
-                .filter_map(|(_, turn)| Some((*turn, verdict(&self.spec, &line.slots[turn].history)?)));
+                .filter_map(|(_, turn)| Some((*turn, verdict(&self.spec, &line.slots[*turn].history)?)));
             for (turn, reason) in Vec::from_iter(verdicts) {
                 if stops {
                     // It gets another attempt when the sink runs again.
-                    let record = line.slots[&turn].record.clone();
+                    let record = line.slots[turn].record.clone();
                     let limit = self.spec.attempts.unwrap_or(u32::MAX);
                     line.change(turn, false, now_ms, |of| of.attempts = of.attempts.min(limit - 1))?;
                     return Ok(Some((*number, record, reason)));
@@ -411,7 +414,7 @@ impl Queue {
     pub(super) fn mark_finished(&mut self) -> Vec<(i32, Record, Effect)> {
         let (mut finished, mut marks) = (Vec::new(), BTreeMap::<TopicPartition, Marks>::new());
         for (number, line) in &self.lines {
-            for (_, slot) in line.window() {
+            for (_, slot) in line.slots.window() {
                 let Phase::Finished(effect) = &slot.phase else { continue };
                 let of = TopicPartition { topic: slot.record.topic.clone(), partition: *number };
                 marks.entry(of).or_default().push(slot.record.offset..slot.record.offset + 1);
@@ -451,7 +454,7 @@ impl Queue {
 
     /// Says why records are held up, if they are.
     pub(super) fn trouble(&self, now_ms: i64) -> Option<String> {
-        let running = self.running.values().map(|(number, turn)| (number, &self.lines[number].slots[turn]));
+        let running = self.running.values().map(|(number, turn)| (number, &self.lines[number].slots[*turn]));
         let oldest = running.min_by_key(|(_, slot)| slot.begun_ms);
         if let Some((number, slot)) = oldest.filter(|(_, slot)| now_ms - slot.begun_ms > STUCK_AFTER_MS) {
             let Record { topic, offset, .. } = &slot.record;
@@ -471,7 +474,7 @@ impl Queue {
                 "partition {number} is not read, because no record can be parked: {reason}"
             ));
         }
-        let Some(slot) = line.failed.first().filter(|_| line.parked.is_none()).map(|turn| &line.slots[turn])
+        let Some(slot) = line.failed.first().filter(|_| line.parked.is_none()).map(|turn| &line.slots[*turn])
         else {
             return Some(format!(
                 "partition {number} is not read, because its waiting records have reached \"bytes_max\" of the queue"

@@ -9,7 +9,7 @@
 //! **Invariant:** a record leaves the window only at its front, finished or parked. So each parked record comes before those
 //! of the window, and each record below a committed offset is finished or parked.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use bytes::Bytes;
 use millstream_planner::queue::{Order, QueueSpec};
@@ -17,6 +17,7 @@ use millstream_port::StateError;
 
 use super::job::{Attempts, Effect, Lane, Record, Turn, lane_of};
 use super::parked::Parked;
+use super::slots::{Phase, Slot, Slots};
 
 /// A record that waits is parked after this time. One that succeeds earlier writes nothing.
 const PARK_AFTER_MS: i64 = 1000;
@@ -28,27 +29,6 @@ const LOADED_BYTES_MAX: usize = 4 << 20;
 const SLOT_BYTES: usize = 256;
 
 type Result<T = ()> = std::result::Result<T, StateError>;
-
-#[derive(Debug, PartialEq)]
-pub(super) enum Phase {
-    /// An earlier record of a lane is not finished.
-    Blocked,
-    /// It is not due.
-    Timed,
-    Ready,
-    Running,
-    Finished(Effect),
-}
-
-pub(super) struct Slot {
-    pub(super) record: Record,
-    pub(super) history: Attempts,
-    pub(super) phase: Phase,
-    lanes: Vec<Lane>,
-    admitted_ms: i64,
-    /// The start of its last attempt.
-    pub(super) begun_ms: i64,
-}
 
 /// The unfinished records of the window in one lane.
 struct LaneQueue {
@@ -70,11 +50,7 @@ pub(crate) enum Parking {
 #[derive(Default)]
 pub(super) struct Line {
     pub(super) unseen: VecDeque<Record>,
-    /// The window, and before it the parked records that are ready or running.
-    pub(super) slots: BTreeMap<Turn, Slot>,
-    window_start: Turn,
-    /// The turn of the first unseen record.
-    pub(super) next_turn: Turn,
+    pub(super) slots: Slots,
     lanes: HashMap<Lane, LaneQueue, foldhash::fast::RandomState>,
     /// Each with true if it has never failed. So the retries come first.
     pub(super) ready: BTreeSet<(bool, Turn)>,
@@ -94,7 +70,7 @@ pub(super) struct Line {
 impl Line {
     pub(super) fn new(parked: Option<Parked>) -> Self {
         let first = parked.as_ref().map_or(0, |parked| parked.totals.next_turn);
-        Self { window_start: first, next_turn: first, parked, ..Self::default() }
+        Self { slots: Slots::new(first), parked, ..Self::default() }
     }
 
     /// Moves the first unseen record into the window. It `is_done` if an earlier owner has finished it.
@@ -106,8 +82,7 @@ impl Line {
         now_ms: i64,
     ) -> Result {
         let record = self.unseen.pop_front().expect("the caller has offered it");
-        let turn = self.next_turn;
-        self.next_turn += 1;
+        let turn = self.slots.next_turn();
         let is_kept =
             |order: &Order| *order == spec.order || self.parked.as_ref().is_some_and(|of| of.keeps(*order));
         let mut lanes: Vec<Lane> =
@@ -126,7 +101,7 @@ impl Line {
             Slot { record, history, phase: Phase::Blocked, lanes, admitted_ms: now_ms, begun_ms: 0 };
         if is_done {
             slot.phase = Phase::Finished(Effect::Done(Vec::new()));
-            self.slots.insert(turn, slot);
+            self.slots.push(slot);
             return Ok(());
         }
         for lane in &slot.lanes {
@@ -138,7 +113,7 @@ impl Line {
         }
         // A slice would keep its whole batch in memory, which nothing counts.
         slot.record.body = Bytes::copy_from_slice(&slot.record.body);
-        self.slots.insert(turn, slot);
+        self.slots.push(slot);
         self.open += 1;
         self.unblock(turn, now_ms);
         Ok(())
@@ -146,7 +121,7 @@ impl Line {
 
     /// Schedules a record of the window if it is the first of all its lanes.
     fn unblock(&mut self, turn: Turn, now_ms: i64) {
-        let slot = &self.slots[&turn];
+        let slot = &self.slots[turn];
         let is_first = |lane: &Lane| !self.lanes[lane].has_parked && self.lanes[lane].turns[0] == turn;
         if slot.phase == Phase::Blocked && slot.lanes.iter().all(is_first) {
             self.schedule(turn, now_ms);
@@ -154,13 +129,14 @@ impl Line {
     }
 
     fn schedule(&mut self, turn: Turn, now_ms: i64) {
-        let slot = self.slots.get_mut(&turn).expect("the caller has found it");
+        let is_parked = turn < self.slots.window_start();
+        let slot = self.slots.get_mut(turn).expect("the caller has found it");
         if slot.history.due_ms <= now_ms {
             slot.phase = Phase::Ready;
             self.ready.insert((slot.history.failures == 0, turn));
-        } else if turn < self.window_start {
+        } else if is_parked {
             // Its timer loads it again.
-            self.slots.remove(&turn);
+            self.slots.loaded.remove(&turn);
         } else {
             slot.phase = Phase::Timed;
             self.timed.insert((slot.history.due_ms, turn));
@@ -168,7 +144,7 @@ impl Line {
     }
 
     fn unschedule(&mut self, turn: Turn) {
-        let history = &self.slots[&turn].history;
+        let history = &self.slots[turn].history;
         self.ready.remove(&(history.failures == 0, turn));
         self.timed.remove(&(history.due_ms, turn));
     }
@@ -183,19 +159,18 @@ impl Line {
             return Ok(());
         };
         let has_loaded =
-            self.ready.first().is_some_and(|(is_new, turn)| !is_new && *turn < self.window_start);
+            self.ready.first().is_some_and(|(is_new, turn)| !is_new && *turn < self.slots.window_start());
         if has_loaded {
             return Ok(());
         }
         let due = parked.shelf.due(now_ms, loaded_max)?;
-        let mut bytes: usize =
-            self.slots.range(..self.window_start).map(|(_, slot)| slot.record.body.len()).sum();
+        let mut bytes: usize = self.slots.loaded.values().map(|slot| slot.record.body.len()).sum();
         for turn in due {
-            if bytes < LOADED_BYTES_MAX && !self.slots.contains_key(&turn) {
+            if bytes < LOADED_BYTES_MAX && !self.slots.loaded.contains_key(&turn) {
                 let (record, entry) = self.parked.as_ref().expect("it has timers").load(turn)?;
                 bytes += record.body.len();
                 let (history, lanes) = (entry.history, entry.lanes);
-                self.slots.insert(
+                self.slots.loaded.insert(
                     turn,
                     Slot { record, history, phase: Phase::Ready, lanes, admitted_ms: now_ms, begun_ms: 0 },
                 );
@@ -214,7 +189,7 @@ impl Line {
 
     pub(super) fn run(&mut self, turn: Turn, now_ms: i64) {
         self.unschedule(turn);
-        let slot = self.slots.get_mut(&turn).expect("it is ready");
+        let slot = self.slots.get_mut(turn).expect("it is ready");
         assert_eq!(std::mem::replace(&mut slot.phase, Phase::Running), Phase::Ready);
         slot.begun_ms = now_ms;
         if slot.history.failures == 0 {
@@ -230,19 +205,20 @@ impl Line {
         now_ms: i64,
         change: impl Fn(&mut Attempts),
     ) -> Result {
-        if let Some(parked) = self.parked.as_mut().filter(|_| turn < self.window_start) {
+        if let Some(parked) = self.parked.as_mut().filter(|_| turn < self.slots.window_start()) {
             parked.change(turn, &change)?;
         }
-        if self.slots.get(&turn).is_none_or(|slot| matches!(slot.phase, Phase::Finished(_))) {
+        if self.slots.get(turn).is_none_or(|slot| matches!(slot.phase, Phase::Finished(_))) {
             return Ok(());
         }
         self.unschedule(turn);
-        let slot = self.slots.get_mut(&turn).expect("it was just found");
+        let slot = self.slots.get_mut(turn).expect("it was just found");
         change(&mut slot.history);
-        if slot.history.failures > 0 && turn >= self.window_start {
+        let is_scheduled = matches!(slot.phase, Phase::Ready | Phase::Timed);
+        if slot.history.failures > 0 && turn >= self.slots.window_start() {
             self.failed.insert(turn);
         }
-        if has_ended || matches!(slot.phase, Phase::Ready | Phase::Timed) {
+        if has_ended || is_scheduled {
             self.schedule(turn, now_ms);
         }
         Ok(())
@@ -251,8 +227,8 @@ impl Line {
     /// Finishes a record that is ready or running.
     pub(super) fn finish(&mut self, turn: Turn, effect: Effect, now_ms: i64) -> Result {
         self.unschedule(turn);
-        let lanes = if turn < self.window_start {
-            let slot = self.slots.remove(&turn).expect("it is loaded");
+        let lanes = if turn < self.slots.window_start() {
+            let slot = self.slots.loaded.remove(&turn).expect("it is loaded");
             let parked = self.parked.as_mut().expect("only parked records lie before the window");
             parked.remove(turn)?;
             for lane in &slot.lanes {
@@ -263,7 +239,7 @@ impl Line {
             self.finished.push((slot.record, effect));
             slot.lanes
         } else {
-            let slot = self.slots.get_mut(&turn).expect("it is in the window");
+            let slot = self.slots.get_mut(turn).expect("it is in the window");
             self.bytes += bytes_of(&effect);
             slot.phase = Phase::Finished(effect);
             let lanes = std::mem::take(&mut slot.lanes);
@@ -294,15 +270,14 @@ impl Line {
 
     /// Moves the start of the window past the records that are finished or can be parked.
     pub(super) fn advance(&mut self, spec: &QueueSpec, parking: Parking, now_ms: i64) -> Result {
-        let is_finished = |(_, slot): &(&Turn, &Slot)| matches!(slot.phase, Phase::Finished(_));
-        let last = (parking == Parking::Last).then(|| self.window().rfind(is_finished)).flatten();
-        let park_before = last.map_or(0, |(turn, _)| *turn);
-        while let Some(slot) = self.slots.get(&self.window_start) {
-            let turn = self.window_start;
+        let is_finished = |(_, slot): &(Turn, &Slot)| matches!(slot.phase, Phase::Finished(_));
+        let last = (parking == Parking::Last).then(|| self.slots.window().rfind(is_finished)).flatten();
+        let park_before = last.map_or(0, |(turn, _)| turn);
+        while let Some(slot) = self.slots.get(self.slots.window_start()) {
+            let turn = self.slots.window_start();
             let bytes = SLOT_BYTES + slot.record.body.len();
             if matches!(slot.phase, Phase::Finished(_)) {
-                let Some(Slot { record, phase: Phase::Finished(effect), .. }) = self.slots.remove(&turn)
-                else {
+                let Slot { record, phase: Phase::Finished(effect), .. } = self.slots.pop() else {
                     unreachable!("it is finished")
                 };
                 self.bytes -= bytes_of(&effect);
@@ -313,7 +288,6 @@ impl Line {
                 break;
             }
             self.bytes -= bytes;
-            self.window_start += 1;
         }
         Ok(())
     }
@@ -329,7 +303,7 @@ impl Line {
     }
 
     fn park(&mut self, turn: Turn, order: Order) -> Result {
-        let slot = &self.slots[&turn];
+        let slot = &self.slots[turn];
         let (lanes, stays) = (slot.lanes.clone(), matches!(slot.phase, Phase::Ready | Phase::Running));
         self.parked.as_mut().expect("the caller has checked").add(
             turn,
@@ -341,18 +315,15 @@ impl Line {
         self.leave(turn, &lanes, true);
         if !stays {
             self.unschedule(turn);
-            self.slots.remove(&turn);
         }
+        let slot = self.slots.pop();
+        self.slots.loaded.extend(stays.then_some((turn, slot)));
         Ok(())
-    }
-
-    pub(super) fn window(&self) -> impl DoubleEndedIterator<Item = (&Turn, &Slot)> {
-        self.slots.range(self.window_start..)
     }
 
     /// Returns the first offset of a topic that can't be committed; none if all fetched records can.
     pub(super) fn first_open(&self, topic: &str) -> Option<i64> {
-        let mut records = self.window().map(|(_, slot)| &slot.record).chain(&self.unseen);
+        let mut records = self.slots.window().map(|(_, slot)| &slot.record).chain(&self.unseen);
         records.find(|record| *record.topic == *topic).map(|record| record.offset)
     }
 }
