@@ -106,7 +106,7 @@ impl Line {
         }
         for lane in &slot.lanes {
             if !self.lanes.contains_key(lane) {
-                let has_parked = self.parked.as_ref().map_or(Ok(false), |parked| parked.has_lane(*lane))?;
+                let has_parked = self.parked.as_mut().map_or(Ok(false), |parked| parked.has_lane(*lane))?;
                 self.lanes.insert(*lane, LaneQueue { turns: VecDeque::new(), has_parked });
             }
             self.lanes.get_mut(lane).expect("it was just added").turns.push_back(turn);

@@ -3,6 +3,8 @@
 //! Each lane is a linked list, so no step scans, and memory does not grow with the records. A record has a timer if it is the
 //! first of all its lanes. `docs/internals/format.md` has the stores.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use millstream_api::queue::WAITING_STORE;
 use millstream_planner::queue::Order;
@@ -23,6 +25,8 @@ const CHUNK_BYTES: usize = 512 * 1024;
 /// About the bytes that a record takes in the stores beside its body.
 const RECORD_BYTES: u64 = 256;
 const SHOWN_KEY_BYTES_MAX: usize = 200;
+/// So many fit into 150 KB.
+const FREE_LANES_MAX: usize = 14_000;
 
 type Result<T = ()> = std::result::Result<T, StateError>;
 
@@ -57,12 +61,14 @@ pub(super) struct Parked {
     pub(super) totals: Totals,
     /// Set while a limit of the pipeline's prefix allows no more records.
     pub(super) lack_of_room: Option<String>,
+    /// Some lanes without a parked record. A look-up on the shelf takes as long as all other work on a record.
+    free_lanes: HashSet<Lane, foldhash::fast::RandomState>,
 }
 
 impl Parked {
     pub(super) fn open(shelf: Box<dyn Shelf>) -> Result<Self> {
         let totals = read(&*shelf, TOTALS, b"")?.unwrap_or_default();
-        Ok(Self { shelf, totals, lack_of_room: None })
+        Ok(Self { shelf, totals, lack_of_room: None, free_lanes: HashSet::default() })
     }
 
     /// Returns the changes since the last call.
@@ -82,8 +88,18 @@ impl Parked {
         self.totals.orders.iter().any(|name| name == order.name())
     }
 
-    pub(super) fn has_lane(&self, lane: Lane) -> Result<bool> {
-        Ok(self.totals.records > 0 && self.ends_of(lane)?.is_some())
+    pub(super) fn has_lane(&mut self, lane: Lane) -> Result<bool> {
+        if self.totals.records == 0 || self.free_lanes.contains(&lane) {
+            return Ok(false);
+        }
+        if self.ends_of(lane)?.is_some() {
+            return Ok(true);
+        }
+        if self.free_lanes.len() == FREE_LANES_MAX {
+            self.free_lanes.clear();
+        }
+        self.free_lanes.insert(lane);
+        Ok(false)
     }
 
     /// Adds a record behind all others.
@@ -98,6 +114,7 @@ impl Parked {
         assert!(turn >= self.totals.next_turn, "records are parked in their order");
         let mut is_first = true;
         for lane in lanes {
+            self.free_lanes.remove(lane);
             let ends = self.ends_of(*lane)?;
             if let Some((_, last)) = ends {
                 is_first = false;
