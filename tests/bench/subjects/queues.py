@@ -20,10 +20,11 @@ from frame.node import Node, new_node
 from frame.process import call, running
 from frame.projects import built
 
-CALLS = 10_000
+# The last slow call ends alone, which must be a small part of the time.
+CALLS = 30_000
 KEYS = 1000
 CONCURRENCY = 64
-RECORDS = 3_000_000
+RECORDS = 6_000_000
 # The server syncs each message when it is published.
 NATS_RECORDS = 100_000
 NATS_MODULES = ("github.com/nats-io/nats-server/v2@v2.15.3", "github.com/nats-io/nats.go@v1.56.0")
@@ -92,6 +93,7 @@ def acknowledge(waiting: int, lab: Lab) -> Figures:
         grown = node.process.peak_megabytes() - before
         node.control("pipeline", "pause", "queue")
         fill(node, count)
+        node.process.settle()
         done = partial(node.counter, "stage_records_in_total")
         node.control("pipeline", "resume", "queue")
         until("the sink has begun", done, 0.01)
@@ -124,7 +126,7 @@ SLOW_CALLS = Benchmark(
 `builtin:http-sink` with a [queue](../guides/queues.md), and Confluent's Parallel Consumer 0.5.3.3, read {CALLS:,}
 records with {KEYS:,} keys from the same kind of node. They post each, {CONCURRENCY} at a time, in the order of its key.
 The service takes 100 ms, and 2 s for 1 % of the records. The time runs from the first request to the last answer.
-**Check:** the service gets each record once, in the order of its key.
+No side can have more than {CONCURRENCY} calls open. **Check:** the service gets each record once, in the order of its key.
 """,
     (simple_side(OURS, partial(post, http_sink)), simple_side(PARALLEL_CONSUMER, partial(post, parallel_consumer))),
     (Quantity("slow calls beside Parallel Consumer", (OURS, RATE), (PARALLEL_CONSUMER, RATE), at_least=1.1),),
