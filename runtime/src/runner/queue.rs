@@ -317,7 +317,7 @@ impl Queue {
     pub(super) fn finish(&mut self, ticket: u32, effect: Effect, now_ms: i64) -> Result {
         let Some((number, turn)) = self.end(ticket) else { return Ok(()) };
         // A service that refuses a record is up, too.
-        self.outage.succeeded(now_ms);
+        self.outage.succeeded(&self.lines[&number].slots[turn].record, now_ms);
         self.line(number).finish(turn, effect, now_ms)
     }
 
@@ -332,7 +332,8 @@ impl Queue {
         let mut history = line.slots[turn].history.clone();
         // A plugin that names a time has not met an outage. Without parking, there is nothing to protect.
         let may_be_outage = after.is_none() && line.parked.is_some();
-        let counts = !may_be_outage || self.outage.failed((number, turn), &history, is_refused);
+        let counts = !may_be_outage
+            || self.outage.failed((number, turn), &line.slots[turn].record, &history, is_refused);
         let usual = self.spec.retry[(history.attempts as usize).min(self.spec.retry.len() - 1)];
         let doublings = if counts { 0 } else { (history.failures - history.attempts).min(16) };
         history.attempts = history.attempts.saturating_add(counts.into());
@@ -372,6 +373,7 @@ impl Queue {
                     line.change(turn, false, now_ms, |of| of.attempts = of.attempts.min(limit - 1))?;
                     return Ok(Some((*number, record, reason)));
                 }
+                self.outage.given_up(&line.slots[turn].record);
                 line.finish(turn, Effect::Rejected(reason), now_ms)?;
             }
         }

@@ -1,10 +1,12 @@
 //! Tells a service that is down from records that fail. While that is in doubt, failures use up no attempts. In an outage, new
 //! records also begin only as probes, so that the topic is not copied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+
+use millstream_planner::queue::Order;
 
 use super::Place;
-use super::job::Attempts;
+use super::job::{Attempts, Lane, Record};
 
 /// So many witnesses are a doubt. Fewer are taken for bad records, which must be given up even if no other record comes.
 const WITNESSES_MIN: usize = 3;
@@ -16,6 +18,7 @@ const REFUSALS_MIN: u32 = 3;
 const PROBE_SHARE: i64 = 200;
 const PROBE_MS_MIN: i64 = 100;
 const PROBE_MS_MAX: i64 = 10_000;
+const BAD_KEYS_MAX: usize = 4096;
 
 /// Records, and the attempts that they get back.
 pub(super) type Refunds = Vec<(Place, u32)>;
@@ -28,14 +31,36 @@ pub(super) struct Outage {
     /// The records that have had to wait for an earlier one since then.
     blocked: usize,
     refusals: u32,
+    /// The keys whose last record was given up. Their next records are expected to fail, so they are no witnesses.
+    bad_keys: HashSet<Lane>,
     /// None unless there is an outage.
     pub(super) since_ms: Option<i64>,
     pub(super) next_probe_ms: i64,
 }
 
 impl Outage {
-    pub(super) fn succeeded(&mut self, now_ms: i64) {
-        *self = Self { last_success_ms: now_ms, ..Self::default() };
+    pub(super) fn succeeded(&mut self, record: &Record, now_ms: i64) {
+        if let Some(key) = self.bad_key_of(record) {
+            self.bad_keys.remove(&key);
+        }
+        self.witnesses.clear();
+        (self.last_success_ms, self.blocked, self.refusals) = (now_ms, 0, 0);
+        (self.since_ms, self.next_probe_ms) = (None, 0);
+    }
+
+    pub(super) fn given_up(&mut self, record: &Record) {
+        if self.bad_keys.len() == BAD_KEYS_MAX {
+            self.bad_keys.clear();
+        }
+        self.bad_keys.extend(record.lane(Order::Key));
+    }
+
+    fn bad_key_of(&self, record: &Record) -> Option<Lane> {
+        // The hash would take a twentieth of the time of a record.
+        if self.bad_keys.is_empty() {
+            return None;
+        }
+        record.lane(Order::Key).filter(|key| self.bad_keys.contains(key))
     }
 
     /// True if failures use up no attempts.
@@ -44,12 +69,19 @@ impl Outage {
     }
 
     /// Notes a failure of a record with this history. Returns true if it uses up an attempt.
-    pub(super) fn failed(&mut self, place: Place, history: &Attempts, is_refused: bool) -> bool {
+    pub(super) fn failed(
+        &mut self,
+        place: Place,
+        record: &Record,
+        history: &Attempts,
+        is_refused: bool,
+    ) -> bool {
         let others_succeed = self.last_success_ms > history.since_ms;
         // The records of an outage have used no attempt. So they are spared after a restart, and are witnesses again.
         let was_spared = history.attempts == 0 && history.failures > 0;
         let counts = !self.is_in_doubt() && (others_succeed || !(is_refused || was_spared));
-        let is_known = history.attempts > 0 || (was_spared && others_succeed);
+        let is_known =
+            history.attempts > 0 || (was_spared && others_succeed) || self.bad_key_of(record).is_some();
         if self.witnesses.contains_key(&place) || (!is_known && self.witnesses.len() < HELD_UP_MIN) {
             let used = self.witnesses.entry(place).or_default();
             *used = used.saturating_add(counts.into());

@@ -220,6 +220,15 @@ fn a_run_of_bad_records_is_given_up_after_the_next_success() {
 }
 
 #[test]
+fn all_records_of_bad_keys_are_given_up_while_no_others_come() {
+    for (keys, bad) in [(1, 1), (10, 4)] {
+        let mut sink = Sink::new(three_attempts(), true, 10 * keys, keys);
+        sink.work(120, |offset| if offset % keys % 2 == 0 && offset % keys < 2 * bad { 500 } else { 200 });
+        assert_eq!((sink.rejected().len() as i64, sink.written.len() as i64), (10 * bad, 10 * keys));
+    }
+}
+
+#[test]
 fn many_bad_records_do_not_starve_new_ones() {
     let spec = QueueSpec { retry: vec![Duration::from_millis(1)], ..QueueSpec::default() };
     let mut sink = Sink::new(spec, true, 400, 400);
