@@ -95,6 +95,11 @@ def waiting(node, name):
     return json.loads(listed.stdout) if listed.returncode == 0 else None
 
 
+def order(node, *arguments):
+    """An order fails while its partition moves. One that is accepted must be carried out."""
+    eventually(lambda: node.attempt("queue", *arguments).returncode == 0, "the order is accepted")
+
+
 def until_waiting(node, name, count):
     until_equal(lambda: (found := waiting(node, name)) is not None and [len(found)], [count], "the waiting records")
 
@@ -127,13 +132,24 @@ def test_only_the_key_of_a_failing_record_waits(node):
     node.start()
     until_waiting(node, "one", 6)
     judge.status_of = lambda _: 200
-    node.run("queue", "reject", "one/s", "-p", str(failed[0]["partition"]), "--offset", str(failed[0]["offset"]))
-    node.run("queue", "retry", "one/s", "--key", failed[1]["key"])
+    order(node, "reject", "one/s", "-p", str(failed[0]["partition"]), "--offset", str(failed[0]["offset"]))
+    order(node, "retry", "one/s", "--key", failed[1]["key"])
     judge.expect(n for n in range(900) if n != int(failed[0]["key"]))
     until_waiting(node, "one", 0)
     until_equal(lambda: letters(node, "one"), [int(failed[0]["key"])], "the letters")
     judge.check_order(300)
     judge.check_once()
+
+
+def test_an_order_outlasts_a_pause(node):
+    judge = Judge(lambda n: 500 if n == 0 else 200)
+    node.apply(pipeline("told", judge, queue={"retry": "1h"}))
+    send(node, "told", range(3), 1)
+    until_waiting(node, "told", 3)
+    order(node, "reject", "told/s", "--all")
+    node.run("pipeline", "pause", "told")
+    node.run("pipeline", "resume", "told")
+    until_equal(lambda: letters(node, "told"), [0, 1, 2], "the letters")
 
 
 def test_an_outage_uses_no_attempts_and_a_bad_record_uses_all(node):

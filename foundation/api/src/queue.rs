@@ -56,6 +56,6 @@ pub struct WaitingId {
 /// The answer to an order.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueOrderOutcome {
-    /// The records whose partition has a running owner. It carries the order out, unless it stops first.
+    /// The records whose partition has a running owner. Only a crash or a failed commit can lose the order.
     pub accepted: usize,
 }

@@ -1,6 +1,6 @@
 //! The tasks of a sink report their queues here, and find the orders of operators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::queue::{ORDER_RECORDS_MAX, QueueAction, QueueOrder};
 use millstream_api::stage::{Stage, plugin_warning};
@@ -23,6 +23,8 @@ pub(super) struct QueueBoard {
     tasks: BTreeMap<u32, (u64, Option<String>)>,
     last_error: Option<String>,
     orders: Vec<Order>,
+    /// The partitions whose task will take further orders before its last commit.
+    open: BTreeSet<i32>,
     on_idle: Option<OnIdle>,
 }
 
@@ -66,16 +68,23 @@ impl StageShared {
 
     /// Returns the number of records that it has accepted.
     pub(crate) fn add_queue_order(&self, QueueOrder { action, records }: &QueueOrder) -> usize {
-        let Some(states) = self.states.as_ref().filter(|_| self.spec.queue().is_some()) else { return 0 };
         // A rejected record would stop the sink at each start.
         if *action == QueueAction::Reject && self.spec.on_error == OnError::Stop {
             return 0;
         }
-        let own = records.iter().filter(|record| states.of(record.partition).is_some());
-        let orders = &mut self.queues.lock().orders;
+        let QueueBoard { orders, open, .. } = &mut *self.queues.lock();
+        let own = records.iter().filter(|record| open.contains(&record.partition));
         let before = orders.len();
         orders.extend(own.take(ORDERS_MAX - before).map(|record| ((record.partition, record.id), *action)));
         orders.len() - before
+    }
+
+    pub(crate) fn accept_queue_orders(&self, partition: i32) {
+        self.queues.lock().open.insert(partition);
+    }
+
+    pub(crate) fn refuse_queue_orders(&self, is_own: impl Fn(i32) -> bool) {
+        self.queues.lock().open.retain(|partition| !is_own(*partition));
     }
 
     pub(crate) fn take_queue_orders(&self, mut is_own: impl FnMut(i32) -> bool) -> Vec<Order> {

@@ -138,7 +138,7 @@ fn order(chosen: &Selection, action: QueueAction, output: &mut Output) -> Result
     if accepted < found {
         let left = found - accepted;
         return Err(Failure::Incomplete(format!(
-            "{left} record(s) were not accepted: the sink must run, and rejects only with `on_error: skip` or `dead_letter`"
+            "{left} record(s) were not accepted: try again if the sink is rebalancing. It must run, and rejects only with `on_error: skip` or `dead_letter`"
         )));
     }
     pages.check_missing()

@@ -48,6 +48,9 @@ impl Session {
                 shelf = Some(Box::new(StateShelf::new(state)));
             }
             self.in_queue(|queue| queue.open(number, shelf, marks))?;
+            if self.shared.states.is_some() {
+                self.shared.accept_queue_orders(number);
+            }
         }
         self.report_queue();
         Ok(true)
@@ -158,6 +161,11 @@ impl Session {
 
     /// Commits for the last time, drops the lines, and completes the revocation that waits for that.
     pub(super) async fn close_lines(&mut self) -> Result<()> {
+        let shared = self.shared.clone();
+        let queue = &*self.queue();
+        shared.refuse_queue_orders(|number| queue.has_line(number));
+        // The next owner finds the orders in the parked records. After an error, the queue is not sound.
+        let _ = self.obey_orders();
         let mut committed = Ok(());
         if self.queueing().is_sound {
             let commit = tokio::time::timeout(LAST_COMMIT_TIME_MAX, self.commit_queue(Parking::Last)).await;

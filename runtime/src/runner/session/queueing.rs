@@ -182,12 +182,10 @@ impl Session {
                 Err(unreadable) => self.reject_undeliverable(unreadable).await?,
             }
         }
-        let (now_ms, shared) = (self.shared.clock.wall_ms(), self.shared.clone());
-        for (place, action) in shared.take_queue_orders(|number| self.queue().has_line(number)) {
-            self.in_queue(|queue| queue.obey(place, action, now_ms))?;
-        }
+        self.obey_orders()?;
+        let now_ms = self.shared.clock.wall_ms();
         self.in_queue(|queue| queue.wake(now_ms))?;
-        let stops = shared.spec.on_error == OnError::Stop;
+        let stops = self.shared.spec.on_error == OnError::Stop;
         if let Some((number, record, reason)) = self.in_queue(|queue| queue.give_up(stops, now_ms))? {
             return Err(self.stop_at_record(number, &record, &reason));
         }
@@ -195,6 +193,14 @@ impl Session {
         let records_max = if self.suspects.has_any() { records_max.min(alone) } else { records_max };
         let records_max = if self.queueing().commit_error.is_some() { 0 } else { records_max };
         Ok(self.queue().offer(records_max, now_ms))
+    }
+
+    pub(super) fn obey_orders(&mut self) -> Result<()> {
+        let (now_ms, shared) = (self.shared.clock.wall_ms(), self.shared.clone());
+        for (place, action) in shared.take_queue_orders(|number| self.queue().has_line(number)) {
+            self.in_queue(|queue| queue.obey(place, action, now_ms))?;
+        }
+        Ok(())
     }
 
     /// Stops fetching for lines that are held up, whose records would leave no room for those of the others.
