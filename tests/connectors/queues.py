@@ -4,6 +4,7 @@ $LANGUAGES names the languages of `test_random_faults`, such as `builtin`. $SEED
 """
 
 import asyncio
+import contextlib
 import json
 import os
 import random
@@ -330,7 +331,8 @@ def main():
             os.environ.pop(variable, None)
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)
-        with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
+        # `project` enters the directory of the node, which is deleted afterwards.
+        with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node, contextlib.chdir("."):
             run_tests(tests, node)
 
 
