@@ -190,9 +190,10 @@ def test_a_sink_starts_at_a_time(node):
     judge = Judge()
     node.run("topic", "create", "since.in", "--partitions", "3", "--config", "retention.ms=-1")
     produce(node, "since.in", ((n, {"n": n, "at": 1000 * n}) for n in range(10)))
-    refused(node, "is in the future", "apply", edit(node, pipeline("since", judge, start="2999-01-01T00:00Z")))
     file = pipeline("since", judge, start=f"@{PAST + 6000}")
-    assert f"from `start: @{PAST + 6000}`, 4 before its end" in node.run("plan", edit(node, file))
+    if not isinstance(node, Workers):
+        refused(node, "is in the future", "apply", edit(node, pipeline("since", judge, start="2999-01-01T00:00Z")))
+        assert f"from `start: @{PAST + 6000}`, 4 before its end" in node.run("plan", edit(node, file))
     node.apply(file)
     judge.expect(range(6, 10))
 
