@@ -126,7 +126,8 @@ SLOW_CALLS = Benchmark(
 `builtin:http-sink` with a [queue](../guides/queues.md), and Confluent's Parallel Consumer 0.5.3.3, read {CALLS:,}
 records with {KEYS:,} keys from the same kind of node. They post each, {CONCURRENCY} at a time, in the order of its key.
 The service takes 100 ms, and 2 s for 1 % of the records. The time runs from the first request to the last answer.
-No side can have more than {CONCURRENCY} calls open. **Check:** the service gets each record once, in the order of its key.
+No side can have more than {CONCURRENCY} calls open.
+**Check:** the service gets each record once, in the order of its key.
 """,
     (simple_side(OURS, partial(post, http_sink)), simple_side(PARALLEL_CONSUMER, partial(post, parallel_consumer))),
     (Quantity("slow calls beside Parallel Consumer", (OURS, RATE), (PARALLEL_CONSUMER, RATE), at_least=1.1),),
