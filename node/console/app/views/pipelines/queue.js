@@ -13,7 +13,7 @@ const PAGE_SIZE = 25;
  *   due_ms: number, error?: string}} Waiting
  */
 
-/** @param {Api<'StoreEntry'>} entry @returns {Waiting} */
+/** @param {{partition: number, key?: string | null, value?: string | null}} entry @returns {Waiting} */
 const waitingOf = ({ partition, key, value }) => ({ ...JSON.parse(value ?? '{}'), partition, id: Number(key) });
 
 /** @param {Waiting} record */
