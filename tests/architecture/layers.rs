@@ -94,9 +94,10 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Plugins in the path of produce and fetch. Their dead letters are written in the same way as a runner's records.
     ("inline", "batch limits plugin runner stage"),
     // A source or a sink is a stage whose plugin runs by itself and calls the host, also for HTTP requests.
+    // The queue of a sink parks its records in state.
     (
         "runner",
-        "batch call_size clock engine environment grants http limits outputs partitioner plugin printable stage",
+        "batch call_size clock engine environment grants http limits outputs partitioner plugin printable stage state",
     ),
     // Passes batches from a port through plugins to a port.
     (
@@ -105,11 +106,14 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     ),
     ("call_size", "outputs plugin"),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
-    ("plugin", "batch clock engine environment grants http limits outputs passwords printable schemas state"),
+    (
+        "plugin",
+        "batch clock engine environment grants http limits outputs passwords printable profile schemas state",
+    ),
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
     ("state", "batch clock limits partitioner time"),
     // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
-    ("environment", "grants http schemas"),
+    ("environment", "grants http profile schemas"),
     ("http", "clock grants limits outputs"),
     ("outputs", "batch limits printable"),
     ("engine", "clock grants limits"),
@@ -123,5 +127,6 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     ("partitioner", ""),
     ("passwords", ""),
     ("printable", ""),
+    ("profile", ""),
     ("schemas", ""),
 ];

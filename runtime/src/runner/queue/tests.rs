@@ -1,3 +1,5 @@
+//! Tests the queue with a shelf in memory, and a clock that the tests move.
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
