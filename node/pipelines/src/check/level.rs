@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use millstream_builtin as builtin;
 use millstream_runtime::own_plugins::SQL;
-use millstream_runtime::pipeline::release_0_3::{NEW_STATE, OF_LEVEL_3, OF_LEVEL_4, STATE_OF_LEVEL_4};
+use millstream_runtime::pipeline::release_0_3::{
+    NEW_STATE, OF_LEVEL_3, OF_LEVEL_4, OF_LEVEL_5, STATE_OF_LEVEL_4,
+};
 use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, Place, Problem, needs_of_level_2, parse_level_1};
 
 use crate::backend::{ClusterLevel, Peers};
@@ -16,8 +18,6 @@ use crate::stored::document::PipelineDocument;
 
 /// Brokers below this level lack `millstream:queue`.
 pub(super) const QUEUE_LEVEL: i32 = 5;
-/// The built-in plugins that import it.
-const WITH_QUEUE: [&str; 2] = ["http-sink", "webhook"];
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
 /// Returns an error for each built-in plugin that older brokers can't run.
@@ -81,7 +81,7 @@ pub(crate) fn keep_builtins(
     let warnings = spec.plugins.iter().filter_map(|plugin| {
         let name = plugin.file.strip_prefix(BUILTIN)?;
         let needed = match name {
-            _ if WITH_QUEUE.contains(&name) => QUEUE_LEVEL,
+            _ if OF_LEVEL_5.contains(&name) => QUEUE_LEVEL,
             _ if OF_LEVEL_4.contains(&name) || STATE_OF_LEVEL_4.contains(&name) => 4,
             _ => 2,
         };

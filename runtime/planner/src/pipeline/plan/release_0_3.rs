@@ -28,6 +28,8 @@ pub const OF_LEVEL_3: [&str; 5] = ["dedupe", "jq", "parse", "s3", "throttle"];
 pub const OF_LEVEL_4: [&str; 1] = ["access-log-errors"];
 /// Those whose components of this release write state that those of 0.3 can't read.
 pub const STATE_OF_LEVEL_4: [&str; 1] = ["join"];
+/// Those whose components of this release import the queue, which brokers of 0.4 lack.
+pub const OF_LEVEL_5: [&str; 2] = ["http-sink", "webhook"];
 const DAY_MS: u64 = 86_400_000;
 const KEEPING_TIME: &str = "access-log-errors aggregate csv-lines decode dedupe encode enrich filter join mask parse \
     pseudonymize rekey sample throttle validate";
